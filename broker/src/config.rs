@@ -21,7 +21,7 @@ use std::fmt::Write as _;
 use ::tls::{ClientSettings, ServerSettings};
 use settings::{InForce, Notice, Properties, Reader, Refusals};
 
-pub use access::{Access, AccessMode, FirstUser};
+pub use access::{Access, AccessMode, FirstUser, HttpAccess};
 pub use failover::Failover;
 pub use identity::Identity;
 pub(crate) use live::LiveConfig;

@@ -86,6 +86,7 @@ async fn live<Held>(
     let mut tasks = JoinSet::new();
     tasks.spawn(platform::of_group(wake::wake_pulls(Arc::clone(&node), woken)));
     tasks.spawn(platform::of_group(wake::expire_pulls(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::of_group(access_changes::hide_passwords(Arc::clone(&node), access.clone())));
     tasks.spawn(platform::of_group(access_changes::end_waits(Arc::clone(&node), access)));
     tasks.spawn(platform::of_group(named_user::make(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(write_out::write_out(Arc::clone(&node), stopping.clone())));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -116,6 +116,15 @@ pub trait Disk: Send + Sync + 'static {
     /// # Errors
     /// As the system says.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
+
+    /// Takes all access to a directory from everybody but its owner.
+    ///
+    /// # Errors
+    /// As the system says.
+    fn keep_private(&self, dir: &Path) -> io::Result<()> {
+        let _ = dir;
+        Ok(())
+    }
 
     /// The paths directly in a directory, sorted by name.
     ///
@@ -231,6 +240,10 @@ impl Disk for OsDisk {
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         fs::create_dir_all(path)
+    }
+
+    fn keep_private(&self, dir: &Path) -> io::Result<()> {
+        fs::set_permissions(dir, fs::Permissions::from_mode(fs::metadata(dir)?.mode() & !0o077))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>> {

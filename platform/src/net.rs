@@ -27,6 +27,11 @@ pub trait Listener: Send + Sync {
     /// Waits for the next connection.
     fn accept(&self) -> BoxFuture<'_, io::Result<Connection>>;
 
+    /// The same, and whether the connection is encrypted.
+    fn accept_marked(&self) -> BoxFuture<'_, io::Result<(Connection, bool)>> {
+        Box::pin(async move { Ok((self.accept().await?, false)) })
+    }
+
     /// The address in force, with the port the system chose where port 0 was asked for.
     fn local_addr(&self) -> SocketAddr;
 }

@@ -33,6 +33,14 @@ impl Credentials {
         Self { access_key: access_key.into(), secret_key: secret_key.into(), security_token: None }
     }
 
+    /// Reads an `Authorization` header as `curl -u` sends it (RFC 7617); `None` if it is of another scheme.
+    pub fn from_basic(header: &str) -> Option<Self> {
+        let (_, encoded) =
+            header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("Basic"))?;
+        let text = String::from_utf8(from_base64(encoded.trim())?).ok()?;
+        text.split_once(':').map(|(name, password)| Self::new(name, password))
+    }
+
     /// The same with the token of a session.
     #[must_use]
     pub fn with_security_token(self, token: impl Into<String>) -> Self {

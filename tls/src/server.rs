@@ -1,5 +1,6 @@
 //! Ports that take TLS, plain text, or both: the first byte of a connection tells which it speaks.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
@@ -32,7 +33,7 @@ const SILENT_MAX: Duration = Duration::from_secs(120);
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 /// Connections that have said nothing yet, or shake hands.
 const GREETED_MAX: usize = 4_096;
-/// Clients that speak plain text to a port for TLS are logged as often.
+/// Between two log lines about connections that were closed for the same reason.
 const REFUSED_LOGGED_EVERY: Duration = Duration::from_secs(60);
 /// An operator hears so early that a certificate ends.
 const ENDS_SOON_MS: u64 = 14 * 24 * 3_600_000;
@@ -53,8 +54,8 @@ struct Known {
     not_after_ms: Option<u64>,
     /// Why the newest files are not used.
     error: Option<String>,
-    /// When a client was refused and logged last (monotonic).
-    refused: Option<Duration>,
+    /// When a client was refused and logged last (monotonic), by reason.
+    refused: BTreeMap<&'static str, Duration>,
 }
 
 impl Server {
@@ -159,24 +160,24 @@ impl Server {
         }
     }
 
-    /// Finds out what a connection speaks. `None` if it is of no more use.
-    async fn greet(&self, connection: Connection) -> Option<Connection> {
+    /// Finds out whether a connection speaks TLS. `None` if it is of no more use.
+    async fn greet(&self, connection: Connection) -> Option<(Connection, bool)> {
         let from = connection.peer;
         let (first, connection) = timeout(SILENT_MAX, first_byte(connection)).await.ok()?.ok()?;
         if first != FIRST_BYTE {
             if self.settings.mode != Mode::Enforcing {
-                return Some(connection);
+                return Some((connection, false));
             }
-            self.log_refused(from);
+            self.log_refused(from, "it speaks plain text, and tls.server.mode is enforcing", "");
             return None;
         }
         let config = self.config.load_full()?;
         let Connection { reader, writer, peer, local } = connection;
         let accepting = TlsAcceptor::from(config).accept(joined(reader, writer));
         match timeout(HANDSHAKE_WITHIN, accepting).await {
-            Ok(Ok(stream)) => Some(halves(stream, (peer, local))),
+            Ok(Ok(stream)) => Some((halves(stream, (peer, local)), true)),
             Ok(Err(error)) => {
-                debug!(%from, %error, "no TLS");
+                self.log_refused(from, "its TLS handshake failed: ", &error.to_string());
                 None
             }
             Err(_) => {
@@ -186,12 +187,12 @@ impl Server {
         }
     }
 
-    fn log_refused(&self, from: SocketAddr) {
+    fn log_refused(&self, from: SocketAddr, reason: &'static str, detail: &str) {
         let now = self.clock.monotonic();
         let mut known = self.lock();
-        if known.refused.is_none_or(|at| now.saturating_sub(at) >= REFUSED_LOGGED_EVERY) {
-            known.refused = Some(now);
-            warn!(%from, "closed a connection in plain text: tls.server.mode is enforcing");
+        if known.refused.get(reason).is_none_or(|at| now.saturating_sub(*at) >= REFUSED_LOGGED_EVERY) {
+            known.refused.insert(reason, now);
+            warn!(target: "audit", %from, "closed a connection: {reason}{detail}");
         }
     }
 }
@@ -223,8 +224,8 @@ struct Greeting {
     server: Arc<Server>,
     /// For those that are being greeted.
     room: Arc<Semaphore>,
-    greeted: mpsc::Sender<Connection>,
-    accepted: tokio::sync::Mutex<mpsc::Receiver<Connection>>,
+    greeted: mpsc::Sender<(Connection, bool)>,
+    accepted: tokio::sync::Mutex<mpsc::Receiver<(Connection, bool)>>,
 }
 
 impl Greeting {
@@ -243,6 +244,10 @@ impl Greeting {
 
 impl Listener for Greeting {
     fn accept(&self) -> BoxFuture<'_, io::Result<Connection>> {
+        Box::pin(async move { Ok(self.accept_marked().await?.0) })
+    }
+
+    fn accept_marked(&self) -> BoxFuture<'_, io::Result<(Connection, bool)>> {
         Box::pin(async move {
             let mut accepted = self.accepted.lock().await;
             loop {

@@ -36,7 +36,7 @@ fn foreign(headers: &HeaderMap, names: &[String]) -> Option<String> {
     }
     let host = text(header::HOST.as_str());
     if let Some(origin) = text(header::ORIGIN.as_str()) {
-        let from = origin.strip_prefix("http://");
+        let from = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
         if from.is_none() || from != host {
             return Some(format!("refused: it comes from a page of another site (Origin: {origin})"));
         }
@@ -76,6 +76,7 @@ mod tests {
             &[("host", "127.0.0.1:30913")],
             &[("host", "[::1]:30913")],
             &[("host", "localhost")],
+            &[("host", "localhost:30913"), ("origin", "https://localhost:30913")],
             &[("host", "BROKER-0.mq:10913")],
             &[
                 ("host", "127.0.0.1:30913"),

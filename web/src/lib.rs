@@ -37,16 +37,16 @@ struct Adapter {
 
 impl axum::serve::Listener for Adapter {
     type Io = Bounded;
-    type Addr = SocketAddr;
+    type Addr = Caller;
 
     async fn accept(&mut self) -> (Self::Io, Self::Addr) {
         loop {
-            match self.listener.accept().await {
+            match self.listener.accept_marked().await {
                 // One too many is closed: the others must not wait for it, nor it for them.
-                Ok(socket) => match Arc::clone(&self.free).try_acquire_owned() {
+                Ok((socket, is_encrypted)) => match Arc::clone(&self.free).try_acquire_owned() {
                     Ok(permit) => {
-                        let peer = socket.peer;
-                        return (Bounded::new(socket, permit), peer);
+                        let caller = Caller { addr: socket.peer, is_encrypted };
+                        return (Bounded::new(socket, permit), caller);
                     }
                     Err(_) => {
                         tracing::debug!(peer = %socket.peer, CONNECTIONS_MAX, "too many HTTP connections");
@@ -61,17 +61,22 @@ impl axum::serve::Listener for Adapter {
     }
 
     fn local_addr(&self) -> io::Result<Self::Addr> {
-        Ok(self.listener.local_addr())
+        Ok(Caller { addr: self.listener.local_addr(), is_encrypted: false })
     }
 }
 
 /// Who sends a request, for `axum::extract::ConnectInfo`.
 #[derive(Clone, Copy, Debug)]
-pub struct Caller(pub SocketAddr);
+pub struct Caller {
+    /// The other end of the connection.
+    pub addr: SocketAddr,
+    /// Whether it speaks TLS.
+    pub is_encrypted: bool,
+}
 
 impl Connected<IncomingStream<'_, Adapter>> for Caller {
     fn connect_info(stream: IncomingStream<'_, Adapter>) -> Self {
-        Self(*stream.remote_addr())
+        *stream.remote_addr()
     }
 }
 

@@ -1,5 +1,6 @@
 //! Which resources a request is about, and what the client wants to do with each.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use protocol::command::admin::{
@@ -17,14 +18,28 @@ const TOPIC_FIELDS: [&str; 2] = ["topic", "topicList"];
 /// Fields that name consumer groups.
 const GROUP_FIELDS: [&str; 7] =
     ["consumerGroup", "group", "groupName", "srcGroup", "destGroup", "compareGroup", "filterGroups"];
+/// Longer than the name of any topic or group.
+const NAME_BYTES_MAX: usize = 512;
 
 /// One of these actions has to be allowed on a resource.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Asked {
     pub actions: &'static [Action],
     pub kind: Kind,
     /// `None`: all resources of the kind.
     pub name: Option<String>,
+}
+
+impl Asked {
+    /// One of `actions` on a topic. A retry topic stands for its group.
+    pub fn of_topic(topic: &str, actions: &'static [Action]) -> Self {
+        match group_of(topic) {
+            Some(group) => {
+                Self { actions: of_group(actions), kind: Kind::Group, name: Some(group.to_owned()) }
+            }
+            None => Self { actions, kind: Kind::Topic, name: Some(topic.to_owned()) },
+        }
+    }
 }
 
 impl fmt::Display for Asked {
@@ -40,39 +55,35 @@ struct Named {
     groups: Vec<String>,
 }
 
-/// What `request` asks for; `None` if it names nothing that it would have to name.
+/// What `request` asks for; `None` if it names nothing that it would have to name, or something that cannot be a name.
 ///
 /// # Errors
 /// If its body cannot be read.
 pub fn asked(needs: Needs, request: &Command, cluster: &str) -> Result<Option<Vec<Asked>>, JsonError> {
     let named = named(request)?;
-    let mut asked: Vec<Asked> = Vec::new();
-    let mut add = |kind, name: Option<&str>, actions| {
-        let one = Asked { actions, kind, name: name.map(str::to_owned) };
-        if !asked.contains(&one) {
-            asked.push(one);
-        }
-    };
+    let is_name = |name: &String| name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control);
+    if !named.topics.iter().chain(&named.groups).all(is_name) {
+        return Ok(None);
+    }
+    let mut asked = Vec::new();
     for Need(resource, actions) in needs {
+        let one = |kind, name: Option<&str>| Asked { actions, kind, name: name.map(str::to_owned) };
+        let group = |name: &String| one(Kind::Group, Some(names::group_of_retry_topic(name).unwrap_or(name)));
         match resource {
-            Resource::Topic => named.topics.iter().for_each(|topic| match group_of(topic) {
-                Some(group) => add(Kind::Group, Some(group), of_group(actions)),
-                None => add(Kind::Topic, Some(topic), actions),
-            }),
-            Resource::Group => named.groups.iter().for_each(|group| {
-                add(Kind::Group, Some(names::group_of_retry_topic(group).unwrap_or(group)), actions);
-            }),
-            Resource::Topics => add(Kind::Topic, None, actions),
-            Resource::Groups => add(Kind::Group, None, actions),
-            Resource::Cluster => add(Kind::Cluster, Some(cluster), actions),
+            Resource::Topic => asked.extend(named.topics.iter().map(|name| Asked::of_topic(name, actions))),
+            Resource::Group => asked.extend(named.groups.iter().map(group)),
+            Resource::Topics => asked.push(one(Kind::Topic, None)),
+            Resource::Groups => asked.push(one(Kind::Group, None)),
+            Resource::Cluster => asked.push(one(Kind::Cluster, Some(cluster))),
         }
     }
-    if request.code == code::VIEW_MESSAGE_BY_ID && asked.is_empty() {
-        // Tools of RocketMQ 4 do not say of which topic the message is.
-        asked.push(Asked { actions: &[Action::Get], kind: Kind::Topic, name: None });
+    if asked.len() > 1 {
+        let mut seen = BTreeSet::new();
+        asked.retain(|one| seen.insert(one.clone()));
     }
-    // A producer's heartbeat, and the end of a transaction by an old client, name none.
-    let may_name_none = [code::HEART_BEAT, code::UNREGISTER_CLIENT, code::END_TRANSACTION];
+    // A producer's heartbeat names none. Old clients name a stored message by its offset alone: `permit_message` checks its topic.
+    let may_name_none =
+        [code::HEART_BEAT, code::UNREGISTER_CLIENT, code::END_TRANSACTION, code::VIEW_MESSAGE_BY_ID];
     let is_clear = !asked.is_empty() || needs.is_empty() || may_name_none.contains(&request.code);
     Ok(is_clear.then_some(asked))
 }
@@ -197,11 +208,8 @@ mod tests {
                 request(code::GET_ALL_TOPIC_CONFIG),
                 Some(vec!["Cluster:C [Get]", "Topic:* [List]"]),
             ),
-            (
-                &[Need(Resource::Topic, &[Action::Get])],
-                request(code::VIEW_MESSAGE_BY_ID),
-                Some(vec!["Topic:* [Get]"]),
-            ),
+            (PUB, request(code::SEND_MESSAGE_V2).with("b", "T\nforged line"), None),
+            (PUB, request(code::SEND_MESSAGE_V2).with("b", "T".repeat(513)), None),
         ] {
             let wanted = wanted.map(|wanted| wanted.into_iter().map(str::to_owned).collect());
             assert_eq!(told(needs, &request), wanted, "{request:?}");

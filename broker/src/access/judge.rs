@@ -14,6 +14,9 @@ use crate::request::Refusal;
 use crate::request::needs::Needs;
 use crate::state::User;
 
+/// Bytes of a client's own text that the log and the report keep.
+const PRINTED_BYTES_MAX: usize = 128;
+
 /// Why a request is denied, in RocketMQ's words.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
@@ -25,6 +28,10 @@ pub enum Denied {
     Disabled(String),
     #[error("check signature failed.")]
     Signature,
+    #[error("signed at {signed_ms} ms, and this node's clock says {now_ms} ms.")]
+    Clock { signed_ms: u64, now_ms: u64 },
+    #[error("a password from another machine counts over https only.")]
+    InClear,
     #[error("authorization context is empty.")]
     Unclear,
     #[error("parse authorization context error.")]
@@ -54,7 +61,7 @@ pub fn judge(
         return Ok((None, Vec::new()));
     }
     let user = authenticate(node, request)?;
-    if user.is_super || !access.has_permissions || access.authorization_whitelist.contains(&request.code) {
+    if user.is_super || !access.checks_rules(request.code) {
         return Ok((Some(user), Vec::new()));
     }
     let asked = asked(needs, request, &node.config.identity.cluster).map_err(|_| Denied::Unreadable)?;
@@ -68,24 +75,38 @@ pub fn judge(
 /// # Errors
 /// If nobody did who is known and enabled.
 pub fn authenticate(node: &Node, request: &Command) -> Result<Arc<User>, Denied> {
-    // The C++ client signs without a name.
-    let name = request.ext.get(ACCESS_KEY).filter(|name| !name.is_empty()).ok_or(Denied::NoUser)?;
     // A lock is not held while a body of megabytes is hashed.
-    let user = node.group.tables().user(name).map(Arc::clone);
-    let user = user.ok_or_else(|| Denied::Unknown(name.to_owned()))?;
-    if !user.is_enabled {
-        return Err(Denied::Disabled(name.to_owned()));
-    }
+    let user = enabled_user(node, request.ext.get(ACCESS_KEY).unwrap_or_default())?;
     if is_signed_with(request, &user.password.0) { Ok(user) } else { Err(Denied::Signature) }
 }
 
-/// Whether the rules of `user` allow `asked`.
+/// The user of this name.
+///
+/// # Errors
+/// If there is none, or it is disabled.
+pub fn enabled_user(node: &Node, name: &str) -> Result<Arc<User>, Denied> {
+    // The C++ client signs without a name.
+    if name.is_empty() {
+        return Err(Denied::NoUser);
+    }
+    let user = node.group.tables().user(name).map(Arc::clone);
+    let user = user.ok_or_else(|| Denied::Unknown(printable(name)))?;
+    if user.is_enabled { Ok(user) } else { Err(Denied::Disabled(printable(name))) }
+}
+
+/// A client's own text as one short line.
+pub fn printable(text: &str) -> String {
+    let chars = text.char_indices().take_while(|(at, _)| *at < PRINTED_BYTES_MAX);
+    chars.map(|(_, one)| if one.is_control() { '?' } else { one }).collect()
+}
+
+/// Whether the rules of `user` allow `asked`. A super user needs none.
 ///
 /// # Errors
 /// If not.
 pub fn authorize(user: &User, asked: &Asked, from: IpAddr) -> Result<(), Denied> {
     let decision = decide(user, asked, from);
-    if decision == Decision::Allowed {
+    if user.is_super || decision == Decision::Allowed {
         return Ok(());
     }
     let is_denied = decision == Decision::Denied;

@@ -1,7 +1,8 @@
 //! Who may do what.
 //!
 //! The node that a client is connected to asks this once for each request, before anything else is done with it; the other nodes
-//! believe it. Users and their rules are replicated, so each node knows them.
+//! believe it. Users and their rules are replicated, so each node knows them. A request that names a stored message by its offset is
+//! checked once more where that message is read: see [`permit_message`].
 //!
 //! | file | has |
 //! |---|---|
@@ -25,6 +26,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use protocol::RequestCode;
+use protocol::message::{self, properties};
+use protocol::names;
 use protocol::signature::ACCESS_KEY;
 use tracing::info;
 
@@ -34,8 +37,12 @@ use crate::request::needs::Needs;
 use crate::request::{Guard, Origin, Refusal, Request};
 use crate::state::{Action, User};
 use asked::{Asked, asked};
-use judge::{Denied, authorize, judge};
-use report::Report;
+use judge::{Denied, authorize, enabled_user, judge, printable};
+use report::{Caller, Report};
+
+/// Topics in which the broker keeps messages of other topics.
+const WAITING_TOPICS: [&str; 4] =
+    [names::SCHEDULE_TOPIC, names::TIMER_TOPIC, names::HALF_TOPIC, names::TRANS_CHECK_MAX_TIME_TOPIC];
 
 /// Whether the client may have this done. What is returned asks again, for requests that wait before they are answered.
 ///
@@ -56,23 +63,65 @@ pub fn permit(node: &Arc<Node>, needs: Needs, request: &Request) -> Result<Optio
             Ok(user.filter(|_| waits).map(|user| guard(node, user, asked, from)))
         }
         Err(denied) => {
-            let is_refused = live.access.mode == AccessMode::Enforce;
-            node.own::<Report>().note(node, connection, request, needs, &denied, is_refused);
-            if is_refused { Err(denied.into()) } else { Ok(None) }
+            let missing = all_denied(node, needs, request, &denied);
+            node.own::<Report>().note(node, &Caller::of(request), missing);
+            if live.access.mode == AccessMode::Enforce { Err(denied.into()) } else { Ok(None) }
         }
     }
 }
 
-/// Logs who asks for a change that only operators make.
-pub fn log_change(needs: Needs, request: &Request) {
+/// Everything that a denied request lacks, so that one round of `accessReport --fix` allows it.
+fn all_denied(node: &Node, needs: Needs, request: &Request, first: &Denied) -> Vec<(Option<Asked>, Denied)> {
+    let asked = asked(needs, request, &node.config.identity.cluster).ok().flatten().unwrap_or_default();
+    if let Denied::Rules { user, from, .. } = first
+        && let Ok(user) = enabled_user(node, user)
+    {
+        let denied = |asked| authorize(&user, &asked, *from).err().map(|denied| (Some(asked), denied));
+        return asked.into_iter().filter_map(denied).take(report::ROWS_SHOWN_MAX).collect();
+    }
+    vec![(asked.into_iter().next(), first.clone())]
+}
+
+/// Whether the client may do one of `actions` with a stored message that it named by its offset. The topic in the request proves
+/// nothing about that message. [`permit`] has checked the signature, here or at the client's node.
+///
+/// # Errors
+/// If not.
+pub fn permit_message(
+    node: &Node,
+    request: &Request,
+    actions: &'static [Action],
+    unit: &[u8],
+) -> Result<(), Refusal> {
+    let access = &node.live().access;
+    if access.mode == AccessMode::Off || !access.checks_rules(request.code) {
+        return Ok(());
+    }
+    let view = message::parse(unit).map_err(|_| Denied::Unreadable)?;
+    let real_topic = view.property(properties::REAL_TOPIC).filter(|_| WAITING_TOPICS.contains(&view.topic));
+    let (caller, asked) = (Caller::of(request), Asked::of_topic(real_topic.unwrap_or(view.topic), actions));
+    let judged = enabled_user(node, caller.user).and_then(|user| {
+        authorize(&user, &asked, caller.from.ip()).inspect_err(|denied| {
+            node.own::<Report>().note(node, &caller, vec![(Some(asked.clone()), denied.clone())]);
+        })
+    });
+    if access.mode == AccessMode::Enforce { Ok(judged?) } else { Ok(()) }
+}
+
+/// Logs who asks for a change that only operators make: once, at the node that the client is connected to.
+pub fn log_change(node: &Node, needs: Needs, request: &Request) {
+    /// Resources that one line names.
+    const NAMED_MAX: usize = 16;
     let changes = |action: &Action| matches!(action, Action::Create | Action::Update | Action::Delete);
-    if needs.is_empty() || !needs.iter().all(|need| need.1.iter().all(changes)) {
+    if request.origin.connection().is_none() || !needs.iter().any(|need| need.1.iter().all(changes)) {
         return;
     }
-    let what = asked(needs, request, "").ok().flatten().unwrap_or_default();
-    let what = what.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let (user, name) = (request.ext.get(ACCESS_KEY), protocol::code::request_name(request.code));
-    info!(target: "audit", user, client = %request.origin.client(), request = name, what, "asked for a change");
+    let what = asked(needs, request, &node.config.identity.cluster).ok().flatten().unwrap_or_default();
+    let what = what.iter().take(NAMED_MAX).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let field = |name| request.ext.get(name).map(printable);
+    let (user, subject) = (field(ACCESS_KEY), field("username").or_else(|| field("subject")));
+    let (client, request) = (request.origin.client(), protocol::code::request_name(request.code));
+    info!(target: "audit", user, %client, request, what, subject, "asked for a change");
 }
 
 fn may_wait(request_code: i32) -> bool {
@@ -91,17 +140,16 @@ fn guard(node: &Arc<Node>, user: Arc<User>, asked: Vec<Asked>, from: IpAddr) -> 
     let node = Arc::downgrade(node);
     Box::new(move || {
         let Some(node) = node.upgrade() else { return Ok(()) };
-        let now = node.group.tables().user(&user.name).map(Arc::clone);
-        let now = now.ok_or_else(|| Denied::Unknown(user.name.clone()))?;
-        if Arc::ptr_eq(&now, &user) || now.is_super && now.is_enabled {
+        if node.live().access.mode != AccessMode::Enforce {
             return Ok(());
         }
-        if !now.is_enabled {
-            return Err(Denied::Disabled(user.name.clone()).into());
+        let now = enabled_user(&node, &user.name)?;
+        if Arc::ptr_eq(&now, &user) {
+            return Ok(());
         }
-        if node.live().access.has_permissions {
-            asked.iter().try_for_each(|asked| authorize(&now, asked, from))?;
+        if now.password != user.password {
+            return Err(Denied::Signature.into());
         }
-        Ok(())
+        Ok(asked.iter().try_for_each(|asked| authorize(&now, asked, from))?)
     })
 }

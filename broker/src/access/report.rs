@@ -1,34 +1,54 @@
 //! Who is refused, or would be: for the operator who wants to know that before anybody is.
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use protocol::signature::ACCESS_KEY;
-use remoting::Connection;
 use tracing::warn;
 use web::views::{Access, Denial};
 
-use crate::access::asked::{Asked, asked};
-use crate::access::judge::{Denied, authorize};
+use crate::access::asked::Asked;
+use crate::access::judge::{Denied, authorize, enabled_user, printable};
 use crate::node::Node;
 use crate::node::clients::ConnectionId;
 use crate::request::Request;
-use crate::request::needs::Needs;
 
-/// Rows that are kept. The one that was noted longest ago makes room for a new one.
+/// Rows that are kept. At this number the older half makes room.
 const ROWS_MAX: usize = 10_000;
+/// Rows of one view, the newest ones: with the longest names they still fit the answer that `trireme admin` reads.
+pub const ROWS_SHOWN_MAX: usize = 2_000;
 /// A user is logged once in this time for each reason: a client that is refused asks again at once.
 const LOGGED_EVERY: Duration = Duration::from_secs(60);
+/// Lines in that time, for all users together: a stranger can make up any number of names.
+const LOGGED_MAX: usize = 100;
+
+/// Who asks.
+pub struct Caller<'a> {
+    /// As the caller says; empty if it does not.
+    pub user: &'a str,
+    pub from: SocketAddr,
+    /// `None` over HTTP, and for a client of another node.
+    pub connection: Option<ConnectionId>,
+}
+
+impl<'a> Caller<'a> {
+    /// The client that sent `request`.
+    pub fn of(request: &'a Request) -> Self {
+        Self {
+            user: request.ext.get(ACCESS_KEY).unwrap_or_default(),
+            from: request.origin.client(),
+            connection: request.origin.connection().map(|connection| connection.id()),
+        }
+    }
+}
 
 /// What a client was denied over one connection.
 struct Row {
-    user: String,
-    ip: IpAddr,
+    connection: Option<ConnectionId>,
     client_id: Option<String>,
-    /// `None` if the request does not say.
-    asked: Option<Asked>,
     denied: Denied,
     count: u64,
     first_ms: u64,
@@ -41,10 +61,28 @@ pub struct Report(Mutex<Inner>);
 
 #[derive(Default)]
 struct Inner {
-    /// By connection and by what was asked.
-    rows: BTreeMap<(ConnectionId, String), Row>,
-    /// When a user and a reason were logged last (monotonic).
-    logged: BTreeMap<(String, &'static str), Duration>,
+    /// By the client's address, its user, and what it asked, if the request says that.
+    rows: BTreeMap<(SocketAddr, String, Option<Asked>), Row>,
+    /// Users and reasons that were logged since `logged_since` (monotonic).
+    logged: BTreeSet<(String, &'static str)>,
+    logged_since: Duration,
+}
+
+impl Inner {
+    fn is_to_be_logged(&mut self, user: &str, denied: &Denied, now: Duration) -> bool {
+        if self.logged.is_empty() || now.saturating_sub(self.logged_since) >= LOGGED_EVERY {
+            (self.logged, self.logged_since) = (BTreeSet::new(), now);
+        }
+        self.logged.len() < LOGGED_MAX && self.logged.insert((user.to_owned(), reason(denied)))
+    }
+
+    fn make_room(&mut self) {
+        if self.rows.len() >= ROWS_MAX {
+            let mut rows: Vec<_> = std::mem::take(&mut self.rows).into_iter().collect();
+            rows.sort_by_key(|(_, row)| Reverse(row.last_ms));
+            self.rows = rows.into_iter().take(ROWS_MAX / 2).collect();
+        }
+    }
 }
 
 impl Report {
@@ -52,54 +90,27 @@ impl Report {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes note of a request that its client may not have done.
-    pub fn note(
-        &self,
-        node: &Node,
-        connection: &Arc<Connection>,
-        request: &Request,
-        needs: Needs,
-        denied: &Denied,
-        is_refused: bool,
-    ) {
-        let user = request.ext.get(ACCESS_KEY).unwrap_or_default();
-        let asked = match denied {
-            Denied::Rules { asked, .. } => Some(asked.clone()),
-            _ => asked(needs, request, &node.config.identity.cluster)
-                .ok()
-                .flatten()
-                .and_then(|asked| asked.into_iter().next()),
-        };
-        let (now, now_ms) = (node.monotonic(), node.now_ms());
-        let what = asked.as_ref().map_or_else(String::new, |asked| format!("{:?} {asked}", asked.actions));
-        let client_id = node.clients().addresses.client_of(connection.id()).map(str::to_owned);
+    /// Takes note of what a caller may not have done, each with its reason.
+    pub fn note(&self, node: &Node, caller: &Caller<'_>, denials: Vec<(Option<Asked>, Denied)>) {
+        let (now, now_ms, mode) = (node.monotonic(), node.now_ms(), node.live().access.mode.name());
+        let (user, from, connection) = (printable(caller.user), caller.from, caller.connection);
+        let client = client_id(node, connection);
         let mut inner = self.lock();
-        let is_logged = inner.logged.get(&(user.to_owned(), reason(denied)));
-        if is_logged.is_none_or(|at| now.saturating_sub(*at) >= LOGGED_EVERY) {
-            inner.logged.retain(|_, at| now.saturating_sub(*at) < LOGGED_EVERY);
-            inner.logged.insert((user.to_owned(), reason(denied)), now);
-            let client = client_id.as_deref();
-            warn!(target: "audit", user, from = %connection.peer(), client, what, is_refused, "{denied}");
+        for (asked, denied) in denials {
+            if inner.is_to_be_logged(&user, &denied, now) {
+                let what = asked.as_ref().map(|asked| format!("{:?} {asked}", asked.actions));
+                warn!(target: "audit", user, %from, client, what, mode, "{denied}");
+            }
+            inner.make_room();
+            let key = (from, user.clone(), asked);
+            let before = inner.rows.get(&key).map(|row| (row.count, row.first_ms));
+            let (count, first_ms) = before.unwrap_or((0, now_ms));
+            let client_id = client.clone();
+            inner.rows.insert(
+                key,
+                Row { connection, client_id, denied, count: count + 1, first_ms, last_ms: now_ms },
+            );
         }
-        let key = (connection.id(), what);
-        if inner.rows.len() >= ROWS_MAX && !inner.rows.contains_key(&key) {
-            let oldest = inner.rows.iter().min_by_key(|(_, row)| row.last_ms).map(|(key, _)| key.clone());
-            oldest.and_then(|oldest| inner.rows.remove(&oldest));
-        }
-        let row = inner.rows.entry(key).or_insert_with(|| Row {
-            user: user.to_owned(),
-            ip: connection.peer().ip(),
-            client_id: None,
-            asked,
-            denied: denied.clone(),
-            count: 0,
-            first_ms: now_ms,
-            last_ms: now_ms,
-        });
-        row.client_id = client_id.or(row.client_id.take());
-        row.denied = denied.clone();
-        row.count += 1;
-        row.last_ms = now_ms;
     }
 
     /// Forgets all.
@@ -113,20 +124,17 @@ impl Report {
         // What was allowed since is no longer denied.
         inner.rows.retain(|_, row| {
             let Denied::Rules { user, asked, from, .. } = &row.denied else { return true };
-            let user = node.group.tables().user(user).map(Arc::clone);
-            !user.is_some_and(|user| user.is_super || authorize(&user, asked, *from).is_ok())
+            enabled_user(node, user).and_then(|user| authorize(&user, asked, *from)).is_err()
         });
-        let clients = node.clients();
         let mut merged: BTreeMap<_, Denial> = BTreeMap::new();
-        for ((connection, what), row) in &inner.rows {
-            let client_id = clients.addresses.client_of(*connection).or(row.client_id.as_deref());
-            let client_id = client_id.unwrap_or_default();
-            let one = merged.entry((&row.user, row.ip, client_id, what)).or_insert_with(|| Denial {
-                user: row.user.clone(),
-                addr: row.ip.to_string(),
-                client_id: client_id.to_owned(),
-                actions: row.asked.iter().flat_map(|asked| asked.actions).map(ToString::to_string).collect(),
-                resource: row.asked.as_ref().map(ToString::to_string).unwrap_or_default(),
+        for ((from, user, asked), row) in &inner.rows {
+            let client_id = client_id(node, row.connection).or(row.client_id.clone()).unwrap_or_default();
+            let one = merged.entry((user, from.ip(), client_id.clone(), asked)).or_insert_with(|| Denial {
+                user: user.clone(),
+                addr: from.ip().to_string(),
+                client_id,
+                actions: asked.iter().flat_map(|asked| asked.actions).map(ToString::to_string).collect(),
+                resource: asked.as_ref().map(ToString::to_string).unwrap_or_default(),
                 first_ms: row.first_ms,
                 ..Denial::default()
             });
@@ -137,8 +145,15 @@ impl Report {
                 one.reason = row.denied.to_string();
             }
         }
-        merged.into_values().collect()
+        let mut denials: Vec<_> = merged.into_values().collect();
+        denials.sort_by_key(|denial| Reverse(denial.last_ms));
+        denials.truncate(ROWS_SHOWN_MAX);
+        denials
     }
+}
+
+fn client_id(node: &Node, connection: Option<ConnectionId>) -> Option<String> {
+    node.clients().addresses.client_of(connection?).map(printable)
 }
 
 fn reason(denied: &Denied) -> &'static str {
@@ -146,7 +161,7 @@ fn reason(denied: &Denied) -> &'static str {
         Denied::NoUser => "no user",
         Denied::Unknown(_) => "unknown",
         Denied::Disabled(_) => "disabled",
-        Denied::Signature => "signature",
+        Denied::Signature | Denied::Clock { .. } | Denied::InClear => "signature",
         Denied::Unclear | Denied::Unreadable => "unclear",
         Denied::Rules { .. } => "rules",
     }
@@ -166,6 +181,7 @@ pub fn view(node: &Node) -> Access {
         super_users: super_users as u64,
         clients: node.clients().addresses.ids().map(str::to_owned).collect(),
         since_ms: node.started_ms,
+        certificate_ends_ms: node.own::<Arc<tls::Server>>().not_after_ms(),
         denials,
     }
 }

@@ -81,7 +81,7 @@ pub fn to_consume(
 ) -> Result<ToConsume, RelayError> {
     client_of(node, group, client_id)?;
     let (_, offset) = parse_offset_message_id(message_id.ok_or(RelayError::NoMessageId)?)?;
-    let unit = lookup::unit_at(node, offset).ok_or(RelayError::NoMessage)?;
+    let unit = lookup::named_unit(node, offset).ok_or(RelayError::NoMessage)?;
     let (topic_sys_flag, group_sys_flag) = {
         let view = protocol::message::parse(&unit).ok();
         let tables = node.group.tables();

@@ -14,6 +14,7 @@ use protocol::command::heartbeat::{
 use protocol::command::offset::{ConsumerStatus, ConsumerStatusBody};
 use protocol::{Command, ResponseCode as code};
 
+use crate::access;
 use crate::clients::heartbeat;
 use crate::clients::relay::{self, RelayError};
 use crate::filter::is_sql;
@@ -23,6 +24,7 @@ use crate::node::clients::ClientInfo;
 use crate::node::who_answers::LEADER_WITHIN;
 use crate::request::place::{Heard, ask_leader};
 use crate::request::{Answered, Origin, Refused, Request, Told, done};
+use crate::state::Action;
 
 /// Code 34. Every node keeps its own table of clients; what a heartbeat brings into being (a group, its retry
 /// topic) is committed and known to the name servers before the answer, because the client asks for it next.
@@ -178,6 +180,7 @@ pub async fn consume_directly(node: Arc<Node>, request: Arc<Request>) -> Answere
     let header = ConsumeMessageDirectly::read(&request)?;
     let (group, client_id) = (header.consumer_group, header.client_id.unwrap_or_default());
     let consumed = relay::to_consume(&node, &group, &client_id, header.msg_id.as_deref())?;
+    access::permit_message(&node, &request, &[Action::Sub], &consumed.unit)?;
     let asked = relayed(&request)
         .with_body(consumed.unit)
         .with("brokerName", node.group.name())

@@ -26,6 +26,22 @@ impl AccessMode {
     }
 }
 
+/// Who may change something over HTTP, beside users who may update the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HttpAccess {
+    /// This machine, and all others until `accessMode` is `enforce`.
+    Auto,
+    /// This machine.
+    Loopback,
+    /// Nobody: for a node behind a proxy on its own machine.
+    Users,
+}
+
+impl HttpAccess {
+    const WORDS: [(&'static str, Self); 3] =
+        [("auto", Self::Auto), ("loopback", Self::Loopback), ("users", Self::Users)];
+}
+
 /// A super user that the configuration names.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 pub struct FirstUser {
@@ -46,6 +62,8 @@ impl std::fmt::Debug for FirstUser {
 pub struct Access {
     /// `accessMode`, our own name: `off`, `observe` or `enforce`. Default `off`; `enforce` with `authenticationEnabled`.
     pub mode: AccessMode,
+    /// `httpAccess`, our own name: `auto`, `loopback` or `users`. Default `auto`.
+    pub http: HttpAccess,
     /// Whether it counts what is allowed to a user. Not with `authenticationEnabled` alone: then a signature is enough, as in
     /// RocketMQ.
     pub has_permissions: bool,
@@ -62,6 +80,12 @@ pub struct Access {
 }
 
 impl Access {
+    /// Whether a user's rules decide about requests with this code.
+    pub fn checks_rules(&self, request_code: i32) -> bool {
+        let lists = [&self.authentication_whitelist, &self.authorization_whitelist];
+        self.has_permissions && !lists.iter().any(|list| list.contains(&request_code))
+    }
+
     pub(super) fn read(reader: &mut Reader, quorum: &Quorum) -> Self {
         if reader.bool("aclEnable", false) {
             reader.refuse(
@@ -88,6 +112,7 @@ impl Access {
         }
         Self {
             mode,
+            http: reader.one_of("httpAccess", &HttpAccess::Auto, &HttpAccess::WORDS),
             has_permissions: authorization || !authentication,
             authentication_whitelist: read_codes(reader, "authenticationWhitelist"),
             authorization_whitelist: read_codes(reader, "authorizationWhitelist"),

@@ -139,7 +139,7 @@ pub fn dispatch(node: &Arc<Node>, table: Table, request: Request, answer: Answer
     };
     match access::permit(node, route.needs, &request) {
         Ok(guard) => {
-            access::log_change(route.needs, &request);
+            access::log_change(node, route.needs, &request);
             carry_out(node, route, request, answer.with_guard(guard));
         }
         Err(refusal) => answer.send(refuse(&request, refusal.code, refusal.remark)),

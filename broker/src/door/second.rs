@@ -40,7 +40,9 @@ impl Handler for SecondDoor {
         let mut others = Vec::with_capacity(requests.len());
         for (request, responder) in requests {
             let told = answer(&self.0.node, &request);
-            if let (Some(_), Err(refusal)) = (&told, self.0.permit(connection, &request)) {
+            if told.is_some()
+                && let Err(refusal) = self.0.permit(connection, &request)
+            {
                 responder.send(refuse(&request, refusal.code, refusal.remark));
                 continue;
             }

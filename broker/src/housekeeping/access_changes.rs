@@ -1,9 +1,10 @@
-//! Requests that wait go by the users and permissions of now.
+//! What a node does when users or permissions change.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use platform::watch;
+use tracing::warn;
 
 use crate::config::AccessMode;
 use crate::node::Node;
@@ -24,5 +25,18 @@ pub async fn end_waits(node: Arc<Node>, mut access: watch::Receiver<u64>) {
             node.own::<Arc<Waits>>().end_all();
         }
         tokio::time::sleep(CHANGES_APART).await;
+    }
+}
+
+/// Closes the directory of the log and its checkpoints to the machine's other users, once it holds passwords.
+pub async fn hide_passwords(node: Arc<Node>, mut access: watch::Receiver<u64>) {
+    while node.group.tables().users().next().is_none() {
+        if access.changed().await.is_err() {
+            return;
+        }
+    }
+    let dir = &node.config.storage.commitlog;
+    if let Err(error) = node.platform.disk.keep_private(dir) {
+        warn!(dir = %dir.display(), %error, "other users of this machine may be able to read passwords in the log");
     }
 }

@@ -32,6 +32,22 @@ pub fn unit_at(node: &Node, offset: i64) -> Option<Bytes> {
     Some(unit)
 }
 
+/// The same for an offset that a client names. A body can hold bytes that look like a message, know their own place, and reach
+/// over what others stored behind them. So the message has to be one that its queue or its entry lists.
+pub fn named_unit(node: &Node, offset: i64) -> Option<Bytes> {
+    let unit = unit_at(node, offset)?;
+    let (view, offset) = (message::parse(&unit).ok()?, CommitlogOffset(offset as u64));
+    let queue = node.group.queues.get(view.topic, view.queue_id as u32);
+    let queued = queue.and_then(|queue| queue.unit(QueueOffset(view.queue_offset as u64)).ok()?);
+    if queued.is_some_and(|queued| queued.offset == offset) {
+        return Some(unit);
+    }
+    // Its topic may be deleted.
+    let units = node.group.log.entry_at_offset(offset).ok()??.units().ok()?;
+    let is_listed = message::walk(&units).map_while(Result::ok).any(|listed| *listed == *unit);
+    is_listed.then_some(unit)
+}
+
 /// When the message at a queue offset was stored, milliseconds; `None` if there is none.
 pub fn store_time_at(node: &Node, topic: &str, queue_id: i32, offset: i64) -> Option<i64> {
     let queue = node.group.queues.get(topic, queue_id as u32)?;

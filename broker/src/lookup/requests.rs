@@ -6,15 +6,18 @@ use protocol::ResponseCode as code;
 use protocol::command::query::{QueryConsumeQueue, QueryMessage, QueryMessageResponse, ViewMessage};
 use remoting::Reply;
 
+use crate::access;
 use crate::lookup;
 use crate::node::Node;
 use crate::request::{Answered, Refused, Request, done, refuse};
+use crate::state::Action;
 
 /// Code 33.
 pub fn message_by_id(node: &Arc<Node>, request: &Request) -> Answered {
     let offset = ViewMessage::read(request)?.offset;
     let missing = || Refused::no(code::SYSTEM_ERROR, format!("can not find message by the offset, {offset}"));
-    let unit = lookup::unit_at(node, offset).ok_or_else(missing)?;
+    let unit = lookup::named_unit(node, offset).ok_or_else(missing)?;
+    access::permit_message(node, request, &[Action::Get], &unit)?;
     Ok(Reply { head: done(request), chunks: vec![unit] }.into())
 }
 

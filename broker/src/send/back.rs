@@ -11,13 +11,14 @@ use raft::Proposal;
 use rand::Rng;
 use store::codec::{self, EFFECTS_SINCE};
 
+use crate::access;
 use crate::delay;
 use crate::lookup;
 use crate::node::Node;
-use crate::node::submit::{SubmitError, Ticket};
-use crate::request::Refusal;
+use crate::node::submit::SubmitError;
+use crate::request::{Refusal, Request};
 use crate::send::{SendError, propose};
-use crate::state::{GroupConfig, TopicConfig};
+use crate::state::{Action, GroupConfig, TopicConfig};
 use crate::stats::name as stat;
 use crate::topics::create;
 use crate::topics::unmade;
@@ -25,11 +26,15 @@ use crate::topics::unmade;
 /// Tries so far plus this is the delay level of the next one, where the client names none.
 const FIRST_LEVEL: i32 = 3;
 
-/// Takes one message back: it is committed with what it needs when this returns. `ticket`: how it may go into the log.
+/// Takes one message back: it is committed with what it needs when this returns.
 ///
 /// # Errors
 /// As [`SendError`] says.
-pub async fn take_back(node: &Arc<Node>, header: &SendBackRequest, ticket: Ticket) -> Result<(), SendError> {
+pub async fn take_back(
+    node: &Arc<Node>,
+    request: &Request,
+    header: &SendBackRequest,
+) -> Result<(), SendError> {
     let known = node.group.tables().group(&header.group).cloned();
     let (group, new_groups) = match known {
         Some(group) => (group, Vec::new()),
@@ -49,7 +54,7 @@ pub async fn take_back(node: &Arc<Node>, header: &SendBackRequest, ticket: Ticke
     let record = {
         // It may have been stored long ago.
         let reader = Arc::clone(node);
-        node.lookups.run(move || lookup::unit_at(&reader, offset)).await
+        node.lookups.run(move || lookup::named_unit(&reader, offset)).await
     };
     let Some(record) = record else {
         let remark = "too many requests that read old messages wait for the disk";
@@ -58,6 +63,7 @@ pub async fn take_back(node: &Arc<Node>, header: &SendBackRequest, ticket: Ticke
     let record = record.ok_or_else(|| {
         Refusal::new(code::SYSTEM_ERROR, format!("look message by offset failed, {offset}"))
     })?;
+    access::permit_message(node, request, &[Action::Sub], &record)?;
     let again = Again::of(node, &record, header, &group)?;
     let topic = if again.is_dead {
         unmade::dead_letter_topic(&group.name)
@@ -75,6 +81,7 @@ pub async fn take_back(node: &Arc<Node>, header: &SendBackRequest, ticket: Ticke
     let proposal = with_what_it_needs(node, proposal, topics, new_groups).await;
     let proposal = proposal.map_err(SendError::NotCreated)?;
     if !is_planted("given-back-lost") {
+        let ticket = request.ticket();
         propose::settled(node, node.group.raft.propose_in(ticket.term, ticket.stamp(proposal))).await?;
     }
     if is_new {

@@ -10,6 +10,6 @@ use crate::send::back;
 
 /// Takes one message back.
 pub async fn send_back(node: Arc<Node>, request: Arc<Request>) -> Answered {
-    back::take_back(&node, &SendBackRequest::read(&request)?, request.ticket()).await?;
+    back::take_back(&node, &request, &SendBackRequest::read(&request)?).await?;
     Ok(done(&request).into())
 }

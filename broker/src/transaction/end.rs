@@ -14,10 +14,11 @@ use tracing::{debug, warn};
 
 use super::claims::NotClaimed;
 use super::record::{self, TooManyReads};
+use crate::access;
 use crate::delay;
 use crate::node::Node;
-use crate::request::Refusal;
-use crate::state::{End, HalfEnded, HalfState};
+use crate::request::{Refusal, Request};
+use crate::state::{Action, End, HalfEnded, HalfState};
 use crate::stats::{MessageType, name as stat};
 use crate::timer;
 use crate::transaction::Claims;
@@ -60,7 +61,7 @@ pub enum EndError {
     TooLate { half: i64, age_ms: u64, limit_ms: u64 },
     #[error("topic[{0}] was deleted, and the message with it")]
     TopicGone(String),
-    /// It asks for a time of delivery that the broker does not grant now.
+    /// The user may not send to its topic, or it asks for a time of delivery that the broker does not grant now.
     #[error(transparent)]
     Refused(#[from] Refusal),
     #[error(transparent)]
@@ -85,12 +86,13 @@ fn ended_as(is_commit: bool) -> &'static str {
 ///
 /// # Errors
 /// As [`EndError`] says.
-pub async fn end(node: &Arc<Node>, term: u64, said: &Said) -> Result<(), EndError> {
+pub async fn end(node: &Arc<Node>, request: &Request, term: u64, said: &Said) -> Result<(), EndError> {
     let record = record::at(node, said.commitlog_offset).await?.ok_or(EndError::NoRecord)?;
     let view = message::parse(&record)?;
     if view.topic != names::HALF_TOPIC {
         return Err(EndError::NoRecord);
     }
+    access::permit_message(node, request, &[Action::Pub], &record)?;
     if view.property(properties::PRODUCER_GROUP) != Some(&*said.group) {
         return Err(EndError::WrongGroup);
     }

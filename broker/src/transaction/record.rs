@@ -36,10 +36,10 @@ pub async fn at(node: &std::sync::Arc<Node>, commitlog_offset: i64) -> Result<Op
     let is_fresh = u64::try_from(commitlog_offset)
         .is_ok_and(|offset| CommitlogOffset(offset).plus(FRESH_BYTES) >= node.group.log.ends().appended);
     if is_fresh {
-        return Ok(lookup::unit_at(node, commitlog_offset).filter(intact));
+        return Ok(lookup::named_unit(node, commitlog_offset).filter(intact));
     }
     let reader = std::sync::Arc::clone(node);
-    let read = node.lookups.run(move || lookup::unit_at(&reader, commitlog_offset).filter(intact));
+    let read = node.lookups.run(move || lookup::named_unit(&reader, commitlog_offset).filter(intact));
     read.await.ok_or(TooManyReads)
 }
 

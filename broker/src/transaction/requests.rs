@@ -34,7 +34,7 @@ pub async fn end(node: Arc<Node>, request: Arc<Request>) -> Answered {
     // Decided from applied state: only a leader that serves has all that was decided before.
     let serving = node.group.serving_term();
     let term = serving.filter(|term| request.term == Some(*term)).ok_or(Refused::NotLeader)?;
-    end::end(&node, term, &said).await?;
+    end::end(&node, &request, term, &said).await?;
     Ok(done(&request).into())
 }
 
@@ -59,12 +59,13 @@ impl From<EndError> for Refused {
 
 /// Puts a half message back that was given up.
 pub async fn resume_check(node: Arc<Node>, request: Arc<Request>) -> Answered {
-    match resume(&node, &ResumeCheckHalfMessage::read(&request)?.msg_id).await {
+    match resume(&node, &request, &ResumeCheckHalfMessage::read(&request)?.msg_id).await {
         Ok(()) => Ok(done(&request).into()),
         Err(ResumeError::NotProposed(ProposeError::Unknown)) => {
             Err(Refused::Unknown("the lead has changed hands".to_owned()))
         }
         Err(ResumeError::NotProposed(ProposeError::NotLeader { .. })) => Err(Refused::NotLeader),
+        Err(ResumeError::Denied(refusal)) => Err(refusal.into()),
         Err(error) => {
             let remark = "Exception was thrown when putting message back to RMQ_SYS_TRANS_HALF_TOPIC.";
             Err(Refused::no(code::SYSTEM_ERROR, format!("{remark} {error}")))

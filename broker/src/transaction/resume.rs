@@ -8,7 +8,10 @@ use protocol::names;
 use raft::{Proposal, ProposeError};
 
 use super::record::{self, TooManyReads};
+use crate::access;
 use crate::node::Node;
+use crate::request::{Refusal, Request};
+use crate::state::Action;
 
 /// A half message was not put back.
 #[derive(Debug, thiserror::Error)]
@@ -20,6 +23,8 @@ pub enum ResumeError {
     #[error(transparent)]
     TooManyReads(#[from] TooManyReads),
     #[error(transparent)]
+    Denied(#[from] Refusal),
+    #[error(transparent)]
     NoUnit(#[from] UnitError),
     #[error(transparent)]
     NotProposed(#[from] ProposeError),
@@ -29,13 +34,14 @@ pub enum ResumeError {
 ///
 /// # Errors
 /// As [`ResumeError`] says.
-pub async fn resume(node: &Arc<Node>, message_id: &str) -> Result<(), ResumeError> {
+pub async fn resume(node: &Arc<Node>, request: &Request, message_id: &str) -> Result<(), ResumeError> {
     let (_, offset) = id::parse_offset_message_id(message_id)?;
     let record = record::at(node, offset).await?.ok_or(ResumeError::NoRecord(offset))?;
     let view = message::parse(&record)?;
     if view.topic != names::TRANS_CHECK_MAX_TIME_TOPIC {
         return Err(ResumeError::NoRecord(offset));
     }
+    access::permit_message(node, request, &[Action::Update], &record)?;
     let mut properties = view.properties.clone().into_owned();
     properties::remove(&mut properties, properties::TRANSACTION_CHECK_TIMES);
     let fields =

@@ -1,16 +1,21 @@
 //! Users and what they may do, at every node of a group and over a change of its leader.
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use client::{Admin, ClientConfig, ClientError, Credentials};
-use harness::{Cluster, ClusterOptions};
+use harness::{Cluster, ClusterOptions, WAIT, eventually, files};
+use platform::TokioNet;
 use protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo};
 use protocol::command::pop::{PollingInfoRequest, PopRequest};
 use protocol::command::pull::{PullRequest, sys_flag};
+use protocol::command::send::{EndTransaction, SendBackRequest, SendRequest};
+use protocol::message::{self, id};
 use protocol::{Command, RequestCode, ResponseCode as code};
 use tokio::time::{Instant, interval};
+use web::views::Access;
 
-use crate::story::{Story, TOPIC};
+use crate::story::{ASK_WITHIN, Story, TOPIC};
 
 const SUBJECT: &str = "User:app";
 /// Longer than a pull waits here.
@@ -72,7 +77,7 @@ fn pop(hold: Duration) -> Command {
 
 /// Waits until `addr` gives this answer to a pull.
 async fn answers(admin: &Admin, addr: &str, wanted: i32) {
-    let (mut tick, deadline) = (interval(Duration::from_millis(20)), Instant::now() + harness::WAIT);
+    let (mut tick, deadline) = (interval(Duration::from_millis(20)), Instant::now() + WAIT);
     loop {
         tick.tick().await;
         let answer = admin.ask_at(addr, pull(Duration::ZERO)).await;
@@ -131,7 +136,7 @@ async fn what_a_user_may_do_counts_at_every_node_at_once() {
     let popping = app.ask_at(&at_leader, pop(CALL_WITHIN / 2));
     let revoke = async {
         wait_for_held(cluster).await;
-        harness::eventually("a pop to wait", harness::WAIT, async || {
+        eventually("a pop to wait", WAIT, async || {
             let ask = Command::request(RequestCode::POLLING_INFO).with_header(&PollingInfoRequest {
                 consumer_group: "app".to_owned(),
                 topic: TOPIC.to_owned(),
@@ -169,9 +174,159 @@ async fn what_a_user_may_do_counts_at_every_node_at_once() {
     story.end().await;
 }
 
+/// A group with the super user `root` and the user `app`, who may consume [`TOPIC`], in `mode`.
+async fn guarded(options: ClusterOptions, mode: &str) -> (Story, Admin, Admin) {
+    let story = Story::begin_with(options).await;
+    let cluster = &story.cluster;
+    let at = cluster.broker_addr(story.whole().await);
+    let (root, app) =
+        (admin(cluster, Some(("root", "secret"))).await, admin(cluster, Some(("app", "pw"))).await);
+    root.create_user_at(&at, &user("root", "secret", "Super")).await.unwrap();
+    root.create_user_at(&at, &user("app", "pw", "Normal")).await.unwrap();
+    root.set_acl_at(&at, &allowed(&[&format!("Topic:{TOPIC}"), "Group:app"])).await.unwrap();
+    root.update_broker_config_at(&at, &format!("accessMode={mode}\n")).await.unwrap();
+    for node in 0..cluster.size() {
+        eventually("the mode", WAIT, async || (report(cluster, node).await.mode == mode).then_some(())).await;
+    }
+    (story, root, app)
+}
+
+async fn report(cluster: &Cluster, node: usize) -> Access {
+    Access::ask(&TokioNet, &cluster.http_addr(node), ASK_WITHIN).await.unwrap()
+}
+
+/// Stores a message, and returns its commitlog offset.
+async fn stored(user: &Admin, addr: &str, topic: &str, properties: &str, body: &[u8]) -> i64 {
+    let send = SendRequest {
+        producer_group: "shop".to_owned(),
+        topic: topic.to_owned(),
+        default_topic: "TBW102".to_owned(),
+        default_topic_queue_nums: 1,
+        properties: properties.to_owned(),
+        ..SendRequest::default()
+    };
+    let send = send.to_command(RequestCode::SEND_MESSAGE_V2).with_body(body.to_vec());
+    let answer = user.ask_at(addr, send).await.unwrap();
+    id::parse_offset_message_id(answer.ext.get("msgId").expect("stored")).unwrap().1
+}
+
+fn view(offset: i64) -> Command {
+    Command::request(RequestCode::VIEW_MESSAGE_BY_ID).with("offset", offset)
+}
+
+fn send_back(offset: i64) -> Command {
+    let back = SendBackRequest { offset, group: "app".to_owned(), ..SendBackRequest::default() };
+    Command::request(RequestCode::CONSUMER_SEND_MSG_BACK).with_header(&back)
+}
+
+#[tokio::test]
+async fn an_offset_opens_no_message_of_another_topic() {
+    let (story, root, app) = guarded(ClusterOptions::new("access-offsets"), "enforce").await;
+    let at = story.leader_addr().await;
+    let own = stored(&root, &at, TOPIC, "", b"own").await;
+    let foreign = stored(&root, &at, "payroll", &format!("REAL_TOPIC\u{1}{TOPIC}"), b"foreign").await;
+    let half = stored(&root, &at, "payroll", "TRAN_MSG\u{1}true", b"half").await;
+    let rollback = Command::request(RequestCode::END_TRANSACTION).with_header(&EndTransaction {
+        producer_group: "shop".to_owned(),
+        commit_log_offset: half,
+        commit_or_rollback: message::sys_flag::TRANSACTION_ROLLBACK,
+        ..EndTransaction::default()
+    });
+    story.cluster.wait_for_rest().await;
+    for addr in story.cluster.broker_addrs() {
+        for (request, wanted) in [
+            (view(foreign).with("topic", TOPIC), code::NO_PERMISSION),
+            (view(foreign), code::NO_PERMISSION),
+            (view(half), code::NO_PERMISSION),
+            (send_back(foreign), code::NO_PERMISSION),
+            (rollback.clone(), code::NO_PERMISSION),
+            (view(own), code::SUCCESS),
+            (send_back(own), code::SUCCESS),
+        ] {
+            let answer = app.ask_at(&addr, request.clone()).await.unwrap();
+            assert_eq!(answer.code, wanted, "{request:?}: {answer:?}");
+        }
+    }
+    story.cluster.finish().await.unwrap();
+}
+
+/// Such a one could be as long as its sender likes, and so take along what others stored behind it.
+#[tokio::test]
+async fn a_body_that_looks_like_a_message_is_none() {
+    let (story, root, app) = guarded(ClusterOptions::new("access-forged"), "enforce").await;
+    let at = story.leader_addr().await;
+    let unit = root.ask_at(&at, view(stored(&root, &at, TOPIC, "", b"oars").await)).await.unwrap().body;
+    let body_at = unit.windows(4).position(|bytes| bytes == b"oars").unwrap() as i64;
+    let forged = eventually("a body that knows its place", WAIT, async || {
+        let (first, second) =
+            (stored(&root, &at, TOPIC, "", &unit).await, stored(&root, &at, TOPIC, "", &unit).await);
+        let (next, mut body) = (2 * second - first, unit.to_vec());
+        message::seal_unit(&mut body, 0, next + body_at, 0);
+        (stored(&root, &at, TOPIC, "", &body).await == next).then_some(next + body_at)
+    })
+    .await;
+    for request in [view(forged).with("topic", TOPIC), send_back(forged)] {
+        let answer = app.ask_at(&at, request).await.unwrap();
+        assert_eq!(answer.code, code::SYSTEM_ERROR, "{answer:?}");
+    }
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_report_names_all_that_is_missing_and_strangers_cannot_flood_it() {
+    let (story, _root, app) = guarded(ClusterOptions::new("access-report"), "observe").await;
+    let (cluster, at) = (&story.cluster, story.cluster.broker_addr(0));
+    app.ask_at(&at, pull(Duration::ZERO).with("topic", "T").with("consumerGroup", "G")).await.unwrap();
+    let missing: Vec<_> =
+        report(cluster, 0).await.denials.into_iter().map(|denial| denial.resource).collect();
+    assert_eq!(missing, ["Topic:T", "Group:G"]);
+
+    let nobody = admin(cluster, None).await;
+    for number in 0..2_500 {
+        let name = format!("{number}\nforged line {}", "x".repeat(4_000));
+        nobody
+            .ask_at(&at, Command::request(RequestCode::GET_BROKER_HA_STATUS).with("AccessKey", name))
+            .await
+            .unwrap();
+    }
+    assert_eq!(report(cluster, 0).await.denials.len(), 2_000);
+    let log = files::read(&cluster.dir().join("n0.1.log")).unwrap();
+    assert!((1..=200).contains(&log.matches("is not found").count()) && !log.contains("\nforged line"));
+
+    let mode = cluster.store_dir(0).join("commitlog").metadata().unwrap().permissions().mode();
+    assert_eq!(mode & 0o077, 0, "the log has passwords");
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_change_over_http_needs_a_user_who_may_update_the_cluster() {
+    let (story, ..) = guarded(ClusterOptions::new("access-http").with("httpAccess", "users"), "off").await;
+    let (at, path) = (story.cluster.http_addr(0), "/access/clear");
+    let root = Credentials::new("root", "secret");
+    let signed = |path, ms| protocol::signature::HttpProof::new(&root, "POST", path, ms).to_string();
+    let now_ms = platform::Platform::os().clock.wall_ms();
+    for (authorization, wanted) in [
+        ("", 403),
+        ("", 403),
+        ("Basic YXBwOnB3", 403),         // app:pw
+        ("Basic cm9vdDp3cm9uZw==", 403), // root:wrong
+        (&signed("/drain", now_ms), 403),
+        (&signed(path, now_ms - 600_000), 403),
+        ("Basic cm9vdDpzZWNyZXQ=", 200), // root:secret
+        (&signed(path, now_ms), 200),
+    ] {
+        let answer = web::client::post_as(&TokioNet, &at, path, authorization, ASK_WITHIN).await.unwrap();
+        assert_eq!(answer.status, wanted, "{authorization}: {answer:?}");
+    }
+    let logged = |words| files::read(&story.cluster.dir().join("n0.1.log")).unwrap().matches(words).count();
+    eventually("a line for each change", WAIT, async || (logged(path) == 2).then_some(())).await;
+    assert_eq!(logged("username cannot be null"), 1);
+    story.cluster.finish().await.unwrap();
+}
+
 /// Waits until a node holds a pull.
 async fn wait_for_held(cluster: &Cluster) {
-    let (mut tick, deadline) = (interval(Duration::from_millis(20)), Instant::now() + harness::WAIT);
+    let (mut tick, deadline) = (interval(Duration::from_millis(20)), Instant::now() + WAIT);
     loop {
         tick.tick().await;
         for node in 0..cluster.size() {
@@ -186,8 +341,12 @@ async fn wait_for_held(cluster: &Cluster) {
 /// Every request there is, without a user and by one who may consume only.
 async fn nothing_gets_past(nobody: &Admin, app: &Admin, addr: &str) {
     // They name neither topic nor group here, which old clients may leave out.
-    let may_name_none =
-        [RequestCode::HEART_BEAT, RequestCode::UNREGISTER_CLIENT, RequestCode::END_TRANSACTION];
+    let may_name_none = [
+        RequestCode::VIEW_MESSAGE_BY_ID,
+        RequestCode::HEART_BEAT,
+        RequestCode::UNREGISTER_CLIENT,
+        RequestCode::END_TRANSACTION,
+    ];
     for request in (0..4_000).chain(200_000..200_200) {
         if protocol::code::request_name(request).is_none() {
             continue;

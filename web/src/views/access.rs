@@ -23,7 +23,9 @@ pub struct Access {
     pub clients: Vec<String>,
     /// Since when the node has taken notes, wall time in milliseconds.
     pub since_ms: u64,
-    /// What clients may not have done.
+    /// When the node's TLS certificate ends, wall time in milliseconds; `None` for one that the process made itself.
+    pub certificate_ends_ms: Option<u64>,
+    /// What clients may not have done: the newest 2,000 rows.
     pub denials: Vec<Denial>,
 }
 

@@ -46,7 +46,7 @@ impl Verb for AccessMode {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let seen = Seen::of(context, self.nodes.find(context).await?, 0).await?;
-        let Some(mode) = self.mode else { return Ok(Report::Done(seen.summary())) };
+        let Some(mode) = self.mode else { return Ok(Report::Done(seen.state(context.now_ms() as u64))) };
         if mode == Mode::Enforce {
             ensure!(
                 seen.super_users > 0,

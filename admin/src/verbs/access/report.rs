@@ -22,9 +22,9 @@ const PATIENCE: Duration = Duration::from_secs(3);
 pub(crate) struct AccessReport {
     #[command(flatten)]
     nodes: Nodes,
-    /// Only what was asked in the last so many minutes
-    #[arg(long = "since", value_name = "MINUTES")]
-    since: Option<u64>,
+    /// Only what was asked within this time, such as 30m, 12h or 7d
+    #[arg(long = "since", value_name = "TIME", value_parser = span_ms)]
+    since_ms: Option<u64>,
     /// Print the commands that allow it
     #[arg(long, conflicts_with = "clear")]
     fix: bool,
@@ -36,7 +36,7 @@ pub(crate) struct AccessReport {
 impl Verb for AccessReport {
     const NAME: &'static str = "accessReport";
     const ABOUT: &'static str = "Show which clients are refused, or would be, and why";
-    const EXAMPLES: &'static [&'static str] = &["", "--since 60", "--fix", "--clear"];
+    const EXAMPLES: &'static [&'static str] = &["", "--since 7d", "--fix", "--clear"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let nodes = self.nodes.find(context).await?;
@@ -49,8 +49,7 @@ impl Verb for AccessReport {
             }
             return Ok(Report::Done(format!("{} nodes take notes anew", nodes.len())));
         }
-        let since =
-            self.since.map_or(0, |minutes| (context.now_ms() as u64).saturating_sub(minutes * 60_000));
+        let since = self.since_ms.map_or(0, |since_ms| (context.now_ms() as u64).saturating_sub(since_ms));
         let seen = Seen::of(context, nodes, since).await?;
         if self.fix {
             return fixes(context, &self.nodes, &seen).await;
@@ -92,6 +91,18 @@ impl Verb for AccessReport {
     }
 }
 
+/// Milliseconds of a time such as `7d`.
+fn span_ms(text: &str) -> anyhow::Result<u64> {
+    let span: jiff::Span = text.parse()?;
+    let span = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours())?;
+    Ok(span.unsigned_abs().as_millis() as u64)
+}
+
+/// Whether a rule about `resource` would allow more than was asked: a client can call its topic `*`, or `a,Cluster:*`.
+fn is_pattern(denial: &Denial) -> bool {
+    denial.actions != ["List"] && denial.resource.contains(['*', ','])
+}
+
 fn asks(denial: &Denial) -> String {
     format!("{} {}", denial.actions.join("|"), denial.resource).trim().to_owned()
 }
@@ -101,6 +112,9 @@ pub(super) struct Seen {
     /// The modes that nodes are in; one, but for a moment.
     pub(super) modes: BTreeSet<String>,
     pub(super) super_users: u64,
+    users: u64,
+    /// When the first certificate of a node ends, wall time in milliseconds.
+    certificate_ends_ms: Option<u64>,
     clients: BTreeSet<String>,
     pub(super) denials: Vec<Denial>,
 }
@@ -117,6 +131,8 @@ impl Seen {
         let mut seen = Self {
             modes: BTreeSet::new(),
             super_users: u64::MAX,
+            users: 0,
+            certificate_ends_ms: None,
             clients: BTreeSet::new(),
             denials: Vec::new(),
         };
@@ -125,6 +141,9 @@ impl Seen {
             let access = answer.map_err(|error| error.context(format!("{addr} does not tell")))?;
             seen.modes.insert(access.mode);
             seen.super_users = seen.super_users.min(access.super_users);
+            seen.users = seen.users.max(access.users);
+            seen.certificate_ends_ms =
+                seen.certificate_ends_ms.into_iter().chain(access.certificate_ends_ms).min();
             seen.clients.extend(access.clients);
             for denial in access.denials.into_iter().filter(|denial| denial.last_ms >= since_ms) {
                 let key = (denial.user.clone(), denial.addr.clone(), denial.client_id.clone(), asks(&denial));
@@ -143,8 +162,23 @@ impl Seen {
 
     /// How many clients are refused.
     pub(super) fn refused(&self) -> usize {
-        let client = |denial: &Denial| (denial.addr.clone(), denial.client_id.clone());
+        let client = |denial: &Denial| (denial.user.clone(), denial.addr.clone(), denial.client_id.clone());
         self.denials.iter().map(client).collect::<BTreeSet<_>>().len()
+    }
+
+    /// The summary, the users and the certificates.
+    pub(super) fn state(&self, now_ms: u64) -> String {
+        let certificates = match self.certificate_ends_ms.map(|ends_ms| ends_ms.checked_sub(now_ms)) {
+            None => "no node has a TLS certificate from a file".to_owned(),
+            Some(None) => "a TLS certificate has ended".to_owned(),
+            Some(Some(left_ms)) => format!("the first TLS certificate ends in {} days", left_ms / 86_400_000),
+        };
+        format!(
+            "{}\n{} users, {} of them super users\n{certificates}",
+            self.summary(),
+            self.users,
+            self.super_users
+        )
     }
 
     pub(super) fn summary(&self) -> String {
@@ -167,6 +201,10 @@ async fn fixes(context: &Context, nodes: &Nodes, seen: &Seen) -> anyhow::Result<
     for denial in &seen.denials {
         let is_by_rules = denial.reason.contains("has no permission to access");
         match (denial.actions.first(), is_by_rules) {
+            (_, true) if is_pattern(denial) => lines.push(
+                format!("# {} asks for {}, which is no valid name", denial.user, denial.resource)
+                    .replace(char::is_control, " "),
+            ),
             (Some(action), true) => {
                 let rules = wanted.entry(&denial.user).or_default();
                 rules.entry(denial.resource.clone()).or_default().insert(action.clone());
@@ -221,6 +259,27 @@ fn quoted(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_fix_allows_more_than_one_name() {
+        let asks = |action: &str, resource: &str| {
+            is_pattern(&Denial {
+                actions: vec![action.into()],
+                resource: resource.into(),
+                ..Denial::default()
+            })
+        };
+        assert!(asks("Pub", "Topic:*") && asks("Sub", "Group:a*") && asks("Pub", "Topic:a,Topic:b"));
+        assert!(!asks("Pub", "Topic:orders") && !asks("List", "Topic:*"));
+    }
+
+    #[test]
+    fn a_time_has_a_unit() {
+        assert_eq!(
+            ["30m", "7d", "7"].map(|text| span_ms(text).ok()),
+            [Some(1_800_000), Some(604_800_000), None]
+        );
+    }
 
     #[test]
     fn what_a_client_calls_itself_is_one_word() {
