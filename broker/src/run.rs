@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use platform::Platform;
 use platform::watch;
-use raft::node_name;
+use raft::{BoxFuture, node_name};
 use remoting::{Handler, Server, ServerConfig};
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
@@ -41,11 +41,11 @@ const HAND_OVER_WITHIN: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// As [`RunError`] says.
-pub async fn run(
+pub fn run(
     config: BrokerConfig,
     platform: Platform,
     shutdown: watch::Receiver<bool>,
-) -> Result<(), RunError> {
+) -> BoxFuture<'static, Result<(), RunError>> {
     let serves = |node: &Arc<Node>| {
         // Without it the node serves as well as with it, as long as nothing hangs.
         let watchdog = Watchdog::start(node);
@@ -55,7 +55,8 @@ pub async fn run(
         print_boot_line(&node.config);
         watchdog
     };
-    live(open(config, &platform)?, shutdown, serves).await
+    // Boxed, so that it is compiled with this crate's settings and not with the caller's.
+    Box::pin(async move { live(open(config, &platform)?, shutdown, serves).await })
 }
 
 /// The same on the caller's runtime, for simulations: everything but the watchdog over the process, and the line that it

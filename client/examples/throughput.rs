@@ -12,7 +12,7 @@ use client::{Message, Producer};
 
 /// As the broker has it: what the load needs of the processors is missing there.
 #[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const TOPIC: &str = "Throughput";
 

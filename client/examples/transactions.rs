@@ -13,7 +13,7 @@ use client::{Decision, Message, Producer, ReceivedMessage, TransactionProducer};
 
 /// As the broker has it: what the load needs of the processors is missing there.
 #[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const TOPIC: &str = "Transactions";
 

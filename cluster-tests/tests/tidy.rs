@@ -44,7 +44,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("jepsen", &["harness", "platform", "protocol"]),
     (
         "trireme",
-        &["admin", "bench", "broker", "client", "jepsen", "namesrv", "platform", "settings", "store", "web"],
+        &[
+            "admin", "bench", "broker", "client", "jepsen", "namesrv", "platform", "settings", "store",
+            "tls", "web",
+        ],
     ),
 ];
 

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
+use std::pin::Pin;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -57,7 +58,7 @@ impl TaskGroup {
         F::Output: Send + 'static,
     {
         let is_late = self.0.alive.lock().unwrap_or_else(PoisonError::into_inner).is_none();
-        let task = on.spawn(self.counted(future));
+        let task = on.spawn(boxed(self.counted(boxed(future))));
         if is_late {
             task.abort();
         }
@@ -120,20 +121,29 @@ where
 {
     match TaskGroup::current() {
         Some(group) => group.spawn(&Handle::current(), future),
-        None => tokio::spawn(future),
+        None => tokio::spawn(boxed(future)),
     }
 }
 
 /// The future, for an owner that spawns and ends it by itself: what it spawns through this module belongs to the caller's
 /// group, if there is one, and that does not end before the future is gone.
-pub fn of_group<F: Future>(future: F) -> impl Future<Output = F::Output> + use<F> {
-    let group = TaskGroup::current();
-    async move {
-        match group {
-            Some(group) => group.counted(future).await,
-            None => future.await,
-        }
+pub fn of_group<'a, F>(future: F) -> Boxed<'a, F::Output>
+where
+    F: Future + Send + 'a,
+    F::Output: Send + 'a,
+{
+    let (group, future) = (TaskGroup::current(), boxed(future));
+    match group {
+        Some(group) => boxed(async move { group.counted(future).await }),
+        None => future,
     }
+}
+
+type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// tokio's task code is then compiled once for each output type, not for each future.
+fn boxed<'a, F: Future + Send + 'a>(future: F) -> Boxed<'a, F::Output> {
+    Box::pin(future)
 }
 
 /// Spawns tasks from elsewhere.
@@ -160,7 +170,7 @@ impl Spawner {
     {
         match &self.group {
             Some(group) => group.spawn(&self.runtime, future),
-            None => self.runtime.spawn(future),
+            None => self.runtime.spawn(boxed(future)),
         }
     }
 }

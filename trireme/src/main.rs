@@ -18,9 +18,8 @@ use platform::Sink;
 use cli::{Cli, Command};
 
 /// A broker allocates for every request. It takes more of them with this than with the C library's, and what is not used is given back.
-#[cfg(not(target_arch = "aarch64"))]
 #[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let cli = Cli::parse_from(cli::by_file_name(std::env::args_os()));

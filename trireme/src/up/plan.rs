@@ -73,6 +73,8 @@ pub(crate) struct Plan {
     pub group: String,
     /// Bytes of one segment in force.
     pub segment_bytes: u64,
+    /// How to ask the nodes, if they take TLS only.
+    pub tls: Option<tls::ClientSettings>,
     /// In the order of their ids.
     pub nodes: Vec<Node>,
 }
@@ -145,6 +147,8 @@ impl Plan {
         let config = in_force.expect("a group has at least one node");
         let plan = Self {
             dir: dir.to_owned(),
+            tls: (config.tls.mode == tls::Mode::Enforcing)
+                .then(|| tls::ClientSettings { trust: None, identity: config.tls.identity.clone() }),
             namesrv,
             namesrv_addr,
             namesrv_http,

@@ -96,7 +96,11 @@ impl Supervisor {
             self.write_state()?;
         }
         let (leader, mut leaders) = channel::channel(None);
-        let follow = watch::follow(self.platform.net.clone(), self.plan.clone(), leader);
+        let net = match &self.plan.tls {
+            Some(settings) => tls::connecting(self.platform.net.clone(), settings, &*self.platform.disk)?,
+            None => self.platform.net.clone(),
+        };
+        let follow = watch::follow(net, self.plan.clone(), leader);
         let _follower = AbortOnDrop(tokio::spawn(follow));
         loop {
             let wake = self.next_wake();
