@@ -26,9 +26,40 @@ use crate::{NodeId, node_name};
 
 /// Changes closer together than this are shown as one.
 const PAUSE: Duration = Duration::from_millis(1);
+/// While only the log grows, views are this far apart, or a tick if that is less. Each view wakes every task that watches, on other
+/// threads.
+const CALM_PAUSE: Duration = Duration::from_millis(20);
+/// That begins once the log has grown for this time under one leader. Without load, each change shows at once.
+const CALM_AFTER: Duration = Duration::from_millis(500);
 
 /// A peer to which no connection can be made for so long is told as unreachable: a restart takes less.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
+
+/// Tells a node under steady load from one whose state changes.
+#[derive(Default)]
+struct Calm {
+    /// Term, leader and readiness.
+    state: (u64, Option<NodeId>, bool),
+    applied_index: u64,
+    /// When an entry was applied last, and since when all is steady (monotonic).
+    applied_at: Duration,
+    since: Duration,
+}
+
+impl Calm {
+    /// Whether the next view can wait.
+    fn after(&mut self, view: &View, now: Duration) -> bool {
+        if std::mem::replace(&mut self.applied_index, view.applied_index) != view.applied_index {
+            self.applied_at = now;
+        }
+        let state = (view.term, view.leader, view.is_ready());
+        let has_changed = std::mem::replace(&mut self.state, state) != state;
+        if has_changed || now.saturating_sub(self.applied_at) >= CALM_PAUSE {
+            self.since = now;
+        }
+        now.saturating_sub(self.since) >= CALM_AFTER
+    }
+}
 
 /// What a view is made of besides the metrics.
 pub(crate) struct Observer {
@@ -55,16 +86,28 @@ pub(crate) struct Observer {
 impl Observer {
     /// Publishes views until raft is gone, and then the reason for good.
     pub(crate) async fn run(self, raft: RaftHandle) {
-        let mut metrics = raft.metrics();
+        let (mut metrics, mut roles) = (raft.metrics(), raft.server_metrics());
         drop(raft);
         let mut tick = interval(self.tick);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut calm = Calm::default();
         loop {
+            drop(roles.borrow_and_update());
             let view = self.view(&metrics.borrow_and_update());
+            let is_calm = calm.after(&view, self.network.platform.clock.monotonic());
             let stopped = view.fatal.is_some();
             self.publish(view);
             if stopped {
                 return;
+            }
+            if is_calm {
+                tokio::select! {
+                    biased;
+                    _ = roles.changed() => calm = Calm::default(),
+                    () = self.network.news() => calm = Calm::default(),
+                    () = sleep(CALM_PAUSE.min(self.tick)) => {}
+                }
+                continue;
             }
             tokio::select! {
                 biased;
@@ -213,5 +256,22 @@ impl Observer {
             about: peer.about().unwrap_or_default(),
         });
         peers.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn views_wait_only_under_steady_load() {
+        let mut calm = Calm::default();
+        let mut after = |term, applied_index, ms| {
+            calm.after(&View { term, applied_index, ..View::default() }, Duration::from_millis(ms))
+        };
+        assert_eq!((0..1_000).find(|ms| after(1, *ms, *ms)), Some(500));
+        assert!(!after(1, 500, 520), "the load has ended");
+        assert_eq!((521..2_000).find(|ms| after(1, *ms, *ms)), Some(1_020));
+        assert!(!after(2, 1_021, 1_021), "a new term");
     }
 }

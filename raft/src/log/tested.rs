@@ -50,6 +50,11 @@ impl TestedLog {
     fn read(&self, range: Range<u64>, bytes_max: u64, test: Test) -> io::Result<Result<Vec<Entry>, u64>> {
         let reader = &self.0;
         let first = range.start;
+        let recent =
+            if test == Test::All { Vec::new() } else { reader.recent_entries(range.clone(), bytes_max) };
+        if !recent.is_empty() {
+            return Ok(Ok(recent.into_iter().map(Entry::from).collect()));
+        }
         let mut entries = match reader.entries(range, bytes_max) {
             Ok(entries) => entries,
             Err(error) if error.is_damage() => return Ok(Err(first)),

@@ -4,8 +4,9 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::Buf;
 use futures_util::{Stream, StreamExt, stream};
 use openraft::entry::RaftEntry;
 use openraft::errors::RPCError;
@@ -14,7 +15,7 @@ use platform::mutants::is_planted;
 use store::codec;
 use tokio::io::AsyncWrite;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::{Instant, interval};
+use tokio::time::{Instant, interval, timeout};
 
 use super::error::PeerError;
 use super::forms::{Lane, Response, encode_append};
@@ -36,6 +37,11 @@ type Outcome = Result<AppendResult, RPCError<Types>>;
 
 /// Outcomes that openraft has not taken yet.
 const OUTCOMES_MAX: usize = 64;
+/// A request with this many bytes of entries shows that the leader is busy: the next one comes soon.
+const BUSY_BYTES: usize = 8 << 10;
+/// A busy leader's request without entries waits this long for one with entries. It only carries the commit index, and by itself it
+/// costs both nodes a write, a read and a wake-up.
+const COMMIT_WAITS: Duration = Duration::from_millis(1);
 
 /// Sends what `input` yields, and yields what becomes of it. The connection in `kept` is used, and put
 /// back if it is still good when all requests are answered.
@@ -168,26 +174,37 @@ impl Pipeline<'_> {
         writer: &mut (dyn AsyncWrite + Send + Unpin),
         last_id: &mut u64,
         first: AppendRequest,
-        mut input: impl Stream<Item = AppendRequest> + Send + Unpin,
+        input: impl Stream<Item = AppendRequest> + Send + Unpin,
     ) -> Result<(), PeerError> {
-        let mut next = Some(first);
+        let (mut input, mut next, mut is_busy) = (input.fuse(), Some(first), false);
         while let Some(request) = next {
-            *last_id += 1;
-            let body: Vec<Bytes> = encode_append(&request);
-            if is_planted("ack-before-quorum") {
-                let last = request.entries.last().map(RaftEntry::log_id).or(request.prev_log_id);
-                let _ = self.outcomes.send(Ok(Ok(last))).await;
+            let mut frames = self.frame(&request, last_id).await;
+            if is_busy
+                && request.entries.is_empty()
+                && let Ok(Some(following)) = timeout(COMMIT_WAITS, input.next()).await
+            {
+                frames.join(self.frame(&following, last_id).await);
             }
-            let followed = (request.vote.leader_id.term, self.network.clocks().now());
-            self.sent().sent(*last_id, followed);
-            self.something_sent.notify_one();
-            let frame = Parts::new(Kind::Append, *last_id, body);
-            frame.write_to(writer).await?;
+            is_busy = frames.remaining() >= BUSY_BYTES;
+            frames.write_to(writer).await?;
             next = input.next().await;
         }
         self.sent().input_ended = true;
         self.something_sent.notify_one();
         Ok(())
+    }
+
+    /// The frame of the next request, which counts as sent from now on.
+    async fn frame(&self, request: &AppendRequest, last_id: &mut u64) -> Parts {
+        *last_id += 1;
+        if is_planted("ack-before-quorum") {
+            let last = request.entries.last().map(RaftEntry::log_id).or(request.prev_log_id);
+            let _ = self.outcomes.send(Ok(Ok(last))).await;
+        }
+        let followed = (request.vote.leader_id.term, self.network.clocks().now());
+        self.sent().sent(*last_id, followed);
+        self.something_sent.notify_one();
+        Parts::new(Kind::Append, *last_id, encode_append(request))
     }
 
     /// Receives acknowledgements until all requests have theirs. Says whether more may be sent on this connection: not

@@ -17,6 +17,7 @@ use super::layout::{
 use super::layout::{EntryHead, EntryKind};
 use super::log::CommitLog;
 use super::options::FlushMode;
+use super::recent;
 use super::shared::Part;
 use crate::log_index::{SegmentIndex, encode_sidecar};
 use crate::segment::Segment;
@@ -45,6 +46,16 @@ enum Image {
 }
 
 impl Image {
+    /// In one piece.
+    fn into_bytes(self) -> Bytes {
+        if let Self::Sealed(bytes) = self {
+            return bytes;
+        }
+        let mut slices = Vec::new();
+        self.push_to(&mut slices);
+        slices.iter().map(|slice| &**slice).collect::<Vec<_>>().concat().into()
+    }
+
     fn push_to<'a>(&'a self, slices: &mut Vec<IoSlice<'a>>) {
         match self {
             Self::Sealed(bytes) => slices.push(IoSlice::new(bytes)),
@@ -305,7 +316,12 @@ impl CommitLog {
 
     /// Makes written entries readable.
     fn publish(&mut self, batch: Batch) -> (Vec<EntryHead>, Job) {
-        let Batch { heads, rolled, end, last, .. } = batch;
+        let Batch { heads, images, rolled, end, last } = batch;
+        for (head, image) in heads.iter().zip(images) {
+            if head.kind == EntryKind::Units && recent::ENTRY_BYTES.contains(&head.entry_bytes) {
+                sync::lock(&self.shared.recent).push(StoredEntry { head: *head, bytes: image.into_bytes() });
+            }
+        }
         let mut rolled = rolled.into_iter();
         let mut sidecars = Vec::new();
         let mut written = Vec::with_capacity(1 + rolled.len());

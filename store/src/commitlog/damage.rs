@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
+use super::entry::StoredEntry;
 use super::entry::verify_crc;
 use super::error::ReadError;
 use super::layout::{ENTRY_HEAD_BYTES, EntryError, EntryHead};
@@ -236,6 +237,22 @@ impl LogReader {
             at = entry.head.end();
         }
         Ok(())
+    }
+
+    /// A copy of the committed entries around `offset`, and where it begins. The checksums were tested on the copy, so it stays
+    /// right whatever the disk does. `None` if they have more than `bytes_max`, are damaged, or cannot be read: [`LogReader::verify`]
+    /// says why.
+    pub fn verified_copy(&self, offset: CommitlogOffset, bytes_max: u32) -> Option<(CommitlogOffset, Bytes)> {
+        let (_, stretch) = self.shared.stretch_at(offset.0)?;
+        let bytes =
+            stretch.end.0.checked_sub(stretch.start.0).filter(|bytes| *bytes <= u64::from(bytes_max))?;
+        if stretch.end <= self.ends().committed {
+            let copy = Bytes::copy_from_slice(&self.slice(stretch.start, bytes as u32).ok()?);
+            return self.shared.verify_stretch(&stretch, &copy).ok().map(|()| (stretch.start, copy));
+        }
+        let StoredEntry { head, bytes } = self.entry_at_offset(offset).ok()??;
+        let copy = StoredEntry { head, bytes: Bytes::copy_from_slice(&bytes) };
+        copy.verify().ok().map(|()| (head.offset, copy.bytes))
     }
 
     /// Below it entries may have come from the disk: they are older than this run of the log, or in a segment that is

@@ -7,6 +7,8 @@ mod age;
 mod append;
 mod bridge;
 #[cfg(test)]
+mod copy_tests;
+#[cfg(test)]
 mod crash_tests;
 mod damage;
 #[cfg(test)]
@@ -24,6 +26,7 @@ mod mend;
 mod options;
 mod places;
 mod read;
+mod recent;
 mod records;
 mod recount;
 mod recover;

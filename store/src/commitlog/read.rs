@@ -257,6 +257,19 @@ impl LogReader {
         Ok(entries)
     }
 
+    /// The first entries of `range` that are still in memory, without holes and within `bytes_max`; perhaps none. They need no
+    /// test of their checksums.
+    pub fn recent_entries(&self, range: Range<u64>, bytes_max: u64) -> Vec<StoredEntry> {
+        let (state, recent) = (sync::read(&self.shared.state), sync::lock(&self.shared.recent));
+        let mut bytes = 0;
+        let found = recent.from(range.start).zip(range).take_while(|(entry, log_index)| {
+            bytes += u64::from(entry.head.entry_bytes);
+            // One of the same index and term has the same bytes; any other was truncated.
+            bytes <= bytes_max && state.has(*log_index) && state.point(*log_index) == Some(entry.head.point())
+        });
+        found.map(|(entry, _)| entry.clone()).collect()
+    }
+
     /// As [`LogReader::entries`], as one piece for the wire; ends with the segment, so ask again for the rest.
     /// `None` if the first entry of `range` does not exist.
     ///

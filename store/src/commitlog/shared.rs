@@ -10,6 +10,7 @@ use std::time::Duration;
 use platform::{Disk, Histogram};
 
 use super::evidence::Evidences;
+use super::recent::Recent;
 use super::stretch::{Known, Stretch};
 use crate::LogPoint;
 use crate::log_index::SegmentIndex;
@@ -33,6 +34,8 @@ pub(super) struct Shared {
     /// Below it everything is on disk. Moved forward by the flusher; back by a truncation, when the flusher rests.
     pub(super) flushed: AtomicU64,
     pub(super) evidences: Evidences,
+    /// Taken after `state`.
+    pub(super) recent: Mutex<Recent>,
     /// Where the log ended when it was opened: what lies below came from the disk.
     pub(super) opened_at: u64,
     failure: OnceLock<String>,
@@ -95,6 +98,7 @@ impl Shared {
             state: RwLock::new(state),
             flushed: AtomicU64::new(flushed),
             evidences,
+            recent: Mutex::default(),
             failure: OnceLock::new(),
             has_failed: AtomicBool::new(false),
             is_out_of_room: AtomicBool::new(false),

@@ -1,0 +1,63 @@
+//! Copies of entries in memory are what the log has, or had before a disk changed it.
+
+use std::sync::Arc;
+
+use super::tests::{SYNC, draft, overwrite, stored};
+use super::{CommitLog, LogOptions};
+use crate::CommitlogOffset;
+use crate::checkpoint::Checkpoints;
+use crate::sim::SimDisk;
+use crate::testing::{ignore, options, platform, unit, units};
+
+fn log_on(disk: &SimDisk) -> CommitLog {
+    let (platform, _) = platform(Arc::new(disk.clone()));
+    let mut checkpoints = Checkpoints::open(Arc::clone(&platform.disk), "/log/checkpoints").unwrap();
+    let options = LogOptions { segment_bytes: 4 << 20, ..options("/log", SYNC) };
+    CommitLog::open(&platform, options, &mut checkpoints).unwrap().0
+}
+
+fn append(log: &mut CommitLog, log_index: u64, term: u64, body_bytes: usize) {
+    let message = unit("T", 0, &vec![term as u8; body_bytes], "", 0);
+    log.append(draft(units(log_index, term, vec![message])), ignore()).unwrap();
+}
+
+/// The indexes of the entries in memory from `first` on, each compared with the file.
+fn recent(log: &CommitLog, first: u64, bytes_max: u64) -> Vec<u64> {
+    let entries = log.reader().recent_entries(first..u64::MAX, bytes_max);
+    assert!(entries.iter().all(|entry| entry.bytes == stored(log, entry.head.log_index).1));
+    entries.iter().map(|entry| entry.head.log_index).collect()
+}
+
+#[test]
+fn recent_entries_have_no_gap_and_follow_a_truncation() {
+    let mut log = log_on(&SimDisk::new());
+    for (body_bytes, log_index) in [9_000, 9_000, 10, 9_000, 9_000].into_iter().zip(1..) {
+        append(&mut log, log_index, 1, body_bytes);
+    }
+    assert_eq!([1, 3, 4].map(|first| recent(&log, first, u64::MAX)), [vec![1, 2], vec![], vec![4, 5]]);
+    assert_eq!(recent(&log, 1, 10_000), [1]);
+    log.truncate_after(Some(3)).unwrap();
+    assert!(recent(&log, 4, u64::MAX).is_empty());
+    append(&mut log, 4, 2, 10);
+    assert!(recent(&log, 4, u64::MAX).is_empty(), "the one in memory is of another term");
+    for log_index in 5..8 {
+        append(&mut log, log_index, 2, 900_000);
+    }
+    assert_eq!([5, 6].map(|first| recent(&log, first, u64::MAX)), [vec![], vec![6, 7]]);
+}
+
+#[test]
+fn only_committed_and_intact_entries_are_copied() {
+    let disk = SimDisk::new();
+    let mut log = log_on(&disk);
+    append(&mut log, 1, 1, 500);
+    append(&mut log, 2, 1, 500);
+    let (reader, (first, bytes), (second, _)) = (log.reader().clone(), stored(&log, 1), stored(&log, 2));
+    let copy = |offset: u64| reader.verified_copy(CommitlogOffset(offset + 100), 1 << 20);
+    log.set_committed(1).unwrap();
+    assert_eq!((copy(first), copy(second)), (Some((CommitlogOffset(first), bytes)), None));
+    log.set_committed(2).unwrap();
+    assert!(copy(second).is_some());
+    overwrite(&disk, 0, second + 300, b"x");
+    assert_eq!(copy(second), None);
+}
