@@ -30,6 +30,7 @@ use crate::node::readers::Readers;
 use crate::node::registrar::Registrar;
 use crate::node::routes::Routes;
 use crate::node::second_name::SecondName;
+use crate::node::verified::Verified;
 use crate::node::{Clients, Node, Own};
 use crate::pop::waits::Waits;
 use crate::pull::held::{HeldPull, HeldPulls};
@@ -276,6 +277,7 @@ impl Store {
             name: config.identity.broker_name.clone(),
             clock: Arc::clone(&platform.clock),
             log: raft.log(),
+            verified: Verified::default(),
             views: raft.views(),
             raft,
             queues,

@@ -14,6 +14,7 @@ use tracing::info;
 
 use crate::node::offset_buffer::OffsetBuffer;
 use crate::node::submit::{self, SubmitError, Ticket};
+use crate::node::verified::Verified;
 use crate::state::room::Room;
 use crate::state::{BYTES_MAX, Change, OffsetRow, Outcome, Pop, SetFilters, SetUser, Tables};
 
@@ -33,6 +34,8 @@ pub struct Group {
     pub(crate) views: watch::Receiver<View>,
     /// Reads the commitlog.
     pub log: LogReader,
+    /// What consumers have just read of it.
+    pub(crate) verified: Verified,
     /// Consume queues, as applied.
     pub queues: Arc<Queues>,
     /// Key index, as applied.

@@ -15,6 +15,7 @@ pub mod routes;
 pub mod second_name;
 pub mod submit;
 pub mod ticks;
+pub mod verified;
 pub mod who_answers;
 
 pub use own::Own;

@@ -85,11 +85,14 @@ pub fn take_run(
     Ok(())
 }
 
-/// Stored units without a copy. The body's checksum is RocketMQ's own; what is around it has to fit together, and the
+/// Stored units. The body's checksum is RocketMQ's own; what is around it has to fit together, and the
 /// checksums of their entries are tested.
 fn verified(group: &Group, queue: &ConsumeQueue, run: &[Wanted]) -> Result<Bytes, LookError> {
     let first = run[0].1.offset;
     let bytes = run.iter().fold(0_u32, |bytes, (_, unit)| bytes.saturating_add(unit.size));
+    if let Some(copy) = group.verified.read(&group.log, first, bytes) {
+        return look_through(queue, run, &copy).map(|()| copy);
+    }
     let slice = group.log.slice(first, bytes)?;
     look_through(queue, run, &slice)?;
     let end = first.plus(u64::from(bytes));

@@ -22,10 +22,11 @@ pub async fn wake_pulls(node: Arc<Node>, mut woken: mpsc::UnboundedReceiver<Held
     }
 }
 
-/// Answers pulls that waited long enough.
+/// Answers pulls that waited long enough, and drops old copies of what pulls have read.
 pub async fn expire_pulls(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(SWEEP, shutdown);
     while ticks.next().await {
+        node.group.verified.age();
         for held in node.own::<Arc<HeldPulls>>().expired(node.monotonic()) {
             pull::end(&node, held);
         }
