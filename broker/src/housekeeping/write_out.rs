@@ -12,17 +12,24 @@ use crate::node::ticks::Ticks;
 
 /// How often gathered consume queue units and index entries are written to their files.
 const WRITE_OUT: Duration = Duration::from_secs(1);
+/// Files of queues that are written in that time, on average. More queues gather their units for longer.
+const FILES_A_ROUND: usize = 256;
 
 /// Writes consume queues and key index out in the background. What the disk does not take stays in memory, and is tried
 /// again.
 pub async fn write_out(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(WRITE_OUT, shutdown);
-    let mut is_told = false;
+    let (mut is_told, mut files_max) = (false, 0);
     while ticks.next().await {
+        files_max += FILES_A_ROUND;
+        let is_due = is_told || node.group.queues.is_due(files_max);
+        if is_due {
+            files_max = 0;
+        }
         let writer = Arc::clone(&node);
         let write = move || {
-            let (queues, index) = (writer.group.queues.write_out(), writer.group.index.write_out());
-            queues.and(index)
+            let queues = if is_due { writer.group.queues.write_out() } else { Ok(()) };
+            queues.and(writer.group.index.write_out())
         };
         match node.platform.tasks.off_thread(write).await {
             Err(error) if !is_told => {

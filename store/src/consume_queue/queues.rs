@@ -201,6 +201,12 @@ impl Queues {
         Backlog { bytes: self.waiting.load(Ordering::Relaxed), error: sync::lock(&self.error).clone() }
     }
 
+    /// Whether [`Queues::write_out`] is worth its price now: it would write to at most `files_max` files, or much memory waits for it.
+    pub fn is_due(&self, files_max: usize) -> bool {
+        sync::lock(&self.buffered).len() <= files_max
+            || self.waiting.load(Ordering::Relaxed) > self.options.waiting_bytes_max / 8
+    }
+
     /// So much waits for a file that no more should be made before it could be written.
     pub fn is_stuck(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > self.options.waiting_bytes_max
