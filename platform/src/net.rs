@@ -6,9 +6,12 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Connections that wait to be accepted. After a failover all clients come at once, and one too many waits a second for its next try.
+const BACKLOG: u32 = 4_096;
 
 /// One established connection. Dropping both halves closes it.
 pub struct Connection {
@@ -54,10 +57,12 @@ struct TokioListener {
 }
 
 impl Net for TokioNet {
-    #[expect(clippy::disallowed_methods, reason = "this is the seam")]
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
-            let listener = TcpListener::bind(addr).await?;
+            let socket = if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+            socket.set_reuseaddr(true)?;
+            socket.bind(addr)?;
+            let listener = socket.listen(BACKLOG)?;
             let local = listener.local_addr()?;
             Ok(Box::new(TokioListener { listener, local }) as Box<dyn Listener>)
         })
@@ -114,6 +119,17 @@ mod tests {
         server.reader.read_exact(&mut read).await.unwrap();
         assert_eq!(&read, b"oars");
         assert_eq!(server.peer, client.local);
+    }
+
+    #[tokio::test]
+    async fn hundreds_connect_before_one_is_accepted() {
+        let listener = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        let (addr, mut open) = (listener.local_addr().to_string(), Vec::new());
+        for _ in 0..300 {
+            let connecting =
+                tokio::time::timeout(std::time::Duration::from_secs(30), TokioNet.connect(&addr));
+            open.push(connecting.await.expect("the backlog is full").unwrap());
+        }
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::log_limit::LogLimit;
 use crate::reply::{Handler, Responder};
 use crate::shared::Shared;
 
-/// The buffer is made this large. Bodies are slices of it, so it is neither tiny nor huge.
+/// The buffer of a busy connection is made this large. Bodies are slices of it, so it is neither tiny nor huge.
 const READ_BYTES: usize = 64 << 10;
 /// With less room than this a new one is made.
 const SPARE_BYTES_MIN: usize = 4 << 10;
@@ -84,7 +84,7 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
     let mut buf = BytesMut::new();
     let mut requests = Requests { connection, handler, read: Vec::new() };
     let mut idle = Idle::new(connection);
-    let mut is_first = true;
+    let (mut is_first, mut read_bytes) = (true, 0);
     let mut large = Large { shared: &connection.limits.shared, bytes: 0 };
     loop {
         loop {
@@ -120,7 +120,7 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
             let last_read = idle.last_read;
             idle.frame_since.get_or_insert(last_read);
         }
-        make_room(&mut buf);
+        make_room(&mut buf, read_bytes);
         let read = tokio::select! {
            biased;
             () = connection.lifecycle.reader_woken() => continue, // the loop above looks at what changed
@@ -129,7 +129,7 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
         };
         match read {
             Ok(0) => return End::Eof,
-            Ok(_) => idle.last_read = Instant::now(),
+            Ok(bytes) => (idle.last_read, read_bytes) = (Instant::now(), bytes.max(read_bytes / 2)),
             Err(error) => return End::Io(error),
         }
         if std::mem::take(&mut is_first) && buf[0] == TLS_HANDSHAKE {
@@ -261,11 +261,14 @@ impl Requests<'_> {
 
 /// Makes room for the next read. A long frame grows the buffer with what has arrived, not with what its
 /// length claims; short ones share one allocation until it is used up.
-fn make_room(buf: &mut BytesMut) {
+///
+/// `read_bytes`: what the last reads brought. A burst like those fits in one read, and a quiet connection keeps a small buffer.
+fn make_room(buf: &mut BytesMut, read_bytes: usize) {
     let frame_bytes = frame::frame_bytes(buf).ok().flatten().unwrap_or(0);
-    let wanted = frame_bytes.saturating_sub(buf.len()).clamp(SPARE_BYTES_MIN, READ_BYTES.max(buf.len()));
+    let expected = frame_bytes.saturating_sub(buf.len()).max(read_bytes.min(READ_BYTES));
+    let wanted = expected.clamp(SPARE_BYTES_MIN, READ_BYTES.max(buf.len()));
     if buf.capacity() - buf.len() < wanted {
-        buf.reserve(wanted.max(READ_BYTES));
+        buf.reserve(wanted.max((4 * wanted).min(READ_BYTES)));
     }
 }
 
