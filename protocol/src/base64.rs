@@ -25,7 +25,7 @@ pub(crate) fn from_base64(text: &str) -> Option<Vec<u8>> {
         b'/' | b'_' => Some(63),
         _ => None,
     });
-    let (mut bytes, mut gathered, mut bits) = (Vec::new(), 0_u32, 0);
+    let (mut bytes, mut gathered, mut bits) = (Vec::with_capacity(text.len() * 3 / 4), 0_u32, 0);
     for digit in digits {
         gathered = gathered << 6 | u32::from(digit?);
         bits += 6;

@@ -31,6 +31,7 @@ struct Span {
 }
 
 /// Tells most names apart without a look at the text: a header is asked for a dozen fields on its way, and has a dozen.
+#[inline]
 fn mark(name: &str) -> u32 {
     match name.as_bytes() {
         [] => 0,
@@ -96,6 +97,7 @@ impl ExtFields {
     }
 
     /// The value of a field, if it is there.
+    #[inline]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.find(name).map(|index| self.value_of(self.fields[index]))
     }
@@ -203,6 +205,16 @@ impl ExtFields {
     pub(crate) fn drop_shadowed(&mut self) {
         let count = self.fields.len();
         let keep: Vec<bool> = if count <= PAIRWISE_FIELDS_MAX {
+            let mut seen = [0_u64; 4];
+            let is_new = |span: &Span| {
+                let bit = span.mark.wrapping_mul(0x9E37_79B1) >> 24;
+                let word = &mut seen[bit as usize / 64];
+                std::mem::replace(word, *word | 1 << (bit % 64)) != *word
+            };
+            // Names with different marks differ.
+            if self.fields.iter().all(is_new) {
+                return;
+            }
             let is_shadowed =
                 |index: usize| self.find_from(index + 1, self.name_of(self.fields[index])).is_some();
             if !(0..count).any(is_shadowed) {
@@ -241,21 +253,28 @@ impl ExtFields {
         }
     }
 
+    #[inline]
     fn find(&self, name: &str) -> Option<usize> {
         self.find_from(0, name)
     }
 
     /// The first field of that name at `from` or behind it.
+    #[inline]
     fn find_from(&self, from: usize, name: &str) -> Option<usize> {
-        let mark = mark(name);
-        let found = |span: &Span| span.mark == mark && self.name_of(*span) == name;
+        // The mark of a short name has all of its bytes.
+        let (mark, is_whole) = (mark(name), name.len() <= 3);
+        let found = |span: &Span| {
+            span.mark == mark && (is_whole && span.name_bytes <= 3 || self.name_of(*span) == name)
+        };
         self.fields[from..].iter().position(found).map(|index| from + index)
     }
 
+    #[inline]
     fn name_of(&self, span: Span) -> &str {
         &self.text[span.at as usize..][..span.name_bytes as usize]
     }
 
+    #[inline]
     fn value_of(&self, span: Span) -> &str {
         &self.text[(span.at + span.name_bytes) as usize..][..span.value_bytes as usize]
     }
@@ -272,6 +291,7 @@ impl ExtFields {
 
 /// A place in the text of one header. A frame holds at most 16 MiB and a header we write is refused beyond that,
 /// so this only fails on our own mistake.
+#[inline]
 fn offset(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("the fields of one header stay below 4 GiB")
 }

@@ -1,7 +1,7 @@
 //! Frames: `length i32, mark (type u8, header length u24), header, body`. Source: Java's `RemotingCommand` and
 //! `NettyDecoder`.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::command::{Command, HeaderEncoding};
 use crate::header::{binary, json};
@@ -30,14 +30,15 @@ pub fn decode(buf: &mut BytesMut) -> Result<Option<Command>, FrameError> {
     if buf.len() < prefix.frame_bytes {
         return Ok(None);
     }
-    let mut frame = buf.split_to(prefix.frame_bytes).freeze();
-    let body = frame.split_off(PREFIX_BYTES + prefix.header_bytes);
-    let header = &frame[PREFIX_BYTES..];
+    let mut body = buf.split_to(prefix.frame_bytes).freeze();
+    let header = &body[PREFIX_BYTES..][..prefix.header_bytes];
     let mut command = match prefix.encoding {
         HeaderEncoding::Json => json::decode(header)?,
         HeaderEncoding::Binary => binary::decode(header)?,
     };
-    command.body = body;
+    // An empty slice would hold the whole buffer.
+    body.advance(PREFIX_BYTES + prefix.header_bytes);
+    command.body = if body.is_empty() { Bytes::new() } else { body };
     Ok(Some(command))
 }
 

@@ -138,8 +138,10 @@ pub fn is_signed_with(request: &Command, secret_key: &str) -> bool {
 fn mac(request: &Command, secret_key: &str) -> Hmac<Sha1> {
     let is_signed =
         |name: &str| name != SIGNATURE && !(name == UNIQUE_KEY_QUERY && request.version <= V4_9_3);
-    let mut fields: Vec<_> = request.ext.iter().filter(|(name, _)| is_signed(name)).collect();
-    fields.sort_unstable_by_key(|(name, _)| *name);
+    let mut fields = Vec::with_capacity(request.ext.len());
+    fields.extend(request.ext.iter().filter(|(name, _)| is_signed(name)));
+    // Most differ in their first byte, which is compared without a call.
+    fields.sort_unstable_by_key(|(name, _)| (name.bytes().next(), *name));
     mac_of(fields.into_iter().map(|(_, value)| value), &request.body, secret_key)
 }
 

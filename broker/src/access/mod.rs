@@ -26,9 +26,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use protocol::RequestCode;
+use protocol::command::send::SendRequest;
 use protocol::message::{self, properties};
 use protocol::names;
-use protocol::signature::ACCESS_KEY;
+use protocol::signature::{ACCESS_KEY, is_signed_with};
 use tracing::info;
 
 use crate::config::AccessMode;
@@ -49,19 +50,47 @@ const WAITING_TOPICS: [&str; 4] =
 /// # Errors
 /// If not.
 pub fn permit(node: &Arc<Node>, needs: Needs, request: &Request) -> Result<Option<Guard>, Refusal> {
+    let allowed = check(node, needs, request)?.filter(|_| may_wait(request.code));
+    Ok(allowed.map(|(user, asked)| guard(node, user, asked, request.origin.client().ip())))
+}
+
+/// Permits the sends of one read of a socket. Most have the user and the topic of the one before, and need only their signature checked.
+#[derive(Default)]
+pub struct Sends(Option<(Arc<User>, i32, String)>);
+
+impl Sends {
+    /// As [`permit`].
+    ///
+    /// # Errors
+    /// If the client may not send this.
+    pub fn permit(&mut self, node: &Node, needs: Needs, request: &Request) -> Result<(), Refusal> {
+        if let Some((user, code, topic)) = &self.0
+            && (request.code, SendRequest::topic_of(request)) == (*code, Some(topic))
+            && request.ext.get(ACCESS_KEY) == Some(&user.name)
+            && is_signed_with(request, &user.password.0)
+        {
+            return Ok(());
+        }
+        let allowed = check(node, needs, request)?;
+        self.0 = allowed
+            .and_then(|(user, _)| Some((user, request.code, SendRequest::topic_of(request)?.to_owned())));
+        Ok(())
+    }
+}
+
+/// A user, and what it was allowed.
+type Allowed = (Arc<User>, Vec<Asked>);
+
+/// `None` if the request passes without a user that is allowed to make it.
+fn check(node: &Node, needs: Needs, request: &Request) -> Result<Option<Allowed>, Refusal> {
     let live = node.live();
     // Another node has asked this of its own client.
     let Origin::Client(connection) = &request.origin else { return Ok(None) };
     if live.access.mode == AccessMode::Off {
         return Ok(None);
     }
-    let from = connection.peer().ip();
-    let judged = judge(node, &live.access, needs, request, from);
-    match judged {
-        Ok((user, asked)) => {
-            let waits = live.access.mode == AccessMode::Enforce && may_wait(request.code);
-            Ok(user.filter(|_| waits).map(|user| guard(node, user, asked, from)))
-        }
+    match judge(node, &live.access, needs, request, connection.peer().ip()) {
+        Ok((user, asked)) => Ok(user.map(|user| (user, asked))),
         Err(denied) => {
             let missing = all_denied(node, needs, request, &denied);
             node.own::<Report>().note(node, &Caller::of(request), missing);

@@ -62,7 +62,7 @@ impl Handler for ClientDoor {
             return;
         }
         let (since, has_numbers) = (node.monotonic(), node.group.has_numbers());
-        let mut sends = Bundle { node, sends: Vec::new(), bytes: 0 };
+        let mut sends = Bundle { node, sends: Vec::new(), bytes: 0, access: access::Sends::default() };
         for (command, responder) in requests {
             let running = node.rpc_times.begin(command.code, command.is_oneway());
             let answer = Answer::to_client(responder, running);
@@ -109,11 +109,12 @@ struct Bundle<'a> {
     node: &'a Arc<Node>,
     sends: Vec<ClientSend>,
     bytes: usize,
+    access: access::Sends,
 }
 
 impl Bundle<'_> {
     fn add(&mut self, request: Request, answer: Answer) {
-        if let Err(refusal) = access::permit(self.node, unnumbered::ROUTE.needs, &request) {
+        if let Err(refusal) = self.access.permit(self.node, unnumbered::ROUTE.needs, &request) {
             return answer.send(refuse(&request, refusal.code, refusal.remark));
         }
         let Some(send) = ClientSend::read(request, answer) else { return };

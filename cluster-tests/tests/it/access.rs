@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use client::{Admin, ClientConfig, ClientError, Credentials};
 use harness::{Cluster, ClusterOptions, WAIT, eventually, files};
-use platform::TokioNet;
+use platform::{Net as _, TokioNet};
 use protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo};
 use protocol::command::pop::{PollingInfoRequest, PopRequest};
 use protocol::command::pull::{PullRequest, sys_flag};
 use protocol::command::send::{EndTransaction, SendBackRequest, SendRequest};
 use protocol::message::{self, id};
 use protocol::{Command, RequestCode, ResponseCode as code};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, interval};
 use web::views::Access;
 
@@ -195,8 +196,7 @@ async fn report(cluster: &Cluster, node: usize) -> Access {
     Access::ask(&TokioNet, &cluster.http_addr(node), ASK_WITHIN).await.unwrap()
 }
 
-/// Stores a message, and returns its commitlog offset.
-async fn stored(user: &Admin, addr: &str, topic: &str, properties: &str, body: &[u8]) -> i64 {
+fn send(topic: &str, properties: &str, body: &[u8]) -> Command {
     let send = SendRequest {
         producer_group: "shop".to_owned(),
         topic: topic.to_owned(),
@@ -205,8 +205,12 @@ async fn stored(user: &Admin, addr: &str, topic: &str, properties: &str, body: &
         properties: properties.to_owned(),
         ..SendRequest::default()
     };
-    let send = send.to_command(RequestCode::SEND_MESSAGE_V2).with_body(body.to_vec());
-    let answer = user.ask_at(addr, send).await.unwrap();
+    send.to_command(RequestCode::SEND_MESSAGE_V2).with_body(body.to_vec())
+}
+
+/// Stores a message, and returns its commitlog offset.
+async fn stored(user: &Admin, addr: &str, topic: &str, properties: &str, body: &[u8]) -> i64 {
+    let answer = user.ask_at(addr, send(topic, properties, body)).await.unwrap();
     id::parse_offset_message_id(answer.ext.get("msgId").expect("stored")).unwrap().1
 }
 
@@ -245,6 +249,36 @@ async fn an_offset_opens_no_message_of_another_topic() {
         ] {
             let answer = app.ask_at(&addr, request.clone()).await.unwrap();
             assert_eq!(answer.code, wanted, "{request:?}: {answer:?}");
+        }
+    }
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn no_send_passes_on_the_permission_of_the_one_before() {
+    let (story, ..) = guarded(ClusterOptions::new("access-sends"), "enforce").await;
+    let sends = [
+        ("root", "secret", TOPIC, code::SUCCESS),
+        ("app", "secret", TOPIC, code::NO_PERMISSION),
+        ("app", "pw", TOPIC, code::NO_PERMISSION),
+        ("app", "pw", "%RETRY%app", code::SUCCESS),
+        ("app", "wrong", "%RETRY%app", code::NO_PERMISSION),
+        ("app", "pw", TOPIC, code::NO_PERMISSION),
+        ("app", "pw", "%RETRY%app", code::SUCCESS),
+    ];
+    let mut frames = Vec::new();
+    for ((name, password, topic, _), opaque) in sends.into_iter().zip(0..) {
+        let signed = Credentials::new(name, password).sign(send(topic, "", b"oars"));
+        Command { opaque, ..signed }.encode_to(&mut frames).unwrap();
+    }
+    let mut connection = TokioNet.connect(&story.leader_addr().await).await.unwrap();
+    connection.writer.write_all(&frames).await.unwrap();
+    let (mut input, mut open) = (bytes::BytesMut::new(), sends.len());
+    while open > 0 {
+        assert!(connection.reader.read_buf(&mut input).await.unwrap() > 0);
+        while let Some(answer) = protocol::frame::decode(&mut input).unwrap() {
+            assert_eq!(answer.code, sends[answer.opaque as usize].3, "{answer:?}");
+            open -= 1;
         }
     }
     story.cluster.finish().await.unwrap();

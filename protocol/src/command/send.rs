@@ -126,6 +126,11 @@ impl SendRequest {
         })
     }
 
+    /// The topic alone.
+    pub fn topic_of(command: &Command) -> Option<&str> {
+        command.ext.get(if has_short_names(command.code) { SHORT.topic } else { LONG.topic })
+    }
+
     /// A request with this header, in the form that goes with `code`.
     pub fn to_command(&self, code: i32) -> Command {
         let mut command = Command::request(code);

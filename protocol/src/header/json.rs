@@ -140,8 +140,8 @@ fn put_string(out: &mut Vec<u8>, text: &str) {
     const HEX: &[u8; 16] = b"0123456789ABCDEF";
     let bytes = text.as_bytes();
     out.put_u8(b'"');
-    // Almost none has anything to escape.
-    if !bytes.iter().any(|byte| matches!(byte, 0..=0x1f | b'"' | b'\\')) {
+    // Almost none has anything to escape. Without an early exit the compiler looks at many bytes at a time.
+    if !bytes.iter().fold(false, |found, byte| found | (*byte < 0x20) | (*byte == b'"') | (*byte == b'\\')) {
         out.put_slice(bytes);
         return out.put_u8(b'"');
     }

@@ -36,6 +36,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// The next byte that is not white space, without taking it.
+    #[inline]
     pub(crate) fn peek(&mut self) -> Result<u8, JsonError> {
         let bytes = self.text.as_bytes();
         while bytes.get(self.at).is_some_and(u8::is_ascii_whitespace) {
@@ -50,6 +51,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Takes `byte`, or fails.
+    #[inline]
     pub(crate) fn expect(&mut self, byte: u8) -> Result<(), JsonError> {
         if self.peek()? != byte {
             return Err(self.unexpected());
@@ -76,6 +78,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Skips any commas, and says whether a member follows before `end`, which is taken if it comes.
+    #[inline]
     pub(crate) fn more_before(&mut self, end: u8) -> Result<bool, JsonError> {
         loop {
             match self.peek()? {
@@ -91,6 +94,7 @@ impl<'a> Scanner<'a> {
 
     /// The name of a member, quoted either way or bare, and the colon behind it. A name that is itself an object
     /// (fastjson's map of message queues) is returned as the text of that object.
+    #[inline]
     pub(crate) fn name(&mut self, depth: usize) -> Result<Cow<'a, str>, JsonError> {
         let name = match self.peek()? {
             b'"' | b'\'' => self.string()?,
@@ -134,11 +138,12 @@ impl<'a> Scanner<'a> {
     }
 
     /// A quoted text, its escapes resolved. Borrowed when there is none.
+    #[inline]
     pub(crate) fn string(&mut self) -> Result<Cow<'a, str>, JsonError> {
         let quote = self.peek()?;
         let start = self.at + 1;
         let rest = &self.text.as_bytes()[start..];
-        let plain = rest.iter().position(|byte| *byte == quote || *byte == b'\\');
+        let plain = plain_bytes(rest, quote);
         let plain = plain.ok_or(JsonError::Truncated { at: self.text.len() })?;
         self.at = start + plain;
         let head = &self.text[start..self.at];
@@ -162,7 +167,7 @@ impl<'a> Scanner<'a> {
     fn escaped_tail(&mut self, quote: u8, out: &mut String) -> Result<(), JsonError> {
         loop {
             let rest = &self.text.as_bytes()[self.at..];
-            let plain = rest.iter().position(|byte| *byte == quote || *byte == b'\\');
+            let plain = plain_bytes(rest, quote);
             let plain = plain.ok_or(JsonError::Truncated { at: self.text.len() })?;
             let found = rest[plain];
             out.push_str(&self.text[self.at..self.at + plain]);
@@ -269,6 +274,23 @@ impl<'a> Scanner<'a> {
         }
         Ok(())
     }
+}
+
+/// How many bytes come before the first `quote` or backslash, eight at a step.
+#[inline]
+fn plain_bytes(bytes: &[u8], quote: u8) -> Option<usize> {
+    const EACH: u64 = 0x0101_0101_0101_0101;
+    const LOW: u64 = EACH * 0x7F;
+    // The top bit of each byte that is zero, and of no other.
+    let zeros = |word: u64| !(((word & LOW) + LOW) | word | LOW);
+    let (words, rest) = bytes.as_chunks::<8>();
+    for (at, word) in words.iter().map(|word| u64::from_be_bytes(*word)).enumerate() {
+        let found = zeros(word ^ (EACH * u64::from(quote))) | zeros(word ^ (EACH * u64::from(b'\\')));
+        if found != 0 {
+            return Some(at * 8 + found.leading_zeros() as usize / 8);
+        }
+    }
+    rest.iter().position(|byte| *byte == quote || *byte == b'\\').map(|at| words.len() * 8 + at)
 }
 
 /// What an escaped control character has behind its backslash.
