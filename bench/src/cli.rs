@@ -105,6 +105,9 @@ pub(crate) struct Options {
     /// Connections that consume
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=10_000))]
     pub readers: u32,
+    /// Consumer groups, each with that many readers: every group gets every message
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "readers", value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    pub groups: u32,
     /// They begin with the oldest messages, not with the next ones
     #[arg(long)]
     pub cold: bool,

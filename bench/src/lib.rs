@@ -84,6 +84,8 @@ async fn measure(options: &Options) -> anyhow::Result<Report> {
     );
     let target = Target::find(options).await?;
     let platform = Platform::os();
+    // Before the clock starts: thousands of queues take their time.
+    let queues = read::queues(options, &target).await?;
     let mut phases = Phases::from_now(&platform, &options.load);
     if options.load.connections == 0 && options.cold {
         phases.counts_from = phases.begins; // nothing warms up, and what was read is gone
@@ -95,8 +97,8 @@ async fn measure(options: &Options) -> anyhow::Result<Report> {
         senders.spawn(sender.run());
     }
     let mut readers = JoinSet::new();
-    for number in 0..options.readers {
-        let reader = read::Reader::new(number, options, &target, &platform, &phases, &progress).await?;
+    for number in 0..options.readers * options.groups {
+        let reader = read::Reader::new(number, options, &target, &queues, &platform, &phases, &progress);
         readers.spawn(reader.run());
     }
     let begin = tokio::spawn(machine::at_begin(platform.clone(), phases.clone()));

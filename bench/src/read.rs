@@ -29,7 +29,10 @@ const SUSPEND: u32 = 2;
 /// Most messages of one answer that are asked for.
 const MESSAGES_MAX: u32 = 1_024;
 
-struct Place {
+/// One queue, and how far it is read.
+#[derive(Clone)]
+pub(crate) struct Place {
+    broker: String,
     addr: String,
     queue: u32,
     offset: u64,
@@ -40,6 +43,8 @@ struct Place {
 /// Reads its share of the queues until the run ends, or until all was read.
 pub(crate) struct Reader {
     topic: String,
+    group: String,
+    target: Target,
     is_cold: bool,
     queues: Vec<Place>,
     platform: Platform,
@@ -50,43 +55,52 @@ pub(crate) struct Reader {
     user: Option<Credentials>,
 }
 
+/// All queues, each with the offset at which readers begin.
+///
+/// # Errors
+/// If a broker does not say where a queue ends.
+pub(crate) async fn queues(options: &Options, target: &Target) -> anyhow::Result<Vec<Place>> {
+    let (client, mut queues) = (options.client(), Vec::new());
+    for place in target.places.iter().filter(|place| place.is_readable && options.readers > 0) {
+        for queue in 0..place.queues {
+            let (broker, addr) = (place.broker.clone(), place.addr.clone());
+            let name = Queue { topic: options.topic.as_str().into(), queue_id: queue };
+            let offset =
+                if options.cold { 0 } else { client.max_offset(&addr, &name, ANSWER_WITHIN).await? };
+            queues.push(Place { broker, addr, queue, offset, is_done: false });
+        }
+    }
+    Ok(queues)
+}
+
 impl Reader {
-    /// Finds out where its queues are to be read from.
-    ///
-    /// # Errors
-    /// If a broker does not say where a queue ends.
-    pub async fn new(
+    /// Takes its share of `queues`. The readers of one group have consecutive numbers.
+    pub fn new(
         number: u32,
         options: &Options,
         target: &Target,
+        queues: &[Place],
         platform: &Platform,
         phases: &Phases,
         progress: &Progress,
-    ) -> anyhow::Result<Self> {
-        let client = options.client();
-        let readable = target.places.iter().filter(|place| place.is_readable);
-        let all = readable.flat_map(|place| (0..place.queues).map(|queue| (place.addr.clone(), queue)));
-        let mut queues = Vec::new();
-        for (addr, queue) in all.skip(number as usize).step_by(options.readers as usize) {
-            let name = Queue { topic: options.topic.as_str().into(), queue_id: queue };
-            let offset = if options.cold {
-                0
-            } else {
-                client.max_offset(&addr, &name, Duration::from_secs(5)).await?
-            };
-            queues.push(Place { addr, queue, offset, is_done: false });
-        }
-        Ok(Self {
+    ) -> Self {
+        let own = queues.iter().skip((number % options.readers) as usize).step_by(options.readers as usize);
+        Self {
             topic: options.topic.clone(),
+            group: match number / options.readers {
+                0 => GROUP.to_owned(),
+                other => format!("{GROUP}-{other}"),
+            },
+            target: target.clone(),
             is_cold: options.cold,
-            queues,
+            queues: own.cloned().collect(),
             platform: platform.clone(),
             phases: phases.clone(),
             progress: progress.clone(),
             figures: Figures::new(),
             last_answer: phases.counts_from,
             user: options.credentials(),
-        })
+        }
     }
 
     fn now(&self) -> Duration {
@@ -108,6 +122,11 @@ impl Reader {
                 self.figures.failed(&format!("no answer: {error:#}"), 1);
                 self.progress.failed(1);
                 tokio::time::sleep(TRY_AGAIN_AFTER).await;
+                // Another node may lead now.
+                for place in self.target.ask().await.unwrap_or_default() {
+                    let moved = self.queues.iter_mut().filter(|queue| queue.broker == place.broker);
+                    moved.for_each(|queue| queue.addr.clone_from(&place.addr));
+                }
             }
         }
         self.figures.elapsed = self.now().min(self.phases.ends).saturating_sub(self.phases.counts_from);
@@ -152,7 +171,7 @@ impl Reader {
         let queue = &self.queues[at];
         let (held, hold_ms) = if self.is_cold { (0, 0) } else { (SUSPEND, HOLD_MS) };
         let mut request = Command::request(RequestCode::PULL_MESSAGE)
-            .with("consumerGroup", GROUP)
+            .with("consumerGroup", &self.group)
             .with("topic", &self.topic)
             .with("queueId", queue.queue)
             .with("queueOffset", queue.offset)

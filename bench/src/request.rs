@@ -2,17 +2,11 @@
 //!
 //! Written as text: a generator that builds and encodes a header for each message measures itself.
 
-use std::io::Write as _;
-
 use bytes::BytesMut;
-use protocol::RequestCode;
 use protocol::message::batch::{self, BatchItem};
-use protocol::signature::{ACCESS_KEY, Credentials, SIGNATURE};
+use protocol::signature::Credentials;
 
 use crate::cli::{GROUP, Options};
-
-/// `flag` of a request that wants no answer.
-const ONEWAY: u32 = 2;
 
 /// Writes the sends of one connection.
 pub(crate) struct Requests {
@@ -20,11 +14,12 @@ pub(crate) struct Requests {
     body: Vec<u8>,
     batch: u32,
     oneway: bool,
-    /// The beginning of each message's unique key: of this connection alone.
+    /// The last unique key: run, connection, and `number` in 16 digits.
     key: String,
     number: u64,
     members: BytesMut,
-    user: Option<Credentials>,
+    /// With its name as JSON has it.
+    user: Option<(Credentials, String)>,
 }
 
 impl Requests {
@@ -35,64 +30,70 @@ impl Requests {
             body: (0..options.load.size).map(|at| b'a' + (at % 26) as u8).collect(),
             batch: options.batch,
             oneway: options.oneway,
-            key: format!("{run:012X}{connection:04X}"),
+            key: format!("{run:012X}{connection:04X}{:016X}", 0),
             number: 0,
             members: BytesMut::new(),
-            user: options.credentials(),
+            user: options.credentials().map(|user| {
+                let name = serde_json::Value::from(user.access_key()).to_string();
+                (user, name)
+            }),
         }
     }
 
-    fn properties(&mut self) -> String {
+    /// The next unique key.
+    fn next_key(&mut self) {
         self.number += 1;
-        format!("UNIQ_KEY\u{1}{}{:016X}\u{2}WAIT\u{1}true", self.key, self.number)
+        self.key.truncate(self.key.len() - 16);
+        let digit = |at: u32| char::from(b"0123456789ABCDEF"[(self.number >> (4 * at)) as usize % 16]);
+        self.key.extend((0..16).rev().map(digit));
     }
 
     /// Appends the next send to `out`; `opaque` comes back with its answer.
     pub fn write(&mut self, out: &mut Vec<u8>, opaque: u32, queue: u32, now_ms: u64) {
         let is_batch = self.batch > 1;
-        let (code, properties) = if is_batch {
-            self.members.clear();
-            for _ in 0..self.batch {
-                let properties = self.properties();
-                let item = BatchItem { flag: 0, body: &self.body, properties: properties.into() };
+        self.members.clear();
+        for _ in 0..self.batch {
+            self.next_key();
+            if is_batch {
+                let properties = ["UNIQ_KEY\u{1}", &self.key, "\u{2}WAIT\u{1}true"].concat().into();
+                let item = BatchItem { flag: 0, body: &self.body, properties };
                 batch::encode(&item, &mut self.members).expect("the command line bounds a member");
             }
-            (RequestCode::SEND_BATCH_MESSAGE, "WAIT\u{1}true".to_owned())
-        } else {
-            (RequestCode::SEND_MESSAGE_V2, self.properties())
-        };
-        let body = if is_batch { &self.members[..] } else { &self.body };
-        let (queue, now_ms, is_batch) = (queue.to_string(), now_ms.to_string(), is_batch.to_string());
-        let signed = self.user.as_ref().map_or_else(String::new, |user| {
-            let values = [
-                GROUP,
-                &self.topic,
-                "TBW102",
-                "8",
-                &queue,
-                "0",
-                &now_ms,
-                "0",
-                &properties,
-                "0",
-                "false",
-                &is_batch,
-            ];
-            let name = serde_json::Value::from(user.access_key());
-            format!("\"{ACCESS_KEY}\":{name},\"{SIGNATURE}\":\"{}\",", user.signature_of(values, body))
-        });
-        let properties = properties.replace('\u{1}', "\\u0001").replace('\u{2}', "\\u0002");
+        }
+        let (code, body, is_batch) =
+            if is_batch { ("320", &self.members[..], "true") } else { ("310", &self.body[..], "false") };
+        let mut digits = [itoa::Buffer::new(); 3];
+        let [first, second, third] = &mut digits;
+        let (queue, now_ms, opaque) = (first.format(queue), second.format(now_ms), third.format(opaque));
+        let (topic, key, flag) = (&*self.topic, &*self.key, if self.oneway { "2" } else { "0" });
         let begin = out.len();
         out.extend_from_slice(&[0; 8]);
-        write!(
-            out,
-            "{{\"code\":{code},\"extFields\":{{{signed}\"a\":\"{GROUP}\",\"b\":\"{}\",\"c\":\"TBW102\",\"d\":\"8\",\"e\":\"{queue}\",\"f\":\"0\",\
-             \"g\":\"{now_ms}\",\"h\":\"0\",\"i\":\"{properties}\",\"j\":\"0\",\"k\":\"false\",\"m\":\"{is_batch}\"}},\"flag\":{},\
-             \"language\":\"JAVA\",\"opaque\":{opaque},\"serializeTypeCurrentRPC\":\"JSON\",\"version\":475}}",
-            self.topic,
-            if self.oneway { ONEWAY } else { 0 },
-        )
-        .expect("memory takes it");
+        let mut put = |parts: &[&str]| parts.iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
+        put(&[r#"{"code":"#, code, r#","extFields":{"#]);
+        if let Some((user, name)) = &self.user {
+            // The values below, end to end.
+            let values = [
+                GROUP,
+                topic,
+                "TBW1028",
+                queue,
+                "0",
+                now_ms,
+                "0UNIQ_KEY\u{1}",
+                key,
+                "\u{2}WAIT\u{1}true0false",
+                is_batch,
+            ];
+            put(&[r#""AccessKey":"#, name, r#","Signature":""#, &user.signature_of(values, body), r#"","#]);
+        }
+        put(&[r#""a":""#, GROUP, r#"","b":""#, topic, r#"","c":"TBW102","d":"8","e":""#, queue]);
+        put(&[r#"","f":"0","g":""#, now_ms, r#"","h":"0","i":"UNIQ_KEY\u0001"#, key]);
+        put(&[r#"\u0002WAIT\u0001true","j":"0","k":"false","m":""#, is_batch, r#""},"flag":"#, flag]);
+        put(&[
+            r#","language":"JAVA","opaque":"#,
+            opaque,
+            r#","serializeTypeCurrentRPC":"JSON","version":475}"#,
+        ]);
         let header_bytes = (out.len() - begin - 8) as u32;
         out.extend_from_slice(body);
         let frame_bytes = (out.len() - begin - 4) as u32;

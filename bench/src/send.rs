@@ -20,6 +20,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// Frames are written in pieces of about this many bytes.
 const WRITE_BYTES: usize = 256 * 1024;
+/// Room for each answer that is awaited.
+const ANSWER_BYTES: usize = 2_048;
 
 /// Keeps its sends in flight until the run ends, over lost connections and changes of the leader.
 pub(crate) struct Sender {
@@ -137,7 +139,7 @@ impl Sender {
                 tokio::time::sleep(patience).await;
                 continue;
             }
-            input.reserve(64 * 1024);
+            input.reserve((self.begun.len() * ANSWER_BYTES).min(WRITE_BYTES));
             match timeout(patience, reader.read_buf(&mut input)).await {
                 Ok(read) => anyhow::ensure!(read? > 0, "the connection was closed"),
                 Err(_) if next_due.is_some() => continue,

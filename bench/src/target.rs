@@ -17,6 +17,8 @@ const ROUTE_WITHIN: Duration = Duration::from_secs(30);
 /// One address that takes messages for the topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
+    /// The group's name; the address where the command line gives that.
+    pub broker: String,
     pub addr: String,
     pub queues: u32,
     /// Whether messages can be read there too. A name that is for writing alone has none.
@@ -66,7 +68,7 @@ impl Target {
 
     /// One address, which no name server knows.
     pub fn alone(addr: &str) -> Self {
-        let place = Place { addr: addr.to_owned(), queues: 1, is_readable: false };
+        let place = Place { broker: addr.to_owned(), addr: addr.to_owned(), queues: 1, is_readable: false };
         Self {
             places: vec![place],
             namesrvs: Vec::new(),
@@ -95,7 +97,7 @@ impl Target {
             places = self
                 .only
                 .iter()
-                .map(|addr| Place { addr: addr.clone(), queues, is_readable: true })
+                .map(|addr| Place { broker: addr.clone(), addr: addr.clone(), queues, is_readable: true })
                 .collect();
         }
         if places.is_empty() {
@@ -138,7 +140,8 @@ fn places(route: &Value) -> Vec<Place> {
         let addr = broker["brokerAddrs"]["0"].as_str();
         if let Some(addr) = addr.filter(|_| number > 0 && perm & protocol::perm::WRITE != 0) {
             let is_readable = perm & protocol::perm::READ != 0;
-            found.push(Place { addr: addr.to_owned(), queues: number, is_readable });
+            let broker = broker["brokerName"].as_str().unwrap_or(addr).to_owned();
+            found.push(Place { broker, addr: addr.to_owned(), queues: number, is_readable });
         }
     }
     found
@@ -160,7 +163,12 @@ mod tests {
             ],
             "queueDatas": [queues("a", 6), queues("zz-a", 2), queues("b", 6), queues("c", 4)],
         });
-        let place = |addr: &str, is_readable| Place { addr: addr.into(), queues: 4, is_readable };
-        assert_eq!(places(&route), [place("a:1", true), place("b:2", false)]);
+        let place = |broker: &str, addr: &str, is_readable| Place {
+            broker: broker.into(),
+            addr: addr.into(),
+            queues: 4,
+            is_readable,
+        };
+        assert_eq!(places(&route), [place("a", "a:1", true), place("zz-a", "b:2", false)]);
     }
 }

@@ -36,6 +36,8 @@ fn every_kind_of_load_is_counted() {
     assert!(messages(&report["reads"]) > 0, "{report}");
     let report = bench("bench -d 30 -c 0 --readers 2 --cold", &group.namesrv);
     assert!(report["sends"].is_null() && messages(&report["reads"]) > 0, "{report}");
+    let thrice = bench("bench -d 30 -c 0 --readers 2 --groups 3 --cold", &group.namesrv);
+    assert_eq!(messages(&thrice["reads"]), 3 * messages(&report["reads"]), "{thrice}");
     assert!(report["reads"]["seconds"].as_f64().unwrap() < 30.0, "it ends when all is read: {report}");
 }
 
