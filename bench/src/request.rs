@@ -105,6 +105,7 @@ impl Requests {
 #[cfg(test)]
 mod tests {
     use clap::Parser as _;
+    use protocol::RequestCode;
     use protocol::command::send::SendRequest;
     use protocol::signature::is_signed_with;
     use protocol::{frame, message::properties};

@@ -140,8 +140,9 @@ fn put_string(out: &mut Vec<u8>, text: &str) {
     const HEX: &[u8; 16] = b"0123456789ABCDEF";
     let bytes = text.as_bytes();
     out.put_u8(b'"');
+    let needs_escape = |byte: u8| byte < 0x20 || byte == b'"' || byte == b'\\';
     // Almost none has anything to escape. Without an early exit the compiler looks at many bytes at a time.
-    if !bytes.iter().fold(false, |found, byte| found | (*byte < 0x20) | (*byte == b'"') | (*byte == b'\\')) {
+    if !bytes.iter().fold(false, |found, byte| found | needs_escape(*byte)) {
         out.put_slice(bytes);
         return out.put_u8(b'"');
     }
