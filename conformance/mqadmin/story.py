@@ -9,11 +9,10 @@ from suite.clients import CLIENTS
 from suite.group import Group
 from suite.program import Program
 from suite.waiting import LOOK_EVERY_S, WaitedTooLong, wait_for
-from tool import VERSIONS, Tool
+from tool import Tool
 from verb import GROUP, TOPIC
 from verbs import verbs_of
 
-SIGNED = VERSIONS[0]
 ADMIN = ("admin", "admin-password")
 ENFORCED = ("accessMode=enforce", 'initAuthenticationUser={"username":"admin","password":"admin-password"}')
 CONSUMER_WITHIN_S = 60
@@ -24,12 +23,12 @@ REFERENCE_WITHIN_S = 180
 class Story:
     """The group, the tool, and what earlier verbs found out."""
 
-    def __init__(self, version, trireme, directory, port_offset, is_reference=False):
+    def __init__(self, version, trireme, directory, port_offset, is_reference=False, signs=False):
         self.version = version
         self.is_reference = is_reference
         self.directory = pathlib.Path(directory)
-        # One version signs, and the brokers refuse unsigned requests.
-        is_signed = version == SIGNED and not self.is_reference
+        # Tools of RocketMQ 5 always sign, and the brokers refuse unsigned requests.
+        is_signed = (signs or version.startswith("5")) and not self.is_reference
         self.group = Group(trireme, self.directory / "group", port_offset, settings=ENFORCED if is_signed else ())
         self.group.names = 1 if self.is_reference else 2
         self.tool = Tool(version, self.directory / "tool")

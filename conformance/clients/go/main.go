@@ -29,6 +29,7 @@ type options struct {
 	user, password                    string
 	first, sync, oneway, async        int
 	pollMs, intervalMs, giveUpSeconds int
+	retries                           int
 }
 
 var sayLock sync.Mutex
@@ -112,7 +113,7 @@ func (o options) credentials() primitive.Credentials {
 
 func send(o options) {
 	sender, err := rocketmq.NewProducer(producer.WithNameServer(namesrvs(o.namesrv)), producer.WithGroupName(o.group),
-		producer.WithCredentials(o.credentials()))
+		producer.WithCredentials(o.credentials()), producer.WithRetry(o.retries))
 	if err != nil {
 		fail(err)
 	}
@@ -275,6 +276,7 @@ func main() {
 	flags.IntVar(&o.async, "async", 0, "asynchronous sends")
 	flags.IntVar(&o.intervalMs, "interval-ms", 0, "pause after each synchronous send")
 	flags.IntVar(&o.giveUpSeconds, "give-up-s", 60, "when to stop sending again")
+	flags.IntVar(&o.retries, "retries", 3, "further tries of the library; 3 is its default")
 	flags.Parse(os.Args[2:])
 	if o.namesrv == "" || o.topic == "" || o.group == "" {
 		fail(fmt.Errorf("--namesrv, --topic and --group are needed"))

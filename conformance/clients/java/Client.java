@@ -197,6 +197,9 @@ public final class Client {
         DefaultMQProducer producer = new DefaultMQProducer(text("group"), hook());
         producer.setNamesrvAddr(text("namesrv"));
         producer.setPollNameServerInterval(number("poll-ms"));
+        if (text("retries") != null) {
+            producer.setRetryTimesWhenSendFailed(number("retries"));
+        }
         producer.start();
         say("READY");
         long giveUpAt = System.nanoTime() + TimeUnit.SECONDS.toNanos(number("give-up-s"));

@@ -16,4 +16,23 @@
       <version>${client.version}</version>
     </dependency>
   </dependencies>
+  <profiles>
+    <!-- RocketMQ 4 signs with a module of its own. -->
+    <profile>
+      <id>acl</id>
+      <activation>
+        <property>
+          <name>client.version</name>
+          <value>4.9.8</value>
+        </property>
+      </activation>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.rocketmq</groupId>
+          <artifactId>rocketmq-acl</artifactId>
+          <version>${client.version}</version>
+        </dependency>
+      </dependencies>
+    </profile>
+  </profiles>
 </project>
