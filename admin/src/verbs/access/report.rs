@@ -202,7 +202,7 @@ async fn fixes(context: &Context, nodes: &Nodes, seen: &Seen) -> anyhow::Result<
         let is_by_rules = denial.reason.contains("has no permission to access");
         match (denial.actions.first(), is_by_rules) {
             (_, true) if is_pattern(denial) => lines.push(
-                format!("# {} asks for {}, which is no valid name", denial.user, denial.resource)
+                format!("# {} asks for {}, which is not a valid name", denial.user, denial.resource)
                     .replace(char::is_control, " "),
             ),
             (Some(action), true) => {
