@@ -429,7 +429,7 @@ fn what_is_refused(admin: &Admin<'_>) {
     admin.refused(&["updateTopic", "-b", "a:1", "-c", CLUSTER, "-t", "T"], 2, "cannot be used with");
     admin.refused(&["queryMsgById", "-i", "nonsense"], 1, "say its topic with -t");
     admin.refused(&["consumeMessage", "-t", TOPIC, "-i", "0"], 2, "--brokerName");
-    admin.refused(&["createUser", "-c", CLUSTER], 1, "has nothing to act on in Trireme: createUser");
+    admin.refused(&["getAclConfig", "-c", CLUSTER], 1, "has nothing to act on in Trireme: getAclConfig");
     admin.refused(&["TOPICLST"], 2, "did you mean topicList?");
     let dead = Admin { namesrv: "127.0.0.1:1" };
     dead.refused(&["topicList"], 1, "none of the name servers");
