@@ -305,7 +305,7 @@ fn consumer_offsets_that_a_checkpoint_lacks_are_found() {
 
 #[test]
 fn messages_that_are_sent_again_before_their_fate_is_known_are_found() {
-    find_planted("sent-again-unasked", Story::default(), " is at ");
+    find_planted("sent-again-unasked", Story { sends_many: true, ..Story::default() }, " is at ");
 }
 
 #[test]

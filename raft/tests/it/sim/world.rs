@@ -375,7 +375,8 @@ impl World {
             2 | 3 => {
                 // In the middle of one of the next writes or syncs.
                 let more = self.rng.random_range(1..60);
-                if let Some(id) = self.pick(true) {
+                // A later cut would give the power back to a disk that has just lost it.
+                if let Some(id) = self.pick(true).filter(|id| !self.machines[id].disk.is_cut()) {
                     self.note(&format!("cut {id} after {more}"));
                     self.machine(id).disk.cut_after(more);
                 }
