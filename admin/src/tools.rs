@@ -56,7 +56,11 @@ fn read(text: &[u8]) -> anyhow::Result<Tools> {
         (None, None) => None,
         _ => bail!("certPath and keyPath belong together"),
     };
-    let tls = yaml.text("tls").eq_ignore_ascii_case("true");
+    let tls = match yaml.text("tls").to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" => true,
+        "false" | "no" | "off" | "" => false,
+        other => bail!("tls is {other:?}: write true or false"),
+    };
     Ok(Tools { user, tls: tls.then(|| Tls { trust: path("trustCertPath"), identity }) })
 }
 
@@ -83,6 +87,7 @@ mod tests {
         assert_eq!(read(b"accessKey: a\nsecretKey: 0123").unwrap(), Tools { user, tls: None });
         assert_eq!(read(b"accessKey:\nsecretKey:\n").unwrap(), Tools::default());
         assert!(read(b"accessKey: a").unwrap_err().to_string().contains("secretKey is missing"));
+        assert!(read(b"tls: Yes").unwrap().tls.is_some() && read(b"tls: enforcing").is_err());
         let tls = read(b"tls: true\ntrustCertPath: /ca.pem").unwrap().tls.unwrap();
         assert_eq!((tls.trust, tls.identity), (Some(PathBuf::from("/ca.pem")), None));
     }
