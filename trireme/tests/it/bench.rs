@@ -36,8 +36,12 @@ fn every_kind_of_load_is_counted() {
     assert!(messages(&report["reads"]) > 0, "{report}");
     let report = bench("bench -d 30 -c 0 --readers 2 --cold", &group.namesrv);
     assert!(report["sends"].is_null() && messages(&report["reads"]) > 0, "{report}");
-    let thrice = bench("bench -d 30 -c 0 --readers 2 --groups 3 --cold", &group.namesrv);
-    assert_eq!(messages(&thrice["reads"]), 3 * messages(&report["reads"]), "{thrice}");
+    // Not the topic of the last run, whose unanswered sends may still arrive.
+    let read_by = |groups: u32| {
+        let words = format!("bench -d 30 -c 0 -t Another --readers 2 --groups {groups} --cold");
+        messages(&bench(&words, &group.namesrv)["reads"])
+    };
+    assert_eq!(read_by(3), 3 * read_by(1));
     assert!(report["reads"]["seconds"].as_f64().unwrap() < 30.0, "it ends when all is read: {report}");
 }
 
