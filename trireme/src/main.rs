@@ -17,7 +17,7 @@ use platform::Sink;
 
 use cli::{Cli, Command};
 
-/// A broker allocates for every request. It takes more of them with this than with the C library's, and what is not used is given back.
+/// A broker allocates for every request. It takes more of them with this than with the C library's.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
