@@ -108,19 +108,22 @@ final class Popping extends Checks {
         String fresh = topic + "-raw";
         send(fresh, 0, COUNT);
         Set<Integer> done = ConcurrentHashMap.newKeySet();
+        // The leader may commit an acknowledgement and die before it answers. Such a message may come again, or not.
+        Set<Integer> unknown = ConcurrentHashMap.newKeySet();
         long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(WITHIN_S);
         long quietSince = 0;
         boolean killed = false;
         // Until nothing has come for longer than a consumer has for a message.
-        while (done.size() < COUNT || System.currentTimeMillis() - quietSince < 2 * INVISIBLE_MS) {
+        while (done.size() + unknown.size() < COUNT || System.currentTimeMillis() - quietSince < 2 * INVISIBLE_MS) {
             expect(System.nanoTime() < deadline, "only " + done.size() + " are done");
             List<MessageExt> messages = pop(fresh);
             for (MessageExt message : messages) {
                 int number = Integer.parseInt(new String(message.getBody()));
                 expect(!done.contains(number), number + " was acknowledged, and comes again");
+                unknown.remove(number);
                 // Some are forgotten at first.
-                if ((number % 20 != 3 || message.getReconsumeTimes() > 0) && ack(message)) {
-                    done.add(number);
+                if (number % 20 != 3 || message.getReconsumeTimes() > 0) {
+                    (ack(message) ? done : unknown).add(number);
                 }
             }
             if (!messages.isEmpty()) {
@@ -131,6 +134,8 @@ final class Popping extends Checks {
                 killLeader();
             }
         }
+        // One acknowledgement at a time is under way, and one leader dies.
+        expect(unknown.size() <= 1, "not acknowledged, and do not come again: " + unknown);
     }
 
     /** Whether this client has them: from 5.4 on. */
