@@ -31,6 +31,7 @@ pub(crate) fn made() -> Result<Certified, TlsError> {
     Ok(Certified { key: Arc::new(key), not_after_ms: None })
 }
 
+/// Reads a PEM file, without byte order marks and without blanks around its lines.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, TlsError> {
     let read = || {
         let file = disk.open(path, OpenMode::Read)?;
@@ -41,7 +42,12 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, TlsError> {
         }
         let mut content = vec![0; bytes as usize];
         file.read_exact_at(&mut content, 0)?;
-        Ok(content)
+        if [[0xff, 0xfe], [0xfe, 0xff]].iter().any(|mark| content.starts_with(mark)) {
+            return Err(std::io::Error::other("the file is UTF-16; save it as UTF-8"));
+        }
+        // A chain that was joined from several files may have a byte order mark before each certificate.
+        let text = String::from_utf8_lossy(&content).replace('\u{feff}', "");
+        Ok(text.lines().map(str::trim).collect::<Vec<_>>().join("\n").into_bytes())
     };
     read().map_err(|source| TlsError::File { path: path.display().to_string(), source })
 }
@@ -91,4 +97,22 @@ pub(crate) fn roots(pem: &[u8], path: &Path) -> Result<Arc<RootCertStore>, TlsEr
         added.map_err(|source| TlsError::Unusable { path: path.display().to_string(), source })?;
     }
     Ok(Arc::new(roots))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "a test writes its own files")]
+    fn a_file_is_read_as_editors_save_it() {
+        let (file, disk) = (tempfile::NamedTempFile::new().unwrap(), platform::Platform::os().disk);
+        let pem = rcgen::generate_simple_self_signed(["n0".to_owned()]).unwrap().cert.pem();
+        for text in [format!("\u{feff}{pem}"), pem.replace('\n', "\r\n"), pem.replace('\n', " \n\n  ")] {
+            std::fs::write(&file, text.repeat(2)).unwrap();
+            assert_eq!(chain(&read(&*disk, file.path()).unwrap(), file.path()).unwrap().len(), 2, "{text:?}");
+        }
+        std::fs::write(&file, b"\xff\xfe-\0").unwrap();
+        assert!(format!("{:?}", read(&*disk, file.path()).unwrap_err()).contains("UTF-16"));
+    }
 }
