@@ -158,7 +158,14 @@ fn policies(account: &Yaml) -> (Vec<PolicyInfo>, Vec<String>) {
             let Yaml::Text(text) = item else { continue };
             match text.split_once('=') {
                 Some((name, permission)) if !name.trim().is_empty() => {
-                    custom.push(entry(&format!("{kind}:{}", name.trim()), permission));
+                    let resource = format!("{kind}:{}", name.trim());
+                    // In RocketMQ 4 an entry replaces the default. Here the default counts for actions that the entry omits.
+                    let allowed = allowed_by(permission);
+                    let is_wider = allowed_by(account.text(default)).iter().any(|one| !allowed.contains(one));
+                    if is_wider && !allowed.is_empty() {
+                        defaults.push(entry(&resource, "DENY"));
+                    }
+                    custom.push(entry(&resource, permission));
                 }
                 _ => unread.push(text.clone()),
             }
@@ -181,17 +188,20 @@ fn policies(account: &Yaml) -> (Vec<PolicyInfo>, Vec<String>) {
 }
 
 /// In RocketMQ 4 the right to consume includes asking for offsets.
-fn entry(resource: &str, permission: &str) -> PolicyEntryInfo {
-    let permission = permission.trim().to_ascii_uppercase();
-    let has = |one: &str| permission.split('|').any(|part| part.trim() == one);
-    let actions: &[&str] = match (has("PUB"), has("SUB")) {
+fn allowed_by(permission: &str) -> &'static [&'static str] {
+    let has = |one: &str| permission.split('|').any(|part| part.trim().eq_ignore_ascii_case(one));
+    match (has("PUB"), has("SUB")) {
         (true, true) => &["Pub", "Sub", "Get"],
         (true, false) => &["Pub"],
         (false, true) => &["Sub", "Get"],
-        (false, false) => &["All"],
-    };
-    // Another word allowed nothing.
-    let is_allowed = has("PUB") || has("SUB");
+        (false, false) => &[],
+    }
+}
+
+fn entry(resource: &str, permission: &str) -> PolicyEntryInfo {
+    let allowed = allowed_by(permission);
+    let is_allowed = !allowed.is_empty();
+    let actions = if is_allowed { allowed } else { &["All"] };
     PolicyEntryInfo {
         actions: actions.iter().map(|action| (*action).to_owned()).collect(),
         decision: Some(if is_allowed { "Allow" } else { "Deny" }.to_owned()),
@@ -203,6 +213,17 @@ fn entry(resource: &str, permission: &str) -> PolicyEntryInfo {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_default_does_not_widen_a_topics_own_permission() {
+        let text =
+            "accounts: [{accessKey: a, secretKey: b, defaultTopicPerm: SUB, topicPerms: [in=PUB, out=SUB]}]";
+        let Account { user, acl } = &read(&Yaml::read(text.as_bytes()).unwrap()).unwrap().accounts[0];
+        assert!(
+            line(user, acl).ends_with("TRACE_TOPIC, Deny All Topic:in, Allow Sub|Get Topic:*"),
+            "{acl:?}"
+        );
+    }
 
     #[test]
     fn what_is_taken_over_and_what_is_not_is_told() {
