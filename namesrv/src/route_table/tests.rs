@@ -322,6 +322,18 @@ fn write_permission_is_wiped_until_it_is_added_again() {
     assert_eq!(story.perm("t1"), Some(ALL));
 }
 
+#[test]
+fn a_route_has_the_second_names_of_all_its_groups_or_of_none() {
+    let mut story = Story::default();
+    for (node, group, perm, names) in
+        [(1, "g", READ_WRITE, 1), (2, "zz-g", WRITE, 2), (3, "h", READ_WRITE, 2), (4, "zz-h", WRITE, 4)]
+    {
+        let registration = Registration { group: group.into(), ..broker(0, node, version(1, 1)) };
+        story.register(with_topics(registration, &[("t1", perm), ("t2", perm)]));
+        assert_eq!(story.0.route("t1").unwrap().len(), names, "with {group}");
+    }
+}
+
 /// A group's second name is for writing alone, and what an operator switches off is off under both names.
 #[test]
 fn both_names_of_a_group_are_wiped_together() {
