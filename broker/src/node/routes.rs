@@ -19,7 +19,9 @@ pub const ASKED_WITHIN: Duration = Duration::from_secs(12);
 const LAG_MAX: u64 = 1_000;
 /// One that was not heard of for so long does not.
 const SILENT_MS: u64 = 500;
-/// A follower sends each consumer back to the leader once in so many seconds, which spreads them anew.
+/// A follower keeps its consumers during an election. After this time without a leader it takes itself for cut off.
+const LEADERLESS_MAX: Duration = Duration::from_secs(5);
+/// A follower that serves a queue in another one's place sends its consumer to the leader at this interval, which spreads them anew.
 const SPREAD_ANEW_S: u64 = 60;
 /// The broker id of the leader in every route.
 const LEADER: i64 = 0;
@@ -32,6 +34,10 @@ pub struct Routes(Mutex<State>);
 struct State {
     /// Who leads, and since when this node has known it.
     leader: Option<(NodeId, Duration)>,
+    /// When this node last knew of a leader.
+    had_leader: Duration,
+    /// The voters other than that leader, in ascending order.
+    followers: Vec<NodeId>,
     /// When this node last led, or had the group's second name.
     led: Option<Duration>,
     /// Since when this node prepares to be stopped.
@@ -52,10 +58,11 @@ impl Routes {
     /// Takes in how node `me` and its group stand at `now`.
     pub fn note(&self, me: NodeId, view: &View, now: Duration) {
         let mut state = self.lock();
-        if let Some(leader) = view.leader
-            && state.leader.is_none_or(|(known, _)| known != leader)
-        {
-            state.leader = Some((leader, now));
+        if let Some(leader) = view.leader {
+            state.leader = state.leader.filter(|(known, _)| *known == leader).or(Some((leader, now)));
+            state.had_leader = now;
+            state.followers = view.voters.iter().copied().filter(|id| *id != leader).collect();
+            state.followers.sort_unstable();
         }
         let leads = view.leader == Some(me);
         if leads {
@@ -63,7 +70,7 @@ impl Routes {
         }
         let lacks_little = |index: u64| index.saturating_add(LAG_MAX) >= view.known_commit_index;
         state.is_level = !leads
-            && view.leader.is_some()
+            && now.saturating_sub(state.had_leader) < LEADERLESS_MAX
             && !view.fenced
             && view.halted.is_none()
             && view.waits_for.is_none()
@@ -76,6 +83,7 @@ impl Routes {
         };
         let readers = view.peers.iter().filter(serves).map(|peer| peer.id);
         state.readers = if leads { readers.collect() } else { Vec::new() };
+        state.readers.sort_unstable();
     }
 
     /// Those nodes have said that they could not lead: they lack messages, have no room or are about to be stopped.
@@ -120,12 +128,20 @@ impl Routes {
         let is_known = now.saturating_sub(since) >= LOOKED_WITHIN;
         let leader_id = if is_known { LEADER } else { leader as i64 };
         let turn = hash(group).wrapping_add(queue_id as u64);
+        let among = |nodes: &[NodeId]| nodes.get((turn % nodes.len().max(1) as u64) as usize).copied();
         if leader == me {
-            let next = state.readers.get((turn % state.readers.len().max(1) as u64) as usize);
-            return next.map_or(leader_id, |reader| *reader as i64);
+            return among(&state.readers).map_or(leader_id, |reader| reader as i64);
         }
-        let is_spread_anew = is_known && now.as_secs().wrapping_add(turn).is_multiple_of(SPREAD_ANEW_S);
-        if state.is_level && state.drains.is_none() && !is_spread_anew { me as i64 } else { leader_id }
+        // A pull that waits at the leader would stall with the leader's death, so no queue goes there without a reason.
+        let is_spread_anew = is_known
+            && among(&state.followers) != Some(me)
+            && now.as_secs().wrapping_add(turn).is_multiple_of(SPREAD_ANEW_S);
+        if state.drains.is_some() {
+            // A client with the new route does not find the leader by its number, and may take this node instead.
+            let other = state.followers.iter().find(|id| **id != me && !is_known);
+            return other.map_or(leader_id, |id| *id as i64);
+        }
+        if state.is_level && !is_spread_anew { me as i64 } else { leader_id }
     }
 }
 
@@ -186,7 +202,7 @@ mod tests {
         routes.note(1, &view(3, Vec::new()), 50 * SECOND);
         assert_eq!(next(&routes, 1, 60 * SECOND), [1; 4], "a follower that has all goes on");
         routes.drain(true, 60 * SECOND);
-        assert_eq!(next(&routes, 1, 60 * SECOND), [3; 4]);
+        assert_eq!(next(&routes, 1, 60 * SECOND), [2; 4], "both routes have that one");
         assert_eq!(next(&routes, 1, 90 * SECOND), [0; 4]);
     }
 
@@ -209,10 +225,26 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_sends_consumers_back_now_and_then() {
+    fn a_follower_sends_back_only_queues_that_the_leader_gives_to_another() {
+        let (follower, leader) = (Routes::default(), Routes::default());
+        follower.note(1, &view(2, Vec::new()), SECOND);
+        leader.note(2, &view(2, vec![peer(3, 9_000, 5), peer(1, 9_000, 5)]), SECOND);
+        for (queue, reader) in next(&leader, 2, SECOND).into_iter().enumerate() {
+            let sent_back = (100..160).filter(|at| next(&follower, 1, *at * SECOND)[queue] == 0).count();
+            assert_eq!(sent_back, usize::from(reader != 1));
+        }
+    }
+
+    /// The last leader is probably dead, and a consumer that goes there waits for its next look at the route.
+    #[test]
+    fn a_follower_keeps_its_consumers_during_an_election() {
         let routes = Routes::default();
-        routes.note(1, &view(2, Vec::new()), SECOND);
-        let sent_back = (100..160).filter(|at| routes.next_for(1, ("G", 0), *at * SECOND) == 0).count();
-        assert_eq!(sent_back, 1);
+        let mut view = view(2, Vec::new());
+        routes.note(1, &view, 10 * SECOND);
+        view.leader = None;
+        routes.note(1, &view, 11 * SECOND);
+        assert_eq!(next(&routes, 1, 11 * SECOND), [1; 4]);
+        routes.note(1, &view, 20 * SECOND);
+        assert_eq!(next(&routes, 1, 20 * SECOND), [2; 4], "it is cut off");
     }
 }
