@@ -119,11 +119,10 @@ async fn register_at(node: &Node, client: &Client, addr: &str, mut stopping: wat
     let mut versions = node.own::<SecondName>().versions();
     let mut wanted = node.registrar.wanted.subscribe();
     let period = Duration::from_millis(node.config.network.register_period_ms);
-    let mut was_reached = true;
+    let (mut was_reached, mut connection) = (true, None);
     loop {
         let version = *versions.borrow_and_update();
         wanted.borrow_and_update();
-        let mut connection = None;
         if let Some(version) = version {
             let registered = registration::register(node, client, addr, &Name::second(node, version)).await;
             if let Err(error) = registered.as_ref()
@@ -133,6 +132,10 @@ async fn register_at(node: &Node, client: &Client, addr: &str, mut stopping: wat
             }
             was_reached = registered.is_ok();
             connection = registered.ok();
+        } else if let Some(connection) = connection.take() {
+            // If no other node has taken the name, it must leave the route before this one stops. Unregistering would
+            // remove a successor at RocketMQ 4.9's name server.
+            connection.close();
         }
         tokio::select! {
             biased;

@@ -87,3 +87,19 @@ async fn the_second_name_is_at_a_follower_and_moves_when_that_dies_or_leads() {
     story.whole().await;
     story.end().await;
 }
+
+#[tokio::test]
+async fn a_second_name_that_no_follower_takes_leaves_the_route() {
+    let story = Story::begin_with(ClusterOptions::new("second-off").with("secondName", true)).await;
+    moved(&story, "").await;
+    for node in 0..3 {
+        story.cluster.drain(node, true).await.unwrap();
+    }
+    harness::eventually("one name", harness::WAIT, async || second(&story).await.is_none().then_some(()))
+        .await;
+    for node in 0..3 {
+        story.cluster.drain(node, false).await.unwrap();
+    }
+    moved(&story, "").await;
+    story.cluster.finish().await.unwrap();
+}
