@@ -104,6 +104,7 @@ async fn live<Held>(
     tasks.spawn(platform::of_group(timer::keep::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(transaction::ask_back(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(revive::revive(Arc::clone(&node), leased, stopping.clone())));
+    tasks.spawn(platform::of_group(write_out::flush(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(settle::run(Arc::clone(&node))));
     tasks.spawn(platform::of_group(to_leader::run(Arc::clone(&node))));
     if node.config.failover.second_name {

@@ -1,4 +1,4 @@
-//! What is done every ten seconds, in order: other nodes, clock, flush, preferred leader, followers for consumers, rates, silent
+//! What is done every ten seconds, in order: other nodes, clock, preferred leader, followers for consumers, rates, silent
 //! clients, retention.
 
 use std::sync::Arc;
@@ -14,7 +14,6 @@ use crate::housekeeping::fitness::ask_readers;
 use crate::housekeeping::prefer_leader::prefer_leader;
 use crate::housekeeping::retention::expire;
 use crate::housekeeping::silent_clients::drop_silent_clients;
-use crate::housekeeping::write_out::flush;
 use crate::node::Node;
 use crate::node::local_time;
 use crate::node::ticks::Ticks;
@@ -22,23 +21,16 @@ use crate::stats::SAMPLE_SECS;
 
 /// How often clients and retention are looked at. Source: RocketMQ `cleanResourceInterval`.
 const HOUSEKEEPING: Duration = Duration::from_secs(10);
-/// Consume queues and key index are flushed every so many rounds: about once a minute.
-const FLUSH_ROUNDS: u32 = 6;
 
 /// Counters, silent clients, retention.
 pub async fn keep(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     debug_assert_eq!(HOUSEKEEPING.as_secs(), SAMPLE_SECS);
     let mut ticks = Ticks::new(HOUSEKEEPING, shutdown);
-    let mut rounds = 0_u32;
     let mut clock = ClockWatch::new(node.now_ms(), node.monotonic());
     while ticks.next().await {
         // First: after a standstill of the machine it would look as if the wall clock had jumped.
         ask_others(&node).await;
         watch_clock(&node, &mut clock);
-        rounds = rounds.wrapping_add(1);
-        if rounds.is_multiple_of(FLUSH_ROUNDS) {
-            flush(&node).await;
-        }
         prefer_leader(&node).await;
         ask_readers(&node).await;
         node.stats.sample(node.monotonic().as_secs(), local_time::date(node.now_ms()));

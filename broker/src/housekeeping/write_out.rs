@@ -14,6 +14,11 @@ use crate::node::ticks::Ticks;
 const WRITE_OUT: Duration = Duration::from_secs(1);
 /// Files of queues that are written in that time, on average. More queues gather their units for longer.
 const FILES_A_ROUND: usize = 256;
+/// How often they are flushed, if that is quick.
+const FLUSH: Duration = Duration::from_secs(60);
+/// The pause after a flush, as a multiple of the time it took: each sync of a queue's file delays a sync of the log.
+const FLUSH_PAUSE_FACTOR: u32 = 30;
+const FLUSH_PAUSE_MAX: Duration = Duration::from_secs(240);
 
 /// Writes consume queues and key index out in the background. What the disk does not take stays in memory, and is tried
 /// again.
@@ -46,11 +51,19 @@ pub async fn write_out(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
 }
 
 /// Consume queues and key index to the disk: bounds what a restart after a loss of power reads of the log.
-pub async fn flush(node: &Arc<Node>) {
-    let (queues, index) = (Arc::clone(&node.group.queues), Arc::clone(&node.group.index));
-    let flush = move || queues.flush().and_then(|()| index.flush());
-    if let Err(error) = node.platform.tasks.off_thread(flush).await {
-        warn!(%error, "consume queues and key index not flushed; the next start reads them from the log");
+pub async fn flush(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
+    let (mut ticks, mut due) = (Ticks::new(FLUSH, shutdown), node.monotonic() + FLUSH / 2);
+    while ticks.next().await {
+        let began = node.monotonic();
+        if began < due {
+            continue;
+        }
+        let (queues, index) = (Arc::clone(&node.group.queues), Arc::clone(&node.group.index));
+        let flush = move || queues.flush().and_then(|()| index.flush());
+        if let Err(error) = node.platform.tasks.off_thread(flush).await {
+            warn!(%error, "consume queues and key index not flushed; the next start reads them from the log");
+        }
+        due = began + (node.monotonic().saturating_sub(began) * FLUSH_PAUSE_FACTOR).min(FLUSH_PAUSE_MAX);
     }
 }
 
