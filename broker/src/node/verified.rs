@@ -14,7 +14,7 @@ const GENERATION_BYTES: usize = 8 << 20;
 /// A larger piece is not copied.
 const PIECE_BYTES_MAX: u32 = 1 << 20;
 /// A larger read is a good part of its piece, and goes from the map to the socket.
-const READ_BYTES_MAX: u32 = 32 << 10;
+const READ_BYTES_MAX: u32 = 64 << 10;
 
 /// The copies of one log.
 #[derive(Default)]

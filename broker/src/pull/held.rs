@@ -7,6 +7,7 @@ use protocol::command::pull::PullRequest;
 use protocol::subscription::SubscriptionData;
 use sql92::Expression;
 
+use crate::node::confirm::ConfirmError;
 use crate::node::submit::SubmitError;
 use crate::pull::found::Look;
 use crate::pull::long_poll::{LongPolls, Wants};
@@ -67,6 +68,8 @@ pub enum PullError {
     NotAppliedYet,
     /// The consumer's offset is wrong, and only the leader may say so.
     LeaderMustJudge,
+    /// The offset lies beyond the queue's end, and no majority has confirmed that end.
+    EndUnknown(ConfirmError),
     /// The operator's offset was not handed over.
     NotReset(SubmitError),
     /// More pulls of old messages wait than may.
@@ -89,12 +92,14 @@ pub struct HeldPull {
     pub(super) next: i64,
     /// Until when it waits, once it does (monotonic).
     pub(super) deadline: Option<Duration>,
+    /// Whether this node has applied all that was committed when the pull came.
+    pub(super) has_caught_up: bool,
     pub(super) then: Then,
 }
 
 impl HeldPull {
     pub(super) fn new(header: PullRequest, filter: Filter, then: Then) -> Self {
-        Self { next: header.queue_offset, header, filter, deadline: None, then }
+        Self { next: header.queue_offset, header, filter, deadline: None, has_caught_up: false, then }
     }
 }
 
@@ -110,6 +115,15 @@ pub enum Filter {
 }
 
 impl Filter {
+    /// Whether every message passes.
+    pub fn passes_all(&self) -> bool {
+        match self {
+            Self::All => true,
+            Self::Tags(subscription) => subscription.expression() == protocol::subscription::ALL,
+            Self::Sql(_) => false,
+        }
+    }
+
     /// Whether a message with this tag hash passes, as far as that tells.
     pub fn passes(&self, tag_hash: i64) -> bool {
         match self {

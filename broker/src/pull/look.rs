@@ -14,7 +14,7 @@ use crate::pull::held::Filter;
 use crate::pull::sieve::Sieve;
 use crate::pull::stored::{FRESH_BYTES, LookError, Wanted, judge, take_run};
 
-/// At least this many units are looked at, however few messages are wanted. Source: RocketMQ
+/// A filter looks at this many units at least, however few messages are wanted. Source: RocketMQ
 /// `maxFilterMessageSize` 16,000 bytes of 20-byte units.
 const SCAN_UNITS_MIN: i64 = 800;
 /// Data this close to the end of the log, in percent of memory, counts as "in memory". Source: RocketMQ
@@ -47,6 +47,12 @@ impl Limits {
             scan_units: i64::from(max_msg_nums).max(SCAN_UNITS_MIN) as usize,
             in_memory_span: node.memory_bytes / 100 * IN_MEMORY_PERCENT,
         }
+    }
+
+    /// Without a filter a pull needs no more units than it may carry.
+    fn units_to_read(&self, filter: &Filter) -> usize {
+        let carried = self.wanted.min(self.memory_count.max(self.disk_count)).max(1);
+        if filter.passes_all() { carried as usize } else { self.scan_units }
     }
 
     fn is_full(&self, found: &Found, next: &Unit, log_end: u64) -> bool {
@@ -137,7 +143,7 @@ impl Reading {
 
     fn read_once(&self, group: &Group, filter: &Filter, limits: &Limits) -> Result<Look, LookError> {
         let Self { queue, from, min, max, .. } = self;
-        let units = queue.read(QueueOffset(*from as u64), limits.scan_units)?;
+        let units = queue.read(QueueOffset(*from as u64), limits.units_to_read(filter))?;
         let log_end = group.log.ends().committed.0;
         let mut found = Found::default();
         let mut next = *from;

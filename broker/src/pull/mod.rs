@@ -26,6 +26,7 @@ use protocol::command::pull::{PullRequest, sys_flag};
 use tracing::warn;
 
 use crate::node::Node;
+use crate::node::confirm::confirm_here;
 use crate::node::others::Others;
 use crate::node::routes::Routes;
 use crate::pull::held::HeldPulls;
@@ -155,6 +156,9 @@ fn settle(node: &Arc<Node>, mut pull: HeldPull, mut look: Look, term: Option<u64
     if look.code() == code::PULL_OFFSET_MOVED && !may_judge && !is_planted("stale-leader-read") {
         return (pull.then)(Err(PullError::LeaderMustJudge));
     }
+    if may_judge && look.asked > look.max && !pull.has_caught_up {
+        return catch_up(node, pull, pass);
+    }
     let may_wait = match pass {
         Pass::First => {
             look.code() == code::PULL_NOT_FOUND
@@ -176,6 +180,18 @@ fn settle(node: &Arc<Node>, mut pull: HeldPull, mut look: Look, term: Option<u64
         look.status = Status::NoMatchedMessage; // there were some, before this look
     }
     answer(node, pull, look, term);
+}
+
+/// Looks again once all that is committed is applied. A follower may have handed out a message before the leader has applied it:
+/// that consumer's offset is right.
+fn catch_up(node: &Arc<Node>, pull: HeldPull, pass: Pass) {
+    let node = Arc::clone(node);
+    platform::spawn(async move {
+        match confirm_here(&node).await {
+            Ok(_) => look(&node, HeldPull { has_caught_up: true, ..pull }, pass),
+            Err(error) => (pull.then)(Err(PullError::EndUnknown(error))),
+        }
+    });
 }
 
 /// Whether consumers are to pull elsewhere from now on, since this node is about to be stopped.

@@ -21,6 +21,9 @@ const LEADER_WITHIN: Duration = Duration::from_millis(500);
 /// A pull that waits for a leader with older messages looks again after this time, and when the lead has gone.
 const GIVES_WAY: Duration = Duration::from_millis(50);
 
+/// Delay of the leader's empty answer to a pull that wanted to wait: its client asks again at once.
+const EMPTY_PAUSE: Duration = Duration::from_millis(200);
+
 /// Takes one pull.
 pub fn pull(node: &Arc<Node>, request: Request, answer: Answer) {
     let mut header = match PullRequest::read(&request) {
@@ -43,7 +46,7 @@ fn serve(node: &Arc<Node>, request: Request, header: PullRequest, answer: Answer
     let flags = header.sys_flag;
     let then = move |pulled| match pulled {
         Ok(pulled) => told(&request, pulled, answer),
-        Err(PullError::LeaderMustJudge) => {
+        Err(error) if weak.upgrade().is_some_and(|node| leader_knows_better(&node, &request, &error)) => {
             if let Some(node) = weak.upgrade() {
                 platform::spawn(judge(node, request, flags, answer));
             }
@@ -56,6 +59,20 @@ fn serve(node: &Arc<Node>, request: Request, header: PullRequest, answer: Answer
         Err(error) => answer.send(not_pulled(&request, error)),
     };
     pull::pull(node, header, Box::new(then));
+}
+
+/// Whether the pull goes to the leader. That one sends consumers to a follower that has just started, which learns their
+/// subscriptions only with their next heartbeat.
+fn leader_knows_better(node: &Node, request: &Request, error: &PullError) -> bool {
+    match error {
+        PullError::Unfit(Unfit::Refused(refusal)) => {
+            refusal.code == code::SUBSCRIPTION_NOT_EXIST
+                && node.config.failover.pull_from_followers
+                && request.origin.connection().is_some()
+                && !node.group.views.borrow().is_leader()
+        }
+        other => matches!(other, PullError::LeaderMustJudge),
+    }
 }
 
 fn is_not_latest(error: &PullError) -> bool {
@@ -79,7 +96,7 @@ async fn ask_client(node: Arc<Node>, request: Request, answer: Answer) {
     serve(&node, request, header, answer, false);
 }
 
-/// A node that does not lead would have to move the consumer: the leader decides.
+/// A node that does not lead would have to move or refuse the consumer: the leader decides.
 async fn judge(node: Arc<Node>, request: Request, flags: i32, answer: Answer) {
     // Held at this node, not over there: the leader knows the group by its own clients.
     let there = request.command.clone().with("sysFlag", flags & !sys_flag::SUSPEND);
@@ -92,7 +109,12 @@ async fn judge(node: Arc<Node>, request: Request, flags: i32, answer: Answer) {
             }
             pull(&node, request, answer);
         }
-        Heard::Leader(reply) => answer.send(reply),
+        Heard::Leader(reply) => {
+            if reply.code == code::PULL_NOT_FOUND && flags & sys_flag::SUSPEND != 0 {
+                tokio::time::sleep(EMPTY_PAUSE).await;
+            }
+            answer.send(reply);
+        }
         Heard::Nobody => {
             let remark = "no leader serves this broker group now, and this node may not judge the offset";
             answer.send(refuse(&request, code::SYSTEM_BUSY, remark));
@@ -137,6 +159,7 @@ fn not_pulled(request: &Command, error: PullError) -> Command {
             refuse(request, code::SYSTEM_BUSY, "the group is being created")
         }
         PullError::NotReset(error) => refuse(request, code::SYSTEM_BUSY, error.to_string()),
+        PullError::EndUnknown(error) => refuse(request, code::SYSTEM_BUSY, error.to_string()),
         PullError::TooManyReads => {
             refuse(request, code::SYSTEM_BUSY, "too many pulls of old messages wait for the disk")
         }
