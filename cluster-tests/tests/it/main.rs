@@ -11,6 +11,8 @@ mod damage;
 mod delay;
 mod drain;
 mod election;
+mod follower_pulls;
+mod forged_peers;
 mod forward;
 mod hang;
 mod kill;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use client::{ClientConfig, Message, Producer, Tls};
+use client::{ClientConfig, Message, Producer, Tls, TlsIdentity};
 use harness::{ClusterOptions, WAIT, eventually, files, node_name};
 use platform::Platform;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
@@ -41,10 +41,42 @@ impl Authority {
 }
 
 /// How often a node has logged this.
-fn logged(dir: &Path, node: &str, words: &str) -> usize {
+pub(crate) fn logged(dir: &Path, node: &str, words: &str) -> usize {
     files::read(&dir.join(format!("{node}.1.log"))).unwrap().matches(words).count()
 }
 
+/// Where `node` finds the peer port of n0.
+pub(crate) fn addr_of_n0(dir: &Path, node: &str) -> String {
+    let config = files::read(&dir.join(format!("broker-{node}.conf"))).unwrap();
+    let peers = config.lines().find_map(|line| line.strip_prefix("dLegerPeers = n0-")).unwrap();
+    peers.split(';').next().unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn a_port_that_requires_a_certificate_takes_only_those_of_its_authority() {
+    let (ours, other) = (Authority::new(), Authority::new());
+    let options = ClusterOptions::new("tls-clients")
+        .with("tls.server.need.client.auth", "require")
+        .with("tls.server.authClient", true)
+        .with("tls.server.trustCertPath", ours.path("ca.pem").display());
+    let story = Story::begin_with(options).await;
+    for (authority, is_let_in) in [(Some(&ours), true), (Some(&other), false), (None, false)] {
+        let identity = authority.map(|authority| {
+            authority.sign();
+            TlsIdentity { certificate: authority.path("cert.pem"), key: authority.path("key.pem") }
+        });
+        let config =
+            ClientConfig::new(&story.cluster.namesrv_addr()).with_tls(&Tls { identity, trust: None });
+        let producer = Producer::builder("tls", config.unwrap()).start().await.unwrap();
+        let sent = producer.send(Message::new(TOPIC, "oars")).await;
+        assert_eq!(sent.is_ok(), is_let_in, "{sent:?}");
+    }
+    let has_logged = |id| logged(story.cluster.dir(), &node_name(id), "its TLS handshake failed") > 0;
+    eventually("the refusal in a log", WAIT, async || (0..3).any(has_logged).then_some(())).await;
+    story.cluster.finish().await.unwrap();
+}
+
+/// `SWAPS=150` goes on for five minutes or more.
 #[tokio::test]
 async fn nodes_and_clients_speak_tls_and_new_certificates_disturb_nobody() {
     let authority = Authority::new();
@@ -60,9 +92,7 @@ async fn nodes_and_clients_speak_tls_and_new_certificates_disturb_nobody() {
     let cluster = &story.cluster;
 
     // Plain text at the port for nodes is dropped and logged, once all members speak TLS.
-    let config = files::read(&cluster.dir().join("broker-n0.conf")).unwrap();
-    let peers = config.lines().find_map(|line| line.strip_prefix("dLegerPeers = n0-")).unwrap();
-    let peer_port = peers.split(';').next().unwrap();
+    let peer_port = &addr_of_n0(cluster.dir(), "n0");
     eventually("plain text to be refused", WAIT, async || {
         let mut connection = Platform::os().net.connect(peer_port).await.unwrap();
         let _ = connection.writer.write_all(&[0; 64]).await; // it may hang up first
@@ -74,7 +104,7 @@ async fn nodes_and_clients_speak_tls_and_new_certificates_disturb_nobody() {
 
     let config = ClientConfig::new(&cluster.namesrv_addr()).with_tls(&Tls::default()).unwrap();
     let producer = Producer::builder("tls", config).retries(0).start().await.unwrap();
-    for swaps in 1..=2 {
+    for swaps in 1..=std::env::var("SWAPS").map_or(2, |swaps| swaps.parse().unwrap()) {
         authority.sign();
         let all_have_it =
             || (0..3).all(|id| logged(cluster.dir(), &node_name(id), "new certificate in force") >= swaps);
