@@ -22,6 +22,7 @@ import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendCallback;
 import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.client.producer.SendStatus;
+import org.apache.rocketmq.client.producer.selector.SelectMessageQueueByHash;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
@@ -221,7 +222,8 @@ public final class Client {
         Message message = messageOf(number);
         while (true) {
             try {
-                SendResult result = producer.send(message);
+                SendResult result = text("keys") == null ? producer.send(message)
+                    : producer.send(message, new SelectMessageQueueByHash(), number % number("keys"));
                 if (result.getSendStatus() == SendStatus.SEND_OK) {
                     acked(number, result);
                     return;
@@ -238,7 +240,8 @@ public final class Client {
     }
 
     private static void acked(int number, SendResult result) {
-        say("ACK", number, result.getMsgId(), result.getMessageQueue().getQueueId(), result.getQueueOffset());
+        say("ACK", number, result.getMsgId(), result.getMessageQueue().getBrokerName(), result.getMessageQueue().getQueueId(),
+            result.getQueueOffset());
     }
 
     private void sendAsync(DefaultMQProducer producer, int first, int count, long giveUpAt) throws Exception {

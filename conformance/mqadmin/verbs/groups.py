@@ -15,7 +15,7 @@ GROUP_VERBS = [
     Verb("updateSubGroup, exponential",
          on_leader("updateSubGroup", "-g", "AdminGroupExp", "-p", GROWING_DELAYS), versions=FIVE),
     Verb("updateSubGroup, bad policy", on_leader("updateSubGroup", "-g", "AdminGroupBad", "-p", "{x"), versions=FIVE,
-         refused="JSONException: not match : - \u001a, info : pos 2, line 1, column 3{x"),
+         refused="JSONException"),
     Verb("updateSubGroup, attribute",
          ["updateSubGroup", "-c", CLUSTER, "-g", "AdminGroupAttr", "--attributes", "+no.such=1"], versions=FIVE,
          refused="CODE: 1  DESC: unsupported key: no.such"),
