@@ -139,7 +139,7 @@ impl Options {
 pub(crate) struct FloorOptions {
     #[command(flatten)]
     pub load: Load,
-    /// Where its three logs lie, 256 MiB each; removed afterwards
+    /// Where its three logs lie, 1 GiB each; removed afterwards
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub dir: PathBuf,
 }

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use platform::{Disk as _, DiskFile, OpenMode, OsDisk};
 
-/// Long enough that the page cache does not hold all that is written in a run of some seconds.
-const BYTES: u64 = 256 << 20;
+/// Long enough that a run of some seconds writes each block once, as a broker does. Overwriting is up to half again as fast.
+const BYTES: u64 = 1 << 30;
 /// An entry that begins below the end may reach beyond it.
 const SPARE_BYTES: u64 = 64 << 20;
 
