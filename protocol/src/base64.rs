@@ -1,8 +1,20 @@
 //! Bytes as text, in Base64 (RFC 4648).
 
+const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+
+/// The value of each digit, in both alphabets. A table, because no processor predicts branches over a signature's digits.
+static VALUES: [Option<u8>; 256] = {
+    let (mut values, mut value) = ([None; 256], 0);
+    while value < DIGITS.len() {
+        values[DIGITS[value] as usize] = Some(value as u8);
+        value += 1;
+    }
+    (values[b'-' as usize], values[b'_' as usize]) = (Some(62), Some(63));
+    values
+};
+
 /// Base64 with padding.
 pub(crate) fn to_base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
     for three in bytes.chunks(3) {
         let all = three.iter().fold(0, |all, byte| all << 8 | u32::from(*byte)) << (8 * (3 - three.len()));
@@ -17,14 +29,7 @@ pub(crate) fn to_base64(bytes: &[u8]) -> String {
 
 /// The bytes of a Base64 text, with or without its padding.
 pub(crate) fn from_base64(text: &str) -> Option<Vec<u8>> {
-    let digits = text.trim_end_matches('=').bytes().map(|digit| match digit {
-        b'A'..=b'Z' => Some(digit - b'A'),
-        b'a'..=b'z' => Some(digit - b'a' + 26),
-        b'0'..=b'9' => Some(digit - b'0' + 52),
-        b'+' | b'-' => Some(62),
-        b'/' | b'_' => Some(63),
-        _ => None,
-    });
+    let digits = text.trim_end_matches('=').bytes().map(|digit| VALUES[usize::from(digit)]);
     let (mut bytes, mut gathered, mut bits) = (Vec::with_capacity(text.len() * 3 / 4), 0_u32, 0);
     for digit in digits {
         gathered = gathered << 6 | u32::from(digit?);
