@@ -89,8 +89,12 @@ impl Figures {
         self.bytes += bytes;
     }
 
+    /// Counts by response code, under the first remark: RocketMQ puts other numbers into each one.
     pub fn failed(&mut self, why: &str, messages: u64) {
-        *self.errors.entry(why.to_owned()).or_default() += messages;
+        let code = why.split_inclusive(':').next().filter(|code| code.starts_with("code "));
+        let known = code.and_then(|code| self.errors.keys().find(|known| known.starts_with(code)));
+        let why = known.map_or(why, String::as_str).to_owned();
+        *self.errors.entry(why).or_default() += messages;
     }
 
     pub fn add(&mut self, other: Self) {
@@ -145,5 +149,19 @@ pub(crate) async fn tell(platform: Platform, phases: Phases, progress: Progress)
         );
         out.line(&line);
         (sent_before, read_before, before) = (sent, read, now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_are_counted_by_code() {
+        let mut figures = Figures::new();
+        for why in ["code 2: 200ms in queue", "code 21: moved", "code 2: 201ms in queue"] {
+            figures.failed(why, 1);
+        }
+        assert_eq!((figures.errors.len(), figures.errors["code 2: 200ms in queue"]), (2, 2));
     }
 }
