@@ -119,8 +119,9 @@ async fn every_command_of_the_manual_works() {
     let story = Story::begin_with(options).await;
     let cluster = &story.cluster;
     let trireme = tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap();
-    // What the pages speak of.
-    let given = "trireme admin updateTopic -c RaftCluster -t TopicTest -r 4 -w 4
+    // What the pages speak of. The nodes of a new group are fenced for a moment.
+    let given = "trireme admin health --wait 60
+                 trireme admin updateTopic -c RaftCluster -t TopicTest -r 4 -w 4
                  trireme admin sendMessage -t TopicTest -p Hello -k order-7 -b broker-a -i 0";
     run(cluster, &trireme, given).await.unwrap();
     let consumer = PushConsumer::builder("my_consumers", cluster.namesrv_addr().as_str())
