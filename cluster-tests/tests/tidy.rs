@@ -40,7 +40,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("admin", &["client", "platform", "protocol", "web"]),
     ("bench", &["harness", "platform", "protocol"]),
     ("harness", &["platform", "protocol", "remoting", "web"]),
-    ("cluster-tests", &["client", "harness", "platform", "protocol", "web"]),
+    ("cluster-tests", &["client", "harness", "platform", "protocol", "tls", "web"]),
     ("jepsen", &["harness", "platform", "protocol"]),
     (
         "trireme",
