@@ -176,6 +176,18 @@ def queue_skipped_by_cpp(logged):
     return "it began at the end of a queue without asking a broker" if asked_nobody else None
 
 
+def send_given_up_by_cpp(logged):
+    """The C++ core failed sends, and none of their tries left the process: each gave up on that same lock."""
+    tries = logged.count("send failed of times:")
+    told_nobody = 0 < tries <= logged.count("get timed_mutex timeout[CreateTransport") and "loseTransport of" not in logged
+    return "it gave a send up while it connected to another node" if told_nobody else None
+
+
+def fault_of_cpp(logged):
+    """Which of the two the log shows, or None."""
+    return queue_skipped_by_cpp(logged) or send_given_up_by_cpp(logged)
+
+
 # Beside `odd`. The `request()` of 5.3.3 times out at once, with every broker.
 JAVA_ROLES = {"5.5.0": ("reply", "trace", "timers", "pop"), "5.3.3": ("trace", "timers", "pop"), "4.9.8": ("reply", "trace")}
 JAVA_VARIANTS = {
@@ -185,7 +197,7 @@ JAVA_VARIANTS = {
 }
 
 CLIENTS = [
-    Client("python-rocketmq", "rocketmq", "0.4.4", "python", route_poll_s=30, own_fault=queue_skipped_by_cpp),
+    Client("python-rocketmq", "rocketmq", "0.4.4", "python", route_poll_s=30, own_fault=fault_of_cpp),
     *[Client(f"java-{version}", "rocketmq-client", version, "java", pull_roles=("pull", "lite"),
              check_roles=("odd", "transactions", "filters", "ordered", *roles), sends_same_again=True, variants=JAVA_VARIANTS)
       for version, roles in JAVA_ROLES.items()],
@@ -193,7 +205,7 @@ CLIENTS = [
     Client("node", "ali-ons", "3.12.0", "node", sends_async=False, sends_oneway=False, pull_roles=(),
            creates_topic=False, namesrv_separator=None),
     Client("python-cvs", "rocketmq-python-cvs", "2.1.0.3", "python", route_poll_s=30, closes=False,
-           own_fault=queue_skipped_by_cpp),
+           own_fault=fault_of_cpp),
     Client("rust", "rocketmq-client-rust", "1.0.0", "rust", route_poll_s=10),
     Client("trireme", "client", "0.1.0", "trireme", route_poll_s=30, pull_roles=("pull", "lite"),
            check_roles=("odd", "reply", "timers", "transactions", "pop", "filters"), sends_same_again=True, is_ours=True),

@@ -8,7 +8,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent))
 
 from suite import report  # noqa: E402
 from suite.cases import Late, Result, failures_of  # noqa: E402
-from suite.clients import queue_skipped_by_cpp  # noqa: E402
+from suite.clients import queue_skipped_by_cpp, send_given_up_by_cpp  # noqa: E402
 from suite.program import parse  # noqa: E402
 from suite.tally import Tally  # noqa: E402
 
@@ -51,6 +51,13 @@ class Complaints(unittest.TestCase):
         self.assertTrue(failed.why_again)
         self.assertIsNone(queue_skipped_by_cpp(f"{no_answer}\n{asked_nobody}"), "the broker did not answer")
         self.assertIsNone(queue_skipped_by_cpp("(info):all is well"))
+
+    def test_a_send_that_never_left_the_client_is_given_a_second_run(self):
+        locked = "(error):GetTransport of:127.0.0.1:31911 get timed_mutex timeout[CreateTransport:297]\n"
+        failed = "(error):send failed of times:1,brokerName:RaftNode00[sendDefaultImpl:369]\n"
+        self.assertTrue(send_given_up_by_cpp((locked + failed) * 5))
+        self.assertIsNone(send_given_up_by_cpp(locked + failed * 5), "a broker refused four tries")
+        self.assertIsNone(send_given_up_by_cpp(locked))
 
     def test_a_second_run_is_told(self):
         second = result()
