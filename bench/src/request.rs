@@ -4,7 +4,7 @@
 
 use bytes::BytesMut;
 use protocol::message::batch::{self, BatchItem};
-use protocol::signature::Credentials;
+use protocol::signature::{Credentials, Key};
 
 use crate::cli::{GROUP, Options};
 
@@ -19,7 +19,7 @@ pub(crate) struct Requests {
     number: u64,
     members: BytesMut,
     /// With its name as JSON has it.
-    user: Option<(Credentials, String)>,
+    user: Option<(Key, Credentials, String)>,
 }
 
 impl Requests {
@@ -35,7 +35,7 @@ impl Requests {
             members: BytesMut::new(),
             user: options.credentials().map(|user| {
                 let name = serde_json::Value::from(user.access_key()).to_string();
-                (user, name)
+                (user.key(), user, name)
             }),
         }
     }
@@ -70,9 +70,10 @@ impl Requests {
         out.extend_from_slice(&[0; 8]);
         let mut put = |parts: &[&str]| parts.iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
         put(&[r#"{"code":"#, code, r#","extFields":{"#]);
-        if let Some((user, name)) = &self.user {
+        if let Some((secret, user, name)) = &mut self.user {
             // The values below, end to end.
             let values = [
+                user.access_key(),
                 GROUP,
                 topic,
                 "TBW1028",
@@ -84,7 +85,7 @@ impl Requests {
                 "\u{2}WAIT\u{1}true0false",
                 is_batch,
             ];
-            put(&[r#""AccessKey":"#, name, r#","Signature":""#, &user.signature_of(values, body), r#"","#]);
+            put(&[r#""AccessKey":"#, name, r#","Signature":""#, &secret.signature_of(values, body), r#"","#]);
         }
         put(&[r#""a":""#, GROUP, r#"","b":""#, topic, r#"","c":"TBW102","d":"8","e":""#, queue]);
         put(&[r#"","f":"0","g":""#, now_ms, r#"","h":"0","i":"UNIQ_KEY\u0001"#, key]);

@@ -112,6 +112,12 @@ impl ExtFields {
         self.fields.iter().map(|span| (self.name_of(*span), self.value_of(*span)))
     }
 
+    /// Name and value of the field at `index`, which is below [`Self::len`].
+    #[inline]
+    pub(crate) fn at(&self, index: usize) -> (&str, &str) {
+        (self.name_of(self.fields[index]), self.value_of(self.fields[index]))
+    }
+
     /// Sets a field; a value it had is replaced, at the place it had.
     pub fn insert(&mut self, name: impl AsRef<str>, value: impl AsRef<str>) {
         self.put(name.as_ref(), |text| text.push_str(value.as_ref()));

@@ -18,6 +18,8 @@ pub const SECURITY_TOKEN: &str = "SecurityToken";
 pub const SIGNATURE: &str = "Signature";
 /// Old clients add it after they have signed.
 const UNIQUE_KEY_QUERY: &str = "_UNIQUE_KEY_QUERY";
+/// Room for the values of a usual send.
+const VALUES_BYTES: usize = 256;
 
 /// Whom a client says it is, and how it proves that. Debug output leaves the secret out.
 #[derive(Clone, PartialEq, Eq)]
@@ -59,15 +61,13 @@ impl Credentials {
         if let Some(token) = &self.security_token {
             request.ext.insert(SECURITY_TOKEN, token);
         }
-        let signature = to_base64(&mac(&request, &self.secret_key).finalize().into_bytes());
+        let signature = to_base64(&self.key().mac(&request).finalize().into_bytes());
         request.with(SIGNATURE, signature)
     }
 
-    /// The signature of a request that is written by hand: `values` are those of its fields without [`ACCESS_KEY`], which has to be
-    /// the first, in the order of their names.
-    pub fn signature_of<'a>(&'a self, values: impl IntoIterator<Item = &'a str>, body: &[u8]) -> String {
-        let values = std::iter::once(self.access_key.as_str()).chain(values);
-        to_base64(&mac_of(values, body, &self.secret_key).finalize().into_bytes())
+    /// The user's secret, for many signatures.
+    pub fn key(&self) -> Key {
+        Key::new(&self.secret_key)
     }
 }
 
@@ -131,25 +131,61 @@ fn keyed(secret_key: &str) -> Hmac<Sha1> {
 
 /// Whether the signature of `request` was made with this secret. Takes the same time wherever they differ.
 pub fn is_signed_with(request: &Command, secret_key: &str) -> bool {
-    let signature = request.ext.get(SIGNATURE).and_then(from_base64);
-    signature.is_some_and(|signature| mac(request, secret_key).verify_slice(&signature).is_ok())
+    Key::new(secret_key).has_signed(request)
 }
 
-fn mac(request: &Command, secret_key: &str) -> Hmac<Sha1> {
-    let is_signed =
-        |name: &str| name != SIGNATURE && !(name == UNIQUE_KEY_QUERY && request.version <= V4_9_3);
-    let mut fields = Vec::with_capacity(request.ext.len());
-    fields.extend(request.ext.iter().filter(|(name, _)| is_signed(name)));
-    // Most differ in their first byte, which is compared without a call.
-    fields.sort_unstable_by_key(|(name, _)| (name.bytes().next(), *name));
-    mac_of(fields.into_iter().map(|(_, value)| value), &request.body, secret_key)
+/// A secret that is hashed once for many signatures.
+pub struct Key {
+    keyed: Hmac<Sha1>,
+    /// The values of a header, end to end: the hash takes one long text faster than a dozen short ones.
+    values: String,
+    /// The places of the last request's fields, by name. A client writes all its sends alike.
+    order: Vec<usize>,
 }
 
-fn mac_of<'a>(values: impl Iterator<Item = &'a str>, body: &[u8], secret_key: &str) -> Hmac<Sha1> {
-    let mut mac = keyed(secret_key);
-    values.for_each(|value| mac.update(value.as_bytes()));
-    mac.update(body);
-    mac
+impl Key {
+    /// Of a user's password.
+    pub fn new(secret_key: &str) -> Self {
+        Self { keyed: keyed(secret_key), values: String::with_capacity(VALUES_BYTES), order: Vec::new() }
+    }
+
+    /// As [`is_signed_with`].
+    pub fn has_signed(&mut self, request: &Command) -> bool {
+        let signature = request.ext.get(SIGNATURE).and_then(from_base64);
+        signature.is_some_and(|signature| self.mac(request).verify_slice(&signature).is_ok())
+    }
+
+    /// The signature of a request that is written by hand: `values` are those of its fields, in the order of their names.
+    pub fn signature_of<'a>(&mut self, values: impl IntoIterator<Item = &'a str>, body: &[u8]) -> String {
+        to_base64(&self.mac_of(values, body).finalize().into_bytes())
+    }
+
+    fn mac(&mut self, request: &Command) -> Hmac<Sha1> {
+        let is_signed =
+            |name: &str| name != SIGNATURE && !(name == UNIQUE_KEY_QUERY && request.version <= V4_9_3);
+        let (ext, mut order) = (&request.ext, std::mem::take(&mut self.order));
+        if order.len() != ext.len() {
+            order = (0..ext.len()).collect();
+        }
+        // Most differ in their first byte, which is compared without a call.
+        let name = |at: &usize| {
+            let (name, _) = ext.at(*at);
+            (name.bytes().next(), name)
+        };
+        if !order.iter().is_sorted_by_key(name) {
+            order.sort_unstable_by_key(name);
+        }
+        let fields = order.iter().map(|at| ext.at(*at)).filter(|(name, _)| is_signed(name));
+        let mac = self.mac_of(fields.map(|(_, value)| value), &request.body);
+        self.order = order;
+        mac
+    }
+
+    fn mac_of<'a>(&mut self, values: impl IntoIterator<Item = &'a str>, body: &[u8]) -> Hmac<Sha1> {
+        self.values.clear();
+        self.values.extend(values);
+        self.keyed.clone().chain_update(&self.values).chain_update(body)
+    }
 }
 
 #[cfg(test)]
@@ -170,6 +206,7 @@ mod tests {
             .zip(["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "m", "n"]);
         let send = fields.fold(send, |send, (value, name)| send.with(name, value));
         let user = Credentials::new("rocketmq2", "12345678");
+        let mut key = user.key();
         for (user, request, signature) in [
             (user.clone().with_security_token("tok"), pull, "EDHX3wpbXz2TZa2OeYA53I19oKs="),
             (user, send, "w6HHufH9MCk7wJPpOtErG2G2uMY="),
@@ -177,11 +214,27 @@ mod tests {
             let signed = user.sign(request);
             assert_eq!(signed.ext.get(SIGNATURE), Some(signature));
             assert!(is_signed_with(&signed, "12345678") && !is_signed_with(&signed, "12345679"));
+            assert!(
+                !key.has_signed(&signed.clone().with_body("other")) && key.has_signed(&signed),
+                "one key for all"
+            );
             assert_eq!(user.sign(signed.clone()), signed, "a second time");
             assert!(!is_signed_with(&signed.clone().with("queueId", 1), "12345678"), "changed on its way");
             assert!(!is_signed_with(&signed.with(SIGNATURE, "x"), "12345678"));
         }
         assert!(!is_signed_with(&Command::request(11), ""));
+    }
+
+    #[test]
+    fn one_key_checks_fields_in_any_order() {
+        let user = Credentials::new("u", "secret");
+        let mut key = user.key();
+        for names in ["abc", "cab", "abc", "Zx", "xyzab", "bazyx"] {
+            let request = names
+                .chars()
+                .fold(Command::request(12), |request, name| request.with(&name.to_string(), name));
+            assert!(key.has_signed(&user.sign(request)), "{names}");
+        }
     }
 
     #[test]

@@ -29,7 +29,7 @@ use protocol::RequestCode;
 use protocol::command::send::SendRequest;
 use protocol::message::{self, properties};
 use protocol::names;
-use protocol::signature::{ACCESS_KEY, is_signed_with};
+use protocol::signature::{ACCESS_KEY, Key};
 use tracing::info;
 
 use crate::config::AccessMode;
@@ -56,7 +56,7 @@ pub fn permit(node: &Arc<Node>, needs: Needs, request: &Request) -> Result<Optio
 
 /// Permits the sends of one read of a socket. Most have the user and the topic of the one before, and need only their signature checked.
 #[derive(Default)]
-pub struct Sends(Option<(Arc<User>, i32, String)>);
+pub struct Sends(Option<(Key, Arc<User>, i32, String)>);
 
 impl Sends {
     /// As [`permit`].
@@ -64,16 +64,17 @@ impl Sends {
     /// # Errors
     /// If the client may not send this.
     pub fn permit(&mut self, node: &Node, needs: Needs, request: &Request) -> Result<(), Refusal> {
-        if let Some((user, code, topic)) = &self.0
-            && (request.code, SendRequest::topic_of(request)) == (*code, Some(topic))
+        if let Some((key, user, code, topic)) = &mut self.0
+            && (request.code, SendRequest::topic_of(request)) == (*code, Some(topic.as_str()))
             && request.ext.get(ACCESS_KEY) == Some(&user.name)
-            && is_signed_with(request, &user.password.0)
+            && key.has_signed(request)
         {
             return Ok(());
         }
         let allowed = check(node, needs, request)?;
-        self.0 = allowed
-            .and_then(|(user, _)| Some((user, request.code, SendRequest::topic_of(request)?.to_owned())));
+        self.0 = allowed.and_then(|(user, _)| {
+            Some((Key::new(&user.password.0), user, request.code, SendRequest::topic_of(request)?.to_owned()))
+        });
         Ok(())
     }
 }
