@@ -56,6 +56,9 @@ pub(crate) struct Load {
     /// Bytes of a message's body
     #[arg(short = 's', long, value_name = "BYTES", default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..=16_000_000))]
     pub size: u32,
+    /// Messages a second over all connections; as many as there are answers if not given
+    #[arg(short = 'r', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub rate: Option<u64>,
     /// Seconds that are measured
     #[arg(short = 'd', long, value_name = "SECONDS", default_value_t = 10.0, value_parser = seconds)]
     pub duration: f64,
@@ -96,9 +99,6 @@ pub(crate) struct Options {
     /// Messages a request
     #[arg(short = 'b', long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub batch: u32,
-    /// Messages a second over all connections; as many as there are answers if not given
-    #[arg(short = 'r', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
-    pub rate: Option<u64>,
     /// Want no answers: counts what was written to the sockets
     #[arg(long, conflicts_with = "batch")]
     pub oneway: bool,

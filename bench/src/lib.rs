@@ -110,7 +110,7 @@ async fn measure(options: &Options) -> anyhow::Result<Report> {
     let busy = if begin.is_finished() { begin.await?.and_then(Busy::since) } else { None };
     let mut report = Report::new(&options.load, sends, reads, busy);
     if options.floor {
-        let floor = floor::measure(&options.load, &options.dir).await?;
+        let floor = floor::measure(&cli::Load { rate: None, ..options.load.clone() }, &options.dir).await?;
         report.share = Some(Share::of(&report, &floor));
     }
     Ok(report)

@@ -65,7 +65,7 @@ impl Sender {
         Self {
             number,
             requests: Requests::new(options, run, number),
-            pace: options.rate.map(interval),
+            pace: options.load.rate.map(interval),
             begun: vec![Duration::ZERO; options.load.in_flight as usize],
             free: Vec::new(),
             last_answer: phases.counts_from,

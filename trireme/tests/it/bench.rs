@@ -50,6 +50,8 @@ fn the_floor_needs_no_broker_and_leaves_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let report = bench(&format!("bench floor -d 0.5 -c 2 -f 8 --dir {}", dir.path().display()), "");
     assert!(report["sends"]["messages"].as_u64().unwrap() > 0, "{report}");
+    let report = bench(&format!("bench floor -d 1 --rate 200 --dir {}", dir.path().display()), "");
+    assert!((1..=240).contains(&report["sends"]["messages"].as_u64().unwrap()), "{report}");
     assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 0);
 }
 
