@@ -80,12 +80,17 @@ pub(crate) fn take_in(
         let queue_offset = QueueOffset(view.queue_offset as u64);
         if is_queued(view.sys_flag) {
             let (topic, queue_id) = (view.topic, view.queue_id as u32);
-            let expected = queues.next_offset(topic, queue_id);
+            let queue = queues.get(topic, queue_id);
+            let expected = queue.as_ref().map_or(QueueOffset(0), |queue| queue.max());
             if queue_offset != expected {
                 let (topic, found) = (topic.to_owned(), queue_offset);
                 return Err(DispatchError::Place { offset, topic, queue_id, found, expected });
             }
-            queues.append(topic, queue_id, queue_offset, queue_unit(&view, offset));
+            let unit = queue_unit(&view, offset);
+            match queue {
+                Some(queue) => queues.append_to(queue, queue_offset, unit),
+                None => queues.append(topic, queue_id, queue_offset, unit),
+            }
         }
         let store_timestamp_ms = view.store_timestamp_ms as u64;
         queues.note_store_timestamp(store_timestamp_ms);

@@ -20,8 +20,10 @@ const PIECE_BYTES: u64 = 4 << 20;
 const NEIGHBOURS: u64 = 256;
 /// Without an intact neighbour so much of the log is looked through.
 const SEARCH_BYTES: u64 = 256 << 20;
-/// Units of a queue that are read at once, and of how many queues they are kept.
-const PAGE_UNITS: usize = 512;
+/// Units of a queue that are read at once: twice as many each time. With many queues a step meets each only once.
+const PAGE_UNITS_MIN: usize = 16;
+const PAGE_UNITS_MAX: usize = 512;
+/// Of how many queues they are kept.
 const PAGES_MAX: usize = 1_024;
 
 /// Whether `view` is the message at `at` of `queue`, and `unit` what the queue keeps of it.
@@ -107,14 +109,16 @@ impl Pages {
     fn say(&mut self, queue: &Arc<ConsumeQueue>, at: QueueOffset, unit: Unit) -> bool {
         let told =
             |page: &Page| page.units.get(usize::try_from(at.0.checked_sub(page.from.0)?).ok()?).copied();
-        let known = self.0.get(&Arc::as_ptr(queue)).and_then(told);
+        let before = self.0.get(&Arc::as_ptr(queue));
+        let count = before.map_or(0, |page| 2 * page.units.len()).clamp(PAGE_UNITS_MIN, PAGE_UNITS_MAX);
+        let known = before.and_then(told);
         if known.is_some() {
             return known == Some(unit);
         }
         if self.0.len() >= PAGES_MAX {
             self.0.clear();
         }
-        let units = queue.read(at, PAGE_UNITS).unwrap_or_default();
+        let units = queue.read(at, count).unwrap_or_default();
         let page = Page { _queue: Arc::clone(queue), from: at, units };
         let says = told(&page) == Some(unit);
         self.0.insert(Arc::as_ptr(queue), page);
@@ -139,10 +143,12 @@ fn each_queued(
 ) -> Result<(), DispatchError> {
     let Some(mut next) = first_index(log, from)? else { return Ok(()) };
     let Some(committed) = log.committed() else { return Ok(()) };
-    while next <= committed.log_index {
-        let entries = log.entries(next..committed.log_index + 1, PIECE_BYTES)?;
+    let mut read_to = from;
+    while next <= committed.log_index && read_to < to {
+        let entries =
+            log.entries(next..committed.log_index + 1, to.0.saturating_sub(read_to.0).min(PIECE_BYTES))?;
         let Some(last) = entries.last() else { return Ok(()) };
-        next = last.head.log_index + 1;
+        (next, read_to) = (last.head.log_index + 1, last.head.end());
         for entry in entries {
             if entry.head.offset >= to {
                 return Ok(());

@@ -186,7 +186,11 @@ impl Queues {
     /// # Panics
     /// If `at` is not the queue's next offset, or its first is not 0: a gap or a repeat.
     pub fn append(&self, topic: &str, queue_id: u32, at: QueueOffset, unit: Unit) {
-        let queue = self.get(topic, queue_id).unwrap_or_else(|| self.make(topic, queue_id));
+        self.append_to(self.get(topic, queue_id).unwrap_or_else(|| self.make(topic, queue_id)), at, unit);
+    }
+
+    /// As [`Queues::append`], to a queue that is at hand.
+    pub(crate) fn append_to(&self, queue: Arc<ConsumeQueue>, at: QueueOffset, unit: Unit) {
         let appended = queue.append(at, unit);
         if appended.is_first_to_tell {
             sync::lock(&self.ends).moved.push(Arc::clone(&queue));
