@@ -23,6 +23,7 @@ use crate::housekeeping::standstill::Standstill;
 use crate::metrics::lag_ages::LagAges;
 use crate::node::events::Events;
 use crate::node::group::Group;
+use crate::node::growth::Growth;
 use crate::node::offset_buffer::OffsetBuffer;
 use crate::node::others::Others;
 use crate::node::peer_call::About;
@@ -34,6 +35,7 @@ use crate::node::verified::Verified;
 use crate::node::{Clients, Node, Own};
 use crate::pop::waits::Waits;
 use crate::pull::held::{HeldPull, HeldPulls};
+use crate::pull::pace::Paces;
 use crate::send::gate::Gate;
 use crate::send::under_way::UnderWay;
 use crate::state::apply::{BrokerApply, Listener, OwnTaken, Signals};
@@ -237,6 +239,8 @@ fn open_store(
         .with(holds)
         .with(pops)
         .with(lock_clock)
+        .with(Growth::default())
+        .with(Paces::default())
         .with(Notes::default())
         .with(LagAges::default())
         .with(tls::Server::new(config.tls.clone(), platform)?)

@@ -19,7 +19,7 @@ use crate::door::second::SecondDoor;
 use crate::events::follow;
 use crate::housekeeping::watchdog::{Watchdog, is_there, successor};
 use crate::housekeeping::{
-    access_changes, disk, drain, fitness, registration, repair, rounds, second_name, standstill,
+    access_changes, disk, drain, fitness, registration, repair, rounds, scrub, second_name, standstill,
     system_topics, write_out,
 };
 use crate::node::Node;
@@ -97,7 +97,7 @@ async fn live<Held>(
     tasks.spawn(platform::of_group(disk::watch(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(fitness::keep(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(repair::mend(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(repair::scrub(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::of_group(scrub::scrub(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(system_topics::create(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(delay::deliver(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(timer::deliver::run(Arc::clone(&node), stopping.clone())));

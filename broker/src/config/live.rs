@@ -14,11 +14,12 @@ use tracing::{info, warn};
 use super::BrokerConfig;
 
 /// Names that may be set while the node runs: each is looked up anew at every use.
-pub const CHANGEABLE: [&str; 21] = [
+pub const CHANGEABLE: [&str; 22] = [
     "accessMode",
     "autoCreateSubscriptionGroup",
     "autoCreateTopicEnable",
     "brokerPermission",
+    "busyBytesPerCore",
     "cleanFileForciblyEnable",
     "deleteWhen",
     "diskMaxUsedSpaceRatio",

@@ -52,6 +52,9 @@ pub struct Storage {
     pub clean_forcibly: bool,
     /// `scrubBytesPerSecond`: how much of the log is read a second to look for damage; 0: none. Ours. Default 8 MiB.
     pub scrub_bytes_per_second: u64,
+    /// `busyBytesPerCore`: bytes a second and core by which the log has to grow for the scrub and consumers of old messages to
+    /// give way to sends; 0: they never do. Ours. Default 8 MiB.
+    pub busy_bytes_per_core: u64,
 }
 
 impl Storage {
@@ -90,6 +93,7 @@ impl Storage {
                 0..=1 << 40,
                 "bytes",
             ),
+            busy_bytes_per_core: reader.bounded_integer("busyBytesPerCore", 8 << 20, 0..=1 << 40, "bytes"),
         };
         read_without_effect(reader);
         storage

@@ -30,6 +30,7 @@ pub mod registration;
 pub mod repair;
 pub mod retention;
 pub mod rounds;
+pub mod scrub;
 pub mod second_name;
 pub mod silent_clients;
 pub mod standstill;

@@ -1,4 +1,4 @@
-//! Damage in this node's log: looked for in the background, told, and mended with what the other nodes have.
+//! Damage in this node's log: told, and mended with what the other nodes have.
 //!
 //! Whoever reads damaged bytes tells the log of it; this takes it from there. As long as something is damaged the lead
 //! is given to another node. What is damaged on every node is served by none: its messages are refused with a sentence.
@@ -13,7 +13,7 @@ use platform::watch;
 use raft::{CallError, NodeId};
 use serde_json::json;
 use store::codec::{self, CodecError};
-use store::{CommitlogOffset, LogReader, Queues, RepairError, StoredEntry, Stretch};
+use store::{RepairError, StoredEntry, Stretch};
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
@@ -33,10 +33,6 @@ const AGAIN_AFTER: Duration = Duration::from_secs(2);
 const TELL_AGAIN_AFTER: Duration = Duration::from_secs(60);
 /// A peer not heard of for so long, in milliseconds, is not asked to lead.
 const PEER_SILENT_MS: u64 = 500;
-/// The scrub reads so much of a second's share at once.
-const SCRUB: Duration = Duration::from_secs(1);
-/// Between the end of one scrub and the beginning of the next.
-const SCRUB_PAUSE: Duration = Duration::from_secs(10);
 
 /// A stretch that is still damaged.
 #[derive(Default)]
@@ -256,43 +252,5 @@ async fn give_up_the_lead(node: &Node) {
         Err(error) => {
             warn!(to = node_name(target), %error, "lead not handed over, though the log is damaged");
         }
-    }
-}
-
-/// Reads the whole log again and again, slowly, for damage that nobody has met yet.
-pub async fn scrub(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
-    let share = node.config.storage.scrub_bytes_per_second;
-    if share == 0 {
-        return;
-    }
-    let mut next = CommitlogOffset(0);
-    let mut pause = SCRUB_PAUSE;
-    loop {
-        tokio::select! {
-            biased;
-            () = sleep(pause) => {}
-            _ = shutdown.wait_for(|stop| *stop) => return,
-        }
-        let (log, queues) = (node.group.log.clone(), Arc::clone(&node.group.queues));
-        let read = node.platform.tasks.off_thread(move || {
-            let at = log.scrub(next, share);
-            check_queues(&queues, &log, next, at);
-            Ok(at)
-        });
-        match read.await {
-            Ok(Some(at)) => (next, pause) = (at, SCRUB),
-            Ok(None) | Err(_) => (next, pause) = (CommitlogOffset(0), SCRUB_PAUSE),
-        }
-    }
-}
-
-/// Holds the queues against the stretch of log that was just read.
-fn check_queues(queues: &Queues, log: &LogReader, from: CommitlogOffset, to: Option<CommitlogOffset>) {
-    let from = from.max(log.ends().min);
-    match store::check_queues(queues, log, from, to.unwrap_or(log.sealed_end())) {
-        Ok(0) => {}
-        Ok(mended) => warn!(from = from.0, mended, "damaged consume queues are mended from the log"),
-        // The log's own damage is told by whoever mends it.
-        Err(error) => tracing::debug!(from = from.0, %error, "consume queues not compared with the log"),
     }
 }

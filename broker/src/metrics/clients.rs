@@ -12,6 +12,7 @@ use web::metrics::Families;
 use super::words::word;
 use crate::node::Node;
 use crate::pull::held::HeldPulls;
+use crate::pull::pace::Paces;
 
 /// All clients speak this protocol.
 const PROTOCOL: (&str, &str) = ("protocol_type", "remoting");
@@ -21,6 +22,8 @@ pub(super) fn tell(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     out.gauge("rocketmq_held_pulls", "Pulls that wait for a message.", node.own::<Arc<HeldPulls>>().len())?;
     let help = "Requests for old messages that are being read or wait for their turn.";
     out.gauge("rocketmq_cold_reads", help, node.cold_reads())?;
+    let help = "Answers to pulls of old messages that gave way to sends.";
+    out.counter("rocketmq_paced_pulls", help, node.own::<Paces>().delayed())?;
     requests(node, out)
 }
 

@@ -4,6 +4,7 @@ pub mod clients;
 pub mod confirm;
 pub mod events;
 pub mod group;
+pub mod growth;
 pub mod local_time;
 pub mod offset_buffer;
 pub mod others;
@@ -102,6 +103,11 @@ pub struct Clients {
 }
 
 impl Node {
+    /// By how many bytes a second the log grows, if sends keep this node busy (`busyBytesPerCore`).
+    pub fn busy_rate(&self) -> Option<std::num::NonZero<u64>> {
+        self.own::<growth::Growth>().if_busy(self.live().storage.busy_bytes_per_core)
+    }
+
     /// What a feature keeps, by its type.
     pub fn own<T: std::any::Any>(&self) -> &T {
         self.own.get()

@@ -46,6 +46,8 @@ pub struct Found {
     pub count: u64,
     /// How many bytes.
     pub bytes: u64,
+    /// They were not surely in memory.
+    pub is_cold: bool,
 }
 
 /// The result of a look.

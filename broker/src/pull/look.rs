@@ -145,7 +145,7 @@ impl Reading {
         let Self { queue, from, min, max, .. } = self;
         let units = queue.read(QueueOffset(*from as u64), limits.units_to_read(filter))?;
         let log_end = group.log.ends().committed.0;
-        let mut found = Found::default();
+        let mut found = Found { is_cold: !self.is_fresh, ..Found::default() };
         let mut next = *from;
         let mut run: Vec<Wanted> = Vec::new(); // neighbours in the log
         let mut damage = None;

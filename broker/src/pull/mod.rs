@@ -11,6 +11,7 @@ pub mod found;
 pub mod held;
 pub mod long_poll;
 pub mod look;
+pub mod pace;
 pub mod requests;
 mod sieve;
 pub mod stored;

@@ -11,6 +11,7 @@ use crate::locks;
 use crate::node::Node;
 use crate::pull;
 use crate::pull::held::{PullError, Pulled, Unfit};
+use crate::pull::pace::Paces;
 use crate::pull::subscription;
 use crate::request::place::{Heard, ask_leader};
 use crate::request::{Answer, Request, refuse, unknown};
@@ -45,7 +46,13 @@ fn serve(node: &Arc<Node>, request: Request, header: PullRequest, answer: Answer
     let weak = Arc::downgrade(node);
     let flags = header.sys_flag;
     let then = move |pulled| match pulled {
-        Ok(pulled) => told(&request, pulled, answer),
+        Ok(pulled) => match weak.upgrade().and_then(|node| delay_of(&node, &request, &pulled)) {
+            None => told(&request, pulled, answer),
+            Some(delay) => drop(platform::spawn(async move {
+                tokio::time::sleep(delay).await;
+                told(&request, Pulled { was_held: true, ..pulled }, answer);
+            })),
+        },
         Err(error) if weak.upgrade().is_some_and(|node| leader_knows_better(&node, &request, &error)) => {
             if let Some(node) = weak.upgrade() {
                 platform::spawn(judge(node, request, flags, answer));
@@ -59,6 +66,13 @@ fn serve(node: &Arc<Node>, request: Request, header: PullRequest, answer: Answer
         Err(error) => answer.send(not_pulled(&request, error)),
     };
     pull::pull(node, header, Box::new(then));
+}
+
+/// How long the answer gives way to sends, if it does.
+fn delay_of(node: &Node, request: &Request, pulled: &Pulled) -> Option<Duration> {
+    let found = Some(&pulled.look.found).filter(|found| found.is_cold)?;
+    let (client, group) = (request.origin.connection()?.peer(), request.ext.get("consumerGroup")?);
+    node.own::<Paces>().delay(client, group, found.bytes, node.busy_rate()?, node.monotonic())
 }
 
 /// Whether the pull goes to the leader. That one sends consumers to a follower that has just started, which learns their

@@ -7,10 +7,12 @@ use platform::watch;
 use tokio::sync::mpsc;
 
 use crate::node::Node;
+use crate::node::growth::Growth;
 use crate::node::ticks::Ticks;
 use crate::pull;
 use crate::pull::held::HeldPull;
 use crate::pull::held::HeldPulls;
+use crate::pull::pace::Paces;
 
 /// How often held pulls are looked through for expired ones.
 const SWEEP: Duration = Duration::from_millis(100);
@@ -22,11 +24,13 @@ pub async fn wake_pulls(node: Arc<Node>, mut woken: mpsc::UnboundedReceiver<Held
     }
 }
 
-/// Answers pulls that waited long enough, and drops old copies of what pulls have read.
+/// Answers pulls that waited long enough, drops old copies of what pulls have read, and measures the growth that paces them.
 pub async fn expire_pulls(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(SWEEP, shutdown);
     while ticks.next().await {
         node.group.verified.age();
+        node.own::<Growth>().note(node.monotonic(), node.group.log.ends().appended);
+        node.own::<Paces>().expire(node.monotonic());
         for held in node.own::<Arc<HeldPulls>>().expired(node.monotonic()) {
             pull::end(&node, held);
         }

@@ -199,6 +199,30 @@ async fn who_reads_old_messages_holds_up_nobody_else() {
     node.stop().await;
 }
 
+/// Any growth counts as busy here, and one old message is worth many seconds of it.
+#[tokio::test]
+async fn old_messages_give_way_to_sends_until_the_operator_says_otherwise() {
+    let node = Node::start("").await;
+    let peer = node.connect().await;
+    peer.create_topic("T", 2, 6).await;
+    let body = "x".repeat(100_000);
+    peer.send("T", 0, "", &body).await;
+    drop(peer);
+    let node = node.restart("busyBytesPerCore=1").await;
+    let peer = node.connect().await;
+    let paced_after_a_pull_of = async |queue_id| {
+        let (newest, _) = peer.send("T", 1, "", "new").await;
+        let (offset, wanted) = if queue_id == 0 { (0, &*body) } else { (newest, "new") };
+        assert_eq!(peer.pull("CG", "T", queue_id, offset).await.units()[0].body, wanted.as_bytes());
+        node.metric("rocketmq_paced_pulls_total", &[]).await
+    };
+    within("a pull to give way", async { while paced_after_a_pull_of(0).await != Some(1.0) {} }).await;
+    assert_eq!(paced_after_a_pull_of(1).await, Some(1.0), "new messages never wait");
+    peer.ok(Command::request(code::UPDATE_BROKER_CONFIG).with_body("busyBytesPerCore=0")).await;
+    assert_eq!(paced_after_a_pull_of(0).await, Some(1.0));
+    node.stop().await;
+}
+
 /// Queues are built from the log, where the messages of a deleted topic still are.
 #[tokio::test]
 async fn messages_of_a_deleted_topic_do_not_come_back_when_the_queues_are_built_anew() {
