@@ -15,6 +15,7 @@ use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::raft::ClientWriteResult;
 use platform::mutants::is_planted;
 use platform::watch;
+use store::LogReader;
 use store::codec::EFFECTS_SINCE;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -33,10 +34,12 @@ pub(crate) const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
 const ROOM_KEPT_BYTES: u64 = 16 << 10;
 /// Entries on the way that are not full, beside the first.
 const SMALL_ENTRIES_MAX: usize = 8;
-/// Between two of them while one is on the way. Each entry costs the same work at every node, however little is in it, and is
+/// At least between two of them while one is on the way. Each entry costs the same work at every node, however little is in it, and is
 /// no sooner done than the one before, since one sync takes all that was written before it. Where nodes are far from each
 /// other more of them are on the way.
 const SMALL_ENTRIES_APART: Duration = Duration::from_millis(1);
+/// They are as far apart as this node needs to get one onto its disk, but no further than this: the followers may be faster.
+const SMALL_ENTRIES_APART_MAX: Duration = Duration::from_millis(5);
 /// Entries on the way beyond these, all full: what a slow disk or a far follower needs to be kept busy.
 const FULL_ENTRIES_MAX: usize = 60;
 /// Proposals that may wait.
@@ -252,9 +255,9 @@ impl Window {
 
     /// Room for one more entry: at once if none is on the way, else after a moment, or as soon as that one is done or a full one
     /// can be made.
-    async fn room(&mut self, waiting: &WaitingBytes) -> OwnedSemaphorePermit {
+    async fn room(&mut self, waiting: &WaitingBytes, append_time: Duration) -> OwnedSemaphorePermit {
         let small = async {
-            sleep_until(self.last + SMALL_ENTRIES_APART).await;
+            sleep_until(self.last + append_time.clamp(SMALL_ENTRIES_APART, SMALL_ENTRIES_APART_MAX)).await;
             Arc::clone(&self.small).acquire_owned().await
         };
         let full = async {
@@ -312,7 +315,7 @@ impl Drop for Place {
 }
 
 /// Turns the queue into entries until the node stops.
-pub(crate) async fn run(mut queue: Queue, raft: RaftHandle, views: watch::Receiver<View>) {
+pub(crate) async fn run(mut queue: Queue, raft: RaftHandle, views: watch::Receiver<View>, log: LogReader) {
     let mut window = Window::new();
     let waiting_bytes = Arc::clone(&queue.waiting);
     let handed_over = Arc::<HandedOver>::default(); // at most as many entries as the window has room for
@@ -345,7 +348,7 @@ pub(crate) async fn run(mut queue: Queue, raft: RaftHandle, views: watch::Receiv
                 held = Some(first);
                 continue;
             }
-            entry = window.room(&waiting_bytes) => entry,
+            entry = window.room(&waiting_bytes, log.usual_append_time()) => entry,
         };
         let batch = gather(first, &mut queue, &mut held, entry);
         if submit(&raft, batch, &handed_over).await.is_err() {
@@ -490,6 +493,25 @@ fn conclude(batch: Batch, result: ClientWriteResult<Types>, place: Place) {
             error @ (ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_)),
         ) => {
             unreachable!("a proposal is neither a change of members nor conditional: {error}")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn small_entries_are_as_far_apart_as_the_disk_is_slow() {
+        let (mut window, waiting, ms) = (Window::new(), WaitingBytes::default(), Duration::from_millis);
+        let mut on_the_way = Vec::new();
+        for (append_ms, waiting_bytes, waits_ms) in
+            [(3, 0, 0), (0, 0, 1), (3, 0, 3), (900, 0, 5), (3, ENTRY_BYTES_GOAL, 0)]
+        {
+            let began = Instant::now();
+            waiting.put(waiting_bytes);
+            on_the_way.push(window.room(&waiting, ms(append_ms)).await);
+            assert_eq!(began.elapsed(), ms(waits_ms), "entry {}", on_the_way.len());
         }
     }
 }

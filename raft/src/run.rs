@@ -215,7 +215,7 @@ async fn start(
         handler,
         Arc::clone(&leaders) as Arc<dyn KnowsLeaders>,
     ));
-    spawn(proposer::run(queue, node.raft.clone(), node.views.clone()));
+    spawn(proposer::run(queue, node.raft.clone(), node.views.clone(), node.files.reader().clone()));
     node.observe(views_tx, leaders);
     node.stand_by_the_log();
     node.belong_to_the_group(&past).await?;

@@ -110,6 +110,11 @@ impl LogReader {
         self.shared.append_times.counts()
     }
 
+    /// The mean of the last few of [`LogReader::append_times`].
+    pub fn usual_append_time(&self) -> std::time::Duration {
+        std::time::Duration::from_micros(self.shared.usual_append_us.load(Ordering::Relaxed))
+    }
+
     /// Everything up to here was purged.
     pub fn purged(&self) -> Option<LogPoint> {
         sync::read(&self.shared.state).purged

@@ -54,6 +54,8 @@ pub(super) struct Shared {
     pub(super) repaired: AtomicU64,
     /// How long each sync of a segment took, microseconds.
     pub(super) sync_times: Histogram,
+    /// The mean of the last few appends, from the write until they counted as flushed, in microseconds.
+    pub(super) usual_append_us: AtomicU64,
     /// How long each append took until it counted as flushed, microseconds.
     pub(super) append_times: Histogram,
 }
@@ -107,6 +109,7 @@ impl Shared {
             damage: Mutex::default(),
             damage_news: AtomicU64::new(0),
             repaired: AtomicU64::new(0),
+            usual_append_us: AtomicU64::new(0),
             sync_times: Histogram::new(&TIMES_US),
             append_times: Histogram::new(&TIMES_US),
         }
@@ -126,6 +129,9 @@ impl Shared {
 
     /// Takes in how long an append took until it counted as flushed.
     pub(super) fn appended_in(&self, took: Duration) {
+        // Only the flusher writes it.
+        let usual = self.usual_append_us.load(Ordering::Relaxed);
+        self.usual_append_us.store(usual - usual / 8 + took.as_micros() as u64 / 8, Ordering::Relaxed);
         self.append_times.record(took.as_micros() as u64);
     }
 
