@@ -236,6 +236,18 @@ async fn an_offset_opens_no_message_of_another_topic() {
         commit_or_rollback: message::sys_flag::TRANSACTION_ROLLBACK,
         ..EndTransaction::default()
     });
+    let heartbeat = r#"{"clientID":"c","consumerDataSet":[{"groupName":"app","consumeType":"CONSUME_PASSIVELY",
+        "messageModel":"CLUSTERING","subscriptionDataSet":[]}]}"#;
+    let heartbeat = Command::request(RequestCode::HEART_BEAT).with_body(heartbeat);
+    assert_eq!(app.ask_at(&at, heartbeat).await.unwrap().code, code::SUCCESS);
+    let directly = Command::request(RequestCode::CONSUME_MESSAGE_DIRECTLY)
+        .with("consumerGroup", "app")
+        .with("clientId", "c")
+        .with("topic", TOPIC)
+        .with("msgId", id::offset_message_id(at.parse().unwrap(), foreign));
+    let answer = app.ask_at(&at, directly).await.unwrap();
+    let names_the_topic = answer.remark.as_ref().is_some_and(|remark| remark.contains("payroll"));
+    assert!(answer.code == code::NO_PERMISSION && names_the_topic, "{answer:?}");
     story.cluster.wait_for_rest().await;
     for addr in story.cluster.broker_addrs() {
         for (request, wanted) in [
