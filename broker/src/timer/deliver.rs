@@ -76,9 +76,9 @@ async fn look(node: &Arc<Node>, attention: &mut Attention, led_at: &mut Option<D
     let is_level = is_level(node, led_at, now);
     let is_fresh = attention.look(now, is_level);
     let Some(queue) = queue(node) else { return };
-    // Rounded up, and every other time down: not even a part of a millisecond early.
-    let (now_ms, wall_ms) = (now.as_millis() as i64 + 1, node.now_ms() as i64);
     let end = queue.max().0;
+    // The monotonic clock is read last and rounded up: a pause of this thread must make no message early.
+    let (wall_ms, now_ms) = (node.now_ms() as i64, monotonic_ms(node) + 1);
     let from = {
         let first = node.group.tables().timers().first_waiting(end);
         let mut clocks = node.own::<Notes>().clocks();
