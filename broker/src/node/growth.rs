@@ -59,7 +59,7 @@ mod tests {
         let growth = Growth { cores: 2, seen: Mutex::default() };
         let note = |ms, end| growth.note(Duration::from_millis(ms), CommitlogOffset((1 << 40) + end));
         note(0, 0);
-        assert_eq!(growth.if_busy(1), None, "what was there at the start is no growth");
+        assert_eq!(growth.if_busy(1), None, "what was there at the start does not count");
         (1..=50).for_each(|tick| note(tick * 100, tick * 1_000));
         assert!(growth.if_busy(4_000).is_some_and(|rate| (9_990..=10_000).contains(&rate.get())));
         assert_eq!((growth.if_busy(5_000), growth.if_busy(0)), (None, None));

@@ -262,8 +262,8 @@ async fn a_clock_that_is_set_makes_no_message_early_or_late() {
     let node = started("").await.restart_on("", platform).await;
     let peer = node.connect().await;
     peer.create_topic("T", 2, 6).await;
-    // Only a node that has been level with its group for a while tells when a message came by its own clock.
-    peer.ok(send_now("T", 0, "DELAY\u{1}1\u{2}", "first")).await;
+    // Only a node that has been level with its group for a second tells when a message came by its own clock.
+    peer.ok(send_now("T", 0, "TIMER_DELAY_MS\u{1}2500\u{2}", "first")).await;
     peer.wait_for_end("T", 0, 1).await;
     let mut count = 0;
     for shift_ms in [60_000, -600_000, 3_000, 0] {
