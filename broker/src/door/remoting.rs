@@ -67,22 +67,21 @@ impl Handler for ClientDoor {
             let running = node.rpc_times.begin(command.code, command.is_oneway());
             let answer = Answer::to_client(responder, running);
             let request = Request::new(command, Origin::Client(Arc::clone(connection)), since);
-            if is_send(request.code) {
-                reply::note_requester(node, connection.id(), &request);
-                if has_numbers {
-                    sends.add(request, answer);
-                    continue;
-                }
-            }
-            // It may rely on what was sent before it.
-            sends.go();
-            if is_send(request.code) {
-                match access::permit(node, unnumbered::ROUTE.needs, &request) {
-                    Ok(_) => pass::take_one(node, request, answer),
-                    Err(refusal) => answer.send(refuse(&request, refusal.code, refusal.remark)),
-                }
-            } else {
+            if !is_send(request.code) {
+                // It may rely on what was sent before it.
+                sends.go();
                 dispatch(node, self.table, request, answer);
+                continue;
+            }
+            if let Err(refusal) = sends.access.permit(node, unnumbered::ROUTE.needs, &request) {
+                answer.send(refuse(&request, refusal.code, refusal.remark));
+                continue;
+            }
+            reply::note_requester(node, connection.id(), &request);
+            if has_numbers {
+                sends.add(request, answer);
+            } else {
+                pass::take_one(node, request, answer);
             }
         }
         sends.go();
@@ -114,9 +113,6 @@ struct Bundle<'a> {
 
 impl Bundle<'_> {
     fn add(&mut self, request: Request, answer: Answer) {
-        if let Err(refusal) = self.access.permit(self.node, unnumbered::ROUTE.needs, &request) {
-            return answer.send(refuse(&request, refusal.code, refusal.remark));
-        }
         let Some(send) = ClientSend::read(request, answer) else { return };
         if self.bytes + send.send.unit_bytes() > BUNDLE_BYTES_MAX || self.sends.len() >= BUNDLE_SENDS_MAX {
             self.go();
