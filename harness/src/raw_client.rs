@@ -125,6 +125,17 @@ impl RawClient {
         Self { user, ..self }
     }
 
+    /// A client of `group` with its own connections and the same credentials.
+    #[must_use]
+    pub fn for_group(&self, group: &str) -> Self {
+        self.sibling(group, None)
+    }
+
+    /// Every derived client is created here, so that none loses the credentials.
+    fn sibling(&self, group: &str, handler: Option<Arc<dyn Handler>>) -> Self {
+        Self::with_handler(group, handler).signed_by(self.user.clone())
+    }
+
     /// Its producer and consumer group.
     pub fn group(&self) -> &str {
         &self.group
@@ -135,11 +146,7 @@ impl RawClient {
     /// # Errors
     /// No answer.
     pub async fn call(&self, addr: &str, request: Command, within: Duration) -> Result<Command, CallError> {
-        let request = match &self.user {
-            Some(user) => user.sign(request),
-            None => request,
-        };
-        self.client.call(addr, request, within).await
+        self.client.call(addr, sign(self.user.as_ref(), request), within).await
     }
 
     /// Any request that must succeed.
@@ -216,7 +223,8 @@ impl RawClient {
         of_mutation(&self.call(addr, self.send_request(queue, body, asked), within).await)
     }
 
-    fn send_request(&self, queue: &Queue, body: Vec<u8>, properties: &str) -> Command {
+    /// The request that sends one message, not yet signed.
+    pub fn send_request(&self, queue: &Queue, body: Vec<u8>, properties: &str) -> Command {
         Command::request(RequestCode::SEND_MESSAGE_V2)
             .with("a", &*self.group)
             .with("b", &*queue.topic)
@@ -233,6 +241,22 @@ impl RawClient {
             .with_body(body)
     }
 
+    /// The request of [`RawClient::pull`], not yet signed.
+    pub fn pull_request(&self, queue: &Queue, from: u64, count: u32) -> Command {
+        Command::request(RequestCode::PULL_MESSAGE)
+            .with("consumerGroup", &*self.group)
+            .with("topic", &*queue.topic)
+            .with("queueId", queue.queue_id)
+            .with("queueOffset", from)
+            .with("maxMsgNums", count)
+            .with("sysFlag", SUBSCRIPTION_IN_REQUEST)
+            .with("commitOffset", 0)
+            .with("suspendTimeoutMillis", 0)
+            .with("subscription", "*")
+            .with("subVersion", 0)
+            .with("expressionType", "TAG")
+    }
+
     /// One pull of at most `count` messages from queue offset `from` on, answered at once.
     ///
     /// # Errors
@@ -245,19 +269,7 @@ impl RawClient {
         count: u32,
         within: Duration,
     ) -> Result<Page> {
-        let request = Command::request(RequestCode::PULL_MESSAGE)
-            .with("consumerGroup", &*self.group)
-            .with("topic", &*queue.topic)
-            .with("queueId", queue.queue_id)
-            .with("queueOffset", from)
-            .with("maxMsgNums", count)
-            .with("sysFlag", SUBSCRIPTION_IN_REQUEST)
-            .with("commitOffset", 0)
-            .with("suspendTimeoutMillis", 0)
-            .with("subscription", "*")
-            .with("subVersion", 0)
-            .with("expressionType", "TAG");
-        let reply = self.call(addr, request, within).await?;
+        let reply = self.call(addr, self.pull_request(queue, from, count), within).await?;
         let empty = [
             ResponseCode::PULL_NOT_FOUND,
             ResponseCode::PULL_RETRY_IMMEDIATELY,
@@ -426,6 +438,13 @@ impl RawClient {
             .with("acceptStandardJsonOnly", true);
         let reply = self.ask(addr, request, within).await?;
         serde_json::from_slice(&reply.body).context("route")
+    }
+}
+
+fn sign(user: Option<&Credentials>, request: Command) -> Command {
+    match user {
+        Some(user) => user.sign(request),
+        None => request,
     }
 }
 

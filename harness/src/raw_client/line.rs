@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, poll};
 use remoting::{CallError, Connection};
 
-use super::{Queue, RawClient, Sent, key_property, sent_of};
+use super::{Queue, RawClient, Sent, key_property, sent_of, sign};
 use crate::outcome::Outcome;
 
 /// A connection to one node that nobody else uses. It is closed when this value and all of its sends have ended.
@@ -29,12 +29,12 @@ impl Drop for Shared {
 }
 
 impl Line {
-    /// Connects to `addr` as a member of the producer group `group`.
+    /// Connects to `addr` with the producer group and the credentials of `client`.
     ///
     /// # Errors
     /// If the connection does not come up.
-    pub async fn open(group: &str, addr: &str) -> Result<Self, CallError> {
-        let client = RawClient::new(group);
+    pub async fn open(client: &RawClient, addr: &str) -> Result<Self, CallError> {
+        let client = client.for_group(client.group());
         let connection = client.client.connection(addr).await?;
         Ok(Self { shared: Arc::new(Shared { client, connection }) })
     }
@@ -62,6 +62,7 @@ impl Line {
     ) -> BoxFuture<'static, (Outcome, Option<Sent>)> {
         let shared = self.shared.clone();
         let request = shared.client.send_request(queue, body, &key_property(unique_key));
+        let request = sign(shared.client.user.as_ref(), request);
         let call = async move { sent_of(shared.connection.call(request, within).await) };
         let mut call = call.boxed();
         // The first poll queues the request; whoever polls later has no say in the order any more.
@@ -108,7 +109,7 @@ mod tests {
         let any = "127.0.0.1:0".parse().unwrap();
         let server = Server::start(&TokioNet, any, Arc::<Patient>::default(), ServerConfig::default());
         let server = server.await.unwrap();
-        let line = Line::open("g", &server.local_addr().to_string()).await.unwrap();
+        let line = Line::open(&RawClient::new("g"), &server.local_addr().to_string()).await.unwrap();
         let queue = Queue { topic: "t".into(), queue_id: 0 };
         let mut sends = Vec::new();
         for number in 0..SENDS {

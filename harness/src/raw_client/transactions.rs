@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use protocol::message::{self, id::parse_offset_message_id};
+use protocol::signature::Credentials;
 use protocol::{Command, RequestCode, ResponseCode};
 use remoting::{Connection, Handler, Responder};
 
-use super::{Queue, RawClient};
+use super::{Queue, RawClient, sign};
 use crate::body::{self, Body};
 use crate::outcome::{Outcome, of_mutation};
 
@@ -32,6 +33,7 @@ pub type Decide = dyn Fn(&Body) -> Option<bool> + Send + Sync;
 /// Answers what brokers ask about half messages.
 struct Questions {
     group: Arc<str>,
+    user: Option<Credentials>,
     decide: Box<Decide>,
 }
 
@@ -51,7 +53,8 @@ impl Handler for Questions {
         let Ok(body) = body::decode(unit.body) else { return };
         if let Some(commits) = (self.decide)(&body) {
             // What does not arrive is asked again.
-            let _ = connection.oneway(end(&self.group, &half, commits, true).oneway());
+            let answer = end(&self.group, &half, commits, true).oneway();
+            let _ = connection.oneway(sign(self.user.as_ref(), answer));
         }
     }
 }
@@ -67,10 +70,12 @@ fn end(group: &str, half: &Half, commits: bool, was_asked: bool) -> Command {
 }
 
 impl RawClient {
-    /// A producer of transactions of `group`, which brokers ask about those that have no end.
-    pub fn transactional(group: &str, decide: Box<Decide>) -> Self {
-        let questions = Questions { group: group.into(), decide };
-        Self::with_handler(group, Some(Arc::new(questions)))
+    /// A producer of transactions of `group`, which brokers ask about those that have no end. It has its own
+    /// connections and the same credentials.
+    #[must_use]
+    pub fn transactional(&self, group: &str, decide: Box<Decide>) -> Self {
+        let questions = Questions { group: group.into(), user: self.user.clone(), decide };
+        self.sibling(group, Some(Arc::new(questions)))
     }
 
     /// Tells a broker that it can ask this producer, until the connection closes.

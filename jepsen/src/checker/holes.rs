@@ -22,7 +22,13 @@ fn holes(history: &History, verdict: &mut Verdict) {
     for ((node, queue), pages) in drains {
         let seen: BTreeSet<u64> =
             pages.iter().flat_map(|page| &page.records).map(|record| record.queue_offset).collect();
-        let lowest = pages[0].min.or_else(|| seen.first().copied());
+        // Retention may move the first offset while the queue is drained.
+        let min = if history.start.retention {
+            pages.iter().filter_map(|page| page.min).max()
+        } else {
+            pages[0].min
+        };
+        let lowest = min.or_else(|| seen.first().copied());
         let ends = pages.iter().filter(|page| page.done).filter_map(|page| page.max);
         let end = ends.max().or_else(|| seen.last().map(|last| last + 1));
         let (Some(lowest), Some(end)) = (lowest, end) else { continue };

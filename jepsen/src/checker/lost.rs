@@ -5,8 +5,8 @@
 //! sentinel, a message sent to that queue after healing. Without all drains the verdict is at most
 //! *unknown*, but a message that a drain has read past is lost, complete or not.
 //!
-//! Only process faults are judged here, and those excuse no loss in either flush mode. Retention is off
-//! in runs that are judged.
+//! Only process faults are judged here, and those excuse no loss in either flush mode. In a run with retention, a
+//! message may be missing if it lies below the first offset that the node reports for its queue.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -21,6 +21,8 @@ struct Drain<'a> {
     values: HashSet<&'a str>,
     /// The highest queue offset read.
     highest: Option<u64>,
+    /// Retention has deleted the messages below this queue offset.
+    retained_from: u64,
     done: bool,
 }
 
@@ -35,7 +37,8 @@ pub fn check(history: &History) -> Verdict {
             let Some(drain) = drains.get(&(node.clone(), send.queue.clone())) else { continue };
             let whole = complete.contains(&(node.clone(), send.queue.clone()));
             let passed = drain.highest.is_some_and(|highest| highest > place.queue_offset);
-            if (whole || passed) && !drain.attempts.contains(&*send.attempt) {
+            let is_retained = place.queue_offset >= drain.retained_from;
+            if (whole || passed) && is_retained && !drain.attempts.contains(&*send.attempt) {
                 let at = place.queue_offset;
                 let mut what = format!(
                     "{} was acknowledged at {} offset {at}, and {node} does not have it",
@@ -73,7 +76,9 @@ fn seen_and_gone(
             };
             let gone = history.start.nodes.iter().find(|node| {
                 let key = ((*node).clone(), read.queue.clone());
-                complete.contains(&key) && !drains[&key].values.contains(&*record.value)
+                complete.contains(&key)
+                    && record.queue_offset >= drains[&key].retained_from
+                    && !drains[&key].values.contains(&*record.value)
             });
             let Some(node) = gone else { continue };
             if told.insert(&*record.value) {
@@ -111,10 +116,14 @@ fn drains(history: &History) -> HashMap<(Arc<str>, Arc<str>), Drain<'_>> {
             attempts: HashSet::new(),
             values: HashSet::new(),
             highest: None,
+            retained_from: 0,
             done: false,
         });
         drain.last = read;
         drain.done |= read.done;
+        if history.start.retention {
+            drain.retained_from = drain.retained_from.max(read.min.unwrap_or(0));
+        }
         for record in &read.records {
             drain.attempts.insert(&record.attempt);
             drain.values.insert(&record.value);
@@ -212,6 +221,18 @@ mod tests {
         script.drain_all(&["a"]);
         let verdict = check(&script.history());
         assert_eq!((verdict.validity, verdict.anomalies), (Validity::Invalid, 1));
+    }
+
+    #[test]
+    fn retention_excuses_only_messages_below_the_first_offset() {
+        let anomalies = |retention, min| {
+            let mut script = Script::new();
+            script.acked(1, "a", 0).acked(1, "b", 1).acked(1, "c", 2).drain_page("n0", &[("c", 2)], false);
+            let mut history = script.history();
+            (history.start.retention, history.reads[0].min) = (retention, Some(min));
+            check(&history).anomalies
+        };
+        assert_eq!([anomalies(true, 2), anomalies(true, 1), anomalies(false, 2)], [0, 1, 2]);
     }
 
     #[test]

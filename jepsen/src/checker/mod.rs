@@ -22,6 +22,7 @@ pub mod duplicate;
 pub mod holes;
 pub mod inconsistent_offset;
 pub mod leader_read;
+pub mod liveness;
 pub mod lost;
 pub mod offset_bounds;
 pub mod one_leader;
@@ -35,6 +36,7 @@ pub mod register;
 pub mod stale_ack;
 pub mod stale_read;
 pub mod transactions;
+pub mod unsigned;
 mod verdict;
 
 use crate::history::{Function, History};
@@ -68,6 +70,8 @@ pub fn check_all(history: &History) -> Vec<Verdict> {
         leader_read::check(history),
         stale_ack::check(history),
         crash::check(history),
+        liveness::check(history),
+        unsigned::check(history),
     ]
     .into_iter()
     .map(|verdict| judged(history, verdict))
@@ -85,6 +89,7 @@ fn judged(history: &History, verdict: Verdict) -> Verdict {
         "C12" if history.txn.sends.is_empty() => "the scenario has no load `txn`",
         "C13" if history.delayed.sends.is_empty() => "the scenario has no load `delay`",
         "C23" if history.popped.sends.is_empty() => "the scenario has no load `pop`",
+        "C25" if !asked(&[Function::Unsigned]) => "the scenario has no load `unsigned`",
         "C15" if !asked(&[Function::Leader, Function::LocalLeader, Function::Route]) => {
             "the scenario has no load `leader`"
         }

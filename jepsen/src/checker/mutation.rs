@@ -67,6 +67,7 @@ impl World {
             nodes: NODES.map(Arc::from).to_vec(),
             queues: QUEUES.map(Arc::from).to_vec(),
             retries: false,
+            retention: false,
             scenario: "random".to_owned(),
             started_ms: 0,
             seed: 0,

@@ -37,4 +37,6 @@ pub const PROPERTIES: &[Property] = properties![
     "C20": "No node ended, or ceased to apply its log, but by our doing.",
     "C21": "Enough was seen to say so: messages, faults, leaders, answers.",
     "C23": "A popped message is one consumer's for its time, comes again until it is done, and never after that.",
+    "C24": "After the faults end, sends resume and every consumer reaches the end of its queue within the limit.",
+    "C25": "While access control is enforced, no node serves an unsigned request.",
 ];

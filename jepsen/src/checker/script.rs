@@ -34,6 +34,7 @@ impl Script {
             nodes: NODES.map(Arc::from).to_vec(),
             queues: vec![QUEUE.into()],
             retries: false,
+            retention: false,
             scenario: "hand-made".to_owned(),
             seed: 0,
             started_ms: 0,
@@ -335,6 +336,23 @@ impl Script {
             ..Facts::default()
         };
         self.push(Process::Named(Named::Watch), Kind::Info, Function::Status, facts)
+    }
+
+    /// All faults have ended, and the group has `limit_ms` to recover.
+    pub(crate) fn liveness(&mut self, limit_ms: u64) -> &mut Self {
+        self.push(Process::Named(Named::Harness), Kind::Info, Function::Liveness, number(Some(limit_ms)))
+    }
+
+    /// An unsigned send, and its response code if there was a response.
+    pub(crate) fn unsigned(&mut self, node: &str, code: Option<u64>) -> &mut Self {
+        let request = Facts { node: Some(node.into()), value: Some("send".into()), ..Facts::default() };
+        let kind = if code == Some(0) { Kind::Ok } else { Kind::Fail };
+        self.worker(800, Kind::Invoke, Function::Unsigned, request).worker(
+            800,
+            kind,
+            Function::Unsigned,
+            number(code),
+        )
     }
 
     pub(crate) fn exit(&mut self, node: &str, how: &str) -> &mut Self {

@@ -29,14 +29,16 @@ use play::Play;
 #[derive(Debug, Parser)]
 #[command(name = "trireme chaos", arg_required_else_help = true, disable_help_subcommand = true)]
 #[command(after_help = "\
-Exit status: 0 valid, 1 invalid (a promise was broken), 2 unknown (nothing found broken, but too little seen,
-or the run could not be finished).
-
+Exit status: 0 valid, 1 invalid (a promise was broken), 2 unknown (nothing found broken, but too little seen, \
+or the run could not be finished).")]
+#[command(help_template = with_examples("\
 Begin with:
   trireme chaos list
   trireme chaos run kill-leader-every-15s
 Your own group, ours or RocketMQ's:
-  trireme chaos attach -n HOST:9876 --kill 'ssh {host} pkill -9 -f broker' --start 'ssh {host} ...' --dry-run")]
+  trireme chaos attach --dry-run -n HOST:9876 \\
+    --kill 'ssh {host} sudo systemctl kill -s KILL trireme-broker' \\
+    --start 'ssh {host} sudo systemctl start trireme-broker'"))]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -51,12 +53,17 @@ enum Command {
     /// In a command, {node} is the node's own name (dLegerSelfId, such as n1), {number} that name without its letters, and
     /// {host}, {port} and {addr} say where clients reach it. What was ended is started again and what was held goes on,
     /// however the run ends.
-    #[command(after_help = "\
-Commands for nodes that are systemd units:
-  --kill   'ssh {host} sudo systemctl kill -s KILL trireme'    --start  'ssh {host} sudo systemctl start trireme'
-  --pause  'ssh {host} sudo systemctl kill -s STOP trireme'    --resume 'ssh {host} sudo systemctl kill -s CONT trireme'
-or pods of a stateful set, which come back by themselves:
-  --kill   'kubectl delete pod broker-{number} --grace-period=0 --force'")]
+    #[command(help_template = with_examples("\
+Examples:
+  # Nodes that are systemd units
+  trireme chaos attach --dry-run -n HOST:9876 \\
+    --kill 'ssh {host} sudo systemctl kill -s KILL trireme-broker' \\
+    --start 'ssh {host} sudo systemctl start trireme-broker' \\
+    --pause 'ssh {host} sudo systemctl kill -s STOP trireme-broker' \\
+    --resume 'ssh {host} sudo systemctl kill -s CONT trireme-broker'
+  # Pods of a stateful set, which come back by themselves
+  trireme chaos attach --dry-run -n HOST:9876 \\
+    --kill 'kubectl delete pod broker-{number} --grace-period=0 --force'"))]
     Attach(AttachArgs),
     /// The scenarios that ship with the program, and what each shows
     List,
@@ -110,6 +117,11 @@ struct RunArgs {
     /// Keep the nodes' stores and logs although all went well
     #[arg(long)]
     keep: bool,
+}
+
+/// A help template that ends with `examples`. clap wraps `after_help`, which breaks commands, but never a template's own text.
+fn with_examples(examples: &str) -> String {
+    ["{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}{after-help}\n\n", examples].concat()
 }
 
 /// Runs `trireme chaos` with the arguments that follow these words.

@@ -82,6 +82,11 @@ impl Attached {
         &self.nodes
     }
 
+    /// The client that found the group. The workloads derive theirs from it.
+    pub fn client(&self) -> &RawClient {
+        &self.client
+    }
+
     /// Its name servers.
     pub fn namesrv(&self) -> &[String] {
         &self.namesrv

@@ -102,6 +102,10 @@ pub enum Function {
     LocalLeader,
     /// A question to the name server for the node that takes messages.
     Route,
+    /// A request without a signature: `ok` if it was served. Its `v` names the request, and `n` is the response code.
+    Unsigned,
+    /// All faults have ended. Sends and consumers must recover within its `n`, in milliseconds.
+    Liveness,
     /// A node's word about itself.
     Status,
     /// A node process ended that nobody had ended.
@@ -218,6 +222,8 @@ impl Function {
             Self::Leader => "leader",
             Self::LocalLeader => "local-leader",
             Self::Route => "route",
+            Self::Unsigned => "unsigned",
+            Self::Liveness => "liveness",
             Self::Status => "status",
             Self::Exit => "exit",
             Self::Phase => "phase",
@@ -310,6 +316,9 @@ pub struct Start {
     pub queues: Vec<Arc<str>>,
     /// Whether clients send a message again after an attempt with an unknown outcome.
     pub retries: bool,
+    /// Whether the group may delete its oldest messages during the run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub retention: bool,
     /// The scenario's name.
     pub scenario: String,
     /// The seed of every random choice.

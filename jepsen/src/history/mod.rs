@@ -151,7 +151,7 @@ pub struct Op {
     pub queue: Option<Arc<str>>,
     /// Of which consumer group.
     pub group: Option<Arc<str>>,
-    /// Of which of its members, where that matters.
+    /// Of which of its members, where that matters. For an unsigned request, its name.
     pub client: Option<Arc<str>>,
     /// About which attempt to send.
     pub attempt: Option<Arc<str>>,
@@ -266,6 +266,8 @@ pub struct History {
     pub exits: Vec<(Moment, String)>,
     /// Beginnings of phases, with their names.
     pub phases: Vec<(Moment, String)>,
+    /// When all faults had ended, and the time limit for sends and consumers to recover, in milliseconds.
+    pub liveness: Option<(Moment, u64)>,
     /// Time of the last event.
     pub end_ns: u64,
 }
@@ -316,6 +318,7 @@ impl History {
             faults: Vec::new(),
             exits: Vec::new(),
             phases: Vec::new(),
+            liveness: None,
             end_ns: events.last().map_or(0, |event| event.time_ns),
         };
         let mut pairing = Pairing::default();
@@ -407,6 +410,7 @@ impl History {
                 | Function::Reset
                 | Function::Leader
                 | Function::LocalLeader
+                | Function::Unsigned
                 | Function::Route => {
                     self.ops.push(invoked_op(event, process));
                     Slot::Op(self.ops.len() - 1)
@@ -505,6 +509,9 @@ impl History {
             Function::Phase => {
                 let name = facts.value.as_ref().and_then(|value| value.as_str()).unwrap_or_default();
                 self.phases.push((moment(event), name.to_owned()));
+            }
+            Function::Liveness => {
+                self.liveness = Some((moment(event), *required(event, facts.number.as_ref(), "n")?));
             }
             // Workers' functions, which nobody else has.
             _ => {}

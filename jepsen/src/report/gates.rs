@@ -1,5 +1,7 @@
 //! What a scenario demands beyond safety: that enough was seen, and that figures stay within limits.
 
+use std::sync::Arc;
+
 use super::Stats;
 use crate::checker::Verdict;
 use crate::history::History;
@@ -13,6 +15,7 @@ pub fn coverage(scenario: &Scenario, history: &History, stats: &Stats) -> Verdic
     let mut verdict = Verdict::new("C21", "coverage");
     demand(&mut verdict, "messages acknowledged", scenario.require.acked, stats.acked);
     demand(&mut verdict, "leaders seen", scenario.require.leaders_seen, stats.leaders_seen);
+    demand(&mut verdict, "messages deleted by retention", scenario.require.expired, expired(history));
     for (op, wanted) in &scenario.require.ops {
         demand(
             &mut verdict,
@@ -51,6 +54,14 @@ pub fn coverage(scenario: &Scenario, history: &History, stats: &Stats) -> Verdic
         verdict.doubt("nothing was sent".to_owned());
     }
     verdict
+}
+
+/// The number of messages that retention has deleted: the sum of the queues' first offsets.
+fn expired(history: &History) -> u64 {
+    let first_offset = |queue: &Arc<str>| {
+        history.answered_reads().filter(|read| read.queue == *queue).filter_map(|read| read.min).max()
+    };
+    history.start.queues.iter().filter_map(first_offset).sum()
 }
 
 fn demand(verdict: &mut Verdict, what: &str, wanted: u64, seen: u64) {

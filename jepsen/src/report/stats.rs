@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::history::{Fault, FaultSpan, FaultState, Function, History, Moment, Outcome, Send};
 
-/// Shorter spans without an acknowledgement are the ordinary unevenness of a busy machine.
+/// A shorter gap between acknowledgements is an outage only if sends fail in it during a failover.
 const WINDOW_NS_MIN: u64 = 250_000_000;
 /// A fault's traces last this long after it is healed.
 const AFTERMATH_NS: u64 = 2_000_000_000;
@@ -102,7 +102,7 @@ pub struct Stats {
     pub latency_faulty_ms: Quantiles,
     /// Spans of unavailability.
     pub unavailable: Vec<Window>,
-    /// The longest of them.
+    /// The longest time without an acknowledgement while sends were running, whether or not it counts as an outage.
     pub unavailable_longest_ms: f64,
     /// All of them together.
     pub unavailable_total_ms: f64,
@@ -118,6 +118,19 @@ pub struct Stats {
     pub term_max: u64,
 }
 
+impl Stats {
+    /// The share of sends that were acknowledged, in percent.
+    pub fn acked_percent(&self) -> f64 {
+        let sends = self.ops.get("send").copied().unwrap_or_default();
+        100.0 * sends.ok as f64 / sends.invoked.max(1) as f64
+    }
+}
+
+/// Formats a percentage, rounded down so that only a flawless run shows 100.00 %.
+pub(super) fn percent(value: f64) -> String {
+    format!("{:.2} %", (value * 100.0).floor() / 100.0)
+}
+
 /// Computes the figures.
 pub fn stats(history: &History) -> Stats {
     let read: BTreeSet<&str> =
@@ -130,9 +143,9 @@ pub fn stats(history: &History) -> Stats {
         let latency = acked.ns - send.invoked.ns;
         if faulty(send, acked) { faulty_ns.push(latency) } else { quiet_ns.push(latency) }
     }
-    let (unavailable, sending_ns) = windows(history, &spans);
+    let Gaps { outages: unavailable, longest_ns, sending_ns } = gaps(history, &spans);
     let unavailable_total_ms = unavailable.iter().fold(0.0, |sum, window| sum + window.ms);
-    let availability = if sending_ns == 0 { 1.0 } else { 1.0 - unavailable_total_ms / ms(sending_ns) };
+    let availability = if sending_ns == 0 { 0.0 } else { 1.0 - unavailable_total_ms / ms(sending_ns) };
     let polls = || history.answered_reads().filter(|read| !read.drain);
     let unknown = history.sends.iter().filter(|send| send.outcome == Outcome::Unknown);
     let leaders: Vec<_> = history.sightings.iter().filter(|sighting| sighting.leads).collect();
@@ -154,7 +167,7 @@ pub fn stats(history: &History) -> Stats {
         unknown_but_read: unknown.filter(|send| read.contains(&*send.value)).count() as u64,
         latency_quiet_ms: Quantiles::of(quiet_ns),
         latency_faulty_ms: Quantiles::of(faulty_ns),
-        unavailable_longest_ms: unavailable.iter().map(|window| window.ms).fold(0.0, f64::max),
+        unavailable_longest_ms: ms(longest_ns),
         unavailable,
         unavailable_total_ms,
         availability_percent: 100.0 * availability.max(0.0),
@@ -219,25 +232,38 @@ fn spans(history: &History) -> Vec<FaultSpan<'_>> {
     spans.map(|span| FaultSpan { to: span.to.saturating_add(AFTERMATH_NS), ..span }).collect()
 }
 
-/// The spans without an acknowledgement, and the time in which sends were running.
-///
-/// A span begins with the first send after the last acknowledgement, so that a time in which nobody wanted
+/// The gaps between acknowledgements.
+struct Gaps {
+    outages: Vec<Window>,
+    longest_ns: u64,
+    /// The time in which sends were running.
+    sending_ns: u64,
+}
+
+/// A gap begins with the first send after the last acknowledgement, so that a time in which nobody wanted
 /// to send does not count.
-fn windows(history: &History, spans: &[FaultSpan<'_>]) -> (Vec<Window>, u64) {
+fn gaps(history: &History, spans: &[FaultSpan<'_>]) -> Gaps {
+    // From each fault to the first acknowledgement of a send that began after it.
+    let next_acks = NextAcks::new(history);
+    let failovers: Vec<_> =
+        spans.iter().map(|span| (span.from, next_acks.after(span.from).unwrap_or(u64::MAX))).collect();
     let mut acks: Vec<u64> = history.acked_sends().map(|(_, acked, _)| acked.ns).collect();
     acks.sort_unstable();
-    let mut begun = history.sends.iter().map(|send| send.invoked.ns).peekable();
+    let mut begun = history.sends.iter().peekable();
     let mut windows = Vec::new();
-    let (mut sending_ns, mut last_ack) = (0, 0);
+    let (mut sending_ns, mut longest_ns, mut last_ack) = (0, 0, 0);
     let last_begun = history.sends.last().map(|send| send.invoked.ns);
     for ack in acks.into_iter().chain(last_begun) {
-        let mut first = None;
-        while let Some(at) = begun.next_if(|at| *at < ack) {
-            first = first.or(Some(at).filter(|at| *at >= last_ack));
+        let (mut first, mut has_failure) = (None, false);
+        while let Some(send) = begun.next_if(|send| send.invoked.ns < ack) {
+            first = first.or(Some(send.invoked.ns).filter(|at| *at >= last_ack));
+            has_failure |= send.outcome != Outcome::Acked;
         }
         if let Some(from) = first.map(|first| first.max(last_ack)) {
             sending_ns += if ack - last_ack < WINDOW_NS_MIN { ack - last_ack } else { ack - from };
-            if ack - from >= WINDOW_NS_MIN {
+            longest_ns = longest_ns.max(ack - from);
+            let is_failover = || failovers.iter().any(|(fault, next_ack)| *fault <= ack && from < *next_ack);
+            if ack - from >= WINDOW_NS_MIN || (has_failure && is_failover()) {
                 let during = spans.iter().filter(|span| span.from <= ack && from <= span.to);
                 let during = during.map(|span| describe(span.fault)).collect();
                 windows.push(Window { from_ms: ms(from), ms: ms(ack - from), during });
@@ -245,31 +271,44 @@ fn windows(history: &History, spans: &[FaultSpan<'_>]) -> (Vec<Window>, u64) {
         }
         last_ack = last_ack.max(ack);
     }
-    (windows, sending_ns)
+    Gaps { outages: windows, longest_ns, sending_ns }
 }
 
 fn describe(fault: &Fault) -> String {
     format!("{} {}", fault.function.word(), fault.nodes.join(" "))
 }
 
-fn faults(history: &History) -> BTreeMap<&'static str, FaultStats> {
-    // For each acknowledgement in order of its send's beginning: the earliest one from there on.
-    let mut acks: Vec<(u64, u64)> =
-        history.acked_sends().map(|(send, acked, _)| (send.invoked.ns, acked.ns)).collect();
-    acks.sort_unstable();
-    let mut earliest = u64::MAX;
-    for (_, acked) in acks.iter_mut().rev() {
-        earliest = earliest.min(*acked);
-        *acked = earliest;
+/// For each acknowledged send, in order: when it began, and the earliest acknowledgement of it or of any later send.
+struct NextAcks(Vec<(u64, u64)>);
+
+impl NextAcks {
+    fn new(history: &History) -> Self {
+        let mut acks: Vec<(u64, u64)> =
+            history.acked_sends().map(|(send, acked, _)| (send.invoked.ns, acked.ns)).collect();
+        acks.sort_unstable();
+        let mut earliest = u64::MAX;
+        for (_, acked) in acks.iter_mut().rev() {
+            earliest = earliest.min(*acked);
+            *acked = earliest;
+        }
+        Self(acks)
     }
+
+    /// The time of the first acknowledgement of a send that began at `ns` or later.
+    fn after(&self, ns: u64) -> Option<u64> {
+        self.0.get(self.0.partition_point(|(begun, _)| *begun < ns)).map(|(_, acked)| *acked)
+    }
+}
+
+fn faults(history: &History) -> BTreeMap<&'static str, FaultStats> {
+    let next_acks = NextAcks::new(history);
     let mut faults: BTreeMap<_, (FaultStats, Vec<u64>)> = BTreeMap::new();
     for fault in &history.faults {
         let (stats, recoveries) = faults.entry(fault.function.word()).or_default();
         match fault.state {
             FaultState::Installed => {
                 stats.installed += 1;
-                let next = acks.partition_point(|(begun, _)| *begun < fault.at.ns);
-                recoveries.extend(acks.get(next).map(|(_, acked)| acked - fault.at.ns));
+                recoveries.extend(next_acks.after(fault.at.ns).map(|acked| acked - fault.at.ns));
             }
             FaultState::Skipped => stats.skipped += 1,
             FaultState::Indeterminate => stats.indeterminate += 1,
@@ -338,6 +377,30 @@ mod tests {
         assert_eq!((stats.latency_quiet_ms.count, stats.latency_faulty_ms.count), (2, 1));
         let sending = 10.0 + 700.0 + 20.0;
         assert!((stats.availability_percent - 100.0 * (1.0 - 700.0 / sending)).abs() < 0.1, "{stats:?}");
+    }
+
+    #[test]
+    fn a_short_failover_shows_in_the_headline_figures() {
+        let stats = stats(&history(&[
+            (1.0, SEND),
+            (1.01, ACK),
+            (1.02, KILL),
+            (1.02, SEND),
+            (1.03, REFUSED),
+            (1.04, SEND),
+            (1.098, ACK),
+        ]));
+        assert_eq!(stats.unavailable_longest_ms.round() as u64, 78);
+        assert_eq!(stats.unavailable.len(), 1);
+        assert!(stats.availability_percent < 50.0, "{stats:?}");
+        assert_eq!(percent(stats.acked_percent()), "66.66 %");
+        assert_eq!(percent(99.999), "99.99 %");
+    }
+
+    #[test]
+    fn the_longest_gap_is_measured_even_without_an_outage() {
+        let stats = stats(&history(&[(1.0, SEND), (1.03, ACK)]));
+        assert_eq!((stats.unavailable.len(), stats.unavailable_longest_ms.round() as u64), (0, 30));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use super::stats::percent;
 use super::{Quantiles, Results, Stats};
 use crate::checker::{Validity, Verdict};
 
@@ -44,13 +45,14 @@ fn figures(text: &mut String, stats: &Stats) {
     line(
         "unavailable",
         format!(
-            "{} times, longest {:.0} ms, together {:.0} ms; available {:.2} %",
+            "{} times, together {:.0} ms; available {} of the time, {} of sends acknowledged",
             stats.unavailable.len(),
-            stats.unavailable_longest_ms,
             stats.unavailable_total_ms,
-            stats.availability_percent
+            percent(stats.availability_percent),
+            percent(stats.acked_percent())
         ),
     );
+    line("longest time without ack", format!("{:.0} ms", stats.unavailable_longest_ms));
     line("leaders", format!("{} changes over {} terms", stats.leaders_seen, stats.terms_led));
     for (kind, fault) in &stats.faults {
         let mut value = format!("{} installed", fault.installed);

@@ -11,8 +11,9 @@ use platform::{OsRng, RngSource};
 use protocol::{Command, RequestCode};
 use rand::Rng;
 
+use super::access;
 use crate::group::{Attached, Group, Nodes, Place};
-use crate::scenario::{Backend, DiskKind, FaultKind, Scenario, Workload, WorkloadKind};
+use crate::scenario::{AccessMode, Backend, DiskKind, FaultKind, Scenario, Workload, WorkloadKind};
 
 /// How long a topic may take to be made, or to be removed.
 const TOPIC_WITHIN: Duration = Duration::from_secs(10);
@@ -22,6 +23,8 @@ const RISES_WITHIN: Duration = Duration::from_secs(3);
 const FORGET_WITHIN: Duration = Duration::from_secs(3);
 /// Before the names of what is made in somebody else's group.
 const TAG: &str = "trireme-chaos";
+/// The producer and consumer group of the `log` workload, after the tag.
+const GROUP: &str = "chaos";
 /// Attribute of a topic that stores every message, also one whose unique key it knows (`idempotentWindowSeconds`).
 const KEEPS_SAME_KEYS: &str = "+idempotent.window.seconds=0";
 
@@ -45,6 +48,8 @@ pub enum On {
 pub struct Ground {
     /// The group.
     pub group: Group,
+    /// A client that the group accepts.
+    pub client: RawClient,
     /// Its nodes.
     pub nodes: Arc<Nodes>,
     /// Its name servers.
@@ -66,13 +71,15 @@ impl Ground {
             On::Own { binary } => binary,
             On::Attached { group, clean } => {
                 let number: u32 = OsRng.rng("tag").random();
+                // What an earlier run has left must not be taken for this one's.
+                let tag = format!("{TAG}-{number:08x}-");
                 return Ok(Self {
+                    client: group.client().for_group(&format!("{tag}{GROUP}")),
                     nodes: group.nodes().clone(),
                     namesrv: group.namesrv().to_vec(),
                     only_leader_reads: !group.is_ours(),
                     group: Group::Attached(group),
-                    // What an earlier run has left must not be taken for this one's.
-                    tag: format!("{TAG}-{number:08x}-").into(),
+                    tag: tag.into(),
                     clean,
                 });
             }
@@ -84,11 +91,16 @@ impl Ground {
         options.parent = Some(dir.to_owned());
         equip(&mut options, scenario);
         let cluster = Arc::new(Cluster::start(options).await?);
+        let user = match scenario.cluster.access {
+            AccessMode::Off => None,
+            AccessMode::Enforce => Some(access::enforce(&cluster).await?),
+        };
         let nodes = (0..cluster.size()).map(|node| {
             let (client, http) = (cluster.broker_addr(node).into(), Some(cluster.http_addr(node).into()));
             (node_name(node).into(), Place { client, http })
         });
         Ok(Self {
+            client: RawClient::new(GROUP).signed_by(user),
             nodes: Arc::new(Nodes::new(nodes)),
             namesrv: vec![cluster.namesrv_addr()],
             group: Group::Started(cluster),

@@ -3,6 +3,7 @@
 //! A failure of the harness itself is never an operation's outcome: it ends the run, which is then
 //! *unknown* unless what was seen before is already invalid.
 
+mod access;
 mod ground;
 mod judge;
 
@@ -12,7 +13,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
-use harness::raw_client::RawClient;
 use harness::{Cluster, View, files};
 use platform::{Disk, OsDisk, RngSource, SeededRng};
 use tokio::sync::watch;
@@ -43,6 +43,8 @@ pub const UNDO: &str = "undo.sh";
 pub const REPORT: &str = "report.html";
 /// How long healing may take where the scenario does not say.
 const RECOVER_WITHIN: Duration = Duration::from_secs(60);
+/// The default of `limits.liveness_max`.
+const LIVENESS_MAX: Duration = Duration::from_secs(60);
 /// How long the drain may take where the scenario does not say.
 const DRAIN_WITHIN: Duration = Duration::from_secs(120);
 /// How long the drain may take where somebody waits for the end.
@@ -97,13 +99,14 @@ pub async fn run(options: RunOptions) -> Result<Results> {
     let spec = scenario.workload_of(WorkloadKind::Log).context("no `log` workload")?.clone();
     let clients = Clients {
         recorder: recorder.clone(),
-        client: RawClient::new(&format!("{}chaos", ground.tag)),
+        client: ground.client.clone(),
         nodes: ground.nodes.clone(),
         namesrv: ground.namesrv.first().context("no name server")?.as_str().into(),
         delayed_until: Arc::default(),
         awaited: Awaited::default(),
         queues: Clients::queues(&ground.tag, &spec).into(),
         only_leader_reads: ground.only_leader_reads,
+        retention: scenario.cluster.has_forced_retention(),
         tag: ground.tag.clone(),
         rng: rng.clone(),
         spec,
@@ -184,6 +187,7 @@ impl Run {
         self.ground.make(&self.clients.client, &self.scenario.workload).await?;
         let load = Load::start(&self.clients, &self.scenario.workload, &watch.views());
         let (mut healed, mut drain_within) = (false, DRAIN_WITHIN);
+        let mut recovery = Ok(());
         for phase in &self.scenario.phase {
             if phase.is_drain() {
                 drain_within = phase.secs.map_or(DRAIN_WITHIN, Duration::from_secs);
@@ -197,17 +201,25 @@ impl Run {
             self.begin(&phase.name, sends);
             load.send(sends);
             if let Some(within) = phase.recover_within {
-                self.heal(within.mean).await?;
+                self.end_faults().await?;
+                recovery = self.wait_for_recovery(within.mean).await;
             } else {
                 self.pass(phase, &nemesis).await;
             }
             healed = phase.recover_within.is_some();
+            if recovery.is_err() {
+                break;
+            }
         }
         load.send(false);
         if !healed {
             self.begin("heal", false);
-            self.heal(RECOVER_WITHIN).await?;
+            self.end_faults().await?;
+            recovery = self.wait_for_recovery(RECOVER_WITHIN).await;
         }
+        // A group that has not recovered is probed too: if it is stuck, the verdict is invalid and not just unknown.
+        self.probe_liveness(&load).await;
+        recovery?;
         let delay = self.scenario.workload_of(WorkloadKind::Delay).map(|spec| self.clients.with(spec));
         if let Some(clients) = &delay {
             self.begin("wait for delayed messages", false);
@@ -271,11 +283,42 @@ impl Run {
     }
 
     async fn heal(&self, within: Duration) -> Result<()> {
-        let group = &self.ground.group;
-        group.heal().await?;
+        self.end_faults().await?;
+        self.wait_for_recovery(within).await
+    }
+
+    async fn end_faults(&self) -> Result<()> {
+        self.ground.group.heal().await?;
         self.live.all_healed();
-        group.try_wait_for("the healed group to serve with all nodes", within, View::whole).await?;
         Ok(())
+    }
+
+    async fn wait_for_recovery(&self, within: Duration) -> Result<()> {
+        self.ground
+            .group
+            .try_wait_for("the healed group to serve with all nodes", within, View::whole)
+            .await?;
+        Ok(())
+    }
+
+    /// Records the evidence for [`crate::checker::liveness`]: sends a message to every queue, and waits until every
+    /// consumer has read it or the scenario's limit has passed.
+    async fn probe_liveness(&self, load: &Load) {
+        if self.is_stopped() {
+            return;
+        }
+        self.begin("liveness", false);
+        let limit = self.scenario.limits.liveness_max.map_or(LIVENESS_MAX, |span| span.mean);
+        let facts = Facts { number: Some(limit.as_millis() as u64), ..Facts::default() };
+        self.recorder.record(Process::Named(Named::Harness), Kind::Info, Function::Liveness, facts);
+        let deadline = Instant::now() + limit;
+        load.catch_up();
+        let ends = send_sentinels(&self.clients, limit).await;
+        let mut stop = self.stop.clone();
+        tokio::select! {
+            () = load.wait_for_consumers(&ends, deadline) => {}
+            Ok(_) = stop.wait_for(|stop| *stop) => {}
+        }
     }
 
     /// Reads all consumer offsets, and again when all nodes have ended and begun.
@@ -323,6 +366,7 @@ fn record_start(recorder: &Recorder, scenario: &Scenario, seed: u64, clients: &C
         nodes: if clients.only_leader_reads { vec![workload::LEADER.into()] } else { nodes },
         queues: clients.queues.iter().map(|queue| queue.to_string().into()).collect(),
         retries: false,
+        retention: clients.retention,
         scenario: scenario.name.clone(),
         seed,
         started_ms: recorder.started_ms(),

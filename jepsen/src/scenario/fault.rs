@@ -161,6 +161,15 @@ impl FaultKind {
 }
 
 impl FaultSpec {
+    /// Reports a fault whose first occurrence can fall outside a phase of `phase_secs`, where it would never happen.
+    pub(super) fn schedule_problem(&self, phase_secs: u64) -> Option<String> {
+        let (key, first) = self.at.map(|at| ("at", at)).or(self.every.map(|every| ("every", every)))?;
+        let latest = first.mean + first.jitter;
+        (latest >= Duration::from_secs(phase_secs)).then(|| {
+            format!("`{key}` can be {latest:?}, but the phase ends after {phase_secs}s; lower `{key}` or raise `secs`")
+        })
+    }
+
     pub(super) fn problem(&self, nodes: usize) -> Option<String> {
         if self.every.is_some() == self.at.is_some() {
             return Some("give `every` or `at`, one of them".to_owned());

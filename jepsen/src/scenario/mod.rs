@@ -91,8 +91,27 @@ pub struct ClusterSpec {
     pub disk: DiskKind,
     /// Size of each store's disk in MiB, unless it is a directory.
     pub disk_mib: u32,
+    /// Whether clients must sign their requests.
+    pub access: AccessMode,
     /// Properties of every node, beside the harness's own.
     pub properties: BTreeMap<String, String>,
+}
+
+impl ClusterSpec {
+    /// Whether the nodes delete their oldest messages when their disks fill up. The harness turns that off by default.
+    pub fn has_forced_retention(&self) -> bool {
+        self.properties.get("cleanFileForciblyEnable").is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+}
+
+/// The group's `accessMode`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AccessMode {
+    /// Anybody may do anything.
+    Off,
+    /// The run creates a super user and switches the group to `enforce`. The workloads sign as that user.
+    Enforce,
 }
 
 /// What the stores lie on. Everything but a directory needs root.
@@ -116,6 +135,7 @@ impl Default for ClusterSpec {
             backend: Backend::Proxy,
             disk: DiskKind::Dir,
             disk_mib: 512,
+            access: AccessMode::Off,
             properties: BTreeMap::new(),
         }
     }
@@ -223,11 +243,21 @@ pub enum WorkloadKind {
     Pop,
     /// Members of a consumer group that lock the queues of `log`, and say how far it is.
     Ordered,
+    /// Requests without a signature, which every node must refuse.
+    Unsigned,
 }
 
 impl WorkloadKind {
-    const ALL: [Self; 7] =
-        [Self::Log, Self::Offsets, Self::Leader, Self::Delay, Self::Txn, Self::Pop, Self::Ordered];
+    const ALL: [Self; 8] = [
+        Self::Log,
+        Self::Offsets,
+        Self::Leader,
+        Self::Delay,
+        Self::Txn,
+        Self::Pop,
+        Self::Ordered,
+        Self::Unsigned,
+    ];
 
     /// Whether it has topics of its own.
     pub fn has_topics(self) -> bool {
@@ -244,6 +274,7 @@ impl WorkloadKind {
             Self::Txn => "txn",
             Self::Pop => "pop",
             Self::Ordered => "ordered",
+            Self::Unsigned => "unsigned",
         }
     }
 }
@@ -283,6 +314,8 @@ pub struct Require {
     pub ops: BTreeMap<String, u64>,
     /// Changes of who leads, counted with the first leader, at least.
     pub leaders_seen: u64,
+    /// Messages of `log` that retention has deleted, at least.
+    pub expired: u64,
 }
 
 /// What the figures must not exceed.
@@ -297,6 +330,8 @@ pub struct Limits {
     pub unavailable_max: Option<Span>,
     /// The longest time from a fault to the next acknowledgement.
     pub recovery_max: Option<Span>,
+    /// The longest time from the final healing until sends resume and every consumer has reached the end. Default: 60 s.
+    pub liveness_max: Option<Span>,
 }
 
 /// What `require.ops` may name.
@@ -386,6 +421,7 @@ impl Scenario {
     pub fn needs(&self) -> Vec<Need> {
         let mut needs: Vec<_> = self.faults().filter_map(|fault| fault.kind.needs()).collect();
         needs.extend((self.cluster.backend == Backend::Netns).then_some(Need::Hosts));
+        needs.extend((self.cluster.disk == DiskKind::Tmpfs).then_some(Need::SmallDisk));
         needs.sort_unstable();
         needs.dedup();
         needs
@@ -418,6 +454,14 @@ impl Scenario {
             if count > 1 || (kind == WorkloadKind::Log && count == 0) {
                 problems.push(format!("workload `{}` stands there {count} times", kind.word()));
             }
+        }
+        if self.workload_of(WorkloadKind::Unsigned).is_some() && self.cluster.access != AccessMode::Enforce {
+            problems.push("workload `unsigned` needs cluster.access = \"enforce\"".to_owned());
+        }
+        if self.require.expired > 0 && !self.cluster.has_forced_retention() {
+            problems.push(
+                "require.expired needs cleanFileForciblyEnable = \"true\" in cluster.properties".to_owned(),
+            );
         }
         for op in self.require.ops.keys().filter(|op| !OPS.contains(&op.as_str())) {
             problems.push(format!("require.ops wants `{op}`; there are {}", OPS.join(", ")));
@@ -496,7 +540,7 @@ impl Phase {
             problems.push(format!("phase `{name}`, `mix`: a second or more is possible, without +-"));
         }
         for fault in &self.fault {
-            let problem = fault.problem(nodes);
+            let problem = fault.problem(nodes).or_else(|| fault.schedule_problem(self.secs?));
             problems
                 .extend(problem.map(|problem| format!("phase `{name}`, `{}`: {problem}", fault.kind.word())));
         }

@@ -147,8 +147,7 @@ mod tests {
         phase = [
           { name = "chaos", secs = 60, fault = [
             { do = "kill", target = "leader", every = "10s+-2s", down = "2s+-1s" },
-            { do = "kill-all", at = "30s" },
-            { do = "pause", target = "follower", at = "90s", for = "1s" } ] },
+            { do = "kill-all", at = "30s" } ] },
         ]
     "#;
 
@@ -205,6 +204,6 @@ mod tests {
         assert!(kills.iter().all(|kill| (1_000..=3_000).contains(&kill.lasts.as_millis())));
         let all: Vec<_> = faults.iter().filter(|fault| fault.kind == FaultKind::KillAll).collect();
         assert_eq!((all.len(), all[0].at.as_secs(), all[0].lasts), (1, 30, Duration::ZERO));
-        assert!(faults.iter().all(|fault| fault.kind != FaultKind::Pause), "after the end");
+        assert!(faults.iter().all(|fault| fault.at.as_secs() < 60), "{faults:?}");
     }
 }

@@ -28,7 +28,8 @@ pub const SHIPPED: &[Shipped] = shipped![
         "kill-namesrv";
     "network": "partition-leader", "partition-follower", "one-way-in", "one-way-out", "bridge", "ring", "flapping-link",
         "swizzle", "slow-link";
-    "disks": "wipe-one", "disk-rollback", "corrupt-log", "enospc", "enospc-leader", "power-cut-all", "slow-read";
+    "disks": "wipe-one", "wipe-under-enforce", "disk-rollback", "corrupt-log", "enospc", "enospc-leader",
+        "full-disks-delayed", "power-cut-all", "slow-read";
     "time and surroundings": "clock-jump", "stuck-log";
     "everything": "all-loads-kill-leader", "mixed-faults", "mixed-faults-30min";
 ];

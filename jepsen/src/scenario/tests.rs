@@ -63,6 +63,32 @@ fn what_this_version_cannot_do_is_refused_by_name() {
 }
 
 #[test]
+fn a_fault_that_can_fall_after_the_end_of_its_phase_is_refused() {
+    let scenario = |time: &str| {
+        format!(
+            "name = \"x\"\nworkload = [{{ use = \"log\", rate = 1 }}]\n\
+             phase = [{{ name = \"a\", secs = 10, fault = [{{ do = \"kill-all\", {time} }}] }}]\n"
+        )
+    };
+    for time in ["at = \"90s\"", "at = \"10s\"", "at = \"8s+-3s\"", "every = \"15s\"", "every = \"8s+-3s\""] {
+        let message = refused(&scenario(time));
+        assert!(message.contains("but the phase ends after 10s"), "{time}: {message}");
+    }
+    Scenario::parse(&scenario("at = \"8s+-1s\""), "mine.toml").unwrap();
+    Scenario::parse(TEMPLATE, "my-scenario.toml").unwrap();
+}
+
+#[test]
+fn a_check_that_the_cluster_is_not_set_up_for_is_refused() {
+    let message = refused(
+        "name = \"x\"\nworkload = [{ use = \"log\", rate = 1 }, { use = \"unsigned\", rate = 1 }]\n\
+         phase = [{ name = \"a\", secs = 1 }]\nrequire = { expired = 1 }\n",
+    );
+    assert!(message.contains("workload `unsigned` needs cluster.access"), "{message}");
+    assert!(message.contains("require.expired needs cleanFileForciblyEnable"), "{message}");
+}
+
+#[test]
 fn senders_of_log_only_may_be_told_where_to_connect() {
     let scenario = |nodes: usize, more: &str| {
         format!(

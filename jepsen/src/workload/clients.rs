@@ -25,6 +25,8 @@ pub struct Clients {
     pub nodes: Arc<Nodes>,
     /// Whether nobody but the leader gives out messages.
     pub only_leader_reads: bool,
+    /// Whether the group may delete messages during the run. Consumers then skip to the first message that is left.
+    pub retention: bool,
     /// Before the name of everything that is made in the group.
     pub tag: Arc<str>,
     /// The name server.
@@ -129,7 +131,11 @@ pub fn topic_name(tag: &str, kind: WorkloadKind, number: usize) -> String {
         WorkloadKind::Delay => 'd',
         WorkloadKind::Txn => 'x',
         WorkloadKind::Pop => 'p',
-        WorkloadKind::Log | WorkloadKind::Offsets | WorkloadKind::Leader | WorkloadKind::Ordered => 't',
+        WorkloadKind::Log
+        | WorkloadKind::Offsets
+        | WorkloadKind::Leader
+        | WorkloadKind::Ordered
+        | WorkloadKind::Unsigned => 't',
     };
     format!("{tag}{letter}{number}")
 }
@@ -153,6 +159,7 @@ pub fn pop_group_name(tag: &str) -> String {
 #[derive(Default)]
 pub struct Switches {
     sending: AtomicBool,
+    catching_up: AtomicBool,
     stopped: AtomicBool,
 }
 
@@ -164,6 +171,15 @@ impl Switches {
 
     pub(super) fn may_send(&self) -> bool {
         self.sending.load(Ordering::Relaxed)
+    }
+
+    /// Makes the consumers read as fast as they can from now on.
+    pub(super) fn catch_up(&self) {
+        self.catching_up.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_catching_up(&self) -> bool {
+        self.catching_up.load(Ordering::Relaxed)
     }
 
     /// Has every client end after the operation it has under way.

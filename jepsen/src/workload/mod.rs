@@ -1,7 +1,7 @@
 //! The loads. `log`: unique messages to the queues of some topics, and consumers that read them back. `offsets`:
 //! consumer offsets in those queues. `delay`: messages that are to come later. `txn`: messages that come if their
 //! transaction is committed. `pop`: messages that consumers have for a time. `ordered`: consumers that lock the queues of
-//! `log`. `leader`: questions for the leader.
+//! `log`. `leader`: questions for the leader. `unsigned`: requests without a signature, which must be refused.
 
 mod apart;
 mod awaited;
@@ -17,12 +17,16 @@ mod pop;
 mod reader;
 mod sender;
 mod txn;
+mod unsigned;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use harness::View;
+use harness::raw_client::Queue;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
 
 use crate::scenario::{Workload, WorkloadKind};
 
@@ -38,6 +42,8 @@ pub use txn::finish as finish_transactions;
 /// The running senders and consumers.
 pub struct Load {
     switches: Arc<Switches>,
+    /// For each consumer of `log`, its queue and the offset after the last message that it has read.
+    consumers: Vec<(Queue, watch::Receiver<u64>)>,
     tasks: JoinSet<()>,
 }
 
@@ -46,6 +52,7 @@ impl Load {
     pub fn start(clients: &Clients, loads: &[Workload], views: &watch::Receiver<Option<View>>) -> Self {
         let switches = Arc::new(Switches::default());
         let mut tasks = JoinSet::new();
+        let mut consumers = Vec::new();
         for spec in loads {
             let clients = clients.with(spec);
             match spec.kind {
@@ -62,7 +69,15 @@ impl Load {
                     }
                     for group in 0..spec.groups {
                         for queue in clients.queues.iter() {
-                            tasks.spawn(poller::run(clients.clone(), switches.clone(), group, queue.clone()));
+                            let (progress, receiver) = watch::channel(0);
+                            consumers.push((queue.clone(), receiver));
+                            tasks.spawn(poller::run(
+                                clients.clone(),
+                                switches.clone(),
+                                group,
+                                queue.clone(),
+                                progress,
+                            ));
                         }
                     }
                 }
@@ -72,14 +87,30 @@ impl Load {
                 WorkloadKind::Txn => txn::start(&clients, &switches, &mut tasks),
                 WorkloadKind::Pop => pop::start(&clients, &switches, &mut tasks),
                 WorkloadKind::Ordered => ordered::start(&clients, &switches, &mut tasks),
+                WorkloadKind::Unsigned => unsigned::start(&clients, &switches, &mut tasks),
             }
         }
-        Self { switches, tasks }
+        Self { switches, consumers, tasks }
     }
 
     /// Lets the senders send, or holds them.
     pub fn send(&self, on: bool) {
         self.switches.send(on);
+    }
+
+    /// Makes the consumers read as fast as they can, so that a backlog is not their own fault.
+    pub fn catch_up(&self) {
+        self.switches.catch_up();
+    }
+
+    /// Waits until every consumer has read the message at its queue's offset in `ends`, or until `deadline`.
+    pub async fn wait_for_consumers(&self, ends: &BTreeMap<Queue, u64>, deadline: Instant) {
+        for (queue, progress) in &self.consumers {
+            let Some(&end) = ends.get(queue) else { continue };
+            let mut progress = progress.clone();
+            // The checker finds a consumer that is late in the history.
+            let _ = timeout_at(deadline, progress.wait_for(|next| *next > end)).await;
+        }
     }
 
     /// Ends all clients, each after the operation it has under way.

@@ -31,7 +31,7 @@ struct Register {
 fn registers(clients: &Clients) -> Vec<Register> {
     let groups = (0..clients.spec.groups).map(|number| clients.group(number));
     let of_group = |group: String| {
-        let client = RawClient::new(&group);
+        let client = clients.client.for_group(&group);
         let group: Arc<str> = group.into();
         clients.queues.iter().map(move |queue| Register {
             client: client.clone(),

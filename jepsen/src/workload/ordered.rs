@@ -46,7 +46,7 @@ pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut Joi
 }
 
 async fn run(clients: Clients, switches: Arc<Switches>, number: usize) {
-    let client = RawClient::new(&clients.ordered_group());
+    let client = clients.client.for_group(&clients.ordered_group());
     let Some(broker_name) = broker_name(&clients, &switches, &client).await else { return };
     let member = Member { client, id: format!("member-{number}"), broker_name };
     let announcing = async {

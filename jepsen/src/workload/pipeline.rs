@@ -129,8 +129,8 @@ impl Sender {
         let nodes: Vec<usize> =
             (0..self.clients.size()).filter(|node| self.is_to_connect_to(*node)).collect();
         let Some(&node) = nodes.choose(&mut self.rng) else { return false };
-        let (group, addr) = (self.clients.client.group().to_owned(), self.clients.addr(node));
-        let line = Line::open(&group, &addr).await;
+        let (client, addr) = (self.clients.client.clone(), self.clients.addr(node));
+        let line = Line::open(&client, &addr).await;
         self.line = line.ok().map(|line| (node, line));
         self.line.is_some()
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use harness::raw_client::{Page, Pulled, Queue};
 use rand::Rng;
+use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::clients::{Clients, Switches, failed};
@@ -24,7 +25,14 @@ const SEEK_BACK_MAX: u64 = 100;
 /// How long a page may take.
 const PAGE_WITHIN: Duration = Duration::from_secs(3);
 
-pub(super) async fn run(clients: Clients, switches: Arc<Switches>, group: usize, queue: Queue) {
+/// Publishes the offset after the last message read to `progress`.
+pub(super) async fn run(
+    clients: Clients,
+    switches: Arc<Switches>,
+    group: usize,
+    queue: Queue,
+    progress: watch::Sender<u64>,
+) {
     let mut rng = clients.rng.rng(&format!("consumer {group} {queue}"));
     let process = clients.recorder.new_process();
     let mut node = rng.random_range(0..clients.size());
@@ -34,12 +42,16 @@ pub(super) async fn run(clients: Clients, switches: Arc<Switches>, group: usize,
     idle_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     busy_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut busy = false;
+    let seek = |position| {
+        let facts = Facts { queue: Some(queue.to_string().into()), from: Some(position), ..Facts::default() };
+        clients.recorder.record(Process::Worker(process), Kind::Info, Function::Seek, facts);
+    };
     while !switches.stopped() {
-        if busy {
-            busy_ticks.tick().await
-        } else {
-            idle_ticks.tick().await
-        };
+        if !busy {
+            idle_ticks.tick().await;
+        } else if !switches.is_catching_up() {
+            busy_ticks.tick().await;
+        }
         let page = read(&clients, Function::Poll, process, group, &queue, node, position).await;
         busy = false;
         match page {
@@ -48,6 +60,11 @@ pub(super) async fn run(clients: Clients, switches: Arc<Switches>, group: usize,
             Ok(page) => {
                 if let Some(last) = page.messages.last() {
                     position = last.queue_offset + 1;
+                    progress.send_modify(|next| *next = position.max(*next));
+                    busy = true;
+                } else if clients.retention && !page.elsewhere && page.min > position {
+                    position = page.min;
+                    seek(position);
                     busy = true;
                 } else {
                     node = rng.random_range(0..clients.size());
@@ -57,9 +74,7 @@ pub(super) async fn run(clients: Clients, switches: Arc<Switches>, group: usize,
         }
         if rng.random_range(0..SEEK_ONE_IN) == 0 && position > 0 {
             position -= rng.random_range(1..=position.min(SEEK_BACK_MAX));
-            let facts =
-                Facts { queue: Some(queue.to_string().into()), from: Some(position), ..Facts::default() };
-            clients.recorder.record(Process::Worker(process), Kind::Info, Function::Seek, facts);
+            seek(position);
         }
     }
 }

@@ -58,7 +58,7 @@ struct Consumer {
 impl Consumer {
     fn new(clients: &Clients, topic: usize, number: usize) -> Self {
         Self {
-            client: RawClient::new(&pop_group_name(&clients.tag)),
+            client: clients.client.for_group(&pop_group_name(&clients.tag)),
             topic: topic_name(&clients.tag, clients.spec.kind, topic),
             process: clients.recorder.new_process(),
             node: number % clients.size(),

@@ -61,7 +61,8 @@ async fn page(
     clients.recorder.record(who, Kind::Invoke, function, facts);
     match clients.client.pull(&clients.addr(node), queue, from, PAGE_MESSAGES, PAGE_WITHIN).await {
         Ok(page) => {
-            let next = page.messages.last().map_or(from, |last| last.queue_offset + 1);
+            let first = if clients.retention && !page.elsewhere { from.max(page.min) } else { from };
+            let next = page.messages.last().map_or(first, |last| last.queue_offset + 1);
             let done = next >= page.max;
             let bodies = page.messages.iter().filter_map(|message| message.body.as_ref().ok());
             clients.awaited.came(bodies.map(|body| &*body.value));

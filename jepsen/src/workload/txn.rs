@@ -59,7 +59,7 @@ pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut Joi
             Some(commits)
         }
     };
-    let client = RawClient::transactional(&format!("{}txn", clients.tag), Box::new(answer));
+    let client = clients.client.transactional(&format!("{}txn", clients.tag), Box::new(answer));
     let producer = Producer { clients: clients.clone(), client, decisions };
     for node in 0..clients.size() {
         tasks.spawn(announce(producer.clone(), switches.clone(), node));

@@ -10,6 +10,7 @@ mod timeline;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use super::stats::percent;
 use super::{Quantiles, Results, Window};
 use crate::checker::{PROPERTIES, Validity, Verdict, Witness};
 use crate::diary::Note;
@@ -105,7 +106,8 @@ fn head(page: &mut String, results: &Results, history: &History) {
         (found("C6").to_string(), "out of order"),
         (installed.to_string(), "faults"),
         (format!("{:.0} ms", stats.unavailable_longest_ms), "longest time without an acknowledgement"),
-        (format!("{:.2} %", stats.availability_percent), "of the time available"),
+        (percent(stats.availability_percent), "of the time available"),
+        (percent(stats.acked_percent()), "of sends acknowledged"),
         (format!("{:.0} s", history.end_ns as f64 / 1e9), "in all"),
     ];
     page.push_str("<ul class=\"tiles\">");
@@ -201,11 +203,13 @@ fn outages(page: &mut String, results: &Results, failovers: &[Failover]) {
     let stats = &results.stats;
     page.push_str("<h2>Times without an acknowledgement</h2>\n");
     if stats.unavailable.is_empty() {
-        page.push_str("<p>None of a quarter of a second or longer while messages were sent.</p>\n");
+        page.push_str(
+            "<p>No gap of a quarter of a second or longer, and no failover with failed sends.</p>\n",
+        );
         return;
     }
     page.push_str(
-        "<p>Of a quarter of a second or longer, while messages were sent, as clients saw them. The parts are the new leader's own \
+        "<p>Gaps of a quarter of a second or longer, and failovers with failed sends, as clients saw them. The parts are the new leader's own \
          words: how long until the old one was missed, until a new one was elected, until it could serve, and from then on \
          until it acknowledged a message.</p>\n\
          <table><tr><th>at</th><th>lasted</th><th>under</th><th>new leader</th><th><i class=\"detect\"></i>detect</th><th><i class=\"elect\"></i>elect</th><th><i class=\"ready\"></i>ready</th><th><i class=\"first-ack\"></i>first ack</th><th class=\"wide\"></th></tr>\n",
