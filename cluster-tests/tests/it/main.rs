@@ -7,6 +7,7 @@
 #![expect(clippy::unwrap_used, reason = "tests may panic, their helpers too")]
 
 mod access;
+mod compatibility;
 mod damage;
 mod delay;
 mod drain;

@@ -9,6 +9,7 @@
 mod admin;
 mod bench;
 mod examples;
+mod help;
 mod unread;
 
 use std::io::{BufRead, BufReader, Read, Write};
