@@ -8,6 +8,7 @@
 //! two nodes ([`PeerHandler`]) travel over the same connections, because a node has only one address
 //! for its peers.
 
+mod caught_up;
 mod config;
 mod election;
 mod error;
@@ -61,4 +62,4 @@ pub use node::{Node, ReadIndex};
 pub use peer_handler::{BoxFuture, PeerHandler};
 pub use proposal::{Proposal, Receipt};
 pub use state::apply::{Apply, ApplyError, Halt, ReadSeal, Reply, WriteSections};
-pub use view::{PeerView, Role, View};
+pub use view::{PeerHealth, PeerView, Role, View};

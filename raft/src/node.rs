@@ -22,6 +22,7 @@ use crate::config::{self, NodeConfig};
 use crate::error::{
     CallError, CannotLead, ChangeError, ProposeError, ReadIndexError, ShutdownError, StartError,
 };
+use crate::housekeeping::poll_peers;
 use crate::membership::fence::Fence;
 use crate::membership::member::Member;
 use crate::moment::RaftInstant;
@@ -33,7 +34,7 @@ use crate::run;
 use crate::shared::{Shared, Stop};
 use crate::state::apply::Apply;
 use crate::types::{LogId, Types};
-use crate::view::View;
+use crate::view::{PeerHealth, View};
 use crate::{NodeId, node_name};
 
 /// A point that every read may rely on.
@@ -333,6 +334,12 @@ impl Node {
     /// refuses the lead when another node would hand it over. Whoever is elected leads all the same.
     pub fn set_unfit(&self, why: Option<String>) {
         self.shared.network.set_unfit(why);
+    }
+
+    /// Asks `node` for its health now, where the view's copy is too old. `None` if it does not answer within a second or so.
+    pub async fn health_of(&self, node: NodeId) -> Option<PeerHealth> {
+        let peer = self.shared.network.peer(node)?;
+        poll_peers::poll(&self.shared.network, &peer, &self.shared.views).await
     }
 
     /// Whether `node` would take the lead if it were handed over now.

@@ -1,7 +1,7 @@
 //! Turns openraft's metrics into views, and lifts the fence of a node that may have forgotten entries.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -77,6 +77,8 @@ pub(crate) struct Observer {
     pub(crate) halted: watch::Receiver<Option<Halted>>,
     pub(crate) told: Told,
     pub(crate) level: Level,
+    /// Whether this node leaves the feature level alone while it leads.
+    pub(crate) holds_level: bool,
     /// What applying waits for.
     pub(crate) waits: Waits,
     pub(crate) watch: Arc<LeaderWatch>,
@@ -214,7 +216,19 @@ impl Observer {
             },
             None => Serving::No,
         };
+        // raft counts what was passed over as applied.
+        let applied_index =
+            halted.as_ref().map_or_else(|| index(&metrics.last_applied), |halted| halted.applied_index);
+        let members = metrics.membership_config.nodes().map(|(id, _)| *id);
+        let awaits_level = !self.holds_level
+            && self.level.group() < codec::NUMBERED_SINCE
+            && self.network.common_level(members) >= codec::NUMBERED_SINCE;
+        let lease_start = quorum_acked.filter(|_| matches!(serving, Serving::Since { .. }) && !awaits_level);
+        let current = self.network.catch_up().advance(applied_index, lease_start);
         View {
+            current,
+            awaits_level,
+            applied_index,
             term: metrics.current_term,
             role,
             leader,
@@ -223,10 +237,6 @@ impl Observer {
             last_log_index: metrics.last_log_index.unwrap_or(0),
             commit_index: index(&metrics.local_committed),
             known_commit_index: index(&metrics.local_committed.max(metrics.cluster_committed)),
-            // raft counts what was passed over as applied.
-            applied_index: halted
-                .as_ref()
-                .map_or_else(|| index(&metrics.last_applied), |halted| halted.applied_index),
             purged_index: index(&metrics.purged),
             peers: self.peers(metrics),
             voters,
@@ -253,6 +263,8 @@ impl Observer {
             unreachable: peer.unreachable(now, UNREACHABLE_AFTER),
             matched_index: matched(peer.id),
             last_contact_ms: self.network.contact_age_ms(&peer),
+            health: peer.health.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            has_group: peer.has_group.load(Ordering::Relaxed),
             about: peer.about().unwrap_or_default(),
         });
         peers.collect()

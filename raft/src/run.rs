@@ -23,10 +23,10 @@ use crate::election::slow_vote_election::SlowVoteElection;
 use crate::error::{ShutdownError, StartError};
 use crate::housekeeping::fence_task::FenceTask;
 use crate::housekeeping::finish_recovery::{Damage, finish_counting, finish_restoring};
-use crate::housekeeping::halt;
 use crate::housekeeping::membership_sync::MembershipSync;
 use crate::housekeeping::refill::refill;
 use crate::housekeeping::remember::remember;
+use crate::housekeeping::{halt, poll_peers};
 use crate::log::files::Files;
 use crate::log::log_store::LogStore;
 use crate::membership::fence::Fence;
@@ -217,6 +217,7 @@ async fn start(
     ));
     spawn(proposer::run(queue, node.raft.clone(), node.views.clone(), node.files.reader().clone()));
     node.observe(views_tx, leaders);
+    spawn(poll_peers::run(Arc::clone(&node.network), node.views.clone()));
     node.stand_by_the_log();
     node.belong_to_the_group(&past).await?;
 
@@ -366,6 +367,7 @@ impl Parts {
             halted: self.halted.clone(),
             told: self.told.clone(),
             level: self.files.level().clone(),
+            holds_level: self.config.hold_feature_level,
             waits: self.files.waits().clone(),
             watch: leaders,
             log: self.files.reader().clone(),

@@ -8,10 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use platform::mutants::is_planted;
 
-use crate::NodeId;
+use crate::caught_up::Current;
 use crate::membership::identity::GroupId;
 use crate::membership::member::Member;
 use crate::moment::{Clocks, Moment};
+use crate::{NodeId, node_name};
 
 /// What a node is in its term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,6 +28,22 @@ pub enum Role {
     Learner,
 }
 
+/// A peer's own report of its health.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerHealth {
+    /// See [`View::is_caught_up`].
+    pub is_caught_up: bool,
+    /// Why it would refuse leadership: a full disk, say, or a drain.
+    pub unfit: Option<String>,
+}
+
+impl PeerHealth {
+    /// Whether clients can be sent to it, and it can be counted on for a quorum.
+    pub fn is_available(&self) -> bool {
+        self.is_caught_up && self.unfit.is_none()
+    }
+}
+
 /// One peer as this node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerView {
@@ -40,6 +57,10 @@ pub struct PeerView {
     pub matched_index: Option<u64>,
     /// Milliseconds since anything valid came from it; `None` if nothing ever did.
     pub last_contact_ms: Option<u64>,
+    /// Its answer to the last poll, about a second old at most; `None` if it did not answer.
+    pub health: Option<PeerHealth>,
+    /// Whether it belonged to a group at the last handshake.
+    pub has_group: bool,
     /// What it told about itself in its handshake; empty before.
     pub about: Bytes,
 }
@@ -67,6 +88,10 @@ pub struct View {
     pub purged_index: u64,
     /// Until when it may serve, were it alone to decide; see [`View::is_ready`].
     pub(crate) serving: Serving,
+    /// How recent its applied state is known to be; see [`View::is_caught_up`].
+    pub(crate) current: Option<Current>,
+    /// It leads a group that is about to get the feature level at which sends keep their order.
+    pub(crate) awaits_level: bool,
     /// The others, by id.
     pub peers: Vec<PeerView>,
     /// Those with a vote, this node perhaps among them.
@@ -162,6 +187,46 @@ impl View {
                 is_leased && !offered.has(self.term)
             }
         }
+    }
+
+    /// Whether its applied state includes everything that the group had committed a short time ago (2.5 s with default timeouts).
+    /// A node that is not caught up must not serve clients: users, permissions and the feature level are part of that state. Time alone
+    /// ends it, so ask anew for each request.
+    pub fn is_caught_up(&self) -> bool {
+        self.is_current_leader()
+            || (self.stalled().is_none() && self.current.as_ref().is_some_and(Current::is_recent))
+    }
+
+    /// Why it is not caught up; `None` if it is.
+    pub fn why_behind(&self) -> Option<String> {
+        if self.is_caught_up() {
+            return None;
+        }
+        let leader = self.peers.iter().find(|peer| Some(peer.id) == self.leader);
+        let missing = self.known_commit_index.saturating_sub(self.applied_index);
+        Some(match (self.stalled(), leader) {
+            (Some(reason), _) => reason.to_owned(),
+            _ if self.is_leader() => "leads, but a majority has not confirmed it yet".to_owned(),
+            (_, None) => "no leader is known".to_owned(),
+            (_, Some(PeerView { id, unreachable: Some(why), .. })) => {
+                format!("cannot connect to the leader, {}, at {why}", node_name(*id))
+            }
+            _ if missing > 0 => format!("{missing} committed log entries are not applied yet"),
+            (_, Some(leader)) => {
+                format!("the leader, {}, has not confirmed its commit index", node_name(leader.id))
+            }
+        })
+    }
+
+    /// Why its state cannot be trusted, however recent it is.
+    fn stalled(&self) -> Option<&str> {
+        let fenced = self.fenced.then_some("fenced until it has copied the leader's log");
+        self.fatal.as_deref().or(self.halted.as_deref()).or(self.waits_for.as_deref()).or(fenced)
+    }
+
+    /// Whether it leads, and its own state is therefore the group's.
+    pub(crate) fn is_current_leader(&self) -> bool {
+        !self.awaits_level && self.is_ready()
     }
 
     /// The term in which it may serve, as of now; `None` if it may not. See [`View::is_ready`].

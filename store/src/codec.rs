@@ -37,6 +37,7 @@ const _: () = assert!(BODY_AT == 12);
 /// | 6 | `taken`: the numbers of sends in their entries; sends between nodes go over a connection of their own |
 /// | 7 | `pop-give-back`: a popped message comes again without having used up a try |
 /// | 8 | `set-user`, `users`: who may do what; nodes with a secret speak TLS to each other |
+/// | 9 | the start of the log is replicated; nodes poll each other's health |
 pub const FEATURE_LEVEL: u16 = 9;
 /// From this level on an entry may have effects, and every command is one.
 pub const EFFECTS_SINCE: u16 = 3;

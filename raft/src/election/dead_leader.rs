@@ -372,6 +372,10 @@ impl KnowsLeaders for LeaderWatch {
         is_told || (leads && metrics.running_state.is_ok())
     }
 
+    fn views(&self) -> &watch::Receiver<View> {
+        &self.views
+    }
+
     fn asked(&self, candidate: NodeId, term: u64, last: Option<LogPoint>) -> BoxFuture<'_, bool> {
         Box::pin(self.weigh_candidate(candidate, term, last))
     }

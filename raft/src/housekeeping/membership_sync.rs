@@ -96,12 +96,8 @@ impl MembershipSync {
     }
 
     async fn raise_level(&self, membership: &Membership, term: u64) {
-        let told = membership.nodes().map(|(id, _)| match self.network.peer(*id) {
-            _ if *id == self.node => codec::feature_level(),
-            Some(peer) => peer.feature_level(),
-            None => 0,
-        });
-        let (all, now) = (told.min().unwrap_or(0), self.level.group());
+        let all = self.network.common_level(membership.nodes().map(|(id, _)| *id));
+        let now = self.level.group();
         if all <= now || self.hold_level {
             return;
         }

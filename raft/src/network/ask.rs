@@ -12,6 +12,7 @@ use super::frame::Kind;
 use super::state::Network;
 use crate::membership::fence::Heard;
 use crate::types::{LogId, Vote};
+use crate::view::PeerHealth;
 use crate::{NodeId, node_name};
 
 impl Network {
@@ -33,6 +34,20 @@ impl Network {
     pub(crate) async fn ask_may_lead(&self, id: NodeId, within: Duration) -> Result<(), PeerError> {
         match self.ask(id, &Request::MayLead, within).await? {
             Response::MayLead => Ok(()),
+            other => Err(other.into_surprise().into()),
+        }
+    }
+
+    /// A peer's health, and its commit index if it serves as the leader.
+    pub(crate) async fn ask_health(
+        &self,
+        id: NodeId,
+        within: Duration,
+    ) -> Result<(PeerHealth, Option<u64>), PeerError> {
+        match self.ask(id, &Request::Health, within).await? {
+            Response::Health { is_caught_up, unfit, commit_index } => {
+                Ok((PeerHealth { is_caught_up, unfit }, commit_index))
+            }
             other => Err(other.into_surprise().into()),
         }
     }

@@ -90,7 +90,7 @@ pub(crate) enum Mismatch {
     GroupId { theirs: GroupId, ours: GroupId },
     #[error("a build of feature level {build}, the group has {group}: {} takes a newer build", node_name(*.node))]
     Level { build: u16, group: u16, node: NodeId },
-    #[error("{} was asked for, this is {}", node_name(*.asked), node_name(*.ours))]
+    #[error("{} was asked for, this is {}: correct the caller's dLegerPeers", node_name(*.asked), node_name(*.ours))]
     Node { asked: NodeId, ours: NodeId },
     #[error("the caller has the id of this node, {}", node_name(*.0))]
     Self_(NodeId),
@@ -207,6 +207,8 @@ pub(crate) enum Request {
     MayLead,
     /// Do you lead this term? A build that does not know the question hangs up, from which nothing follows.
     Leads(u64),
+    /// Sent only to builds of feature level 9 and above.
+    Health,
 }
 
 /// What a small call, a snapshot or an append came to.
@@ -248,6 +250,13 @@ pub(crate) enum Response {
     SnapshotPiece(u64),
     /// Whether it leads the term it was asked about.
     Leads(bool),
+    Health {
+        is_caught_up: bool,
+        /// Why the node would refuse leadership.
+        unfit: Option<String>,
+        /// Set by a leader whose lease is valid.
+        commit_index: Option<u64>,
+    },
 }
 
 impl Record for Request {
@@ -270,7 +279,7 @@ impl Request {
             | Self::Vote { vote, .. }
             | Self::PreVote { vote, .. }
             | Self::Transfer { from: vote, .. } => Some(vote.term()),
-            Self::LastLog | Self::MayLead | Self::Leads(_) => None,
+            Self::LastLog | Self::MayLead | Self::Leads(_) | Self::Health => None,
         }
     }
 
@@ -509,6 +518,14 @@ mod tests {
             ],
             &[],
         );
+    }
+
+    #[test]
+    fn the_health_exchange_keeps_its_variant_numbers() {
+        let body = |bytes: Vec<u8>, of: &[u8]| bytes.windows(of.len()).any(|window| window == of);
+        assert!(body(codec::encode(&Request::Health).unwrap(), &[0, 0, 0, 7]));
+        let health = Response::Health { is_caught_up: true, unfit: None, commit_index: Some(5) };
+        assert!(body(codec::encode(&health).unwrap(), &[0, 0, 0, 13, 1, 0, 1, 0, 0, 0, 0, 0, 0, 0, 5]));
     }
 
     #[test]

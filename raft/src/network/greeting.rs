@@ -144,6 +144,7 @@ impl Network {
         if peer.feature_level.swap(hello.feature_level, Ordering::Relaxed) != hello.feature_level {
             self.other_build.notify_one();
         }
+        peer.has_group.store(hello.group_id.is_some(), Ordering::Relaxed);
         let was_fenced = peer.fenced.swap(hello.fenced, Ordering::Relaxed);
         if let Some(raft) = self.raft.get()
             && (hello.fenced || was_fenced)

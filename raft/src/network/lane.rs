@@ -50,6 +50,8 @@ impl Network {
             fenced: AtomicBool::new(false),
             is_cut: AtomicBool::new(false),
             followed: Mutex::new(None),
+            health: Mutex::new(None),
+            has_group: AtomicBool::new(false),
             met_at: Mutex::new(None),
             unreachable: Mutex::new(None),
             control,

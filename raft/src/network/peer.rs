@@ -12,6 +12,7 @@ use super::call::{self, LaneCall, LaneError, Placed};
 use super::frame::Kind;
 use crate::membership::member::Member;
 use crate::moment::Moment;
+use crate::view::PeerHealth;
 use crate::{NodeId, node_name};
 
 /// A peer that owes answers may be silent for this long.
@@ -38,6 +39,10 @@ pub(crate) struct Peer {
     pub(crate) is_cut: AtomicBool,
     /// The last request that it answered as a follower of this node.
     pub(crate) followed: Mutex<Option<Followed>>,
+    /// Its answer to the last poll; `None` if there was none.
+    pub(crate) health: Mutex<Option<PeerHealth>>,
+    /// Whether it belonged to a group at the last handshake.
+    pub(crate) has_group: AtomicBool,
     /// Where it was met last.
     pub(super) met_at: Mutex<Option<String>>,
     /// Since when, by the monotonic clock, each attempt to connect to it fails, and why the last one did.

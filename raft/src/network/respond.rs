@@ -7,6 +7,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::entry::RaftEntry;
 use openraft::errors::RaftError;
 use openraft::raft::{AppendEntriesResponse, StreamAppendError};
+use platform::watch;
 use store::{LogPoint, LogReader};
 use tokio::sync::oneshot;
 
@@ -17,12 +18,16 @@ use crate::membership::identity::Standing;
 use crate::peer_handler::BoxFuture;
 use crate::state::state_machine::RaftHandle;
 use crate::types::{AppendRequest, AppendResult, Types, log_point};
+use crate::view::View;
 use crate::{NodeId, node_name};
 
 /// What this node knows of who leads, for the answers to its peers.
 pub(crate) trait KnowsLeaders: Send + Sync {
     /// Whether this node leads `term`, as far as it may say that it does not: also its view must have told so.
     fn leads(&self, term: u64) -> bool;
+
+    /// This node's views.
+    fn views(&self) -> &watch::Receiver<View>;
 
     /// Prepares the answer to a candidate for `term` that says that the leader of the term before is gone: looks for
     /// itself, and passes over its lease if it sees the same. `false` if this node asks for votes itself and does not give
@@ -117,6 +122,7 @@ impl Responder {
                 self.pre_vote(from, vote, last, leader_is_gone).await
             }
             Request::Leads(term) => Response::Leads(self.leaders.leads(term)),
+            Request::Health => self.health(),
             Request::MayLead => network.cannot_lead().map_or(Response::MayLead, refused),
             Request::Transfer { from, to, last } => {
                 if let Some(why) = network.cannot_lead() {
@@ -152,6 +158,17 @@ impl Responder {
             Ok(AppendEntriesResponse::HigherVote(vote)) => Response::HigherVote((&vote).into()),
             Err(error) => refused(error),
         }
+    }
+
+    fn health(&self) -> Response {
+        // From the metrics: under load the indexes of a view are a little old.
+        let committed = self.raft.metrics().borrow_watched().local_committed;
+        let (is_caught_up, is_leading) = {
+            let view = self.leaders.views().borrow();
+            (view.is_caught_up(), view.is_current_leader())
+        };
+        let commit_index = committed.filter(|_| is_leading).map(|id| id.index);
+        Response::Health { is_caught_up, unfit: self.network.cannot_lead(), commit_index }
     }
 
     fn last_log(&self, from: NodeId) -> Response {

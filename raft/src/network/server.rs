@@ -20,7 +20,7 @@ use super::forms::{Hello, Lane, Mismatch, Request, Response, decode_append};
 use super::frame::{Frame, FrameError, Kind, Parts, Reader, ended};
 use super::hide::NotOpen;
 use super::peer::Peer;
-use super::proof;
+use super::proof::{self, ProofError};
 use super::respond::{AppendRefusal, KnowsLeaders, Responder, check_term};
 use super::snapshot::{self, Incoming};
 use super::state::{Alarm, Network};
@@ -101,6 +101,13 @@ impl Server {
             proof::prove_as_listener(&network.platform, (secret, channel), network.node, reader, writer);
         let reason = match timeout(HELLO_TIMEOUT, proving).await {
             Ok(Ok(node)) => return Some(Some(node)),
+            // The caller's address list is wrong, not its secret.
+            Ok(Err(ProofError::Wanted(asked))) => {
+                let mismatch = Mismatch::Node { asked, ours: network.node };
+                network.complain(format!("refused {}: {mismatch}", from.ip()));
+                refuse(writer, &mismatch).await;
+                return None;
+            }
             Ok(Err(reason)) => reason.to_string(),
             Err(_) => format!("no proof within {HELLO_TIMEOUT:?}"),
         };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use tracing::{error, info, warn};
 use super::ballots::Ballots;
 use super::forms::Lane;
 use super::peer::Peer;
+use crate::caught_up::CatchUp;
 use crate::config::{NodeConfig, PeerSecret};
 use crate::log::files::Files;
 use crate::membership::fence::Fence;
@@ -48,6 +49,7 @@ pub(crate) struct Network {
     pub(super) level: Level,
     /// Closed while this node may have forgotten entries; told to peers.
     pub(super) fence: Mutex<Fence>,
+    catch_up: Mutex<CatchUp>,
     /// Who last sent something as a leader.
     pub(crate) led_by: Mutex<Option<LedBy>>,
     /// Elections while nobody leads.
@@ -149,6 +151,7 @@ impl Network {
         let tls =
             speaks_tls.then(|| tls::Peers::new(config.peer_certificates.clone(), Arc::clone(&platform.disk)));
         Ok(Arc::new(Self {
+            catch_up: Mutex::new(CatchUp::new(Clocks(Arc::clone(&platform.clock)), config.timing)),
             platform,
             spawner: Spawner::here(),
             group: config.group.clone(),
@@ -181,6 +184,20 @@ impl Network {
             peers: RwLock::new(BTreeMap::new()),
             complaints: Mutex::new(BTreeMap::new()),
         }))
+    }
+
+    /// How current this node's applied state is.
+    pub(crate) fn catch_up(&self) -> MutexGuard<'_, CatchUp> {
+        self.catch_up.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The highest feature level that the builds of all `members` support; 0 until each has been met.
+    pub(crate) fn common_level(&self, members: impl Iterator<Item = NodeId>) -> u16 {
+        let level = |id| match self.peer(id) {
+            _ if id == self.node => codec::feature_level(),
+            peer => peer.map_or(0, |peer| peer.feature_level()),
+        };
+        members.map(level).min().unwrap_or(0)
     }
 
     /// Whether this node may have forgotten entries.

@@ -1,0 +1,126 @@
+//! The definition of "caught up".
+//!
+//! A node is caught up while its applied state includes everything that the group had committed a short time ago. A leader knows
+//! that from its lease. A follower asks the leader for its commit index, and once it has applied that entry, its state is current as
+//! of the moment at which it *asked*. Heartbeats cannot serve as evidence: after a pause or a partition, old ones are still read from
+//! the socket.
+
+use std::time::Duration;
+
+use crate::config::Timing;
+use crate::moment::{Clocks, Moment};
+
+/// With default timeouts, a node whose state is older than this is behind. It outlasts an election, and lets consumers move to
+/// another node within three seconds.
+const AGE_MAX: Duration = Duration::from_millis(2_500);
+
+/// The moment as of which a node's state is current, and how long that counts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Current {
+    as_of: Moment,
+    age_max: Duration,
+    clocks: Clocks,
+}
+
+impl Current {
+    /// Whether the state is still recent enough, as of now.
+    pub(crate) fn is_recent(&self) -> bool {
+        self.clocks.since(&self.as_of) <= self.age_max
+    }
+}
+
+/// Tracks how current this node's applied state is.
+#[derive(Debug)]
+pub(crate) struct CatchUp {
+    clocks: Clocks,
+    age_max: Duration,
+    /// The leader's commit indexes that are not applied yet, each with the moment at which it was requested.
+    targets: Vec<(Moment, u64)>,
+    current: Option<Current>,
+}
+
+impl CatchUp {
+    pub(crate) fn new(clocks: Clocks, timing: Timing) -> Self {
+        let election_ms = timing.election_timeout_ms_min.saturating_add(timing.election_timeout_ms_max);
+        let age_max = AGE_MAX.max(Duration::from_millis(election_ms.saturating_mul(2)));
+        Self { clocks, age_max, targets: Vec::new(), current: None }
+    }
+
+    /// Records that the leader answered a request made at `asked` with this commit index.
+    pub(crate) fn add_target(&mut self, asked: Moment, commit_index: u64) {
+        self.targets.retain(|(asked, _)| self.clocks.since(asked) <= self.age_max);
+        self.targets.push((asked, commit_index));
+    }
+
+    /// Takes in the applied index and, on a leader, the start of its lease. `None` until the node has caught up for the first time.
+    pub(crate) fn advance(&mut self, applied_index: u64, lease_start: Option<Moment>) -> Option<Current> {
+        let mut reached = lease_start;
+        self.targets.retain(|(asked, commit_index)| {
+            let is_applied = *commit_index <= applied_index;
+            reached = reached.max(is_applied.then_some(*asked));
+            !is_applied
+        });
+        // A node that is behind must get well inside the limit, or it would flap while it closes the gap.
+        let is_caught_up = self.current.as_ref().is_some_and(Current::is_recent);
+        let counts = |as_of: &Moment| match &self.current {
+            Some(current) if is_caught_up => *as_of > current.as_of,
+            _ => self.clocks.since(as_of) <= self.age_max / 2,
+        };
+        if let Some(as_of) = reached.filter(counts) {
+            self.current = Some(Current { as_of, age_max: self.age_max, clocks: self.clocks.clone() });
+        }
+        self.current.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use platform::{Clock, ManualClock};
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn tracker() -> (Arc<ManualClock>, Clocks, CatchUp) {
+        let clock = Arc::new(ManualClock::default());
+        let clocks = Clocks(Arc::clone(&clock) as Arc<dyn Clock>);
+        (clock, clocks.clone(), CatchUp::new(clocks, Timing::default()))
+    }
+
+    fn is_caught_up(tracker: &mut CatchUp, applied_index: u64) -> bool {
+        tracker.advance(applied_index, None).is_some_and(|current| current.is_recent())
+    }
+
+    #[test]
+    fn a_follower_is_caught_up_for_a_limited_time_after_it_applied_the_commit_index() {
+        let (clock, clocks, mut tracker) = tracker();
+        assert!(!is_caught_up(&mut tracker, 99), "it has not heard from a leader");
+        tracker.add_target(clocks.now(), 100);
+        assert!(!is_caught_up(&mut tracker, 99));
+        assert!(is_caught_up(&mut tracker, 100));
+        tracker.add_target(clocks.now(), 101);
+        clock.advance(2 * SECOND);
+        assert!(is_caught_up(&mut tracker, 100), "ordinary lag");
+        clock.advance(SECOND);
+        assert!(!is_caught_up(&mut tracker, 100), "a single missing entry counts once it is old");
+        assert!(!is_caught_up(&mut tracker, 101), "so does the age of the answer");
+    }
+
+    #[test]
+    fn a_node_that_is_behind_must_get_closer_than_one_that_is_not() {
+        let (clock, clocks, mut tracker) = tracker();
+        tracker.add_target(clocks.now(), 100);
+        clock.advance(2 * SECOND);
+        assert!(!is_caught_up(&mut tracker, 100));
+        tracker.add_target(clocks.now(), 200);
+        clock.advance(SECOND / 2);
+        assert!(is_caught_up(&mut tracker, 200));
+        tracker.add_target(clocks.now(), 300);
+        clock.advance(SECOND * 3 / 2);
+        assert!(is_caught_up(&mut tracker, 300));
+        clock.advance(SECOND * 3 / 4);
+        assert!(is_caught_up(&mut tracker, 300), "the answer of 2.25 s ago counts");
+    }
+}

@@ -1,0 +1,99 @@
+//! Peer polling. Every node asks every other one for its health, which tests each link and fetches the leader's commit index for
+//! [`crate::caught_up`].
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use platform::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::NodeId;
+use crate::network::{Network, Peer, PeerError};
+use crate::view::{PeerHealth, View};
+
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+/// While this node or the peer is catching up.
+const INTERVAL_BEHIND: Duration = Duration::from_millis(100);
+/// For the leader, and for a peer that does not answer.
+const INTERVAL_LEADER: Duration = Duration::from_millis(400);
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Builds below this feature level do not know the `Health` request.
+const HEALTH_SINCE: u16 = 9;
+/// Such a build counts as caught up while its log lacks at most this many committed entries.
+const OLD_BUILD_LAG_MAX: u64 = 1_000;
+
+/// Polls all peers, including those added later, until the node ends.
+pub(crate) async fn run(network: Arc<Network>, mut views: watch::Receiver<View>) {
+    let (mut polled, mut tasks) = (BTreeSet::<NodeId>::new(), JoinSet::new());
+    loop {
+        for peer in network.peers().into_iter().filter(|peer| polled.insert(peer.id)) {
+            tasks.spawn(platform::of_group(keep_polling(Arc::clone(&network), peer, views.clone())));
+        }
+        if views.wait_for(|view| view.peers.len() > polled.len()).await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn keep_polling(network: Arc<Network>, peer: Arc<Peer>, mut views: watch::Receiver<View>) {
+    let state = |view: &View| (view.leader, view.is_caught_up());
+    loop {
+        let before @ (leader, is_caught_up) = state(&views.borrow());
+        let interval = match poll(&network, &peer, &views).await {
+            Some(health) if !health.is_caught_up || !is_caught_up => INTERVAL_BEHIND,
+            Some(_) if leader != Some(peer.id) => INTERVAL,
+            _ => INTERVAL_LEADER,
+        };
+        if let Ok(Err(_)) = timeout(interval, views.wait_for(|view| state(view) != before)).await {
+            return;
+        }
+    }
+}
+
+/// Polls one peer and records the result. `None` if it does not answer.
+pub(crate) async fn poll(
+    network: &Network,
+    peer: &Peer,
+    views: &watch::Receiver<View>,
+) -> Option<PeerHealth> {
+    let asked = network.clocks().now();
+    let (health, commit_index) = ask(network, peer, views).await.ok().unzip();
+    if let Some(commit_index) = commit_index.flatten() {
+        network.catch_up().add_target(asked, commit_index);
+        if !views.borrow().is_caught_up() {
+            network.tell_news();
+        }
+    }
+    peer.health.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&health);
+    health
+}
+
+/// The peer's health and, if it leads, an index at or above its commit index.
+async fn ask(
+    network: &Network,
+    peer: &Peer,
+    views: &watch::Receiver<View>,
+) -> Result<(PeerHealth, Option<u64>), PeerError> {
+    if peer.feature_level() >= HEALTH_SINCE {
+        return network.ask_health(peer.id, POLL_TIMEOUT).await;
+    }
+    let known_commit_index = views.borrow().known_commit_index;
+    let heard = network.ask_last(peer.id, POLL_TIMEOUT).await?;
+    // The level is unknown before the first handshake.
+    if peer.feature_level() >= HEALTH_SINCE {
+        return network.ask_health(peer.id, POLL_TIMEOUT).await;
+    }
+    let unfit = match network.ask_may_lead(peer.id, POLL_TIMEOUT).await {
+        Ok(()) => None,
+        Err(PeerError::Surprise(refusal)) => Some(refusal.to_string()),
+        Err(error) => return Err(error),
+    };
+    let last_index = heard.last.map_or(0, |last| last.log_index);
+    let is_caught_up = last_index.saturating_add(OLD_BUILD_LAG_MAX) >= known_commit_index;
+    let view = views.borrow();
+    let is_leader = (view.leader, view.term) == (Some(peer.id), heard.term) && heard.last.is_some();
+    Ok((PeerHealth { is_caught_up, unfit }, is_leader.then_some(last_index)))
+}
