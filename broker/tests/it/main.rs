@@ -6,6 +6,7 @@ mod clients;
 mod cold;
 mod delay;
 mod events;
+mod expansion;
 mod filters;
 mod follower;
 mod malformed;

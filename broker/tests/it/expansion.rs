@@ -1,0 +1,1 @@
+//! Small requests that would expand to a lot of memory, log or work.
