@@ -60,6 +60,6 @@ pub use membership::identity::GroupId;
 pub use membership::member::Member;
 pub use node::{Node, ReadIndex};
 pub use peer_handler::{BoxFuture, PeerHandler};
-pub use proposal::{Proposal, Receipt};
+pub use proposal::{Priority, Proposal, Receipt};
 pub use state::apply::{Apply, ApplyError, Halt, ReadSeal, Reply, WriteSections};
 pub use view::{PeerHealth, PeerView, Role, View};

@@ -163,6 +163,12 @@ impl Node {
         }
     }
 
+    /// Sets how many bytes of the last segment proposals of normal priority must leave free once the log cannot allocate
+    /// another segment.
+    pub fn set_reserved_bytes(&self, bytes: u64) {
+        self.shared.proposer.set_reserved_bytes(bytes);
+    }
+
     /// The most payload bytes that one proposal may have.
     pub fn entry_bytes_max(&self) -> usize {
         self.shared.proposer.entry_bytes_max()

@@ -14,12 +14,26 @@ pub struct Proposal {
     pub unit_count: u32,
     /// What changes with them, in order: records of the application.
     pub effects: Vec<Bytes>,
+    /// How much of the remaining space it may use when the disk is full.
+    pub priority: Priority,
+}
+
+/// Decides which proposals are refused first when the log cannot allocate its next segment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Priority {
+    /// Must leave the bytes that the application has reserved with `Node::set_reserved_bytes`.
+    #[default]
+    Normal,
+    /// Releases what pins an old segment, and may use the reserved bytes.
+    Release,
+    /// A small command that lets old segments be dropped. Refused last.
+    Control,
 }
 
 impl Proposal {
     /// `count` units that change nothing else.
     pub fn units(units: BytesMut, count: u32) -> Self {
-        Self { units, unit_count: count, effects: Vec::new() }
+        Self { units, unit_count: count, ..Self::default() }
     }
 
     /// One effect without units.
@@ -31,6 +45,13 @@ impl Proposal {
     #[must_use]
     pub fn with_effect(mut self, record: impl Into<Bytes>) -> Self {
         self.effects.push(record.into());
+        self
+    }
+
+    /// The same with another priority.
+    #[must_use]
+    pub fn with_priority(mut self, priority: Priority) -> Self {
+        self.priority = priority;
         self
     }
 

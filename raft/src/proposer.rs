@@ -6,7 +6,7 @@
 //! Bounds, all ours, because raft counts messages and not bytes: bytes waiting or on the way, entries on
 //! the way, bytes and proposals of one entry.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::error::ProposeError;
 use crate::in_flight::{InFlight, Released};
-use crate::proposal::{Proposal, Receipt};
+use crate::proposal::{Priority, Proposal, Receipt};
 use crate::state::apply::Reply;
 use crate::state::state_machine::RaftHandle;
 use crate::types::{Answer, CommittedLeaderId, Parts, PartsSlot, Proposed, Types};
@@ -31,7 +31,9 @@ use crate::view::View;
 /// Payload bytes that may wait or be on the way.
 pub(crate) const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
 /// Room that proposals leave to Raft's own entries when the log has no next segment.
-const ROOM_KEPT_BYTES: u64 = 16 << 10;
+const ROOM_KEPT_BYTES: u64 = 8 << 10;
+/// Further room that only proposals of [`Priority::Control`] may use.
+const CONTROL_ROOM_BYTES: u64 = 8 << 10;
 /// Entries on the way that are not full, beside the first.
 const SMALL_ENTRIES_MAX: usize = 8;
 /// At least between two of them while one is on the way. Each entry costs the same work at every node, however little is in it, and is
@@ -62,6 +64,8 @@ pub(crate) struct Proposer {
     bytes: Arc<Semaphore>,
     waiting: Arc<WaitingBytes>,
     entry_bytes_max: usize,
+    /// Room that proposals of [`Priority::Normal`] leave to the others.
+    reserved_bytes: Arc<AtomicU64>,
 }
 
 /// Payload bytes in the queue, and whom to wake once they fill an entry.
@@ -119,11 +123,25 @@ impl Proposer {
         let bytes = Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX));
         let waiting = Arc::<WaitingBytes>::default();
         let tasks_end = Queue { receiver, waiting: Arc::clone(&waiting) };
-        (Self { queue, bytes, waiting, entry_bytes_max }, tasks_end)
+        (Self { queue, bytes, waiting, entry_bytes_max, reserved_bytes: Arc::default() }, tasks_end)
     }
 
     pub(crate) fn entry_bytes_max(&self) -> usize {
         self.entry_bytes_max
+    }
+
+    pub(crate) fn set_reserved_bytes(&self, bytes: u64) {
+        self.reserved_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// The room that a proposal must leave free when the log has no next segment.
+    fn room_to_leave(&self, priority: Priority) -> u64 {
+        let for_others = match priority {
+            Priority::Normal => CONTROL_ROOM_BYTES + self.reserved_bytes.load(Ordering::Relaxed),
+            Priority::Release => CONTROL_ROOM_BYTES,
+            Priority::Control => 0,
+        };
+        ROOM_KEPT_BYTES + for_others
     }
 
     /// Puts a proposal into the queue, in the order of calls; the receiver hears of it. `decided_in` is the term
@@ -148,7 +166,8 @@ impl Proposer {
         if !view.is_leader() || is_of_another_term {
             return Err(ProposeError::NotLeader { leader: view.leader });
         }
-        let (unit_count, effect_count) = (proposal.unit_count, proposal.effects.len());
+        let (unit_count, effect_count, priority) =
+            (proposal.unit_count, proposal.effects.len(), proposal.priority);
         let content = content_at(proposal, view.group_feature_level)?;
         let bytes = content.bytes();
         if bytes > self.entry_bytes_max {
@@ -161,7 +180,7 @@ impl Proposer {
         if let Some(left) = room_left {
             // With what heads, pads and the rest of a segment take at most.
             let waiting = IN_FLIGHT_BYTES_MAX.saturating_sub(self.bytes.available_permits()) as u64;
-            let needed = waiting + waiting / 2 + ROOM_KEPT_BYTES;
+            let needed = waiting + waiting / 2 + self.room_to_leave(priority);
             if needed > left {
                 return Err(ProposeError::NoRoom { needed, left });
             }
