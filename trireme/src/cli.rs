@@ -13,7 +13,8 @@ pub(crate) const VERSION: &str = env!("TRIREME_VERSION");
 #[command(name = "trireme", version = VERSION, disable_help_subcommand = true, arg_required_else_help = true)]
 #[command(after_help = "\
 Begin with:
-  trireme up                     a name server and three nodes on this machine
+  # a name server and three nodes on this machine
+  trireme up
 Then point any RocketMQ client at 127.0.0.1:9876.
 
 Called as mqnamesrv, mqbroker or mqadmin (a link will do), it takes RocketMQ's own options.
@@ -44,7 +45,7 @@ pub(crate) enum Command {
     Bench(Forwarded),
     /// Carry the store of a node over that a build of format version 1 wrote
     Migrate(MigrateArgs),
-    /// Print a sample: a property file, a systemd unit, completions for a shell; without a name, which there are
+    /// Print a sample: a property file, a systemd unit, a wrapper script, completions for a shell; without a name, which there are
     Conf {
         /// As `trireme conf` lists it
         #[arg(value_name = "NAME")]
@@ -146,9 +147,12 @@ pub(crate) struct NamesrvArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  trireme broker -c conf/broker.conf                   one node by itself, for development
-  trireme broker -c conf/dledger/broker-n0.conf        a node of a group, as RocketMQ's fast-try has it
-  trireme broker -c conf/broker-a-n0.conf -p           what would be in force
+  # one node by itself, for development
+  trireme broker -c conf/broker.conf
+  # a node of a group, as RocketMQ's fast-try has it
+  trireme broker -c conf/dledger/broker-n0.conf
+  # check a file and print its values
+  trireme broker -c conf/broker-a-n0.conf -p
 
 Unknown names are warnings, bad values are refused. SIGTERM and Ctrl-C stop it cleanly. TRIREME_LOG=debug logs more.")]
 pub(crate) struct BrokerArgs {
