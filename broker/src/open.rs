@@ -19,8 +19,11 @@ use crate::access::report::Report;
 use crate::access::users::Changing;
 use crate::config::{BrokerConfig, FlushDiskType, LiveConfig};
 use crate::door::peer::PeerDoor;
+use crate::housekeeping::fitness::KeepsLeadership;
+use crate::housekeeping::log_start::Deletion;
 use crate::housekeeping::standstill::Standstill;
 use crate::metrics::lag_ages::LagAges;
+use crate::node::deleted_unread::DeletedUnread;
 use crate::node::events::Events;
 use crate::node::group::Group;
 use crate::node::growth::Growth;
@@ -230,6 +233,9 @@ fn open_store(
         .with(taken.changes)
         .with(Standstill::default())
         .with(Others::default())
+        .with(KeepsLeadership::default())
+        .with(Deletion::default())
+        .with(DeletedUnread::default())
         .with(Routes::default())
         .with(SecondName::default())
         .with(Removed::default())

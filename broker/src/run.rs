@@ -19,8 +19,8 @@ use crate::door::second::SecondDoor;
 use crate::events::follow;
 use crate::housekeeping::watchdog::{Watchdog, is_there, successor};
 use crate::housekeeping::{
-    access_changes, disk, drain, fitness, registration, repair, rounds, scrub, second_name, standstill,
-    system_topics, write_out,
+    access_changes, disk, drain, fitness, log_start, registration, repair, rounds, scrub, second_name,
+    standstill, system_topics, write_out,
 };
 use crate::node::Node;
 use crate::node::group::SUBMIT_WITHIN;
@@ -91,7 +91,7 @@ async fn live<Held>(
     tasks.spawn(platform::of_group(access_changes::end_waits(Arc::clone(&node), access)));
     tasks.spawn(platform::of_group(named_user::make(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(write_out::write_out(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(write_out::follow_the_beginning(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::of_group(log_start::follow(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(rounds::keep(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(standstill::watch(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(disk::watch(Arc::clone(&node), stopping.clone())));

@@ -59,9 +59,9 @@ fn of_topic(node: &Node, group: &str, topic: &str) -> ConsumeStats {
     let mut stats = ConsumeStats::default();
     let queues = node.group.tables().topic(topic).map(|topic| topic.read_queue_nums);
     for queue_id in 0..queues.unwrap_or(0) {
-        let (_, broker_offset) = node.group.queue_ends(topic, queue_id);
-        let consumer_offset = stored(node, group, topic, queue_id)
-            .unwrap_or_else(|| node.group.tables().begin(topic, queue_id));
+        let (min, broker_offset) = node.group.queue_ends(topic, queue_id);
+        // Deleted messages are not lag: the group resumes at the min offset.
+        let consumer_offset = stored(node, group, topic, queue_id).unwrap_or(0).max(min);
         let last_timestamp = store_time_at(node, topic, queue_id, consumer_offset - 1).unwrap_or(0);
         let pulled = node.clients().pulled.get((group, topic, queue_id));
         let pull_offset = pulled.unwrap_or(0).max(consumer_offset);
@@ -126,7 +126,7 @@ pub fn time_spans(node: &Node, topic: &str, group: &str) -> Option<Vec<QueueTime
             min_time_stamp: first,
             max_time_stamp: at(max - 1).unwrap_or(-1),
             consume_time_stamp: if next > 0 { at(next - 1).unwrap_or(-1) } else { first },
-            delay_time: if next < max { at(next).map_or(0, |time| now_ms - time) } else { 0 },
+            delay_time: if next < max { at(next.max(min)).map_or(0, |time| now_ms - time) } else { 0 },
         }
     };
     Some((0..queues).map(span).collect())

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use tracing::warn;
 
 use crate::door::remoting;
-use crate::housekeeping::{repair, second_name};
+use crate::housekeeping::{repair, retention, second_name};
 use crate::node::Node;
 use crate::node::confirm::confirm_here;
 use crate::node::group::SUBMIT_WITHIN;
@@ -93,6 +93,7 @@ async fn answer(node: Arc<Node>, table: Table, from: NodeId, request: Bytes) -> 
             repair::give(&node, first_index, next_index).await
         }
         Ok(PeerRequest::TakeSecondName { version }) => take_second_name(&node, version),
+        Ok(PeerRequest::DeleteSegments(request)) => retention::answer_peer(&node, from, request).await,
         Ok(PeerRequest::Facts) => {
             let running = node.own::<Others>().uncorrected(node.monotonic());
             PeerResponse::Facts {

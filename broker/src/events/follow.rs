@@ -12,8 +12,8 @@ use tracing::{error, info, warn};
 
 use super::failover::{self, Way};
 use crate::node::Node;
+use crate::node::deleted_unread::DeletedUnread;
 use crate::node::events::peers::{self, Trouble};
-use crate::node::others::Others;
 use crate::node::who_answers::role_name;
 use raft::node_name;
 
@@ -294,9 +294,12 @@ pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
         let jumped = jumped_ms / 1_000;
         alarms.push(format!("the wall clock has jumped by {jumped} s: nothing is deleted for its age"));
     }
-    if let Some(why) = node.own::<Others>().why_shorter(node.group.log.ends().min, node.monotonic()) {
-        alarms.push(format!("{why}: this node leads only if no other can"));
+    if node.group.lacks_retained_messages() {
+        alarms.push(
+            "this node lacks old messages that the group retains: it leads only if no other can".to_owned(),
+        );
     }
+    alarms.extend(node.own::<DeletedUnread>().alarms());
     alarms.extend(node.registrar.alarms(node.monotonic()));
     alarms.extend(members_differ(node, view));
     alarms

@@ -1,4 +1,4 @@
-//! Asks the other nodes how long they have run and where their log begins, and sets this node's monotonic clock right if it stood
+//! Asks the other nodes how long they have run, and sets this node's monotonic clock right if it stood
 //! still: a machine that is stopped by its hypervisor, or sleeps, does not notice.
 
 use std::collections::BTreeMap;
@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft::NodeId;
-use store::CommitlogOffset;
 use store::codec;
 use tracing::warn;
 
@@ -41,7 +40,7 @@ fn ahead(other_ms: u64, own: Duration) -> i64 {
     (other_ms as i64).saturating_sub(own.as_millis() as i64)
 }
 
-/// Takes in what one node says, and returns how far its monotonic clock is ahead of this node's.
+/// Asks one node, and returns how far its monotonic clock is ahead of this node's.
 async fn ask(node: &Node, peer: NodeId) -> Option<(NodeId, i64)> {
     let request = Bytes::from(codec::encode(&PeerRequest::Facts).ok()?);
     let (others, began) = (node.own::<Others>(), node.monotonic());
@@ -50,10 +49,9 @@ async fn ask(node: &Node, peer: NodeId) -> Option<(NodeId, i64)> {
     }
     let answer = node.group.raft.call_peer(peer, request, ANSWER_WITHIN).await.ok()?;
     let now = node.monotonic();
-    let PeerResponse::Facts { running_ms, log_min } = codec::decode::<PeerResponse>(&answer).ok()? else {
+    let PeerResponse::Facts { running_ms, .. } = codec::decode::<PeerResponse>(&answer).ok()? else {
         others.ask_not_before(peer, now + AGAIN_AFTER);
         return None;
     };
-    others.heard(peer, CommitlogOffset(log_min), now);
     Some((peer, ahead(running_ms, others.uncorrected(began + now.saturating_sub(began) / 2))))
 }

@@ -8,9 +8,9 @@ use raft::node_name;
 use tokio::time::sleep;
 use tracing::info;
 
+use crate::housekeeping::fitness::KeepsLeadership;
 use crate::housekeeping::watchdog::is_there;
 use crate::node::Node;
-use crate::node::others::Others;
 use crate::node::routes::Routes;
 use crate::pull;
 use crate::pull::held::HeldPulls;
@@ -42,7 +42,7 @@ pub async fn drain(node: &Arc<Node>) {
     let mut served = node.monotonic();
     while needed_for(node).is_some_and(|left| !left.is_zero()) {
         let (view, now) = (node.group.raft.view(), node.monotonic());
-        if view.peers.iter().any(|peer| is_there(&view, peer)) && !node.own::<Others>().keeps_lead() {
+        if view.peers.iter().any(|peer| is_there(&view, peer)) && !node.own::<KeepsLeadership>().is_set() {
             served = now;
         }
         if now.saturating_sub(served) >= ALONE_FOR {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use platform::watch;
@@ -14,7 +15,6 @@ use tracing::{info, warn};
 
 use crate::housekeeping::watchdog::is_there;
 use crate::node::Node;
-use crate::node::others::Others;
 use crate::node::routes::Routes;
 use raft::node_name;
 
@@ -26,6 +26,16 @@ const AGAIN_AFTER: Duration = Duration::from_secs(1);
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 /// How long a handover may take.
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(2);
+
+/// Set while this node leads although it is unfit, because no other node takes over.
+#[derive(Debug, Default)]
+pub struct KeepsLeadership(AtomicBool);
+
+impl KeepsLeadership {
+    pub fn is_set(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
 
 /// Tells the Raft node whether it is fit to lead, and gives the lead up while it is not, until shutdown.
 pub async fn keep(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
@@ -42,7 +52,7 @@ pub async fn keep(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
         node.own::<Routes>().note(node.group.node_id(), &view, node.monotonic());
         let Some(why) = why.filter(|_| view.is_leader()) else {
             tried = None;
-            node.own::<Others>().set_keeps_lead(false);
+            node.own::<KeepsLeadership>().0.store(false, Ordering::Relaxed);
             continue;
         };
         let now = node.monotonic();
@@ -61,7 +71,8 @@ fn unfit(node: &Node) -> Option<String> {
     if node.own::<Routes>().drains() {
         return Some(format!("{} is about to be stopped", node_name(node.group.node_id())));
     }
-    node.own::<Others>().why_shorter(node.group.log.ends().min, node.monotonic())
+    let lacks = || format!("{} lacks old messages that the group retains", node_name(node.group.node_id()));
+    node.group.lacks_retained_messages().then(lacks)
 }
 
 /// Hands the lead to the node that lacks the least of those that would take it.
@@ -81,7 +92,7 @@ async fn give_up_the_lead(node: &Node, why: &str, is_first: bool) {
             Err(error) => refusals.push(format!("{to}: {error}")),
         }
     }
-    node.own::<Others>().set_keeps_lead(true);
+    node.own::<KeepsLeadership>().0.store(true, Ordering::Relaxed);
     if is_first {
         let refusals = refusals.join("; ");
         warn!(group = node.group.name(), why, refusals, "lead kept: no other node takes it");

@@ -3,10 +3,11 @@
 //! | file | keeps |
 //! |---|---|
 //! | `access_changes.rs` | waiting requests to the users and permissions of now |
-//! | `ask_others.rs` | the monotonic clock right after a standstill, and the lead with who has all of the log |
+//! | `ask_others.rs` | the monotonic clock right after a standstill |
 //! | `clock_watch.rs` | an eye on a wall clock that jumps |
 //! | `disk.rs` | room on the disk for Raft's own writes |
 //! | `fitness.rs` | the lead with a node that can serve |
+//! | `log_start.rs` | queues, index and segments in step with the replicated log start |
 //! | `prefer_leader.rs` | the lead with the node that the operator prefers |
 //! | `registration.rs` | the name servers informed |
 //! | `repair.rs` | the log intact |
@@ -24,6 +25,7 @@ pub mod clock_watch;
 pub mod disk;
 pub mod drain;
 pub mod fitness;
+pub mod log_start;
 mod needed;
 pub mod prefer_leader;
 pub mod registration;

@@ -1,20 +1,29 @@
-//! Old segments go: after their time at their hour, or when the disk fills.
+//! Retention: decides when old segments are deleted, by age or because a disk fills up.
+//!
+//! The group has one log start, which only the leader advances, through the log. Any node may ask it to, so the fullest disk bounds
+//! what the whole group retains. `log_start.rs` deletes what lies below the start.
+//!
+//! A node deletes above the start in one case only: it has no room to append, and the leader reports that it cannot commit. The new
+//! start could then be stuck behind entries that a majority has no room for. A node that is cut off deletes nothing.
 
 use std::io;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use raft::ChangeError;
-use store::{CommitlogOffset, LogReader, SegmentInfo};
+use bytes::Bytes;
+use raft::{ChangeError, NodeId, node_name};
+use serde_json::json;
+use store::{CommitlogOffset, LogReader, SegmentInfo, codec};
 use tracing::{info, warn};
 
-use crate::housekeeping::ask_others::ask_others;
 use crate::housekeeping::disk::used_percent;
+use crate::housekeeping::log_start;
 use crate::housekeeping::needed::{Need, needs_below};
-use crate::housekeeping::write_out::trim;
 use crate::node::Node;
 use crate::node::local_time;
-use crate::node::others::Others;
+use crate::node::peer_call::{DeletionCause, DeletionRequest, DeletionResponse, PeerRequest, PeerResponse};
+use crate::node::who_answers::{LEADER_WITHIN, Verdict, who_answers};
 use crate::timer;
 
 /// Above this use of the disk, in percent, segments go whatever their age. Source: RocketMQ
@@ -22,6 +31,8 @@ use crate::timer;
 const FORCED_PERCENT: u64 = 85;
 /// Segments that stay whatever happens: the one being written and the one before it.
 const SEGMENTS_MIN: usize = 2;
+/// How long a node waits for the leader's decision. Longer than the leader waits for its commit.
+const DECISION_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Which segments go, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,51 +53,154 @@ pub enum ExpireError {
     NotKnown(#[from] io::Error),
     #[error(transparent)]
     NotPurged(#[from] ChangeError),
+    #[error("no leader is available, and only the leader can advance the log start")]
+    NoLeader,
+    #[error("failed to advance the log start: {0}")]
+    NotAdvanced(String),
 }
 
-/// Lets old segments go on this node, and returns how many bytes it freed. `now` ignores the hour of the day.
+/// Runs one round of retention for this node's disk. `by_operator` ignores the hour of the day.
 ///
 /// # Errors
 /// As [`ExpireError`] says.
-pub async fn expire(node: &Node, now: bool) -> Result<u64, ExpireError> {
+pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
     let storage = node.live().storage.clone();
     let space = node.platform.disk.space(&storage.root)?;
-    let hour = local_time::hour(node.now_ms());
-    let is_hour = now || storage.delete_when_hours.contains(&hour);
-    let mut expiry =
-        expiry(used_percent(space), is_hour, storage.disk_used_percent_max, storage.clean_forcibly);
-    // Who asks for it by hand has looked at the clock.
-    if expiry == Expiry::Old && !now && node.clock_jumped_ms.load(Ordering::Relaxed) != 0 {
-        expiry = Expiry::Nothing;
-    }
-    let segments = node.group.log.segments();
-    let old_before_ms = node.now_ms().saturating_sub(storage.file_reserved_hours * 3_600_000);
-    let log = node.group.log.clone();
-    let now_ms = node.now_ms();
-    // Reads the disk, possibly a lot of it.
-    let bound = node.platform.tasks.off_thread(move || {
-        Ok(purge_bound(expiry, &segments, |segment| age(&log, segment, old_before_ms, now_ms)))
-    });
-    let bound = bound.await?;
-    let needs = bound.map_or_else(|| Ok(Vec::new()), |bound| needs_below(node, bound))?;
-    let kept = bound.map(|bound| needs.iter().map(|need| need.from).fold(bound, CommitlogOffset::min));
+    let is_hour = by_operator || storage.delete_when_hours.contains(&local_time::hour(node.now_ms()));
+    let expiry = expiry(used_percent(space), is_hour, storage.disk_used_percent_max, storage.clean_forcibly);
+    let cause = match expiry {
+        Expiry::Forced => DeletionCause::DiskPressure,
+        _ if by_operator => DeletionCause::Operator,
+        _ => DeletionCause::Age,
+    };
+    let wanted = match expiry {
+        Expiry::Nothing => None,
+        _ => expired_bound(node, cause).await?,
+    };
+    let wanted = wanted.unwrap_or_default();
+    let (unpinned, needs) = unpinned_bound(node, wanted)?;
     tell(node, needs);
-    let Some(bound) = kept else { return Ok(0) };
+    if !node.group.has_log_start() {
+        return Ok(log_start::purge(node, unpinned).await?);
+    }
+    // The operator asks for the group, whatever this node's own copy of the log looks like.
+    let before = if cause == DeletionCause::Operator { u64::MAX } else { wanted.0 };
+    // A node with a full disk may be unable to append the entry with the latest start, so it always asks.
+    let is_full = node.group.is_disk_full();
+    if before <= node.group.log_start().0 && !is_full {
+        return Ok(());
+    }
+    let response = request_deletion(node, DeletionRequest { before, cause }).await?;
+    let start = if is_full { CommitlogOffset(response.log_start) } else { node.group.log_start() };
+    log_start::purge(node, start).await?;
+    match response.stalled {
+        Some(reason) if node.group.log.room_left().is_some() && unpinned > node.group.log.ends().min => {
+            warn!(
+                reason,
+                "no room to append, and the group cannot commit; dropping segments ahead of the log start"
+            );
+            Ok(log_start::purge(node, unpinned).await?)
+        }
+        Some(reason) => Err(ExpireError::NotAdvanced(reason)),
+        None => Ok(()),
+    }
+}
+
+/// Sends `request` to the leader, which may be this node.
+async fn request_deletion(node: &Node, request: DeletionRequest) -> Result<DeletionResponse, ExpireError> {
+    let failed = |error: &dyn std::fmt::Display| ExpireError::NotAdvanced(error.to_string());
+    let leader = match who_answers(&node.group, LEADER_WITHIN).await {
+        Verdict::Here => return decide(node, node.group.node_id(), request).await,
+        Verdict::There(leader) => leader.node,
+        Verdict::Nobody => return Err(ExpireError::NoLeader),
+    };
+    let request = codec::encode(&PeerRequest::DeleteSegments(request)).map_err(|error| failed(&error))?;
+    let response = node.group.raft.call_peer(leader, Bytes::from(request), DECISION_TIMEOUT).await;
+    match codec::decode(&response.map_err(|error| failed(&error))?).map_err(|error| failed(&error))? {
+        PeerResponse::SegmentsDeleted(response) => Ok(response),
+        PeerResponse::NotLeader => Err(ExpireError::NoLeader),
+        PeerResponse::Failed(reason) => Err(failed(&reason)),
+        other => Err(failed(&format!("unexpected response {other:?}"))),
+    }
+}
+
+/// Answers a follower's request to advance the log start.
+pub async fn answer_peer(node: &Node, from: NodeId, request: DeletionRequest) -> PeerResponse {
+    match decide(node, from, request).await {
+        Ok(response) => PeerResponse::SegmentsDeleted(response),
+        Err(ExpireError::NoLeader) => PeerResponse::NotLeader,
+        Err(error) => PeerResponse::Failed(error.to_string()),
+    }
+}
+
+/// Advances the log start as far as `request` asks and the leader's own clock, configuration and pins allow.
+async fn decide(
+    node: &Node,
+    from: NodeId,
+    request: DeletionRequest,
+) -> Result<DeletionResponse, ExpireError> {
+    let respond = |stalled| DeletionResponse { log_start: node.group.log_start().0, stalled };
+    who_answers(&node.group, LEADER_WITHIN).await;
+    let Some(term) = node.group.serving_term() else {
+        if !node.group.views.borrow().is_leader() {
+            return Err(ExpireError::NoLeader);
+        }
+        return Ok(respond(Some("a majority has not confirmed the leader".to_owned())));
+    };
+    let (cause, allowed) = match request.cause {
+        DeletionCause::DiskPressure if node.live().storage.clean_forcibly => {
+            let segments = node.group.log.segments();
+            (request.cause, segments.iter().nth_back(SEGMENTS_MIN - 1).map(|segment| segment.base))
+        }
+        DeletionCause::Operator => (request.cause, expired_bound(node, request.cause).await?),
+        _ => (DeletionCause::Age, expired_bound(node, DeletionCause::Age).await?),
+    };
+    let (start, _) = unpinned_bound(node, allowed.unwrap_or_default().min(CommitlogOffset(request.before)))?;
+    if start <= node.group.log_start() {
+        return Ok(respond(None));
+    }
+    if let Err(error) = log_start::commit(node, term, start).await {
+        return Ok(respond(Some(error.to_string())));
+    }
+    let from = node_name(from);
+    let why = match cause {
+        DeletionCause::Age => "they are older than fileReservedTime".to_owned(),
+        DeletionCause::Operator => format!("deleteExpiredCommitLog was run at {from}"),
+        DeletionCause::DiskPressure => format!("the disk of {from} is more than {FORCED_PERCENT} % full"),
+    };
+    info!(log_start = start.0, why, "advanced the log start");
+    let text = format!("deleted the segments below commitlog offset {} on all nodes: {why}", start.0);
+    node.events.note("retention", text, json!({"logStart": start.0, "requestedBy": from}));
+    Ok(respond(None))
+}
+
+/// The offset below which this node's segments may go for `cause`, pins aside.
+async fn expired_bound(node: &Node, cause: DeletionCause) -> io::Result<Option<CommitlogOffset>> {
+    let expiry = match cause {
+        DeletionCause::DiskPressure => Expiry::Forced,
+        // An operator who asks has checked the clock.
+        DeletionCause::Age if node.clock_jumped_ms.load(Ordering::Relaxed) != 0 => return Ok(None),
+        DeletionCause::Age | DeletionCause::Operator => Expiry::Old,
+    };
+    let (log, now_ms) = (node.group.log.clone(), node.now_ms());
+    let old_before_ms = now_ms.saturating_sub(node.live().storage.file_reserved_hours * 3_600_000);
+    // Reads the disk, possibly a lot of it.
+    let bound =
+        move || Ok(purge_bound(expiry, &log.segments(), |segment| age(&log, segment, old_before_ms, now_ms)));
+    node.platform.tasks.off_thread(bound).await
+}
+
+/// Lowers `wanted` to the last segment boundary below which nothing is pinned. Also returns the pins.
+fn unpinned_bound(node: &Node, wanted: CommitlogOffset) -> io::Result<(CommitlogOffset, Vec<Need>)> {
+    // The pins of entries that are not applied yet are unknown.
+    let wanted = wanted.min(node.group.applied_end());
+    if wanted.0 == 0 {
+        return Ok((wanted, Vec::new()));
+    }
+    let needs = needs_below(node, wanted)?;
+    let bound = needs.iter().map(|need| need.from).fold(wanted, CommitlogOffset::min);
     let bound = timer::keep::purge_bound(node, bound)?;
-    let before = node.group.log.ends().min;
-    let alone = now || expiry == Expiry::Forced;
-    if alone {
-        // Who still has what goes now is to lead.
-        ask_others(node).await;
-        node.own::<Others>().drops_alone(bound, now);
-    }
-    let min = node.group.raft.purge_before(bound).await?;
-    let freed = min.0.saturating_sub(before.0);
-    if freed > 0 {
-        info!(freed_bytes = freed, commitlog_min = min.0, ?expiry, "old segments dropped");
-        trim(node, min).await;
-    }
-    Ok(freed)
+    Ok((CommitlogOffset(bound.0 - bound.0 % node.group.log.segment_bytes()), needs))
 }
 
 /// Logs what old segments are kept for, where that has changed, and keeps it for the alarms.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platform::watch;
-use store::CommitlogOffset;
 use tracing::{error, info, warn};
 
 use crate::node::Node;
@@ -64,33 +63,5 @@ pub async fn flush(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
             warn!(%error, "consume queues and key index not flushed; the next start reads them from the log");
         }
         due = began + (node.monotonic().saturating_sub(began) * FLUSH_PAUSE_FACTOR).min(FLUSH_PAUSE_MAX);
-    }
-}
-
-/// Consume queues and key index begin where the log does. A purge that was asked for may come much later, when no
-/// follower is being sent any more what is to go, so it is watched for.
-pub async fn follow_the_beginning(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
-    let mut views = node.group.raft.views();
-    let mut shutdown = shutdown;
-    let mut trimmed = None;
-    loop {
-        let purged = views.borrow_and_update().purged_index;
-        if trimmed != Some(purged) {
-            trimmed = Some(purged);
-            trim(&node, node.group.log.ends().min).await;
-        }
-        tokio::select! {
-            biased;
-            changed = views.changed() => if changed.is_err() { return },
-            _ = shutdown.wait_for(|stop| *stop) => return,
-        }
-    }
-}
-
-pub async fn trim(node: &Node, min: CommitlogOffset) {
-    let (queues, index) = (Arc::clone(&node.group.queues), Arc::clone(&node.group.index));
-    let trimmed = move || queues.trim_below(min).and_then(|()| index.trim_below(min));
-    if let Err(error) = node.platform.tasks.off_thread(trimmed).await {
-        warn!(%error, commitlog_min = min.0, "consume queues and key index not trimmed to where the log begins");
     }
 }

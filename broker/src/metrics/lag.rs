@@ -75,11 +75,12 @@ pub(super) fn of_all(node: &Node) -> Vec<Lag> {
         for (queue_id, offset) in queues {
             let Some((min, max)) = ends.get(&(topic.to_owned(), *queue_id)).copied() else { continue };
             let offset = node.group.offsets.get(term, group, topic, *queue_id).unwrap_or(*offset);
+            // Deleted messages are not lag.
+            let offset = offset.max(min);
             if offset >= max {
                 continue;
             }
             let mut age_ms = |first: i64, which: First| {
-                let first = first.max(min);
                 let read = || store_time_at(node, topic, *queue_id, first);
                 let time = looks.time((key.clone(), *queue_id, which), first, read);
                 time.map(|time| now_ms.saturating_sub(time).max(0))

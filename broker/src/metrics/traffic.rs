@@ -10,13 +10,23 @@ use web::metrics::Families;
 use super::lag;
 use super::words::word;
 use crate::node::Node;
+use crate::node::deleted_unread::DeletedUnread;
 use crate::stats::name as stat;
 
 pub(super) fn tell(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     topics(node, out)?;
     got(node, out)?;
     creates(node, out)?;
+    deleted_unread(node, out)?;
     if node.group.is_ready() { waiting(node, out) } else { Ok(()) }
+}
+
+/// Every node counts the same deletions, so that the count survives a change of leader.
+fn deleted_unread(node: &Node, out: &mut Families<'_>) -> fmt::Result {
+    let totals = node.own::<DeletedUnread>().totals();
+    let rows = totals.iter().map(|(of, count)| (group_labels(&of.topic, &of.group), *count));
+    let help = "Messages that retention deleted before the group had read them.";
+    out.counters("rocketmq_consumer_deleted_unread_messages", help, rows)
 }
 
 fn topics(node: &Node, out: &mut Families<'_>) -> fmt::Result {

@@ -16,7 +16,9 @@ use crate::node::offset_buffer::OffsetBuffer;
 use crate::node::submit::{self, SubmitError, Ticket};
 use crate::node::verified::Verified;
 use crate::state::room::Room;
-use crate::state::{BYTES_MAX, Change, OffsetRow, Outcome, Pop, SetFilters, SetUser, Tables};
+use crate::state::{
+    BYTES_MAX, Change, LOG_START_SINCE, OffsetRow, Outcome, Pop, SetFilters, SetUser, Tables,
+};
 
 /// How long a change of the tables may take before whoever asked for it is told that the outcome is unknown.
 pub const SUBMIT_WITHIN: Duration = Duration::from_secs(3);
@@ -78,6 +80,22 @@ impl Group {
     pub fn queue_ends(&self, topic: &str, queue_id: i32) -> (i64, i64) {
         let queue = self.queues.get(topic, queue_id as u32);
         queue.map_or((0, 0), |queue| (queue.min().0 as i64, queue.max().0 as i64))
+    }
+
+    /// Whether the group's feature level has a replicated log start.
+    pub fn has_log_start(&self) -> bool {
+        self.views.borrow().group_feature_level >= LOG_START_SINCE
+    }
+
+    /// The commitlog offset below which the group has deleted its messages, as applied here.
+    pub fn log_start(&self) -> CommitlogOffset {
+        self.tables().log_start()
+    }
+
+    /// Whether this node's log begins above the log start, so that other nodes may hold messages that it lacks. It must not move
+    /// consumers past them. Retention avoids this state, except in an emergency and below the feature level of the log start.
+    pub fn lacks_retained_messages(&self) -> bool {
+        self.has_log_start() && self.log.ends().min > self.log_start()
     }
 
     /// Whether this node leads and may answer for the group.

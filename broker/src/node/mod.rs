@@ -2,6 +2,7 @@
 
 pub mod clients;
 pub mod confirm;
+pub mod deleted_unread;
 pub mod events;
 pub mod group;
 pub mod growth;

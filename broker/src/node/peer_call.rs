@@ -53,6 +53,36 @@ pub enum PeerRequest {
     Facts,
     /// The called node has the group's second name for some seconds, and registers it with this version.
     TakeSecondName { version: i64 },
+    /// Asks the leader to advance the log start. From feature level 9.
+    DeleteSegments(DeletionRequest),
+}
+
+/// A node's request to advance the log start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletionRequest {
+    /// The commitlog offset to advance it to, at most.
+    pub before: u64,
+    pub cause: DeletionCause,
+}
+
+/// Why a node wants segments deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DeletionCause {
+    /// They have expired.
+    Age,
+    /// An operator wants the expired ones deleted now.
+    Operator,
+    /// Its disk is nearly full: their age does not matter.
+    DiskPressure,
+}
+
+/// The leader's response to a [`DeletionRequest`].
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletionResponse {
+    /// The committed log start.
+    pub log_start: u64,
+    /// Why the leader cannot commit, if it cannot.
+    pub stalled: Option<String>,
 }
 
 impl Record for PeerRequest {
@@ -86,9 +116,11 @@ pub enum PeerResponse {
     Facts {
         /// How long it has run, in milliseconds, by its monotonic clock as the machine has it.
         running_ms: u64,
-        /// Where its log begins.
+        /// Where its log begins. Only builds below feature level 9 read it.
         log_min: u64,
     },
+    /// The response to [`PeerRequest::DeleteSegments`].
+    SegmentsDeleted(DeletionResponse),
 }
 
 impl Record for PeerResponse {
@@ -160,6 +192,25 @@ mod tests {
         let about =
             About { name: "n1".into(), remoting: "127.0.0.1:10912".into(), http: "127.0.0.1:18081".into() };
         golden(&[about], &[]);
+    }
+
+    #[test]
+    fn the_encoding_of_a_deletion_is_stable() {
+        fn body(record: &impl Record) -> Vec<u8> {
+            let mut body = Vec::new();
+            codec::write_body(record, &mut body).unwrap();
+            body
+        }
+        let request = DeletionRequest { before: 7, cause: DeletionCause::DiskPressure };
+        assert_eq!(
+            body(&PeerRequest::DeleteSegments(request)),
+            [&9_u32.to_be_bytes()[..], &7_u64.to_be_bytes(), &2_u32.to_be_bytes()].concat()
+        );
+        let response = DeletionResponse { log_start: 7, stalled: None };
+        assert_eq!(
+            body(&PeerResponse::SegmentsDeleted(response)),
+            [&10_u32.to_be_bytes()[..], &7_u64.to_be_bytes(), &[0]].concat()
+        );
     }
 
     #[test]

@@ -63,6 +63,9 @@ pub async fn look(
     // A message that comes again was wanted once.
     let filter = if queue.topic == wanted.topic { wanted.filter.clone() } else { Filter::All };
     let mut look = look_from(node, &filter, queue, from, count).await?;
+    if look.status == Status::OffsetTooSmall && node.group.lacks_retained_messages() {
+        return Err(PopError::NotProposed("the leader lacks old messages that the group retains".to_owned()));
+    }
     if matches!(look.status, Status::OffsetTooSmall | Status::OffsetOverflowBadly) {
         look = look_from(node, &filter, queue, look.next, count).await?;
     }

@@ -321,7 +321,8 @@ async fn find(
 ) -> Result<(), PopError> {
     if found.count >= wanted.count || found.bytes >= node.live().messages.pull_bytes_max_in_memory {
         let (_, position) = look::position(node, wanted, &queue);
-        found.rest += (node.group.queue_ends(&queue.topic, queue.queue_id).1 - position).max(0);
+        let (min, max) = node.group.queue_ends(&queue.topic, queue.queue_id);
+        found.rest += (max - position.max(min)).max(0);
         return Ok(());
     }
     let Some(claim) = node.own::<Claims>().take(queue, &wanted.topic) else {

@@ -28,7 +28,6 @@ use tracing::warn;
 
 use crate::node::Node;
 use crate::node::confirm::confirm_here;
-use crate::node::others::Others;
 use crate::node::routes::Routes;
 use crate::pull::held::HeldPulls;
 use crate::state::{Change, OffsetRow};
@@ -146,14 +145,10 @@ fn failed(pull: HeldPull, error: &LookError) {
     then(Err(PullError::Failed(error.to_string())));
 }
 
-/// Whether another node, which has older messages than this one, is about to lead.
-pub fn gives_way(node: &Node) -> bool {
-    node.own::<Others>().gives_way(node.group.log.ends().min, node.monotonic())
-}
-
 /// Answers with what was seen, or holds the pull.
 fn settle(node: &Arc<Node>, mut pull: HeldPull, mut look: Look, term: Option<u64>, pass: Pass) {
-    let may_judge = term.is_some() && !(look.status == Status::OffsetTooSmall && gives_way(node));
+    let may_judge =
+        term.is_some() && !(look.status == Status::OffsetTooSmall && node.group.lacks_retained_messages());
     if look.code() == code::PULL_OFFSET_MOVED && !may_judge && !is_planted("stale-leader-read") {
         return (pull.then)(Err(PullError::LeaderMustJudge));
     }

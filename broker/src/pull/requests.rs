@@ -19,14 +19,24 @@ use crate::request::{Answer, Request, refuse, unknown};
 /// How long a node that may not judge an offset looks for the leader.
 const LEADER_WITHIN: Duration = Duration::from_millis(500);
 
-/// A pull that waits for a leader with older messages looks again after this time, and when the lead has gone.
-const GIVES_WAY: Duration = Duration::from_millis(50);
-
 /// Delay of the leader's empty answer to a pull that wanted to wait: its client asks again at once.
 const EMPTY_PAUSE: Duration = Duration::from_millis(200);
 
+/// The detours that a pull has not taken yet. Each has a deadline and is taken once at most, so every pull is answered.
+#[derive(Clone, Copy)]
+struct Detours {
+    /// Asking the client for a subscription that is newer than the known one.
+    client: bool,
+    /// Having the leader judge the pull.
+    leader: bool,
+}
+
 /// Takes one pull.
 pub fn pull(node: &Arc<Node>, request: Request, answer: Answer) {
+    parse_and_serve(node, request, answer, Detours { client: true, leader: true });
+}
+
+fn parse_and_serve(node: &Arc<Node>, request: Request, answer: Answer, detours: Detours) {
     let mut header = match PullRequest::read(&request) {
         Ok(header) => header,
         Err(error) => return answer.send(refuse(&request, code::SYSTEM_ERROR, error.to_string())),
@@ -37,11 +47,10 @@ pub fn pull(node: &Arc<Node>, request: Request, answer: Answer) {
     {
         header.sys_flag &= !sys_flag::COMMIT_OFFSET;
     }
-    serve(node, request, header, answer, true);
+    serve(node, request, header, answer, detours);
 }
 
-/// `may_ask`: the client may be asked for a subscription that is newer than what is known.
-fn serve(node: &Arc<Node>, request: Request, header: PullRequest, answer: Answer, may_ask: bool) {
+fn serve(node: &Arc<Node>, request: Request, header: PullRequest, answer: Answer, detours: Detours) {
     // A pull that waits is held by the node, which must not be held by it.
     let weak = Arc::downgrade(node);
     let flags = header.sys_flag;
@@ -53,14 +62,17 @@ fn serve(node: &Arc<Node>, request: Request, header: PullRequest, answer: Answer
                 told(&request, Pulled { was_held: true, ..pulled }, answer);
             })),
         },
-        Err(error) if weak.upgrade().is_some_and(|node| leader_knows_better(&node, &request, &error)) => {
+        Err(error)
+            if detours.leader
+                && weak.upgrade().is_some_and(|node| leader_knows_better(&node, &request, &error)) =>
+        {
             if let Some(node) = weak.upgrade() {
-                platform::spawn(judge(node, request, flags, answer));
+                platform::spawn(judge(node, request, flags, answer, detours));
             }
         }
-        Err(error) if may_ask && is_not_latest(&error) && can_tell(&request) => {
+        Err(error) if detours.client && is_not_latest(&error) && can_tell(&request) => {
             if let Some(node) = weak.upgrade() {
-                platform::spawn(ask_client(node, request, answer));
+                platform::spawn(ask_client(node, request, answer, detours));
             }
         }
         Err(error) => answer.send(not_pulled(&request, error)),
@@ -99,30 +111,19 @@ fn can_tell(request: &Request) -> bool {
 }
 
 /// The client has a newer subscription than this node was told: it is asked for it, once.
-async fn ask_client(node: Arc<Node>, request: Request, answer: Answer) {
-    let header = match PullRequest::read(&request) {
-        Ok(header) => header,
-        Err(error) => return answer.send(refuse(&request, code::SYSTEM_ERROR, error.to_string())),
-    };
-    if let Some(connection) = request.origin.connection() {
-        subscription::ask(&node, connection, &header.consumer_group).await;
+async fn ask_client(node: Arc<Node>, request: Request, answer: Answer, detours: Detours) {
+    if let Some((connection, group)) = request.origin.connection().zip(request.ext.get("consumerGroup")) {
+        subscription::ask(&node, connection, group).await;
     }
-    serve(&node, request, header, answer, false);
+    parse_and_serve(&node, request, answer, Detours { client: false, ..detours });
 }
 
 /// A node that does not lead would have to move or refuse the consumer: the leader decides.
-async fn judge(node: Arc<Node>, request: Request, flags: i32, answer: Answer) {
+async fn judge(node: Arc<Node>, request: Request, flags: i32, answer: Answer, detours: Detours) {
     // Held at this node, not over there: the leader knows the group by its own clients.
     let there = request.command.clone().with("sysFlag", flags & !sys_flag::SUSPEND);
     match ask_leader(&node, &request.origin, &there, LEADER_WITHIN, |_| true).await {
-        Heard::Here => {
-            if pull::gives_way(&node) {
-                let mut views = node.group.raft.views();
-                // Without another leader by then this node may have to keep the lead.
-                let _ = tokio::time::timeout(GIVES_WAY, views.wait_for(|view| !view.is_leader())).await;
-            }
-            pull(&node, request, answer);
-        }
+        Heard::Here => parse_and_serve(&node, request, answer, Detours { leader: false, ..detours }),
         Heard::Leader(reply) => {
             if reply.code == code::PULL_NOT_FOUND && flags & sys_flag::SUSPEND != 0 {
                 tokio::time::sleep(EMPTY_PAUSE).await;
@@ -178,7 +179,7 @@ fn not_pulled(request: &Command, error: PullError) -> Command {
             refuse(request, code::SYSTEM_BUSY, "too many pulls of old messages wait for the disk")
         }
         PullError::LeaderMustJudge => {
-            refuse(request, code::SYSTEM_BUSY, "only the leader may judge the offset")
+            refuse(request, code::SYSTEM_BUSY, "this node may not judge the offset now; pull again")
         }
         PullError::Failed(reason) => {
             refuse(request, code::SYSTEM_ERROR, format!("store getMessage return null: {reason}"))

@@ -9,6 +9,7 @@ mod ledger;
 mod machine;
 mod paused;
 mod pops;
+mod retention;
 mod skipped;
 mod transactions;
 mod world;

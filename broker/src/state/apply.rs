@@ -238,6 +238,10 @@ impl BrokerApply {
                 self.signals.access_changed.send_modify(|count| *count += 1);
                 outcome_told(&Outcome::Done { changed }, log_index)
             }
+            Effect::AdvanceLogStart(effect) => {
+                let mut tables = self.tables.write().expect("nothing panics while it holds this lock");
+                outcome_told(&Outcome::Done { changed: tables.advance_log_start(*effect) }, log_index)
+            }
             Effect::Change(change) => outcome_told(&self.change(change), log_index),
             _ => self.take_popping(effect, places, log_index),
         }

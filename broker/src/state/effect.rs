@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use store::codec::{self, CodecError, EFFECTS_SINCE, Record};
 
 use super::{
-    Ack, Change, ChangeLease, EndDelayed, GiveBack, HalfEnded, HalvesAsked, Numbered, Pop, Revive,
-    SetFilters, SetPopMode, SetUser, Taken, TimersTaken,
+    Ack, AdvanceLogStart, Change, ChangeLease, EndDelayed, GiveBack, HalfEnded, HalvesAsked, Numbered, Pop,
+    Revive, SetFilters, SetPopMode, SetUser, Taken, TimersTaken,
 };
 
 /// An effect, read.
@@ -40,6 +40,8 @@ pub enum Effect {
     SetFilters(SetFilters),
     /// A user is made, changed or removed.
     SetUser(SetUser),
+    /// Messages below a commitlog offset are deleted.
+    AdvanceLogStart(AdvanceLogStart),
     /// The units that the effect belongs to are sends with these numbers. Changes nothing.
     Taken(Taken),
     /// The effects before it are a change with this number. Changes nothing itself.
@@ -68,6 +70,7 @@ impl Effect {
             Some(SetPopMode::KIND) => codec::decode(record).map(Self::SetPopMode),
             Some(SetFilters::KIND) => codec::decode(record).map(Self::SetFilters),
             Some(SetUser::KIND) => codec::decode(record).map(Self::SetUser),
+            Some(AdvanceLogStart::KIND) => codec::decode(record).map(Self::AdvanceLogStart),
             _ => codec::decode(record).map(Self::Change),
         }
     }

@@ -20,6 +20,7 @@ mod half_effects;
 mod halves;
 mod lock;
 pub mod lock_clock;
+mod log_start;
 mod offsets;
 pub mod old_form;
 mod own_changes;
@@ -49,6 +50,7 @@ pub use filters::{SetFilters, TopicFilter};
 pub use group::GroupConfig;
 pub use half_effects::{End, HalfEnded, HalvesAsked};
 pub use halves::{Half, HalfState, Source};
+pub use log_start::{AdvanceLogStart, LOG_START_SINCE};
 pub use own_changes::{ChangeNumber, Found, Numbered, OpenChange, OwnChanges};
 pub use pop_effect::{
     Ack, ChangeLease, Ended, GiveBack, Held, Pop, PopOfQueue, PopOutcome, PoppedQueue, Revive, SetPopMode,

@@ -10,8 +10,8 @@ use std::io;
 use std::sync::Arc;
 
 use protocol::names;
-use store::Sections;
 use store::codec::{MESSAGING_SINCE, Record};
+use store::{CommitlogOffset, Sections};
 
 use super::begins::Begins;
 use super::delay_progress::{DelayProgress, Misfit};
@@ -23,6 +23,7 @@ use super::groups::Groups;
 use super::half_effects::{HalfEnded, HalvesAsked};
 use super::halves::{Halves, NotOpen, Source};
 use super::lock::QueueLocks;
+use super::log_start::{AdvanceLogStart, LogStart};
 use super::offsets::{Offsets, Resets};
 use super::pops::Pops;
 use super::properties::Properties;
@@ -100,6 +101,7 @@ tables! {
     delayed_gone: DelayedGone,
     given_back: GivenBack,
     users: Users,
+    log_start: LogStart,
 }
 
 /// The tables take in nothing more beyond this size: they are held in memory, and what makes them grow is refused at the
@@ -297,6 +299,16 @@ impl Tables {
     /// A topic was deleted, and its queues ended here: if it comes back, they go on there.
     pub fn note_begins(&mut self, topic: &str, ends: impl IntoIterator<Item = (i32, i64)>) {
         self.begins.note(topic, ends);
+    }
+
+    /// The commitlog offset below which the group has deleted its messages.
+    pub fn log_start(&self) -> CommitlogOffset {
+        self.log_start.offset()
+    }
+
+    /// Returns whether the log start moved.
+    pub fn advance_log_start(&mut self, effect: AdvanceLogStart) -> bool {
+        self.log_start.advance(effect)
     }
 
     /// The topics that `group` has stored offsets on.

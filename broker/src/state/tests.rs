@@ -214,6 +214,7 @@ pub(crate) fn filled() -> Tables {
     let queue = PoppedQueue { group: "CG".into(), topic: "T".into(), queue_id: 1 };
     tables.given_back.note(&queue, Held { offset: 7, pop_ms: 16 });
     tables.set_user(&SetUser { name: "report".into(), user: Some(User::new("report", "secret")) });
+    tables.advance_log_start(AdvanceLogStart { offset: 4_096 });
     tables
 }
 

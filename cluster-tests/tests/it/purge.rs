@@ -1,4 +1,4 @@
-//! A node that was away for longer than the others keep their log.
+//! Deleting old segments: on all nodes alike, and past a node that is away.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use crate::story::{ASK_WITHIN, Story};
 /// Small, since retention drops whole segments, and yet large enough for one message with its properties.
 const SEGMENT_BYTES: u64 = 128 << 10;
 const MESSAGE_BYTES_MAX: u64 = 4 << 10;
-/// How long the lead may take to go to a node that has more.
-const LEADS_WITHIN: Duration = Duration::from_secs(30);
+/// How long a restarted node may take to serve pulls again.
+const AGREE_WITHIN: Duration = Duration::from_secs(30);
 
 fn options(name: &str) -> ClusterOptions {
     ClusterOptions::new(name)
@@ -20,31 +20,37 @@ fn options(name: &str) -> ClusterOptions {
         .with("fileReservedTime", 0)
 }
 
-/// A leader that had dropped its oldest messages moved late consumers past them, though two nodes had them.
+/// The command used to delete at one node only. After a restart that node moved consumers past messages that both others had.
 #[tokio::test]
-async fn a_node_that_drops_messages_alone_leads_nobody_past_them() {
-    let story = Story::begin_with(options("dropped-alone")).await;
-    let old = story.whole().await;
-    let addr = story.cluster.broker_addr(old);
-    let load = story.load_to("a", vec![addr.clone()]);
+async fn deleting_at_one_node_moves_the_min_offset_on_all_nodes() {
+    let mut story = Story::begin_with(options("delete-at-one")).await;
+    let leader = story.whole().await;
+    let [follower, _] = story.followers(leader);
+    let load = story.load_to("a", vec![story.cluster.broker_addr(leader)]);
     load.wait_for_acks(1_500).await;
     load.stop().await;
+    let request = Command::request(RequestCode::DELETE_EXPIRED_COMMITLOG);
+    story.client.ask(&story.cluster.broker_addr(follower), request, ASK_WITHIN).await.unwrap();
+    story.cluster.kill(follower).await.unwrap();
+    story.cluster.start_node(follower).await.unwrap();
+    story
+        .cluster
+        .wait_for("all nodes to have purged the same entries", |view| {
+            let purged = |node| view.status(node).map(|status| status.purged_index);
+            (purged(0)? > 0 && purged(0) == purged(1) && purged(0) == purged(2)).then_some(())
+        })
+        .await;
     let queue = Story::queues().remove(0);
-    eventually("another node to lead", LEADS_WITHIN, async || {
-        let request = Command::request(RequestCode::DELETE_EXPIRED_COMMITLOG);
-        story.client.ask(&addr, request, ASK_WITHIN).await.unwrap();
-        // It may refuse to say.
-        if let Ok(page) = story.client.pull(&addr, &queue, 0, 1, ASK_WITHIN).await {
-            assert!(page.next <= 1, "{page:?}");
+    eventually("all nodes to move a consumer to the same offset", AGREE_WITHIN, async || {
+        let mut starts = Vec::new();
+        for addr in story.cluster.broker_addrs() {
+            let page = story.client.pull(&addr, &queue, 0, 1, ASK_WITHIN).await.ok()?;
+            starts.push((page.min, page.next));
         }
-        story.cluster.view().await.leader().filter(|leader| *leader != old)
+        let (min, _) = starts[0];
+        (min > 1 && starts == [(min, min); 3]).then_some(())
     })
     .await;
-    for node in 0..3 {
-        let page =
-            story.client.pull(&story.cluster.broker_addr(node), &queue, 0, 1, ASK_WITHIN).await.unwrap();
-        assert_eq!((page.min, page.next), (0, 1), "{page:?}");
-    }
 }
 
 #[tokio::test]

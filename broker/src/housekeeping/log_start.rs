@@ -1,0 +1,166 @@
+//! Keeps this node in step with the replicated log start: trims the consume queues and the key index to it, and purges the segments
+//! below it. `retention.rs` decides where the start goes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use platform::watch;
+use raft::{ChangeError, Priority, Proposal, View};
+use store::{CommitlogOffset, codec};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+use crate::node::Node;
+use crate::node::deleted_unread;
+use crate::node::group::SUBMIT_WITHIN;
+use crate::node::submit::{self, SubmitError, Ticket};
+use crate::state::AdvanceLogStart;
+
+/// How soon a failed or incomplete step is retried.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a leader that lacks retained messages has to transfer leadership, before the group gives those messages up.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Serializes trims and purges, which both this file's task and retention start.
+#[derive(Debug, Default)]
+pub struct Deletion {
+    /// The offset that the queues and the index were last trimmed to.
+    trimmed: Mutex<CommitlogOffset>,
+    purging: Mutex<()>,
+}
+
+/// Follows the log start until shutdown.
+pub async fn follow(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
+    // Separate loops, because a purge waits for followers that are still being sent the old entries.
+    let loops = async { tokio::join!(keep_trimmed(&node), keep_purged(&node), keep_start_servable(&node)) };
+    tokio::select! {
+        biased;
+        _ = shutdown.wait_for(|stop| *stop) => {}
+        _ = loops => {}
+    }
+}
+
+/// Proposes a new log start in `term`, and returns once this node's min offsets reflect it.
+///
+/// # Errors
+/// If the proposal was not applied in time.
+pub async fn commit(node: &Node, term: u64, start: CommitlogOffset) -> Result<(), SubmitError> {
+    let effect = codec::encode(&AdvanceLogStart { offset: start.0 });
+    let effect = effect.map_err(|error| SubmitError::Refused(error.to_string()))?;
+    let proposal = Proposal::default().with_effect(effect).with_priority(Priority::Control);
+    submit::submit_effect(&node.group.raft, Ticket::in_term(term), proposal, SUBMIT_WITHIN).await?;
+    trim(node).await;
+    Ok(())
+}
+
+/// Removes this node's segments below `bound`, as far as they are applied and checkpointed.
+///
+/// # Errors
+/// As [`raft::Node::purge_before`].
+pub async fn purge(node: &Node, bound: CommitlogOffset) -> Result<(), ChangeError> {
+    let _purging = node.own::<Deletion>().purging.lock().await;
+    let before = node.group.log.ends().min;
+    if before >= bound {
+        return Ok(());
+    }
+    let min = node.group.raft.purge_before(bound).await?;
+    if min > before {
+        info!(freed_bytes = min.0 - before.0, commitlog_min = min.0, "old segments dropped");
+    }
+    trim(node).await;
+    Ok(())
+}
+
+/// The first offset that this node serves.
+fn first_served(node: &Node) -> CommitlogOffset {
+    node.group.log_start().max(node.group.log.ends().min)
+}
+
+/// Moves the min offset of every queue to the first served message, and reports the unread messages that this removes.
+async fn trim(node: &Node) {
+    let mut trimmed = node.own::<Deletion>().trimmed.lock().await;
+    let start = first_served(node);
+    if *trimmed == start {
+        return;
+    }
+    let (queues, index) = (Arc::clone(&node.group.queues), Arc::clone(&node.group.index));
+    // Copied first: consumers skip ahead as soon as a min offset moves.
+    let tables = node.group.tables().clone();
+    let trimming = node.platform.tasks.off_thread(move || {
+        let before = queues.list();
+        let result = queues.trim_below(start).and_then(|()| index.trim_below(start));
+        Ok((deleted_unread::count(&tables, &before, &queues.list()), result))
+    });
+    let result = trimming.await.and_then(|(lost, result)| {
+        deleted_unread::record(node, &lost);
+        result
+    });
+    match result {
+        Ok(()) => *trimmed = start,
+        Err(error) => {
+            warn!(%error, log_start = start.0, "failed to trim the consume queues and the key index; retrying")
+        }
+    }
+}
+
+async fn keep_trimmed(node: &Node) {
+    let mut views = node.group.raft.views();
+    loop {
+        let start = first_served(node);
+        trim(node).await;
+        deleted_unread::clear_resolved(node, node.monotonic());
+        wait_for_change(&mut views, || first_served(node) != start).await;
+    }
+}
+
+async fn keep_purged(node: &Node) {
+    let mut views = node.group.raft.views();
+    let mut failed_at = None;
+    loop {
+        let start = node.group.log_start();
+        // A pull that finds its message purged trims that queue itself, and the deletion would go uncounted.
+        trim(node).await;
+        if let Err(error) = purge(node, start).await
+            && failed_at.replace(start) != Some(start)
+        {
+            warn!(%error, log_start = start.0, "failed to drop the segments below the log start; retrying");
+        }
+        wait_for_change(&mut views, || node.group.log_start() != start).await;
+    }
+}
+
+/// Raises the log start to this node's first entry, if it lacks retained messages and still leads after [`TRANSFER_TIMEOUT`]: no node
+/// that has them is able to take over, and consumers must not wait for them forever.
+async fn keep_start_servable(node: &Node) {
+    let mut since = None;
+    loop {
+        let (now, first) = (node.monotonic(), node.group.log.ends().min);
+        let term = node.group.serving_term().filter(|_| node.group.lacks_retained_messages());
+        since = term.map(|_| since.unwrap_or(now));
+        let is_alone = node.group.views.borrow().voters.len() == 1;
+        if let Some((term, since)) = term.zip(since)
+            && (is_alone || now.saturating_sub(since) >= TRANSFER_TIMEOUT)
+        {
+            match commit(node, term, first).await {
+                Ok(()) => info!(log_start = first.0, "advanced the log start to the leader's first entry"),
+                Err(error) => {
+                    warn!(%error, "failed to advance the log start to the leader's first entry; retrying")
+                }
+            }
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Returns when `has_changed` holds, or after [`RETRY_INTERVAL`].
+async fn wait_for_change(views: &mut watch::Receiver<View>, has_changed: impl Fn() -> bool) {
+    let changed = async {
+        while !has_changed() {
+            if views.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    };
+    let _ = timeout(RETRY_INTERVAL, changed).await;
+}

@@ -1,0 +1,193 @@
+//! Messages that retention deleted before a consumer group had read them: counted for the event, the metric and the alarm.
+//!
+//! Every node counts for itself when it trims its consume queues, from the replicated consumer offsets. The counts start at zero
+//! with each process.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use serde_json::json;
+use store::QueueInfo;
+use tracing::warn;
+
+use crate::node::Node;
+use crate::state::Tables;
+
+/// An alarm lasts at least this long. A running consumer skips the gap within seconds, before anybody has seen it.
+const ALARM_DURATION_MIN: Duration = Duration::from_secs(300);
+/// The most subscriptions that get an alarm, or an event per deletion, of their own. The others are summed up in one more.
+const LISTED_MAX: usize = 20;
+
+/// A consumer group on a topic.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Subscription {
+    pub group: String,
+    pub topic: String,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Loss {
+    /// Messages since the process started.
+    total: u64,
+    /// Messages since the alarm was raised; 0 while there is no alarm.
+    alarmed: u64,
+    /// Monotonic time of the latest deletion.
+    at: Duration,
+}
+
+/// The losses of each subscription.
+#[derive(Debug, Default)]
+pub struct DeletedUnread(Mutex<BTreeMap<Subscription, Loss>>);
+
+impl DeletedUnread {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Subscription, Loss>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Messages lost per subscription since the process started.
+    pub fn totals(&self) -> Vec<(Subscription, u64)> {
+        self.lock().iter().map(|(subscription, loss)| (subscription.clone(), loss.total)).collect()
+    }
+
+    /// The current alarms, largest loss first.
+    pub fn alarms(&self) -> Vec<String> {
+        let losses = self.lock();
+        let alarmed = losses.iter().filter(|(_, loss)| loss.alarmed > 0);
+        let (listed, others) = largest(alarmed.map(|(subscription, loss)| (subscription, loss.alarmed)));
+        let listed = listed.into_iter().map(|(subscription, count)| describe(subscription, count));
+        listed.chain(describe_others(&others)).collect()
+    }
+}
+
+/// Counts the unread messages that a trim removed. `tables` and `before` date from before the trim, `after` from after it.
+pub fn count(tables: &Tables, before: &[QueueInfo], after: &[QueueInfo]) -> BTreeMap<Subscription, u64> {
+    let old_mins: BTreeMap<_, _> =
+        before.iter().map(|queue| ((&queue.topic, queue.queue_id), queue.min)).collect();
+    let mut removed = BTreeMap::new();
+    for queue in after {
+        let old_min = old_mins.get(&(&queue.topic, queue.queue_id)).filter(|min| **min < queue.min);
+        removed.extend(old_min.map(|min| ((&*queue.topic, queue.queue_id as i32), min.0..queue.min.0)));
+    }
+    let mut lost = BTreeMap::new();
+    for group in tables.groups().map(|group| &group.name) {
+        for topic in tables.topics_consumed_by(group) {
+            let unread = |(queue_id, offset): (i32, i64)| {
+                let removed = removed.get(&(topic, queue_id))?;
+                Some(removed.end.saturating_sub(removed.start.max(u64::try_from(offset).ok()?)))
+            };
+            let count: u64 = tables.consumer_offsets(group, topic).filter_map(unread).sum();
+            if count > 0 {
+                lost.insert(Subscription { group: group.clone(), topic: topic.to_owned() }, count);
+            }
+        }
+    }
+    lost
+}
+
+/// Records the losses of one trim: counts them, raises their alarms, and emits their events.
+pub fn record(node: &Node, lost: &BTreeMap<Subscription, u64>) {
+    let at = node.monotonic();
+    let mut losses = node.own::<DeletedUnread>().lock();
+    for (subscription, count) in lost {
+        let loss = losses.entry(subscription.clone()).or_default();
+        *loss = Loss { total: loss.total + count, alarmed: loss.alarmed + count, at };
+    }
+    drop(losses);
+    let (listed, others) = largest(lost.iter().map(|(subscription, count)| (subscription, *count)));
+    for (subscription, count) in listed {
+        let Subscription { group, topic } = subscription;
+        warn!(consumer_group = group, topic, count, "retention deleted unread messages");
+        let facts = json!({"consumerGroup": group, "topic": topic, "count": count});
+        node.events.note("unread", describe(subscription, count), facts);
+    }
+    if let Some(text) = describe_others(&others) {
+        warn!("{text}");
+        node.events.note("unread", text, json!({"count": others.iter().sum::<u64>()}));
+    }
+}
+
+/// Clears the alarms of groups that have moved past their gap, and forgets groups and topics that were deleted.
+pub fn clear_resolved(node: &Node, now: Duration) {
+    let tables = node.group.tables().clone();
+    node.own::<DeletedUnread>().lock().retain(|Subscription { group, topic }, loss| {
+        let is_behind = |(queue_id, offset)| (0..node.group.queue_ends(topic, queue_id).0).contains(&offset);
+        if loss.alarmed > 0
+            && now.saturating_sub(loss.at) >= ALARM_DURATION_MIN
+            && !tables.consumer_offsets(group, topic).any(is_behind)
+        {
+            loss.alarmed = 0;
+        }
+        tables.group(group).is_some() && tables.topic(topic).is_some()
+    });
+}
+
+/// Splits losses into the [`LISTED_MAX`] largest and the counts of the others.
+fn largest<'a>(
+    losses: impl Iterator<Item = (&'a Subscription, u64)>,
+) -> (Vec<(&'a Subscription, u64)>, Vec<u64>) {
+    let mut listed: Vec<_> = losses.collect();
+    listed.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    let others = listed.drain(LISTED_MAX.min(listed.len())..).map(|(_, count)| count).collect();
+    (listed, others)
+}
+
+fn describe(Subscription { group, topic }: &Subscription, count: u64) -> String {
+    format!("retention deleted {count} messages of topic {topic} that consumer group {group} had not read")
+}
+
+fn describe_others(counts: &[u64]) -> Option<String> {
+    let (count, subscriptions) = (counts.iter().sum::<u64>(), counts.len());
+    (subscriptions > 0).then(|| {
+        format!(
+            "retention deleted {count} unread messages of {subscriptions} more subscriptions; see the metric \
+             rocketmq_consumer_deleted_unread_messages_total"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use store::QueueOffset;
+
+    use super::*;
+    use crate::state::{Change, GroupConfig, OffsetRow};
+
+    #[test]
+    fn only_messages_that_this_trim_removed_ahead_of_a_group_count() {
+        let mut tables = Tables::default();
+        let groups = ["ahead", "inside", "behind"].map(GroupConfig::new).into();
+        tables.apply(&Change::PutGroups { groups, only_new: false, now_ms: 1 });
+        let offsets =
+            [("ahead", 0, 30), ("inside", 0, 25), ("behind", 0, 2), ("behind", 1, 0), ("deleted", 0, 0)];
+        let row = |(group, queue_id, queue_offset): (&str, i32, i64)| OffsetRow {
+            group: group.into(),
+            topic: "T".into(),
+            queue_id,
+            queue_offset,
+        };
+        tables.apply(&Change::StoreOffsets { rows: offsets.map(row).into(), now_ms: 1 });
+        let queue = |queue_id, min| QueueInfo {
+            topic: "T".into(),
+            queue_id,
+            min: QueueOffset(min),
+            max: QueueOffset(99),
+        };
+        let lost = count(&tables, &[queue(0, 10), queue(1, 0)], &[queue(0, 30), queue(1, 4)]);
+        let lost: Vec<_> = lost.iter().map(|(subscription, count)| (&*subscription.group, *count)).collect();
+        assert_eq!(lost, [("behind", 24), ("inside", 5)]);
+    }
+
+    #[test]
+    fn the_number_of_alarms_is_bounded() {
+        let deleted = DeletedUnread::default();
+        for count in 1..=LISTED_MAX as u64 + 2 {
+            let subscription = Subscription { group: format!("G{count}"), topic: "T".into() };
+            deleted.lock().insert(subscription, Loss { alarmed: count, ..Loss::default() });
+        }
+        let alarms = deleted.alarms();
+        assert_eq!(alarms.len(), LISTED_MAX + 1);
+        assert!(alarms[0].contains("22 messages of topic T that consumer group G22"), "{alarms:?}");
+        assert!(alarms[LISTED_MAX].contains("3 unread messages of 2 more"), "{alarms:?}");
+    }
+}

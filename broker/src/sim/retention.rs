@@ -1,0 +1,353 @@
+//! Retention under disk pressure: the group keeps one log start, whichever disks fill up.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use platform::sim::{SimClock, SimNet, SimTasks, Trace};
+use platform::{Platform, RngSource, SeededRng, Tasks};
+use protocol::command::admin::GetConsumeStats;
+use protocol::{Command, RequestCode, ResponseCode};
+use remoting::{Client, ClientConfig};
+use store::CommitlogOffset;
+use store::sim::SimDisk;
+use tokio::time::{Instant, sleep};
+use web::metrics::Format;
+
+use super::clients::{TOPIC, message};
+use super::machine::{End, Machine, SEGMENT_BYTES, WALL_MS, addr, ip};
+use crate::consumer::progress;
+use crate::events::follow::alarms;
+use crate::node::Node;
+use crate::node::deleted_unread::clear_resolved;
+use crate::state::{Change, GroupConfig, OffsetRow, TopicConfig};
+
+const NODES: [u64; 3] = [1, 2, 3];
+const SEED: u64 = 1;
+/// Six of them fill a segment.
+const MESSAGE_BYTES: usize = 10_000;
+/// Messages in the log when a test begins.
+const MESSAGES: i64 = 120;
+/// Simulated time, as are all durations here.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
+
+/// Three brokers with forced deletion enabled, and a client.
+struct Cluster {
+    machines: BTreeMap<u64, Machine>,
+    net: SimNet,
+    client: Client,
+    started: Instant,
+}
+
+impl Cluster {
+    /// Starts the group and stores [`MESSAGES`] messages in queue 0.
+    async fn start() -> Self {
+        super::begin();
+        let rng = SeededRng(SEED);
+        let net = SimNet::new(rng.rng("net"), 2, Trace::default());
+        let platform = Platform {
+            disk: Arc::new(SimDisk::new()),
+            clock: Arc::new(SimClock::at(WALL_MS)),
+            net: Arc::new(net.host(ip(100))),
+            tasks: Tasks::Simulated(SimTasks::new(rng.rng("steps"), 1)),
+            rng: Arc::new(rng),
+        };
+        let client = Client::new(platform, ClientConfig::default(), None);
+        let machines = NODES.map(|id| (id, Machine::new(id, SEED))).into();
+        let mut cluster = Self { machines, net, client, started: Instant::now() };
+        for id in NODES {
+            cluster.start_node(id).await;
+        }
+        cluster.wait_until("the feature level rises", |node| node.group.has_log_start()).await;
+        let properties = [("cleanFileForciblyEnable".to_owned(), "true".to_owned())].into();
+        cluster.submit(Change::SetProperties { properties, now_ms: 1 }).await;
+        cluster
+            .submit(Change::PutTopics {
+                topics: vec![TopicConfig::new(TOPIC, 2, 6)],
+                only_new: false,
+                now_ms: 1,
+            })
+            .await;
+        let groups = ["CG", "slow", "fast"].map(GroupConfig::new).into();
+        cluster.submit(Change::PutGroups { groups, only_new: false, now_ms: 1 }).await;
+        for _ in 0..MESSAGES {
+            assert!(cluster.send().await);
+        }
+        cluster.wait_until("all messages are applied", |node| ends(node).1 == MESSAGES).await;
+        cluster
+    }
+
+    async fn start_node(&mut self, id: u64) {
+        let now_ms = self.started.elapsed().as_millis() as u64;
+        self.machines.get_mut(&id).unwrap().start(3, &self.net, now_ms).await.unwrap();
+    }
+
+    async fn kill(&mut self, id: u64) {
+        self.machines.get_mut(&id).unwrap().end(End::Kill, &self.net, SEED).await.unwrap();
+    }
+
+    async fn stop(mut self) {
+        for id in NODES {
+            self.kill(id).await;
+        }
+    }
+
+    fn node(&self, id: u64) -> &Arc<Node> {
+        &self.machines[&id].running.as_ref().unwrap().node
+    }
+
+    fn running(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.machines.values().filter_map(|machine| Some(&machine.running.as_ref()?.node))
+    }
+
+    /// The leader, then the followers.
+    async fn roles(&self) -> [u64; 3] {
+        let leader = || self.running().find(|node| node.group.is_ready()).map(|node| node.group.node_id());
+        wait("a leader is ready", || leader().is_some()).await;
+        let leader = leader().unwrap();
+        [leader, leader % 3 + 1, (leader + 1) % 3 + 1]
+    }
+
+    async fn wait_until(&self, what: &str, holds: impl Fn(&Node) -> bool) {
+        wait(what, || self.running().all(|node| holds(node))).await;
+    }
+
+    /// Waits until every node has deleted the same messages, and some, and no disk asks for more. Returns the min offset.
+    async fn wait_for_common_start(&self) -> i64 {
+        self.wait_until("all nodes have the same start", |node| {
+            let (start, space) = (node.group.log_start(), node.platform.disk.space("/".as_ref()).unwrap());
+            start.0 > 0
+                && node.group.log.ends().min == start
+                && ends(node) == ends(self.node(1))
+                && crate::housekeeping::disk::used_percent(space) <= 85
+        })
+        .await;
+        ends(self.node(1)).0
+    }
+
+    async fn submit(&self, change: Change) {
+        self.node(self.roles().await[0]).group.submit(change).await.unwrap();
+    }
+
+    /// Shrinks a disk so that it is `percent` full.
+    fn fill(&self, id: u64, percent: u64) {
+        let disk = &self.machines[&id].disk;
+        disk.set_capacity(Some(disk.used_bytes() * 100 / percent));
+    }
+
+    /// Whether the leader acknowledged one more message.
+    async fn send(&self) -> bool {
+        // Paced, so that a node finds out that its next segment does not fit before it needs it.
+        sleep(Duration::from_millis(20)).await;
+        let value = format!("m{}", self.started.elapsed().as_micros());
+        let send = message(&value, "", 0, MESSAGE_BYTES, WALL_MS);
+        let response = self.client.call(&addr(self.roles().await[0]), send, CALL_TIMEOUT).await;
+        response.is_ok_and(|response| response.code == ResponseCode::SUCCESS)
+    }
+
+    /// Pulls queue 0 from offset 0.
+    async fn pull_first(&self, id: u64) -> Command {
+        let pull = Command::request(RequestCode::PULL_MESSAGE)
+            .with("consumerGroup", "CG")
+            .with("topic", TOPIC)
+            .with("queueId", 0)
+            .with("queueOffset", 0)
+            .with("maxMsgNums", 1)
+            .with("sysFlag", 4)
+            .with("commitOffset", 0)
+            .with("suspendTimeoutMillis", 0)
+            .with("subscription", "*")
+            .with("subVersion", 0)
+            .with("expressionType", "TAG");
+        self.client.call(&addr(id), pull, CALL_TIMEOUT).await.expect("a pull is answered at once")
+    }
+
+    async fn assert_every_node_moves_consumers_to(&self, min: i64) {
+        for id in NODES {
+            let response = self.pull_first(id).await;
+            assert_eq!(response.code, ResponseCode::PULL_OFFSET_MOVED, "node {id}: {response:?}");
+            assert_eq!(response.ext.required_i64("nextBeginOffset").unwrap(), min, "node {id}");
+        }
+    }
+}
+
+fn ends(node: &Node) -> (i64, i64) {
+    node.group.queue_ends(TOPIC, 0)
+}
+
+async fn wait(what: &str, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pull_of_a_deleted_message_is_answered_at_once_when_all_disks_fill() {
+    let cluster = Cluster::start().await;
+    let [leader, ..] = cluster.roles().await;
+    NODES.into_iter().for_each(|id| cluster.fill(id, 88));
+    wait("the leader deletes a message", || ends(cluster.node(leader)).0 > 0).await;
+    assert_eq!(cluster.pull_first(leader).await.code, ResponseCode::PULL_OFFSET_MOVED);
+    let min = cluster.wait_for_common_start().await;
+    cluster.assert_every_node_moves_consumers_to(min).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_small_disk_advances_the_start_on_all_nodes_and_a_restart_does_not_move_it() {
+    let mut cluster = Cluster::start().await;
+    let [leader, small, _] = cluster.roles().await;
+    cluster.fill(small, 88);
+    let min = cluster.wait_for_common_start().await;
+    assert!((1..MESSAGES / 4).contains(&min), "deleted {min} messages to free 3 % of one disk");
+    cluster.kill(small).await;
+    cluster.start_node(small).await;
+    while cluster.node(leader).group.hand_over(small, CALL_TIMEOUT).await.is_err() {
+        assert!(cluster.started.elapsed() < WAIT_TIMEOUT, "the restarted node never takes over");
+        sleep(CALL_TIMEOUT).await;
+    }
+    assert_eq!(cluster.roles().await[0], small);
+    cluster.assert_every_node_moves_consumers_to(min).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_cut_off_deletes_nothing() {
+    let cluster = Cluster::start().await;
+    let [leader, isolated, other] = cluster.roles().await;
+    let cut = |is_cut| {
+        for peer in [leader, other] {
+            cluster.net.set_cut(ip(peer), ip(isolated), is_cut);
+            cluster.net.set_cut(ip(isolated), ip(peer), is_cut);
+        }
+    };
+    cut(true);
+    cluster.fill(isolated, 88);
+    sleep(Duration::from_secs(35)).await;
+    assert_eq!(cluster.node(isolated).group.log.ends().min, CommitlogOffset(0));
+    cut(false);
+    cluster.wait_for_common_start().await;
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_too_full_to_append_the_new_start_still_frees_its_disk() {
+    let cluster = Cluster::start().await;
+    let [_, full, _] = cluster.roles().await;
+    cluster.fill(full, 99);
+    let mut sent = MESSAGES;
+    while sent - ends(cluster.node(full)).1 < 3 {
+        assert!(cluster.send().await);
+        sent += 1;
+        assert!(sent < MESSAGES + 30, "the follower had room after all");
+    }
+    cluster.wait_for_common_start().await;
+    assert_eq!(ends(cluster.node(full)).1, sent);
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_whose_followers_are_both_too_full_to_commit_recovers() {
+    let cluster = Cluster::start().await;
+    let [_, one, other] = cluster.roles().await;
+    cluster.fill(one, 99);
+    cluster.fill(other, 99);
+    let mut acknowledged = 0;
+    while cluster.send().await {
+        acknowledged += 1;
+        assert!(acknowledged < 30, "the followers had room after all");
+    }
+    let min = cluster.wait_for_common_start().await;
+    assert!(cluster.send().await);
+    cluster.assert_every_node_moves_consumers_to(min).await;
+    cluster.stop().await;
+}
+
+/// A store from before the start was replicated may begin later than the others.
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_lacks_retained_messages_moves_nobody_past_them() {
+    let cluster = Cluster::start().await;
+    let [short, ..] = cluster.roles().await;
+    cluster.node(short).group.raft.purge_before(CommitlogOffset(4 * SEGMENT_BYTES)).await.unwrap();
+    loop {
+        let response = cluster.pull_first(short).await;
+        assert_ne!(response.code, ResponseCode::PULL_OFFSET_MOVED);
+        if response.code == ResponseCode::SUCCESS {
+            break;
+        }
+        assert!(cluster.started.elapsed() < WAIT_TIMEOUT, "{response:?}");
+    }
+    assert!(cluster.running().all(|node| node.group.log_start().0 == 0));
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_start_rises_to_the_leaders_first_entry_if_no_node_has_more() {
+    let cluster = Cluster::start().await;
+    let [leader, one, other] = cluster.roles().await;
+    for id in [one, other, leader] {
+        cluster.node(id).group.raft.purge_before(CommitlogOffset(4 * SEGMENT_BYTES)).await.unwrap();
+    }
+    let min = cluster.wait_for_common_start().await;
+    cluster.assert_every_node_moves_consumers_to(min).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn deleted_unread_messages_are_reported_and_no_longer_count_as_lag() {
+    let cluster = Cluster::start().await;
+    let store = |group: &str, queue_offset| {
+        let row = OffsetRow { group: group.into(), topic: TOPIC.into(), queue_id: 0, queue_offset };
+        Change::StoreOffsets { rows: vec![row], now_ms: 1 }
+    };
+    cluster.submit(store("slow", 2)).await;
+    cluster.submit(store("fast", MESSAGES)).await;
+    let [leader, small, _] = cluster.roles().await;
+    cluster.fill(small, 88);
+    let min = cluster.wait_for_common_start().await;
+
+    let node = cluster.node(leader);
+    let unread_alarms = || {
+        let alarms = alarms(node, &node.group.raft.view()).into_iter();
+        alarms.filter(|alarm| alarm.contains("had not read")).collect::<Vec<_>>()
+    };
+    let alarm =
+        format!("retention deleted {} messages of topic T that consumer group slow had not read", min - 2);
+    wait("the alarm is raised", || unread_alarms() == [alarm.as_str()]).await;
+    let mut events = node.events.since(0, usize::MAX);
+    events.retain(|event| event["kind"] == "unread");
+    assert!(
+        events.iter().all(|event| event["consumerGroup"] == "slow" && event["topic"] == TOPIC),
+        "{events:?}"
+    );
+    assert_eq!(events.iter().filter_map(|event| event["count"].as_i64()).sum::<i64>(), min - 2);
+
+    let metrics = crate::metrics::render(node, Format::OpenMetrics);
+    let metric = |name: &str| {
+        let line =
+            metrics.lines().find(|line| line.starts_with(name) && line.contains("consumer_group=\"slow\""));
+        line.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).map(|value| value as i64)
+    };
+    assert_eq!(metric("rocketmq_consumer_deleted_unread_messages_total{"), Some(min - 2));
+    assert_eq!(metric("rocketmq_consumer_lag_messages{"), Some(MESSAGES - min));
+    assert_eq!(metric("rocketmq_consumer_ready_messages{"), Some(MESSAGES - min));
+    let stats = progress::of_group(
+        node,
+        &GetConsumeStats { consumer_group: "slow".into(), topic: None, topic_list: None },
+    );
+    let lag: i64 = stats.offset_table.values().map(|queue| queue.broker_offset - queue.consumer_offset).sum();
+    assert_eq!(lag, MESSAGES - min);
+
+    let later = node.monotonic() + Duration::from_hours(1);
+    clear_resolved(node, later);
+    assert_eq!(unread_alarms(), [alarm.as_str()], "the group is still behind the gap");
+    cluster.submit(store("slow", min)).await;
+    clear_resolved(node, node.monotonic());
+    assert_eq!(unread_alarms(), [alarm.as_str()], "nobody has had time to see it");
+    clear_resolved(node, later);
+    assert_eq!(unread_alarms(), [""; 0]);
+    cluster.stop().await;
+}
