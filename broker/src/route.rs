@@ -119,7 +119,10 @@ pub fn route(request_code: i32) -> Option<Route> {
             let needs = &[Need(Topic, &[Sub, Update]), Need(Group, &[Sub, Update])];
             Route { names_client: true, ..leader(Once, needs, later!(consumer::requests::update_offset)) }
         }
-        code::GET_MAX_OFFSET => leader(Again, GETS_TOPIC, now!(consumer::requests::max_offset)),
+        // Unlike in RocketMQ, `Pub` is enough: Java producers probe brokers with it, and every send result shows the offset anyway.
+        code::GET_MAX_OFFSET => {
+            leader(Again, &[Need(Topic, &[Get, Pub])], now!(consumer::requests::max_offset))
+        }
         code::GET_MIN_OFFSET => leader(Again, GETS_TOPIC, now!(consumer::requests::min_offset)),
         code::SEARCH_OFFSET_BY_TIMESTAMP => {
             reading(leader(Again, GETS_TOPIC, now!(consumer::requests::search_by_time)))

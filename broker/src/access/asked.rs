@@ -40,6 +40,12 @@ impl Asked {
             None => Self { actions, kind: Kind::Topic, name: Some(topic.to_owned()) },
         }
     }
+
+    /// One of `actions` on a consumer group, which may be given as its retry topic.
+    pub fn of_group(group: &str, actions: &'static [Action]) -> Self {
+        let group = names::group_of_retry_topic(group).unwrap_or(group);
+        Self { actions, kind: Kind::Group, name: Some(group.to_owned()) }
+    }
 }
 
 impl fmt::Display for Asked {
@@ -68,10 +74,9 @@ pub fn asked(needs: Needs, request: &Command, cluster: &str) -> Result<Option<Ve
     let mut asked = Vec::new();
     for Need(resource, actions) in needs {
         let one = |kind, name: Option<&str>| Asked { actions, kind, name: name.map(str::to_owned) };
-        let group = |name: &String| one(Kind::Group, Some(names::group_of_retry_topic(name).unwrap_or(name)));
         match resource {
             Resource::Topic => asked.extend(named.topics.iter().map(|name| Asked::of_topic(name, actions))),
-            Resource::Group => asked.extend(named.groups.iter().map(group)),
+            Resource::Group => asked.extend(named.groups.iter().map(|name| Asked::of_group(name, actions))),
             Resource::Topics => asked.push(one(Kind::Topic, None)),
             Resource::Groups => asked.push(one(Kind::Group, None)),
             Resource::Cluster => asked.push(one(Kind::Cluster, Some(cluster))),
@@ -107,6 +112,8 @@ fn named(request: &Command) -> Result<Named, JsonError> {
         code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE | code::SEND_REPLY_MESSAGE_V2 => {
             topics.extend(request.ext.get("b").map(str::to_owned));
         }
+        // Java clients echo the half topic when they answer a check-back. `permit_message` checks the message's own topic.
+        code::END_TRANSACTION => {}
         code::HEART_BEAT => {
             for consumer in HeartbeatData::read(body)?.consumer_data_set {
                 groups.push(consumer.group_name);
@@ -194,6 +201,7 @@ mod tests {
             (PUB, request(code::SEND_MESSAGE_V2).with("b", "%RETRY%g"), Some(vec!["Group:g [Sub]"])),
             (PUB, request(code::SEND_MESSAGE_V2), None),
             (PUB, request(code::END_TRANSACTION), Some(vec![])),
+            (PUB, request(code::END_TRANSACTION).with("topic", names::HALF_TOPIC), Some(vec![])),
             (SUB, pull.clone().with("topic", "T"), Some(vec!["Topic:T [Sub]", "Group:g [Sub]"])),
             (SUB, pull.clone().with("topic", "%RETRY%g"), Some(vec!["Group:g [Sub]"])),
             (SUB, pull.with("topic", "%RETRY%h+T"), Some(vec!["Group:h [Sub]", "Group:g [Sub]"])),

@@ -46,7 +46,7 @@ impl From<Denied> for Refusal {
     }
 }
 
-/// Who asks, if anybody has to say so, and for what.
+/// The user that makes an allowed request; `None` if its code needs no user.
 ///
 /// # Errors
 /// If it is not allowed.
@@ -56,18 +56,18 @@ pub fn judge(
     needs: Needs,
     request: &Command,
     from: IpAddr,
-) -> Result<(Option<Arc<User>>, Vec<Asked>), Denied> {
+) -> Result<Option<Arc<User>>, Denied> {
     if access.authentication_whitelist.contains(&request.code) {
-        return Ok((None, Vec::new()));
+        return Ok(None);
     }
     let user = authenticate(node, request)?;
     if user.is_super || !access.checks_rules(request.code) {
-        return Ok((Some(user), Vec::new()));
+        return Ok(Some(user));
     }
     let asked = asked(needs, request, &node.config.identity.cluster).map_err(|_| Denied::Unreadable)?;
     let asked = asked.ok_or(Denied::Unclear)?;
     asked.iter().try_for_each(|asked| authorize(&user, asked, from))?;
-    Ok((Some(user), asked))
+    Ok(Some(user))
 }
 
 /// The user that signed a request.

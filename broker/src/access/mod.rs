@@ -9,28 +9,29 @@
 //! | `asked.rs` | which resources a request is about |
 //! | `judge.rs` | who asks, and whether it is allowed |
 //! | `policy.rs` | whether the rules of a user allow that |
+//! | `push.rs` | whether a client may receive what the broker sends unasked |
+//! | `audit.rs` | the audit line of an administrative request |
 //! | `report.rs` | who is refused, or would be |
 //! | `users.rs` | how users are made and changed |
 //! | `requests.rs` | the requests for that: codes 3001 to 3010 |
 //! | `named_user.rs` | the user that the configuration names |
 
 pub mod asked;
+mod audit;
 pub mod judge;
 pub mod named_user;
 pub mod policy;
+pub mod push;
 pub mod report;
 pub mod requests;
 pub mod users;
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
-use protocol::RequestCode;
 use protocol::command::send::SendRequest;
-use protocol::message::{self, properties};
-use protocol::names;
+use protocol::message::{self, MessageView, properties};
 use protocol::signature::{ACCESS_KEY, Key};
-use tracing::info;
+use protocol::{Command, RequestCode, names};
 
 use crate::config::AccessMode;
 use crate::node::Node;
@@ -38,8 +39,10 @@ use crate::request::needs::Needs;
 use crate::request::{Guard, Origin, Refusal, Request};
 use crate::state::{Action, User};
 use asked::{Asked, asked};
-use judge::{Denied, authorize, enabled_user, judge, printable};
+use judge::{Denied, authenticate, authorize, enabled_user, judge};
 use report::{Caller, Report};
+
+pub use audit::log_change;
 
 /// Topics in which the broker keeps messages of other topics.
 const WAITING_TOPICS: [&str; 4] =
@@ -50,8 +53,9 @@ const WAITING_TOPICS: [&str; 4] =
 /// # Errors
 /// If not.
 pub fn permit(node: &Arc<Node>, needs: Needs, request: &Request) -> Result<Option<Guard>, Refusal> {
-    let allowed = check(node, needs, request)?.filter(|_| may_wait(request.code));
-    Ok(allowed.map(|(user, asked)| guard(node, user, asked, request.origin.client().ip())))
+    let user = check(node, needs, request)?;
+    let is_guarded = may_wait(request.code) && request.origin.connection().is_some();
+    Ok(is_guarded.then(|| guard(node, needs, request, user)))
 }
 
 /// Permits the sends of one read of a socket. Most have the user and the topic of the one before, and need only their signature checked.
@@ -71,19 +75,15 @@ impl Sends {
         {
             return Ok(());
         }
-        let allowed = check(node, needs, request)?;
-        self.0 = allowed.and_then(|(user, _)| {
+        self.0 = check(node, needs, request)?.and_then(|user| {
             Some((Key::new(&user.password.0), user, request.code, SendRequest::topic_of(request)?.to_owned()))
         });
         Ok(())
     }
 }
 
-/// A user, and what it was allowed.
-type Allowed = (Arc<User>, Vec<Asked>);
-
 /// `None` if the request passes without a user that is allowed to make it.
-fn check(node: &Node, needs: Needs, request: &Request) -> Result<Option<Allowed>, Refusal> {
+fn check(node: &Node, needs: Needs, request: &Request) -> Result<Option<Arc<User>>, Refusal> {
     let live = node.live();
     // Another node has asked this of its own client.
     let Origin::Client(connection) = &request.origin else { return Ok(None) };
@@ -91,7 +91,7 @@ fn check(node: &Node, needs: Needs, request: &Request) -> Result<Option<Allowed>
         return Ok(None);
     }
     match judge(node, &live.access, needs, request, connection.peer().ip()) {
-        Ok((user, asked)) => Ok(user.map(|user| (user, asked))),
+        Ok(user) => Ok(user),
         Err(denied) => {
             let missing = all_denied(node, needs, request, &denied);
             node.own::<Report>().note(node, &Caller::of(request), missing);
@@ -128,30 +128,22 @@ pub fn permit_message(
         return Ok(());
     }
     let view = message::parse(unit).map_err(|_| Denied::Unreadable)?;
-    let real_topic = view.property(properties::REAL_TOPIC).filter(|_| WAITING_TOPICS.contains(&view.topic));
-    let (caller, asked) = (Caller::of(request), Asked::of_topic(real_topic.unwrap_or(view.topic), actions));
+    let (caller, asked) = (Caller::of(request), Asked::of_topic(real_topic(&view), actions));
     let judged = enabled_user(node, caller.user).and_then(|user| {
         authorize(&user, &asked, caller.from.ip()).inspect_err(|denied| {
-            node.own::<Report>().note(node, &caller, vec![(Some(asked.clone()), denied.clone())]);
+            // In `observe` a request with a bad signature gets here too. It must not suggest a rule for that user.
+            if authenticate(node, request).is_ok() {
+                node.own::<Report>().note(node, &caller, vec![(Some(asked.clone()), denied.clone())]);
+            }
         })
     });
     if access.mode == AccessMode::Enforce { Ok(judged?) } else { Ok(()) }
 }
 
-/// Logs who asks for a change that only operators make: once, at the node that the client is connected to.
-pub fn log_change(node: &Node, needs: Needs, request: &Request) {
-    /// Resources that one line names.
-    const NAMED_MAX: usize = 16;
-    let changes = |action: &Action| matches!(action, Action::Create | Action::Update | Action::Delete);
-    if request.origin.connection().is_none() || !needs.iter().any(|need| need.1.iter().all(changes)) {
-        return;
-    }
-    let what = asked(needs, request, &node.config.identity.cluster).ok().flatten().unwrap_or_default();
-    let what = what.iter().take(NAMED_MAX).map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let field = |name| request.ext.get(name).map(printable);
-    let (user, subject) = (field(ACCESS_KEY), field("username").or_else(|| field("subject")));
-    let (client, request) = (request.origin.client(), protocol::code::request_name(request.code));
-    info!(target: "audit", user, %client, request, what, subject, "asked for a change");
+/// The topic whose rules protect a stored message.
+pub fn real_topic<'a>(view: &'a MessageView<'_>) -> &'a str {
+    let real_topic = view.property(properties::REAL_TOPIC).filter(|_| WAITING_TOPICS.contains(&view.topic));
+    real_topic.unwrap_or(view.topic)
 }
 
 fn may_wait(request_code: i32) -> bool {
@@ -164,22 +156,22 @@ fn may_wait(request_code: i32) -> bool {
     )
 }
 
-/// Asks again whether `user` may have `asked`, which has been allowed before.
-fn guard(node: &Arc<Node>, user: Arc<User>, asked: Vec<Asked>, from: IpAddr) -> Guard {
+/// Checks a held request again before it is answered, unless it was allowed for `user` and that user is unchanged.
+fn guard(node: &Arc<Node>, needs: Needs, request: &Request, user: Option<Arc<User>>) -> Guard {
     // A pull that waits is held by the node, which must not be held by it.
     let node = Arc::downgrade(node);
+    let from = request.origin.client().ip();
+    // The code alone decides about an unsigned request, so an open group copies no headers.
+    let is_signed = request.ext.contains(ACCESS_KEY);
+    let command = if is_signed { request.command.clone() } else { Command::request(request.code) };
     Box::new(move || {
         let Some(node) = node.upgrade() else { return Ok(()) };
-        if node.live().access.mode != AccessMode::Enforce {
-            return Ok(());
+        let access = &node.live().access;
+        let is_unchanged =
+            |user: Arc<User>| enabled_user(&node, &user.name).is_ok_and(|now| Arc::ptr_eq(&now, &user));
+        if access.mode == AccessMode::Enforce && !user.is_some_and(is_unchanged) {
+            judge(&node, access, needs, &command, from)?;
         }
-        let now = enabled_user(&node, &user.name)?;
-        if Arc::ptr_eq(&now, &user) {
-            return Ok(());
-        }
-        if now.password != user.password {
-            return Err(Denied::Signature.into());
-        }
-        Ok(asked.iter().try_for_each(|asked| authorize(&now, asked, from))?)
+        Ok(())
     })
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use protocol::command::access::{
     AclInfo, AclRequest, DeleteAcl, ListAcls, ListUsers, PolicyEntryInfo, PolicyInfo, UserInfo, UserRequest,
 };
-use protocol::{ResponseCode as code, json};
+use protocol::{Command, ResponseCode as code, json};
 
 use crate::access::users::{self, PolicyType, UserError, Wanted, has_rules, is_by_super};
 use crate::node::Node;
@@ -117,11 +117,15 @@ pub async fn set_acl(node: Arc<Node>, request: Arc<Request>) -> Answered {
         return Err(Refused::no(code::SYSTEM_ERROR, "The body of acl is null"));
     }
     let acl = AclInfo::read(&request.body)?;
-    let subject = acl.subject.or(AclRequest::read(&request)?.subject);
-    let name = user_of(subject.as_deref())?;
+    let name = user_of(acl_subject(&request, &acl).as_deref())?;
     let rules = rules_of(&acl.policies)?;
     users::set_rules(&node, &request, &name, rules).await?;
     Ok(done(&request).into())
+}
+
+/// The subject whose rules codes 3006 and 3007 set. As in RocketMQ, the body overrides the header.
+pub fn acl_subject(request: &Command, acl: &AclInfo) -> Option<String> {
+    acl.subject.clone().or_else(|| AclRequest::read(request).ok()?.subject)
 }
 
 fn rules_of(policies: &[PolicyInfo]) -> Result<Vec<(PolicyType, Pattern, Rule)>, UserError> {

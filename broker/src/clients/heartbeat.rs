@@ -5,6 +5,7 @@ use protocol::subscription::SubscriptionData;
 use protocol::{Command, RequestCode, names};
 use tracing::{debug, info};
 
+use crate::access::push::may_be_member;
 use crate::node::Node;
 use crate::node::clients::{ClientInfo, ConnectionId, ConsumerBeat};
 use crate::state::{GroupConfig, TopicConfig};
@@ -63,6 +64,7 @@ pub fn take_in(node: &Node, beat: &HeartbeatData, info: &ClientInfo) -> bool {
     {
         let mut clients = node.clients();
         clients.addresses.heard(info.connection, &info.client_id);
+        clients.addresses.signed(info.connection, info.signer.clone(), None);
         for producer in &beat.producer_data_set {
             clients.producers.heartbeat(&producer.group_name, info, now_ms);
         }
@@ -110,8 +112,9 @@ fn notify(node: &Node, group: &str) {
     if !notifies {
         return;
     }
-    let connections = node.clients().consumers.connections(group);
-    for connection in connections.into_iter().filter_map(|id| node.connection(id)) {
+    let members = node.clients().consumers.members(group);
+    let members = members.iter().filter(|member| may_be_member(node, member, group));
+    for connection in members.filter_map(|member| node.connection(member.connection)) {
         let notice =
             Command::request_of_broker(RequestCode::NOTIFY_CONSUMER_IDS_CHANGED).with("consumerGroup", group);
         if let Err(error) = connection.oneway(notice) {
@@ -138,6 +141,21 @@ pub fn unregister(
     if let Some(group) = left {
         info!(group, client = client_id, "consumer left");
         notify(node, group);
+    }
+}
+
+/// Removes the members whose user has lost the right to its group, so that the others take over their queues at once.
+///
+/// A member without a signer may have registered before its user existed. Its next heartbeat decides, or it expires.
+pub fn evict_revoked(node: &Node) {
+    let groups: Vec<_> = node.clients().consumers.names().map(str::to_owned).collect();
+    for group in &groups {
+        let members = node.clients().consumers.members(group);
+        for member in members {
+            if member.signer.is_some() && !may_be_member(node, &member, group) {
+                unregister(node, member.connection, Some(&member.client_id), None, Some(group));
+            }
+        }
     }
 }
 

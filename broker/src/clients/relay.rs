@@ -13,8 +13,10 @@ use remoting::{CallError, Connection};
 use tokio::task::JoinSet;
 use tracing::debug;
 
+use crate::access::{self, push};
 use crate::lookup;
 use crate::node::Node;
+use crate::node::clients::ClientInfo;
 
 /// How long one client may take to answer. Source: RocketMQ `AdminBrokerProcessor.callConsumer`.
 const CLIENT_WITHIN: Duration = Duration::from_secs(10);
@@ -29,6 +31,8 @@ pub enum RelayError {
     NotOnline { group: String, client_id: String },
     #[error("consumer <{group}> <{client_id}> Timeout: {source}")]
     NoAnswer { group: String, client_id: String, source: CallError },
+    #[error("the user of consumer <{client_id}> has no permission to consume from topic {topic}")]
+    NotAllowed { client_id: String, topic: String },
     #[error("msgId is missing")]
     NoMessageId,
     #[error(transparent)]
@@ -42,7 +46,7 @@ pub enum RelayError {
 /// # Errors
 /// `NotOnline`, `NoAnswer`.
 pub async fn ask(node: &Node, group: &str, client_id: &str, asked: Command) -> Result<Command, RelayError> {
-    let connection = client_of(node, group, client_id)?;
+    let (_, connection) = client_of(node, group, client_id)?;
     connection.call(asked, CLIENT_WITHIN).await.map_err(|source| RelayError::NoAnswer {
         group: group.to_owned(),
         client_id: client_id.to_owned(),
@@ -50,13 +54,29 @@ pub async fn ask(node: &Node, group: &str, client_id: &str, asked: Command) -> R
     })
 }
 
-fn client_of(node: &Node, group: &str, client_id: &str) -> Result<Arc<Connection>, RelayError> {
-    let view = node.clients().consumers.view(group);
-    let mut clients = view.into_iter().flat_map(|view| view.clients);
-    let client = clients.find(|client| client.client_id == client_id);
-    client
-        .and_then(|client| node.connection(client.connection))
+/// The member of `group` with that id. One whose user has lost the right to the group counts as offline.
+fn client_of(node: &Node, group: &str, client_id: &str) -> Result<(ClientInfo, Arc<Connection>), RelayError> {
+    let members = node.clients().consumers.members(group);
+    members
+        .into_iter()
+        .filter(|client| client.client_id == client_id && push::may_be_member(node, client, group))
+        .find_map(|client| node.connection(client.connection).map(|connection| (client, connection)))
         .ok_or_else(|| RelayError::NotOnline { group: group.to_owned(), client_id: client_id.to_owned() })
+}
+
+/// Checks that the client may read the stored message `unit`, which an operator wants it to consume.
+///
+/// # Errors
+/// `NotOnline`, `NoMessage`, `NotAllowed`.
+pub fn check_recipient(node: &Node, group: &str, client_id: &str, unit: &[u8]) -> Result<(), RelayError> {
+    let (client, _) = client_of(node, group, client_id)?;
+    let view = protocol::message::parse(unit).map_err(|_| RelayError::NoMessage)?;
+    let topic = access::real_topic(&view);
+    if push::may_consume(node, &client, topic) {
+        Ok(())
+    } else {
+        Err(RelayError::NotAllowed { client_id: client.client_id, topic: topic.to_owned() })
+    }
 }
 
 /// A message that a client is to consume now.
@@ -101,7 +121,9 @@ pub async fn statuses(
     let wanted = asked.client_addr.as_deref().filter(|client| !client.is_empty());
     let mut calls = JoinSet::new();
     for client in view.clients {
-        if wanted.is_some_and(|wanted| wanted != client.client_id) {
+        if wanted.is_some_and(|wanted| wanted != client.client_id)
+            || !push::may_be_member(node, &client, &asked.group)
+        {
             continue;
         }
         let Some(connection) = node.connection(client.connection) else { continue };

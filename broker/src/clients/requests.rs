@@ -12,6 +12,7 @@ use protocol::command::heartbeat::{
     CheckClientConfig, ConsumerList, GetConsumerList, HeartbeatData, IS_SUB_CHANGE, IS_SUPPORT_HEART_BEAT_V2,
 };
 use protocol::command::offset::{ConsumerStatus, ConsumerStatusBody};
+use protocol::signature::{ACCESS_KEY, SECURITY_TOKEN, SIGNATURE};
 use protocol::{Command, ResponseCode as code};
 
 use crate::access;
@@ -39,6 +40,8 @@ pub async fn heartbeat(node: Arc<Node>, request: Arc<Request>) -> Answered {
         addr: connection.peer(),
         language: request.language.name().to_owned(),
         version: request.version,
+        // In every mode, so that pushes continue when the group starts to enforce.
+        signer: access::judge::authenticate(&node, &request).ok(),
     };
     // At once, if it can be: what the client says next may be that it leaves.
     let missing = heartbeat::missing(&node, &beat);
@@ -181,6 +184,7 @@ pub async fn consume_directly(node: Arc<Node>, request: Arc<Request>) -> Answere
     let (group, client_id) = (header.consumer_group, header.client_id.unwrap_or_default());
     let consumed = relay::to_consume(&node, &group, &client_id, header.msg_id.as_deref())?;
     access::permit_message(&node, &request, &[Action::Sub], &consumed.unit)?;
+    relay::check_recipient(&node, &group, &client_id, &consumed.unit)?;
     let asked = relayed(&request)
         .with_body(consumed.unit)
         .with("brokerName", node.group.name())
@@ -189,9 +193,14 @@ pub async fn consume_directly(node: Arc<Node>, request: Arc<Request>) -> Answere
     ask_client(&node, &group, &client_id, asked, &request).await
 }
 
-/// What the client gets: the request's own fields, also those that are not known here.
+/// What the client gets: the request's own fields, also those that are not known here. The operator's signature is removed: it does not
+/// cover the request code, so the client could reuse it for another request.
 fn relayed(request: &Command) -> Command {
-    Command { ext: request.ext.clone(), ..Command::request_of_broker(request.code) }
+    let mut ext = request.ext.clone();
+    for field in [ACCESS_KEY, SECURITY_TOKEN, SIGNATURE] {
+        ext.remove(field);
+    }
+    Command { ext, ..Command::request_of_broker(request.code) }
 }
 
 /// The client's answer goes back as it came, byte for byte.
@@ -213,6 +222,7 @@ impl From<RelayError> for Refused {
     fn from(error: RelayError) -> Self {
         let code = match error {
             RelayError::NoAnswer { .. } => code::CONSUME_MSG_TIMEOUT,
+            RelayError::NotAllowed { .. } => code::NO_PERMISSION,
             RelayError::NotOnline { .. }
             | RelayError::NoMessageId
             | RelayError::BadMessageId(_)

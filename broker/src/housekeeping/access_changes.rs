@@ -6,6 +6,7 @@ use std::time::Duration;
 use platform::watch;
 use tracing::warn;
 
+use crate::clients::heartbeat;
 use crate::config::AccessMode;
 use crate::node::Node;
 use crate::pop::waits::Waits;
@@ -15,7 +16,8 @@ use crate::pull::held::HeldPulls;
 /// How soon waits are ended again: a tool may change users one by one.
 const CHANGES_APART: Duration = Duration::from_millis(200);
 
-/// Ends waiting pulls and pops when users or permissions change: clients ask again at once, and are checked again.
+/// Ends waiting pulls and pops when users or permissions change: clients ask again at once, and are checked again. Consumers that
+/// have lost their right leave their groups.
 pub async fn end_waits(node: Arc<Node>, mut access: watch::Receiver<u64>) {
     while access.changed().await.is_ok() {
         if node.live().access.mode == AccessMode::Enforce {
@@ -23,6 +25,7 @@ pub async fn end_waits(node: Arc<Node>, mut access: watch::Receiver<u64>) {
                 pull::end(&node, held);
             }
             node.own::<Arc<Waits>>().end_all();
+            heartbeat::evict_revoked(&node);
         }
         tokio::time::sleep(CHANGES_APART).await;
     }

@@ -17,6 +17,8 @@ use remoting::{CallError, Connection};
 use tokio::task::JoinSet;
 use tracing::debug;
 
+use crate::access::judge::authenticate;
+use crate::access::push::may_receive_replies;
 use crate::node::Node;
 use crate::node::clients::ConnectionId;
 use crate::request::forward;
@@ -39,7 +41,7 @@ pub enum ReplyError {
     NoAnswer { client_id: String, source: CallError },
 }
 
-/// Remembers the way to a client whose message asks for a reply.
+/// Remembers the way to a client whose message asks for a reply. The send must have been authorized.
 pub fn note_requester(node: &Node, connection: ConnectionId, request: &Command) {
     // A consumer that fails sends what it got to its retry topic, with the properties of the first sender.
     let (topic, sent) = match request.code {
@@ -48,8 +50,11 @@ pub fn note_requester(node: &Node, connection: ConnectionId, request: &Command) 
         _ => return,
     };
     let Some(requester) = request.ext.get(sent).and_then(requester) else { return };
-    if request.ext.get(topic).is_some_and(|topic| names::group_of_retry_topic(topic).is_none()) {
-        node.clients().addresses.gathered(connection, requester);
+    if let Some(topic) = request.ext.get(topic).filter(|topic| names::group_of_retry_topic(topic).is_none()) {
+        let signer = authenticate(node, request).ok();
+        let addresses = &mut node.clients().addresses;
+        addresses.gathered(connection, requester);
+        addresses.signed(connection, signer, Some(topic));
     }
 }
 
@@ -95,7 +100,10 @@ async fn push_to(
 ) -> Result<(), ReplyError> {
     let mut pushes = JoinSet::new();
     for connection in connections.iter().filter_map(|id| node.connection(*id)) {
-        pushes.spawn(platform::of_group(push_on(connection, push.clone())));
+        let requester = node.clients().addresses.requester(connection.id());
+        if may_receive_replies(node, &requester, connection.peer().ip()) {
+            pushes.spawn(platform::of_group(push_on(connection, push.clone())));
+        }
     }
     let mut outcome = Err(ReplyError::NotFound { client_id: client_id.to_owned() });
     while let Some(pushed) = pushes.join_next().await {

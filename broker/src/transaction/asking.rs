@@ -19,7 +19,9 @@ use super::end::{self, EndError};
 use super::question::question;
 use super::record::{self, RecordError};
 use super::schedule::{Patience, Schedule};
+use crate::access::push::may_check_back;
 use crate::node::Node;
+use crate::node::clients::ClientInfo;
 use crate::state::{End, HalfEnded, HalfState, HalvesAsked, Source, TopicConfig};
 use crate::topics::create;
 use crate::transaction::Claims;
@@ -72,7 +74,7 @@ struct Term {
 /// What becomes of a half message whose producer has not ended it in time.
 enum Next {
     /// Somebody of this group is to be asked.
-    Ask { group: String, checks: u32 },
+    Ask { source: Source, checks: u32 },
     /// Nobody is there to be asked.
     Wait,
     /// It ends here.
@@ -166,8 +168,8 @@ impl Term {
         let mut asked = Vec::new();
         for ((half, next), (_, record)) in due.into_iter().zip(records) {
             match (next, record) {
-                (Next::Ask { group, checks }, Ok(record)) => {
-                    let was_asked = self.ask(node, &group, &record, checks + 1);
+                (Next::Ask { source, checks }, Ok(record)) => {
+                    let was_asked = self.ask(node, &source, &record, checks + 1);
                     let left = if was_asked { patience(node).again } else { AGAIN };
                     self.schedule.put(half, now, left);
                     if was_asked {
@@ -206,7 +208,8 @@ impl Term {
     }
 
     /// Asks one client of the group, whose turn it is. Says whether one was reached.
-    fn ask(&mut self, node: &Node, group: &str, record: &Bytes, checks: u32) -> bool {
+    fn ask(&mut self, node: &Node, source: &Source, record: &Bytes, checks: u32) -> bool {
+        let group = &source.group;
         let question = match question(record, node.group.name(), checks) {
             Ok(question) => question,
             Err(error) => {
@@ -214,7 +217,7 @@ impl Term {
                 return false;
             }
         };
-        let clients = node.clients().producers.clients(group);
+        let clients = producers(node, source);
         self.turn = self.turn.wrapping_add(1);
         for at in 0..clients.len() {
             let client = &clients[(self.turn + at) % clients.len()];
@@ -336,8 +339,14 @@ fn next(node: &Node, half: i64) -> Option<Next> {
         return give_up(GivenUp::Old(age_ms / 3_600_000));
     }
     drop(tables);
-    let has_producer = node.clients().producers.has(&source.group);
-    Some(if has_producer { Next::Ask { group: source.group, checks } } else { Next::Wait })
+    Some(if producers(node, &source).is_empty() { Next::Wait } else { Next::Ask { source, checks } })
+}
+
+/// The producers of a half message's group that may be asked about it.
+fn producers(node: &Node, source: &Source) -> Vec<ClientInfo> {
+    let mut clients = node.clients().producers.clients(&source.group);
+    clients.retain(|client| may_check_back(node, client, &source.topic));
+    clients
 }
 
 /// The records of the first of these, as many as fit into one go; at least one.

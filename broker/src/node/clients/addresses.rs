@@ -1,8 +1,10 @@
 //! By which connections a client can be reached that is known by its id only: whoever waits for a reply.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 
 use super::ConnectionId;
+use crate::state::User;
 
 /// A client id that a message names is remembered up to this length; heartbeats have no bound of their own.
 const CLIENT_ID_BYTES_MAX: usize = 1_024;
@@ -19,6 +21,16 @@ struct Known {
     client_id: String,
     /// By a heartbeat; else it is gathered from a message that asks for a reply.
     is_certain: bool,
+    requester: Requester,
+}
+
+/// The facts that decide whether a connection may receive replies.
+#[derive(Clone, Debug, Default)]
+pub struct Requester {
+    /// The user that signed its last heartbeat or request message, as that user was then.
+    pub signer: Option<Arc<User>>,
+    /// The topic of its last request message.
+    pub topic: Option<String>,
 }
 
 /// Where a client is.
@@ -55,8 +67,23 @@ impl Addresses {
             Some(_) => self.closed(connection),
             None => {}
         }
-        self.by_connection.insert(connection, Known { client_id: client_id.to_owned(), is_certain });
+        let known = Known { client_id: client_id.to_owned(), is_certain, requester: Requester::default() };
+        self.by_connection.insert(connection, known);
         self.by_client.entry(client_id.to_owned()).or_default().insert(connection);
+    }
+
+    /// Records who signed a heartbeat on `connection`, or a request message to `topic`.
+    pub fn signed(&mut self, connection: ConnectionId, signer: Option<Arc<User>>, topic: Option<&str>) {
+        let Some(Known { requester, .. }) = self.by_connection.get_mut(&connection) else { return };
+        requester.signer = signer;
+        if let Some(topic) = topic.filter(|topic| topic.len() <= CLIENT_ID_BYTES_MAX) {
+            requester.topic = Some(topic.to_owned());
+        }
+    }
+
+    /// What [`Addresses::signed`] has recorded about `connection`.
+    pub fn requester(&self, connection: ConnectionId) -> Requester {
+        self.by_connection.get(&connection).map(|known| known.requester.clone()).unwrap_or_default()
     }
 
     /// A connection is gone.

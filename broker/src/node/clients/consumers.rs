@@ -159,9 +159,10 @@ impl ConsumerGroups {
         Some(self.groups.get(group)?.members.get(&connection)?.info.client_id.clone())
     }
 
-    /// The connections of the group.
-    pub fn connections(&self, group: &str) -> Vec<ConnectionId> {
-        self.groups.get(group).into_iter().flat_map(|group| group.members.keys().copied()).collect()
+    /// The members of the group, one for each connection.
+    pub fn members(&self, group: &str) -> Vec<ClientInfo> {
+        let members = self.groups.get(group).into_iter().flat_map(|group| group.members.values());
+        members.map(|member| member.info.clone()).collect()
     }
 
     /// What tools are told of the group; `None` if it has no client here.
@@ -233,6 +234,7 @@ mod tests {
             addr: "10.0.0.1:1".parse().unwrap(),
             language: "JAVA".into(),
             version: 479,
+            signer: None,
         }
     }
 

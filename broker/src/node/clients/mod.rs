@@ -10,8 +10,11 @@ mod producers;
 mod pulled;
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
-pub use addresses::Addresses;
+use crate::state::User;
+
+pub use addresses::{Addresses, Requester};
 pub use consumers::{ConsumerBeat, ConsumerGroups};
 pub use producers::ProducerGroups;
 pub use pulled::{Place, PullOffsets};
@@ -30,6 +33,8 @@ pub struct ClientInfo {
     pub language: String,
     /// Its version as RocketMQ numbers them.
     pub version: i32,
+    /// The user that signed its last heartbeat, as that user was then.
+    pub signer: Option<Arc<User>>,
 }
 
 impl ClientInfo {

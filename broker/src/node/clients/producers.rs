@@ -44,11 +44,6 @@ impl ProducerGroups {
         members.filter(|member| member.heard_ms < before_ms).map(|member| member.info.connection).collect()
     }
 
-    /// Whether a group has a client here.
-    pub fn has(&self, group: &str) -> bool {
-        self.groups.contains_key(group)
-    }
-
     /// The clients of a group; empty if it has none.
     pub fn clients(&self, group: &str) -> Vec<ClientInfo> {
         let members = self.groups.get(group).into_iter().flat_map(BTreeMap::values);
@@ -76,6 +71,7 @@ mod tests {
             addr: "10.0.0.1:1".parse().unwrap(),
             language: "JAVA".into(),
             version: 479,
+            signer: None,
         };
         producers.heartbeat("PG", &info(1), 10);
         producers.heartbeat("PG", &info(2), 20);

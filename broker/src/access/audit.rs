@@ -1,0 +1,114 @@
+//! The audit line of an administrative request.
+//!
+//! It is built from the fields that the request's handler reads, so that additional fields cannot make it name something else.
+
+use protocol::command::access::{AclInfo, PolicyEntryInfo, UserInfo};
+use protocol::signature::ACCESS_KEY;
+use protocol::{Command, RequestCode as code};
+use settings::Properties;
+use tracing::info;
+
+use crate::access::asked::asked;
+use crate::access::judge::{authenticate, printable};
+use crate::access::requests::acl_subject;
+use crate::node::Node;
+use crate::request::Request;
+use crate::request::needs::Needs;
+use crate::state::Action;
+
+/// Resources, rules or properties that one line lists.
+const LISTED_MAX: usize = 16;
+
+/// Logs a request for a change that only operators make: once, at the node that the client is connected to.
+///
+/// `user` is present only if that user signed the request. A name without a valid signature is logged as `claimed`.
+pub fn log_change(node: &Node, needs: Needs, request: &Request) {
+    let changes = |action: &Action| matches!(action, Action::Create | Action::Update | Action::Delete);
+    if request.origin.connection().is_none() || !needs.iter().any(|need| need.1.iter().all(changes)) {
+        return;
+    }
+    let user = authenticate(node, request).ok().map(|user| printable(&user.name));
+    let claimed = request.ext.get(ACCESS_KEY).filter(|_| user.is_none()).map(printable);
+    let resources = asked(needs, &with_resource_fields(request), &node.config.identity.cluster);
+    let what = list(resources.ok().flatten().iter().flatten().map(ToString::to_string));
+    let subject = subject(request).as_deref().map(printable);
+    let change = Some(list(details(request))).filter(|change| !change.is_empty());
+    let (client, request) = (request.origin.client(), protocol::code::request_name(request.code));
+    info!(target: "audit", user, claimed, %client, request, what, subject, change, "asked for a change");
+}
+
+/// `request` with only those header fields that name what it changes.
+fn with_resource_fields(request: &Command) -> Command {
+    let fields: &[&str] = match request.code {
+        code::DELETE_SUBSCRIPTIONGROUP => &["groupName"],
+        code::CLONE_GROUP_OFFSET => &["topic", "srcGroup", "destGroup"],
+        code::RESUME_CHECK_HALF_MESSAGE => &[],
+        _ => &["topic", "group"],
+    };
+    let mut reduced = Command::request(request.code).with_body(request.body.clone());
+    for (name, value) in request.ext.iter().filter(|(name, _)| fields.contains(name)) {
+        reduced.ext.insert(name, value);
+    }
+    reduced
+}
+
+/// The user whose account or rules the request changes.
+fn subject(request: &Command) -> Option<String> {
+    match request.code {
+        code::AUTH_CREATE_USER | code::AUTH_UPDATE_USER | code::AUTH_DELETE_USER => {
+            request.ext.get("username").map(str::to_owned)
+        }
+        code::AUTH_CREATE_ACL | code::AUTH_UPDATE_ACL => {
+            acl_subject(request, &AclInfo::read(&request.body).ok()?)
+        }
+        code::AUTH_DELETE_ACL => request.ext.get("subject").map(str::to_owned),
+        _ => None,
+    }
+}
+
+/// The new values, without passwords or anything else that may be secret.
+fn details(request: &Command) -> Vec<String> {
+    let field = |name| request.ext.get(name).filter(|value| !value.trim().is_empty()).map(str::to_owned);
+    match request.code {
+        code::AUTH_CREATE_USER | code::AUTH_UPDATE_USER => {
+            let Ok(user) = UserInfo::read(&request.body) else { return Vec::new() };
+            let password = user.password.filter(|password| !password.trim().is_empty());
+            let password = password.map(|_| "password".to_owned());
+            [password, user.user_type, user.user_status].into_iter().flatten().collect()
+        }
+        code::AUTH_CREATE_ACL | code::AUTH_UPDATE_ACL => {
+            let policies = AclInfo::read(&request.body).unwrap_or_default().policies;
+            policies.iter().flat_map(|policy| &policy.entries).map(rule_text).collect()
+        }
+        code::AUTH_DELETE_ACL => vec![field("resource").unwrap_or_else(|| "all rules".to_owned())],
+        code::RESUME_CHECK_HALF_MESSAGE => field("msgId").into_iter().collect(),
+        code::UPDATE_BROKER_CONFIG => {
+            let Ok(properties) = Properties::parse(&request.body, "updateBrokerConfig") else {
+                return Vec::new();
+            };
+            let text = |key: &str, value: &str| match key {
+                "accessMode" => format!("{key}={value}"),
+                _ => key.to_owned(),
+            };
+            properties.entries().iter().map(|entry| text(&entry.key, &entry.value)).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn rule_text(rule: &PolicyEntryInfo) -> String {
+    let [decision, resource] =
+        [&rule.decision, &rule.resource].map(|text| text.as_deref().unwrap_or_default());
+    let text = format!("{decision} {} {resource}", rule.actions.join("|"));
+    if rule.source_ips.is_empty() { text } else { format!("{text} from {}", rule.source_ips.join("|")) }
+}
+
+/// The first items, and how many were left out.
+fn list(items: impl IntoIterator<Item = String>) -> String {
+    let mut items = items.into_iter();
+    let listed: Vec<_> = items.by_ref().take(LISTED_MAX).map(|item| printable(&item)).collect();
+    match items.count() {
+        0 => listed.join(", "),
+        more => format!("{} and {more} more", listed.join(", ")),
+    }
+}
