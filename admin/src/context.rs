@@ -1,6 +1,6 @@
 //! What every verb is given: the cluster, and a place to print.
 
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use anyhow::bail;
@@ -10,7 +10,8 @@ use tokio::sync::OnceCell;
 
 use crate::classic;
 use crate::report::Report;
-use crate::tools::{self, Tools};
+use crate::terminal;
+use crate::tools::Tools;
 
 /// The surroundings of one command.
 pub(crate) struct Context {
@@ -40,11 +41,9 @@ impl Context {
         config.call_timeout = timeout;
         config.namesrv_timeout = timeout;
         config.connect_timeout = timeout.min(config.connect_timeout);
-        let Tools { user: credentials, tls } = tools::find(&*config.platform.disk)?;
-        if let Some(tls) = tls {
-            config = config.with_tls(&tls)?;
-        }
-        Ok(Self { config, credentials, output, admin: OnceCell::new() })
+        let tools = Tools::find(&*config.platform.disk)?;
+        config.platform = tools.platform()?;
+        Ok(Self { config, credentials: tools.user, output, admin: OnceCell::new() })
     }
 
     /// Whether the report is for scripts that were written for RocketMQ's own tool.
@@ -177,7 +176,7 @@ impl Context {
 }
 
 fn print_line(text: &str) -> anyhow::Result<()> {
-    match writeln!(std::io::stdout().lock(), "{text}") {
+    match terminal::print_line(text) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Err(ReaderGone.into()),
         other => Ok(other?),
     }

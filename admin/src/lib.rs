@@ -14,6 +14,7 @@ mod file;
 mod flags;
 mod printf;
 mod report;
+mod terminal;
 mod time;
 mod tools;
 mod verb;
@@ -28,6 +29,9 @@ use client::ClientError;
 use client::protocol::names;
 
 use crate::context::ReaderGone;
+use crate::terminal::print_error;
+
+pub use tools::Tools;
 
 /// The name of RocketMQ's own tool: who calls this one so gets its words and columns.
 const CLASSIC: &str = "mqadmin";
@@ -46,14 +50,16 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let program = args.first().map_or(CLASSIC.into(), |name| name.to_string_lossy().into_owned());
     let program = program.rsplit('/').next().unwrap_or(CLASSIC).to_owned();
     if let Some((verb, reason)) = absent::find(&args) {
-        eprintln!("{program}: this verb of RocketMQ has nothing to act on in Trireme: {verb}: {reason}");
+        print_error(&format!(
+            "{program}: this verb of RocketMQ has nothing to act on in Trireme: {verb}: {reason}"
+        ));
         return ExitCode::FAILURE;
     }
     let matches = match cli::command(&program).try_get_matches_from(args) {
         Ok(matches) => matches,
         Err(error) => {
             if let Some(unknown) = unknown_verb(&error) {
-                eprintln!("{program}: no verb {unknown:?}{}", meant(&program, &unknown));
+                print_error(&format!("{program}: no verb {unknown:?}{}", meant(&program, &unknown)));
                 return ExitCode::from(2);
             }
             // Help is not an error: clap knows, prints it to the right place and has the right status.
@@ -69,9 +75,9 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is::<ReaderGone>() => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("{program}: {}", sentence(&error));
+            print_error(&format!("{program}: {}", sentence(&error)));
             if let Some(hint) = hint(&error) {
-                eprintln!("{hint}");
+                print_error(hint);
             }
             ExitCode::FAILURE
         }

@@ -4,8 +4,8 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
-use client::{Credentials, Tls, TlsIdentity};
-use platform::Disk;
+use client::{ClientConfig, Credentials, Tls, TlsIdentity};
+use platform::{Disk, Platform};
 
 use crate::file;
 use crate::yaml::Yaml;
@@ -18,28 +18,39 @@ fn places(variable: impl Fn(&str) -> Option<OsString>) -> Vec<PathBuf> {
     home.into_iter().chain(config.map(|config| config.join("trireme/tools.yml"))).collect()
 }
 
-/// What a file says.
+/// The operator's `tools.yml`, shared by `admin`, `bench` and `chaos attach`.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tools {
+pub struct Tools {
     /// `accessKey` and `secretKey`: who the operator is.
-    pub(crate) user: Option<Credentials>,
+    pub user: Option<Credentials>,
     /// `tls`: whether brokers and name servers are spoken to over TLS; how, say `trustCertPath`, `certPath` and `keyPath`.
-    pub(crate) tls: Option<Tls>,
+    tls: Option<Tls>,
 }
 
-/// What the first file says that there is; nothing if there is none.
-///
-/// # Errors
-/// If a file cannot be read.
-pub(crate) fn find(disk: &dyn Disk) -> anyhow::Result<Tools> {
-    for path in places(|name| std::env::var_os(name).filter(|value| !value.is_empty())) {
-        if !disk.exists(&path) {
-            continue;
+impl Tools {
+    /// Reads the first file that exists. Without one, requests are unsigned and in plain text.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn find(disk: &dyn Disk) -> anyhow::Result<Self> {
+        for path in places(|name| std::env::var_os(name).filter(|value| !value.is_empty())) {
+            if !disk.exists(&path) {
+                continue;
+            }
+            let what = || format!("{} cannot be used", path.display());
+            return read(&file::read(disk, &path)?).with_context(what);
         }
-        let what = || format!("{} cannot be used", path.display());
-        return read(&file::read(disk, &path)?).with_context(what);
+        Ok(Self::default())
     }
-    Ok(Tools::default())
+
+    /// The operating system's platform, whose outgoing connections use TLS if the file asks for it.
+    ///
+    /// # Errors
+    /// If a certificate or key that the file names cannot be used.
+    pub fn platform(&self) -> anyhow::Result<Platform> {
+        let Some(tls) = &self.tls else { return Ok(Platform::os()) };
+        Ok(ClientConfig::new("").with_tls(tls)?.platform)
+    }
 }
 
 fn read(text: &[u8]) -> anyhow::Result<Tools> {

@@ -1,5 +1,7 @@
 //! YAML files of RocketMQ. Each value is the text that stands there: the password 007 is not a number.
 
+use std::fmt;
+
 use anyhow::{Context as _, bail, ensure};
 use yaml_rust2::parser::{Event, Parser};
 use yaml_rust2::scanner::TScalarStyle;
@@ -33,10 +35,10 @@ impl Yaml {
         }
     }
 
-    /// The member of that name, whatever its case.
+    /// The member of that name, whatever its case. Of two the later one counts, as in RocketMQ.
     pub(crate) fn get(&self, name: &str) -> Option<&Self> {
         let Self::Map(members) = self else { return None };
-        members.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+        members.iter().rfind(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value)
     }
 
     /// The text of the member of that name; empty if there is none.
@@ -53,6 +55,32 @@ impl Yaml {
             Some(Self::List(items)) => items,
             Some(one @ Self::Text(text)) if !text.is_empty() => std::slice::from_ref(one),
             _ => &[],
+        }
+    }
+
+    /// Whether it has no text, item or member.
+    pub(crate) fn is_empty(&self) -> bool {
+        match self {
+            Self::Text(text) => text.is_empty(),
+            Self::List(items) => items.is_empty(),
+            Self::Map(members) => members.is_empty(),
+        }
+    }
+}
+
+/// In flow style, on one line.
+impl fmt::Display for Yaml {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Text(text) => f.write_str(text),
+            Self::List(items) => {
+                write!(f, "[{}]", items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+            }
+            Self::Map(members) => {
+                let members: Vec<_> =
+                    members.iter().map(|(name, value)| format!("{name}: {value}")).collect();
+                write!(f, "{{{}}}", members.join(", "))
+            }
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::context::Context;
 use crate::file;
 use crate::printf::printf;
 use crate::report::{Report, Table, plain};
+use crate::terminal::print_error;
 use crate::time;
 use crate::verb::{JavaBool, Verb};
 
@@ -75,7 +76,7 @@ fn to_files(context: &Context, all: &Map<String, Value>) -> anyhow::Result<Strin
     let mut lines = vec![printf(format, ["#Index", "#ClientId", "#Version", "#ConsumerRunningInfoFile"])];
     let (answered, silent): (Vec<_>, Vec<_>) = all.iter().partition(|(_, info)| info["error"].is_null());
     for (client, info) in silent {
-        eprintln!("mqadmin: {client} does not answer: {}", plain(&info["error"]));
+        print_error(&format!("mqadmin: {client} does not answer: {}", plain(&info["error"])));
     }
     for (at, (client, info)) in (1..).zip(&answered) {
         // The client chose its name: it may not lead out of the directory.

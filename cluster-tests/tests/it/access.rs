@@ -1,5 +1,8 @@
 //! Users and what they may do, at every node of a group and over a change of its leader.
 
+mod pushes;
+mod tools;
+
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 

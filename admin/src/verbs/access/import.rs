@@ -1,11 +1,13 @@
 //! `importAcl`: the users of RocketMQ 4, which are in `plain_acl.yml`.
 
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use anyhow::{Context as _, ensure};
-use client::protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo};
-use client::protocol::names;
+use anyhow::Context as _;
+use client::{Admin, Credentials};
 
+use super::plain_acl::{self, Account, PlainAcl};
 use crate::context::{Context, Target};
 use crate::file;
 use crate::report::Report;
@@ -34,37 +36,26 @@ impl Verb for ImportAcl {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let what = || format!("{} cannot be taken over", self.file.display());
         let yaml = Yaml::read(&file::read(context.disk(), &self.file)?).with_context(what)?;
-        let Import { accounts, mut left_out } = read(&yaml).with_context(what)?;
+        let PlainAcl { accounts, mut left_out } = plain_acl::read(&yaml).with_context(what)?;
         let admin = context.admin().await?;
         let nodes = context.nodes(&self.target).await?;
-        let mut lines = Vec::new();
-        for Account { user, acl } in accounts {
-            let name = user.username.clone().unwrap_or_default();
-            let mut is_known = false;
-            for addr in &nodes {
-                // The first node of a group makes it for all.
-                if lines.last() != Some(&line(&user, &acl)) && admin.user_at(addr, &name).await?.is_some() {
-                    is_known = true;
-                    break;
-                }
-                if !self.plan {
-                    admin.create_user_at(addr, &user).await?;
-                    if !acl.policies.is_empty() {
-                        admin.set_acl_at(addr, &acl).await?;
-                    }
-                }
-                if lines.last() != Some(&line(&user, &acl)) {
-                    lines.push(line(&user, &acl));
-                }
-            }
-            if is_known {
-                left_out.push(format!("user {name}: there is one already, which stays as it is"));
+        // All decisions are made before the first change, so that `--plan` prints what the real run does.
+        let accounts = Destination::ask(admin, &nodes).await?.select(
+            accounts,
+            context.credentials().as_ref(),
+            &mut left_out,
+        );
+        if !self.plan {
+            for account in &accounts {
+                create(admin, &nodes, account)
+                    .await
+                    .with_context(|| format!("cannot import user {}", account.name))?;
             }
         }
         let done = if self.plan { "would be taken over" } else { "are taken over" };
-        let mut text = format!("{} users {done}", lines.len());
-        for line in lines {
-            text = format!("{text}\n  {line}");
+        let mut text = format!("{} users {done}", accounts.len());
+        for account in &accounts {
+            text = format!("{text}\n  {}", account.summary());
         }
         if !left_out.is_empty() {
             text = format!("{text}\nNot taken over:\n  {}", left_out.join("\n  "));
@@ -73,186 +64,73 @@ impl Verb for ImportAcl {
     }
 }
 
-fn line(user: &UserInfo, acl: &AclInfo) -> String {
-    let rules = acl.policies.iter().flat_map(|policy| &policy.entries).map(|entry| {
-        let (decision, resource) = (entry.decision.as_deref(), entry.resource.as_deref());
-        format!(
-            "{} {} {}",
-            decision.unwrap_or_default(),
-            entry.actions.join("|"),
-            resource.unwrap_or_default()
-        )
-    });
-    let rules = rules.collect::<Vec<_>>().join(", ");
-    format!(
-        "{} ({}): {rules}",
-        user.username.as_deref().unwrap_or_default(),
-        user.user_type.as_deref().unwrap_or_default()
-    )
-}
-
-struct Account {
-    user: UserInfo,
-    acl: AclInfo,
-}
-
-struct Import {
-    accounts: Vec<Account>,
-    /// What has no place here, a sentence each.
-    left_out: Vec<String>,
-}
-
-fn read(yaml: &Yaml) -> anyhow::Result<Import> {
-    let accounts = yaml.items("accounts");
-    ensure!(!accounts.is_empty(), "it has no accounts");
-    let mut import = Import { accounts: Vec::new(), left_out: Vec::new() };
-    for address in yaml.items("globalWhiteRemoteAddresses") {
-        if let Yaml::Text(address) = address {
-            import
-                .left_out
-                .push(format!("address {address}: clients there needed no user, and need one now"));
+async fn create(admin: &Admin, nodes: &[String], account: &Account) -> anyhow::Result<()> {
+    for addr in nodes {
+        admin.create_user_at(addr, &account.user()).await?;
+        if !account.policies.is_empty() {
+            admin.set_acl_at(addr, &account.acl()).await?;
         }
     }
-    for account in accounts {
-        let name = account.text("accessKey");
-        if name.is_empty() || account.text("secretKey").is_empty() {
-            import.left_out.push(format!("an account without accessKey or secretKey {name:?}"));
-            continue;
+    Ok(())
+}
+
+/// The state of the target brokers that decides which accounts they accept.
+struct Destination {
+    existing: BTreeSet<String>,
+    /// The operator signs as a super user.
+    is_super: bool,
+    /// There is no super user yet, and the operator is on the nodes' machine.
+    may_create_first_super: bool,
+}
+
+impl Destination {
+    async fn ask(admin: &Admin, nodes: &[String]) -> anyhow::Result<Self> {
+        let mut destination =
+            Self { existing: BTreeSet::new(), is_super: true, may_create_first_super: true };
+        for addr in nodes {
+            let users = admin.users_at(addr, "").await?;
+            let has_super = users.iter().any(|user| {
+                user.user_type.as_deref() == Some("Super") && user.user_status.as_deref() != Some("disable")
+            });
+            let is_local = addr.starts_with("localhost:")
+                || addr.parse::<SocketAddr>().is_ok_and(|addr| addr.ip().is_loopback());
+            destination.may_create_first_super &= is_local && !has_super;
+            // Only a super user is shown passwords.
+            destination.is_super &= users.iter().any(|user| user.password.is_some());
+            destination.existing.extend(users.into_iter().filter_map(|user| user.username));
         }
-        if !account.text("whiteRemoteAddress").is_empty() {
-            let address = account.text("whiteRemoteAddress");
-            import
-                .left_out
-                .push(format!("address {address} of {name}: clients there signed nothing, and have to now"));
-        }
-        for members in ["resourcePerms", "namespacePerms"] {
-            if !account.items(members).is_empty() {
-                import.left_out.push(format!("{members} of {name}"));
+        Ok(destination)
+    }
+
+    /// The accounts that can be created, in the order to create them. The others are added to `left_out`.
+    fn select(
+        mut self,
+        mut accounts: Vec<Account>,
+        operator: Option<&Credentials>,
+        left_out: &mut Vec<String>,
+    ) -> Vec<Account> {
+        let is_operator =
+            |account: &Account| operator == Some(&Credentials::new(&account.name, &account.password));
+        // The operator's own account comes first: as a super user it can then create the others.
+        accounts.sort_by_key(|account| !is_operator(account));
+        accounts.retain(|account| {
+            let name = &account.name;
+            if self.existing.contains(name) {
+                left_out.push(format!("user {name}: there is one already, which stays as it is"));
+                return false;
             }
-        }
-        let (policies, unread) = policies(account);
-        import.left_out.extend(
-            unread.into_iter().map(|entry| format!("{entry:?} of {name}: it is not name=PERMISSION")),
-        );
-        let is_super = account.text("admin").eq_ignore_ascii_case("true");
-        import.accounts.push(Account {
-            user: UserInfo {
-                username: Some(name.to_owned()),
-                password: Some(account.text("secretKey").to_owned()),
-                user_type: Some(if is_super { "Super" } else { "Normal" }.to_owned()),
-                user_status: None,
-            },
-            acl: AclInfo { subject: Some(format!("User:{name}")), policies },
+            if !account.is_super || self.is_super {
+                return true;
+            }
+            if std::mem::take(&mut self.may_create_first_super) {
+                self.is_super = is_operator(account);
+                return true;
+            }
+            left_out.push(format!(
+                "user {name}: only a super user can create a super user; name one in tools.yml and import the file again"
+            ));
+            false
         });
-    }
-    Ok(import)
-}
-
-/// What an account may do, and the entries that nobody understands.
-fn policies(account: &Yaml) -> (Vec<PolicyInfo>, Vec<String>) {
-    let (mut custom, mut defaults, mut unread) = (Vec::new(), Vec::new(), Vec::new());
-    for (kind, each, default) in
-        [("Topic", "topicPerms", "defaultTopicPerm"), ("Group", "groupPerms", "defaultGroupPerm")]
-    {
-        for item in account.items(each) {
-            let Yaml::Text(text) = item else { continue };
-            match text.split_once('=') {
-                Some((name, permission)) if !name.trim().is_empty() => {
-                    let resource = format!("{kind}:{}", name.trim());
-                    // In RocketMQ 4 an entry replaces the default. Here the default counts for actions that the entry omits.
-                    let allowed = allowed_by(permission);
-                    let is_wider = allowed_by(account.text(default)).iter().any(|one| !allowed.contains(one));
-                    if is_wider && !allowed.is_empty() {
-                        defaults.push(entry(&resource, "DENY"));
-                    }
-                    custom.push(entry(&resource, permission));
-                }
-                _ => unread.push(text.clone()),
-            }
-        }
-        if !account.text(default).is_empty() {
-            defaults.push(entry(&format!("{kind}:*"), account.text(default)));
-        }
-    }
-    // RocketMQ 4 let everybody write there.
-    let trace = format!("Topic:{}", names::TRACE_TOPIC);
-    if !custom.iter().any(|entry| entry.resource.as_ref() == Some(&trace)) {
-        custom.push(entry(&trace, "PUB"));
-    }
-    let of = |kind: &str, entries| PolicyInfo { entries, policy_type: Some(kind.to_owned()) };
-    let mut policies = vec![of("Custom", custom)];
-    if !defaults.is_empty() {
-        policies.push(of("Default", defaults));
-    }
-    (policies, unread)
-}
-
-/// In RocketMQ 4 the right to consume includes asking for offsets.
-fn allowed_by(permission: &str) -> &'static [&'static str] {
-    let has = |one: &str| permission.split('|').any(|part| part.trim().eq_ignore_ascii_case(one));
-    match (has("PUB"), has("SUB")) {
-        (true, true) => &["Pub", "Sub", "Get"],
-        (true, false) => &["Pub"],
-        (false, true) => &["Sub", "Get"],
-        (false, false) => &[],
-    }
-}
-
-fn entry(resource: &str, permission: &str) -> PolicyEntryInfo {
-    let allowed = allowed_by(permission);
-    let is_allowed = !allowed.is_empty();
-    let actions = if is_allowed { allowed } else { &["All"] };
-    PolicyEntryInfo {
-        actions: actions.iter().map(|action| (*action).to_owned()).collect(),
-        decision: Some(if is_allowed { "Allow" } else { "Deny" }.to_owned()),
-        resource: Some(resource.to_owned()),
-        source_ips: Vec::new(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_default_does_not_widen_a_topics_own_permission() {
-        let text =
-            "accounts: [{accessKey: a, secretKey: b, defaultTopicPerm: SUB, topicPerms: [in=PUB, out=SUB]}]";
-        let Account { user, acl } = &read(&Yaml::read(text.as_bytes()).unwrap()).unwrap().accounts[0];
-        assert!(
-            line(user, acl).ends_with("TRACE_TOPIC, Deny All Topic:in, Allow Sub|Get Topic:*"),
-            "{acl:?}"
-        );
-    }
-
-    #[test]
-    fn what_is_taken_over_and_what_is_not_is_told() {
-        let text = "
-globalWhiteRemoteAddresses: [ 10.10.103.* ]
-accounts:
-- accessKey: RocketMQ
-  secretKey: 12345678
-  whiteRemoteAddress: 192.168.0.*
-  admin: false
-  defaultTopicPerm: DENY
-  defaultGroupPerm: SUB
-  topicPerms: [ topicA=DENY, topicB=PUB|SUB, nonsense ]
-- accessKey: rocketmq2
-  secretKey: 0012
-  admin: true
-";
-        let import = read(&Yaml::read(text.as_bytes()).unwrap()).unwrap();
-        let lines: Vec<_> = import.accounts.iter().map(|one| line(&one.user, &one.acl)).collect();
-        assert_eq!(
-            lines,
-            [
-                "RocketMQ (Normal): Deny All Topic:topicA, Allow Pub|Sub|Get Topic:topicB, \
-                 Allow Pub Topic:RMQ_SYS_TRACE_TOPIC, Deny All Topic:*, Allow Sub|Get Group:*",
-                "rocketmq2 (Super): Allow Pub Topic:RMQ_SYS_TRACE_TOPIC",
-            ]
-        );
-        assert_eq!(import.accounts[1].user.password.as_deref(), Some("0012"));
-        assert_eq!(import.left_out.len(), 3, "{:?}", import.left_out);
-        assert!(read(&Yaml::read(b"a: b").unwrap()).is_err());
+        accounts
     }
 }

@@ -3,6 +3,7 @@
 pub(super) mod acls;
 pub(super) mod import;
 pub(super) mod mode;
+mod plain_acl;
 pub(super) mod report;
 pub(super) mod role;
 pub(super) mod rules;

@@ -8,7 +8,7 @@ use client::Admin;
 use serde_json::json;
 use web::views::{Access, Denial, Refusal};
 
-use super::rules::{Rules, known, merged};
+use super::rules::{Known, Rules, merged, rule_text};
 use crate::context::Context;
 use crate::report::{Report, Table};
 use crate::time;
@@ -98,9 +98,11 @@ fn span_ms(text: &str) -> anyhow::Result<u64> {
     Ok(span.unsigned_abs().as_millis() as u64)
 }
 
-/// Whether a rule about `resource` would allow more than was asked: a client can call its topic `*`, or `a,Cluster:*`.
+/// Whether a rule about `resource` would allow more than was asked: a client can call its topic `*`, or `a,Cluster:*`. The
+/// broker trims the resource of a rule, so a name with blanks would stand for another one too.
 fn is_pattern(denial: &Denial) -> bool {
-    denial.actions != ["List"] && denial.resource.contains(['*', ','])
+    denial.actions != ["List"]
+        && denial.resource.contains(|one: char| matches!(one, '*' | ',') || one.is_whitespace())
 }
 
 fn asks(denial: &Denial) -> String {
@@ -189,7 +191,7 @@ impl Seen {
     }
 }
 
-/// The commands that allow what would be refused. What is allowed already stays so.
+/// The commands that allow what would be refused. What is allowed already stays so, and so does every restriction.
 async fn fixes(context: &Context, nodes: &Nodes, seen: &Seen) -> anyhow::Result<Report> {
     let admin = context.admin().await?;
     let clusters = match nodes.cluster() {
@@ -197,54 +199,72 @@ async fn fixes(context: &Context, nodes: &Nodes, seen: &Seen) -> anyhow::Result<
         None => admin.cluster_info().await?.cluster_addr_table.into_keys().collect(),
     };
     let mut lines = Vec::new();
-    let mut wanted: BTreeMap<&str, Rules> = BTreeMap::new();
+    let mut by_user: BTreeMap<&str, Vec<&Denial>> = BTreeMap::new();
     for denial in &seen.denials {
-        let is_by_rules = denial.reason.contains("has no permission to access");
-        match (denial.actions.first(), is_by_rules) {
-            (_, true) if is_pattern(denial) => lines.push(
-                format!("# {} asks for {}, which is not a valid name", denial.user, denial.resource)
-                    .replace(char::is_control, " "),
-            ),
-            (Some(action), true) => {
-                let rules = wanted.entry(&denial.user).or_default();
-                rules.entry(denial.resource.clone()).or_default().insert(action.clone());
-            }
-            // Its own text stays behind the sign.
-            _ => lines.push(
-                format!(
-                    "# {} at {}: {} It needs a user and its password",
-                    denial.client_id, denial.addr, denial.reason
-                )
-                .replace(char::is_control, " "),
-            ),
+        let Denial { user, addr, client_id, resource, reason, .. } = denial;
+        if denial.actions.is_empty()
+            || !reason.starts_with(&format!("User:{user} has no permission to access"))
+        {
+            lines.push(comment(&format!("{client_id} at {addr}: {reason} It needs a user and its password")));
+        } else if is_pattern(denial) {
+            lines.push(comment(&format!("{user} asks for {resource}, which is not a valid name")));
+        } else {
+            by_user.entry(user).or_default().push(denial);
         }
     }
     for cluster in &clusters {
-        for (user, rules) in &wanted {
-            lines.extend(commands(admin, cluster, user, rules.clone()).await?);
+        for (user, denials) in &by_user {
+            lines.extend(commands(admin, cluster, user, denials).await?);
         }
     }
     lines.dedup();
     Ok(if lines.is_empty() { Report::Silence } else { Report::Done(lines.join("\n")) })
 }
 
-async fn commands(admin: &Admin, cluster: &str, user: &str, rules: Rules) -> anyhow::Result<Vec<String>> {
+/// The commands for one user of one cluster, and a comment for each denial that is deliberate.
+async fn commands(
+    admin: &Admin,
+    cluster: &str,
+    user: &str,
+    denials: &[&Denial],
+) -> anyhow::Result<Vec<String>> {
     let subject = format!("User:{user}");
-    let mut known_rules = Vec::new();
+    let mut known = Known::default();
     for (_, addr) in admin.leaders_of_cluster(cluster).await? {
-        known_rules.extend(known(admin, &addr, &subject).await?);
+        let Some(info) = admin.user_at(&addr, user).await? else {
+            return Ok(vec![comment(&format!("{subject} does not exist in {cluster}, and gets no rules"))]);
+        };
+        if info.user_status.as_deref() == Some("disable") {
+            return Ok(vec![comment(&format!("{subject} is disabled in {cluster}, and gets no rules"))]);
+        }
+        known.read_from(admin, &addr, &subject).await?;
     }
-    let (rules, meant) = merged(rules, &known_rules);
+    let (mut wanted, mut comments) = (Rules::new(), Vec::new());
+    for denial in denials {
+        if let Some(rule) = known.restriction(&denial.resource, &denial.actions) {
+            let (asks, addr, rule) = (asks(denial), &denial.addr, rule_text(rule));
+            comments.push(comment(&format!(
+                "{subject} at {addr} asks for {asks}; its rule \"{rule}\" stays in force"
+            )));
+        } else {
+            wanted.entry(denial.resource.clone()).or_default().extend(denial.actions.first().cloned());
+        }
+    }
+    let (rules, meant) = merged(wanted, &known.custom);
+    for resource in meant.keys() {
+        comments.push(comment(&format!("{subject} has a rule about {resource} that forbids something")));
+    }
     let command = |(resource, actions): (&String, &BTreeSet<String>)| {
         let actions = actions.iter().map(String::as_str).collect::<Vec<_>>().join(",");
         let [cluster, subject, resource] = [cluster, &subject, resource].map(quoted);
         format!("trireme admin createAcl -c {cluster} -s {subject} -r {resource} -a {actions} -d Allow")
     };
-    let meant = meant.keys().map(|resource| {
-        format!("# {subject} has a rule about {resource} that forbids something")
-            .replace(char::is_control, " ")
-    });
-    Ok(rules.iter().map(command).chain(meant).collect())
+    Ok(rules.iter().map(command).chain(comments).collect())
+}
+
+/// A shell comment of one line, whatever a client has put into `text`.
+fn comment(text: &str) -> String {
+    format!("# {}", text.replace(char::is_control, " "))
 }
 
 /// As one word of a shell: clients choose their names.
@@ -270,6 +290,7 @@ mod tests {
             })
         };
         assert!(asks("Pub", "Topic:*") && asks("Sub", "Group:a*") && asks("Pub", "Topic:a,Topic:b"));
+        assert!(asks("Pub", "Topic:secret ") && asks("Pub", "Topic: secret"));
         assert!(!asks("Pub", "Topic:orders") && !asks("List", "Topic:*"));
     }
 

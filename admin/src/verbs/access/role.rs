@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{bail, ensure};
+use anyhow::{Context as _, bail, ensure};
+use client::Admin;
 use client::protocol::names;
 
-use super::rules::{Rules, acl, known, merged};
+use super::rules::{Known, Rules, acl, merged};
 use super::users::done;
 use crate::context::{Context, Target};
 use crate::report::Report;
 use crate::verb::Verb;
+use crate::verbs::walk;
 
 /// Kinds of users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -57,8 +59,15 @@ impl Verb for GrantRole {
         let admin = context.admin().await?;
         let nodes = context.nodes(&self.target).await?;
         for addr in &nodes {
-            let known = known(admin, addr, &self.subject).await?;
-            let (rules, meant) = merged(rules.clone(), &known);
+            let mut rules = rules.clone();
+            if self.role == Role::Consumer {
+                // A consumer answers request messages through this topic.
+                let replies = names::reply_topic(&cluster_of(admin, addr).await?);
+                rules.entry(format!("Topic:{replies}")).or_default().insert("Pub".to_owned());
+            }
+            let mut known = Known::default();
+            known.read_from(admin, addr, &self.subject).await?;
+            let (rules, meant) = merged(rules, &known.custom);
             if let Some(resource) = meant.keys().next() {
                 bail!(
                     "{} has a rule about {resource} that forbids something or is for some addresses only: change it with \
@@ -71,6 +80,12 @@ impl Verb for GrantRole {
         let role = format!("{:?}", self.role).to_lowercase();
         Ok(done("grant role", &format!("{} may do what a {role} does", self.subject), &nodes))
     }
+}
+
+async fn cluster_of(admin: &Admin, addr: &str) -> anyhow::Result<String> {
+    let config = admin.broker_config_at(addr).await?;
+    let name = config.lines().find_map(|line| line.strip_prefix("brokerClusterName="));
+    Ok(name.with_context(|| format!("{addr} does not report brokerClusterName"))?.trim().to_owned())
 }
 
 fn rules(role: Role, topics: &[String], groups: &[String]) -> anyhow::Result<Rules> {
@@ -103,7 +118,9 @@ fn rules(role: Role, topics: &[String], groups: &[String]) -> anyhow::Result<Rul
         }
         Role::Viewer => {
             allow("Cluster:*".to_owned(), &["Get"]);
-            allow("Topic:*".to_owned(), &["Get", "List"]);
+            // Dashboards and exporters read messages by pulling them as the tools group. No other group's offsets can move.
+            allow("Topic:*".to_owned(), &["Get", "List", "Sub"]);
+            allow(format!("Group:{}", walk::GROUP), &["Sub"]);
             allow("Group:*".to_owned(), &["Get", "List"]);
         }
         Role::Operator => allow("*".to_owned(), &["All"]),

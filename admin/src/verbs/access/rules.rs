@@ -8,11 +8,51 @@ use client::protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo};
 /// Actions to allow, by resource.
 pub(super) type Rules = BTreeMap<String, BTreeSet<String>>;
 
-/// What is set for a user at a broker.
-pub(super) async fn known(admin: &Admin, addr: &str, subject: &str) -> anyhow::Result<Vec<PolicyEntryInfo>> {
-    let policies = admin.acl_at(addr, subject).await?.unwrap_or_default().policies;
-    let custom = policies.into_iter().filter(|policy| policy.policy_type.as_deref() != Some("Default"));
-    Ok(custom.flat_map(|policy| policy.entries).collect())
+/// A user's rules at a broker.
+#[derive(Default)]
+pub(super) struct Known {
+    /// Those that `createAcl` replaces.
+    pub(super) custom: Vec<PolicyEntryInfo>,
+    /// Those that count where no custom rule matches.
+    pub(super) defaults: Vec<PolicyEntryInfo>,
+}
+
+impl Known {
+    /// Adds the rules that the broker at `addr` has for `subject`.
+    pub(super) async fn read_from(&mut self, admin: &Admin, addr: &str, subject: &str) -> anyhow::Result<()> {
+        for policy in admin.acl_at(addr, subject).await?.unwrap_or_default().policies {
+            let is_default = policy.policy_type.as_deref() == Some("Default");
+            let rules = if is_default { &mut self.defaults } else { &mut self.custom };
+            rules.extend(policy.entries);
+        }
+        Ok(())
+    }
+
+    /// The rule that allowing one of `actions` on `resource` would override: a denial of one of them, or a limit to some addresses.
+    pub(super) fn restriction(&self, resource: &str, actions: &[String]) -> Option<&PolicyEntryInfo> {
+        self.custom.iter().chain(&self.defaults).find(|rule| {
+            let has_action = rule.actions.iter().any(|action| action == "All" || actions.contains(action));
+            let restricts = if rule.decision.as_deref() == Some("Allow") {
+                !rule.source_ips.is_empty()
+            } else {
+                has_action
+            };
+            restricts && rule.resource.as_deref().is_some_and(|pattern| covers(pattern, resource))
+        })
+    }
+}
+
+/// Whether a rule's resource, such as `*`, `Topic:orders*` or `Topic:orders`, includes `resource`.
+fn covers(pattern: &str, resource: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == resource, |prefix| resource.starts_with(prefix))
+}
+
+/// A rule in a few words, such as `Allow Pub|Sub Topic:orders from 10.0.0.0/8`.
+pub(super) fn rule_text(rule: &PolicyEntryInfo) -> String {
+    let [decision, resource] =
+        [&rule.decision, &rule.resource].map(|text| text.as_deref().unwrap_or_default());
+    let text = format!("{decision} {} {resource}", rule.actions.join("|"));
+    if rule.source_ips.is_empty() { text } else { format!("{text} from {}", rule.source_ips.join(", ")) }
 }
 
 /// The rules with what is allowed already. Those that are forbidden, or are for some addresses only, come second: whoever set that meant

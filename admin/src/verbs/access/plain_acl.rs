@@ -1,0 +1,367 @@
+//! Translation of RocketMQ 4's `plain_acl.yml` into users and rules.
+//!
+//! The result never allows an account more than RocketMQ 4 does. Everything that is dropped or narrowed is listed.
+
+use std::collections::BTreeSet;
+
+use anyhow::ensure;
+use client::protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo};
+use client::protocol::names;
+
+use super::rules::rule_text;
+use crate::yaml::Yaml;
+
+/// The settings of an account that hold a single value.
+const SCALARS: [&str; 6] =
+    ["accessKey", "secretKey", "whiteRemoteAddress", "admin", "defaultTopicPerm", "defaultGroupPerm"];
+/// Its lists of permissions, in the order in which RocketMQ 4 reads them: of two entries for one resource the later one counts.
+const LISTS: [(&str, Kind); 2] = [("groupPerms", Kind::Group), ("topicPerms", Kind::Topic)];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Topic,
+    Group,
+}
+
+/// The actions that a permission of RocketMQ 4 allows; none for `DENY`.
+type Actions = &'static [&'static str];
+
+/// One account, translated.
+pub(super) struct Account {
+    pub(super) name: String,
+    pub(super) password: String,
+    pub(super) is_super: bool,
+    /// Empty for a super user.
+    pub(super) policies: Vec<PolicyInfo>,
+}
+
+impl Account {
+    pub(super) fn user(&self) -> UserInfo {
+        UserInfo {
+            username: Some(self.name.clone()),
+            password: Some(self.password.clone()),
+            user_type: Some(if self.is_super { "Super" } else { "Normal" }.to_owned()),
+            user_status: None,
+        }
+    }
+
+    pub(super) fn acl(&self) -> AclInfo {
+        AclInfo { subject: Some(format!("User:{}", self.name)), policies: self.policies.clone() }
+    }
+
+    /// Its name, type and rules on one line.
+    pub(super) fn summary(&self) -> String {
+        if self.is_super {
+            return format!("{} (Super): may do everything", self.name);
+        }
+        let rules: Vec<_> = self.policies.iter().flat_map(|policy| &policy.entries).map(rule_text).collect();
+        format!("{} (Normal): {}", self.name, rules.join(", "))
+    }
+}
+
+/// A translated file.
+pub(super) struct PlainAcl {
+    pub(super) accounts: Vec<Account>,
+    /// What was dropped or narrowed, one sentence each.
+    pub(super) left_out: Vec<String>,
+}
+
+/// Translates a file.
+///
+/// # Errors
+/// If it has no accounts.
+pub(super) fn read(yaml: &Yaml) -> anyhow::Result<PlainAcl> {
+    let items = yaml.items("accounts");
+    ensure!(!items.is_empty(), "it has no accounts");
+    let (mut accounts, mut left_out, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for address in yaml.items("globalWhiteRemoteAddresses") {
+        left_out.push(format!("address {address}: clients there needed no user, and need one now"));
+    }
+    for item in items {
+        let name = item.text("accessKey");
+        if name.is_empty() || item.text("secretKey").is_empty() {
+            left_out.push(format!("an account without accessKey or secretKey {name:?}"));
+        } else if seen.insert(name) {
+            accounts.extend(account(item, name, &mut left_out));
+        } else {
+            left_out.push(format!("a second account named {name}: only the first one counts"));
+        }
+    }
+    Ok(PlainAcl { accounts, left_out })
+}
+
+/// `None` if a part of the account that cannot be translated may restrict the rest.
+fn account(yaml: &Yaml, name: &str, left_out: &mut Vec<String>) -> Option<Account> {
+    let mut reader = AccountReader { yaml, name, left_out, unreadable: Vec::new() };
+    reader.check_settings();
+    let is_admin = reader.is_admin();
+    let defaults = [(Kind::Topic, "defaultTopicPerm"), (Kind::Group, "defaultGroupPerm")]
+        .into_iter()
+        .filter(|(_, key)| !yaml.text(key).is_empty())
+        .map(|(kind, key)| (kind, reader.actions(yaml.text(key), &format!("{key}: {}", yaml.text(key)))))
+        .collect::<Vec<_>>();
+    let entries = reader.entries();
+
+    let allows_unnamed = is_admin || defaults.iter().any(|(_, actions)| !actions.is_empty());
+    let may_restrict =
+        |text: &String| allows_unnamed || entries.iter().any(|entry| text.contains(&entry.name));
+    if reader.unreadable.iter().any(may_restrict) {
+        left_out.push(format!(
+            "user {name}: what cannot be translated may restrict its rights; correct the file and import it again"
+        ));
+        return None;
+    }
+    // RocketMQ 4 exempts an admin from the checks only while it has no entries of its own.
+    let is_super = is_admin && LISTS.iter().all(|(list, _)| yaml.items(list).is_empty());
+    let is_limited_admin = is_admin && !is_super;
+    if is_limited_admin {
+        left_out.push(format!(
+            "admin: true of {name}: a super user would ignore its topicPerms and groupPerms, so it becomes a normal user that may \
+             create and delete topics and groups, but not change properties or users"
+        ));
+    }
+    let policies = if is_super { Vec::new() } else { policies(&entries, &defaults, is_limited_admin) };
+    Some(Account { name: name.to_owned(), password: yaml.text("secretKey").to_owned(), is_super, policies })
+}
+
+/// The permission for one topic or group.
+struct Entry {
+    kind: Kind,
+    name: String,
+    actions: Actions,
+}
+
+/// Reads one account and lists what it cannot translate.
+struct AccountReader<'a> {
+    yaml: &'a Yaml,
+    name: &'a str,
+    left_out: &'a mut Vec<String>,
+    /// The text of each part whose meaning is unknown. Any of them may be a restriction.
+    unreadable: Vec<String>,
+}
+
+impl AccountReader<'_> {
+    fn note(&mut self, what: &str, why: &str) {
+        self.left_out.push(format!("{what} of {}: {why}", self.name));
+    }
+
+    fn note_unreadable(&mut self, what: &str, value: &Yaml, why: &str) {
+        self.note(what, why);
+        self.unreadable.push(value.to_string());
+    }
+
+    fn check_settings(&mut self) {
+        let yaml = self.yaml;
+        let Yaml::Map(settings) = yaml else { return };
+        for (key, value) in settings.iter().filter(|(_, value)| !value.is_empty()) {
+            let is_scalar = SCALARS.iter().any(|known| known.eq_ignore_ascii_case(key));
+            let is_list = LISTS.iter().any(|(known, _)| known.eq_ignore_ascii_case(key));
+            match value {
+                _ if !is_scalar && !is_list => {
+                    self.note_unreadable(key, value, "this setting is not supported")
+                }
+                Yaml::List(_) | Yaml::Map(_) if is_scalar => {
+                    self.note_unreadable(key, value, "it is not a single value");
+                }
+                Yaml::Map(_) => self.note_unreadable(&format!("{key} {value}"), value, "it is not a list"),
+                _ => {}
+            }
+        }
+        let address = yaml.text("whiteRemoteAddress");
+        if !address.is_empty() {
+            self.note(&format!("address {address}"), "clients there signed nothing, and have to now");
+        }
+    }
+
+    fn is_admin(&mut self) -> bool {
+        let value = self.yaml.text("admin").to_ascii_lowercase();
+        if !["true", "false", ""].contains(&value.as_str()) {
+            self.note(&format!("admin: {value}"), "it is neither true nor false, and counts as false");
+        }
+        value == "true"
+    }
+
+    fn entries(&mut self) -> Vec<Entry> {
+        let (yaml, mut entries) = (self.yaml, Vec::<Entry>::new());
+        for (list, kind) in LISTS {
+            for item in yaml.items(list) {
+                let Some(entry) = self.entry(item, kind) else { continue };
+                entries.retain(|earlier| (earlier.kind, &earlier.name) != (entry.kind, &entry.name));
+                entries.push(entry);
+            }
+        }
+        entries
+    }
+
+    fn entry(&mut self, item: &Yaml, kind: Kind) -> Option<Entry> {
+        let what = format!("{:?}", item.to_string());
+        let parts = match item {
+            Yaml::Text(text) => text.split_once('=').map(|(name, permission)| (name.trim(), permission)),
+            _ => None,
+        };
+        let Some((name, permission)) = parts.filter(|(name, rest)| !name.is_empty() && !rest.contains('='))
+        else {
+            self.note_unreadable(&what, item, "it is not name=PERMISSION");
+            return None;
+        };
+        if name.contains('*') {
+            self.note(&what, "RocketMQ 4 has no wildcards, so it matches nothing there");
+            return None;
+        }
+        // RocketMQ 4 stores the permission for a group under the name of its retry topic.
+        let group =
+            names::group_of_retry_topic(name).filter(|group| kind == Kind::Topic && !group.is_empty());
+        let (kind, name) = group.map_or((kind, name), |group| (Kind::Group, group));
+        Some(Entry { kind, name: name.to_owned(), actions: self.actions(permission, &what) })
+    }
+
+    /// RocketMQ 4 knows exactly these spellings. Its right to consume includes asking for offsets.
+    fn actions(&mut self, permission: &str, what: &str) -> Actions {
+        match permission.trim() {
+            "PUB" => &["Pub"],
+            "SUB" => &["Sub", "Get"],
+            "PUB|SUB" | "SUB|PUB" => &["Pub", "Sub", "Get"],
+            "DENY" => &[],
+            _ => {
+                self.note(what, "only PUB, SUB and PUB|SUB allow anything in RocketMQ 4, so it becomes DENY");
+                &[]
+            }
+        }
+    }
+}
+
+fn policies(entries: &[Entry], defaults: &[(Kind, Actions)], is_admin: bool) -> Vec<PolicyInfo> {
+    let (mut custom, mut fallback) = (Vec::new(), Vec::new());
+    for Entry { kind, name, actions } in entries {
+        custom.push(rule(*kind, name, actions));
+        // In RocketMQ 4 an entry replaces the default. Here the default counts for actions that the entry omits.
+        let is_wider = |(of, default): &(Kind, Actions)| {
+            of == kind && default.iter().any(|action| !actions.contains(action))
+        };
+        if !actions.is_empty() && defaults.iter().any(is_wider) {
+            fallback.push(rule(*kind, name, &[]));
+        }
+    }
+    fallback.extend(defaults.iter().map(|(kind, actions)| rule(*kind, "*", actions)));
+    // RocketMQ 4 lets everybody write there.
+    if !entries.iter().any(|entry| entry.kind == Kind::Topic && entry.name == names::TRACE_TOPIC) {
+        custom.push(rule(Kind::Topic, names::TRACE_TOPIC, &["Pub"]));
+    }
+    if is_admin {
+        custom.extend([Kind::Topic, Kind::Group].map(|kind| rule(kind, "*", &["Create", "Delete"])));
+    }
+    let policies = [("Custom", custom), ("Default", fallback)].into_iter();
+    policies
+        .filter(|(_, entries)| !entries.is_empty())
+        .map(|(policy_type, entries)| PolicyInfo { entries, policy_type: Some(policy_type.to_owned()) })
+        .collect()
+}
+
+/// Allows `allowed`, or denies everything if that is empty.
+fn rule(kind: Kind, name: &str, allowed: Actions) -> PolicyEntryInfo {
+    let (decision, actions) = if allowed.is_empty() { ("Deny", &["All"][..]) } else { ("Allow", allowed) };
+    PolicyEntryInfo {
+        actions: actions.iter().map(|action| (*action).to_owned()).collect(),
+        decision: Some(decision.to_owned()),
+        resource: Some(format!("{kind:?}:{name}")),
+        source_ips: Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TRACE: &str = "Allow Pub Topic:RMQ_SYS_TRACE_TOPIC";
+
+    fn translate(text: &str) -> PlainAcl {
+        read(&Yaml::read(text.as_bytes()).unwrap()).unwrap()
+    }
+
+    /// The summary of an account with these settings, if it is imported, and what is left out.
+    fn one(settings: &str) -> (Option<String>, String) {
+        let file = translate(&format!("accounts: [{{accessKey: a, secretKey: b, {settings}}}]"));
+        (
+            file.accounts.first().map(|account| account.summary().replace(TRACE, "trace")),
+            file.left_out.join("\n"),
+        )
+    }
+
+    #[test]
+    fn no_account_gains_a_right() {
+        for (settings, rules, listed) in [
+            (
+                "defaultTopicPerm: SUB, topicPerms: [in=PUB, out=SUB]",
+                "Allow Pub Topic:in, Allow Sub|Get Topic:out, trace, Deny All Topic:in, Allow Sub|Get Topic:*",
+                "",
+            ),
+            (
+                "admin: true, topicPerms: [payroll=DENY]",
+                "Deny All Topic:payroll, trace, Allow Create|Delete Topic:*, Allow Create|Delete Group:*",
+                "admin: true of a",
+            ),
+            ("admin: true, admin: false", "trace", ""),
+            ("topicPerms: ['pay*=PUB']", "trace", "pay*=PUB"),
+            ("topicPerms: [t=pub]", "Deny All Topic:t, trace", "t=pub"),
+            ("topicPerms: [t=PUB|DENY]", "Deny All Topic:t, trace", "t=PUB|DENY"),
+            ("defaultGroupPerm: sub", "trace, Deny All Group:*", "defaultGroupPerm: sub"),
+            ("topicPerms: [t=PUB, t=DENY]", "Deny All Topic:t, trace", ""),
+            ("topicPerms: ['%RETRY%g=DENY'], groupPerms: [g=SUB]", "Deny All Group:g, trace", ""),
+            ("topicPerms: [{payroll: PUB}, orders=PUB]", "Allow Pub Topic:orders, trace", "payroll"),
+        ] {
+            let (summary, left_out) = one(settings);
+            assert_eq!(summary, Some(format!("a (Normal): {rules}")), "{settings}");
+            assert!(left_out.contains(listed) && left_out.is_empty() == listed.is_empty(), "{left_out}");
+        }
+    }
+
+    #[test]
+    fn an_account_with_an_unreadable_restriction_is_left_out() {
+        for settings in [
+            "defaultTopicPerm: PUB, topicPerms: [{payroll: DENY}]",
+            "defaultTopicPerm: PUB, topicPerms: {payroll: DENY}",
+            "defaultTopicPerm: PUB, topic_perms: [payroll=DENY]",
+            "defaultGroupPerm: SUB, resourcePerms: [{resource: g, type: GROUP, perm: DENY}]",
+            "admin: true, topicPerms: [payroll]",
+            "topicPerms: [payroll=PUB, {payroll: DENY}]",
+        ] {
+            let (summary, left_out) = one(settings);
+            assert!(summary.is_none() && left_out.contains("user a:"), "{settings}: {summary:?} {left_out}");
+        }
+    }
+
+    #[test]
+    fn a_typical_file_is_translated_and_the_rest_is_listed() {
+        let file = translate(
+            "
+globalWhiteRemoteAddresses: [ 10.10.103.* ]
+accounts:
+- accessKey: RocketMQ
+  secretKey: 12345678
+  whiteRemoteAddress: 192.168.0.*
+  admin: false
+  defaultTopicPerm: DENY
+  topicPerms: [ topicA=DENY, topicB=PUB|SUB, nonsense ]
+  groupPerms:
+- accessKey: rocketmq2
+  secretKey: 0012
+  admin: true
+- accessKey: RocketMQ
+  secretKey: 12345678
+  admin: true
+",
+        );
+        assert_eq!(
+            file.accounts.iter().map(Account::summary).collect::<Vec<_>>(),
+            [
+                &format!(
+                    "RocketMQ (Normal): Deny All Topic:topicA, Allow Pub|Sub|Get Topic:topicB, {TRACE}, Deny All Topic:*"
+                ),
+                "rocketmq2 (Super): may do everything",
+            ]
+        );
+        assert_eq!(file.accounts[1].password, "0012");
+        assert_eq!(file.left_out.len(), 4, "{:?}", file.left_out);
+        assert!(read(&Yaml::read(b"a: b").unwrap()).is_err());
+    }
+}

@@ -1,0 +1,208 @@
+//! Authorization of what the broker sends unasked: replies, check-backs, notifications and relayed admin requests.
+
+use bytes::BytesMut;
+use protocol::signature::SIGNATURE;
+
+use super::*;
+
+const REPLY_TOPIC: &str = "RaftCluster_REPLY_TOPIC";
+const REPLY_TO_APP: &str = "CORRELATION_ID\u{1}c\u{2}REPLY_TO_CLIENT\u{1}app@1\u{2}";
+
+/// One connection that signs as `user` and records the broker's requests.
+struct Peer {
+    socket: platform::Connection,
+    input: BytesMut,
+    user: Option<Credentials>,
+    pushes: Vec<Command>,
+}
+
+impl Peer {
+    async fn connect(addr: &str, user: Option<&str>) -> Self {
+        let socket = TokioNet.connect(addr).await.unwrap();
+        let user = user.map(|name| Credentials::new(name, "pw"));
+        Self { socket, input: BytesMut::new(), user, pushes: Vec::new() }
+    }
+
+    async fn write(&mut self, command: &Command) {
+        let mut frame = Vec::new();
+        command.encode_to(&mut frame).unwrap();
+        self.socket.writer.write_all(&frame).await.unwrap();
+    }
+
+    async fn read(&mut self) -> Command {
+        loop {
+            if let Some(command) = protocol::frame::decode(&mut self.input).unwrap() {
+                return command;
+            }
+            let read = tokio::time::timeout(CALL_WITHIN, self.socket.reader.read_buf(&mut self.input)).await;
+            assert!(read.unwrap().unwrap() > 0, "the broker closed the connection");
+        }
+    }
+
+    async fn call(&mut self, request: Command) -> Command {
+        let request = match &self.user {
+            Some(user) => user.sign(request),
+            None => request,
+        };
+        self.write(&request).await;
+        loop {
+            let command = self.read().await;
+            if command.is_response() {
+                return command;
+            }
+            self.pushes.push(command);
+        }
+    }
+
+    /// Waits for a request with this code, and answers it with success.
+    async fn accept(&mut self, request_code: i32) -> Command {
+        loop {
+            let push = if self.pushes.is_empty() { self.read().await } else { self.pushes.remove(0) };
+            if push.code == request_code {
+                if !push.is_oneway() {
+                    self.write(&Command::response_to(&push, code::SUCCESS)).await;
+                }
+                return push;
+            }
+        }
+    }
+
+    /// The codes of the requests that the broker has sent so far and that were not accepted.
+    async fn received(&mut self) -> Vec<i32> {
+        self.call(Command::request(RequestCode::GET_BROKER_HA_STATUS)).await;
+        self.pushes.drain(..).map(|push| push.code).collect()
+    }
+
+    async fn heartbeat(&mut self, client_id: &str, groups: &str) {
+        let body = format!(r#"{{"clientID":"{client_id}",{groups}}}"#);
+        let answer = self.call(Command::request(RequestCode::HEART_BEAT).with_body(body)).await;
+        assert_eq!(answer.code, code::SUCCESS, "{answer:?}");
+    }
+}
+
+const PRODUCER: &str = r#""producerDataSet":[{"groupName":"shop"}]"#;
+const CONSUMER: &str = r#""consumerDataSet":[{"groupName":"app","consumeType":"CONSUME_PASSIVELY",
+    "messageModel":"CLUSTERING","subscriptionDataSet":[]}]"#;
+
+/// Creates a user that may send to [`TOPIC`].
+async fn create_producer(root: &Admin, addr: &str, name: &str) {
+    root.create_user_at(addr, &user(name, "pw", "Normal")).await.unwrap();
+    let mut acl = AclInfo { subject: Some(format!("User:{name}")), ..allowed(&[&format!("Topic:{TOPIC}")]) };
+    acl.policies[0].entries[0].actions = vec!["Pub".to_owned()];
+    root.set_acl_at(addr, &acl).await.unwrap();
+}
+
+async fn disable(root: &Admin, addr: &str, name: &str) {
+    let disabled = UserInfo { user_status: Some("disable".to_owned()), ..user(name, "pw", "Normal") };
+    root.update_user_at(addr, &disabled).await.unwrap();
+}
+
+#[tokio::test]
+async fn replies_reach_only_a_requester_that_may_send_now() {
+    let (story, root, _) = guarded(ClusterOptions::new("access-replies"), "enforce").await;
+    let at = story.leader_addr().await;
+    create_producer(&root, &at, "shop").await;
+    let reply = async || {
+        let reply =
+            Command { code: RequestCode::SEND_REPLY_MESSAGE_V2, ..send(REPLY_TOPIC, REPLY_TO_APP, b"42") };
+        root.ask_at(&at, reply).await.unwrap().code
+    };
+    let mut unsigned = Peer::connect(&at, None).await;
+    assert_eq!(unsigned.call(send(TOPIC, REPLY_TO_APP, b"?")).await.code, code::NO_PERMISSION);
+    assert!(report(&story.cluster, story.leader().await).await.clients.is_empty());
+    let mut consumer = Peer::connect(&at, Some("app")).await;
+    consumer.heartbeat("app@1", PRODUCER).await;
+    let mut requester = Peer::connect(&at, Some("shop")).await;
+    assert_eq!(requester.call(send(TOPIC, REPLY_TO_APP, b"?")).await.code, code::SUCCESS);
+
+    let (answered, push) = tokio::join!(reply(), requester.accept(RequestCode::PUSH_REPLY_MESSAGE_TO_CLIENT));
+    assert_eq!((answered, &push.body[..]), (code::SUCCESS, &b"42"[..]));
+    root.delete_acl_at(&at, "User:shop", None).await.unwrap();
+    assert_eq!(reply().await, code::SYSTEM_ERROR);
+    for peer in [&mut unsigned, &mut consumer, &mut requester] {
+        assert_eq!(peer.received().await, [0; 0]);
+    }
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn check_backs_go_only_to_producers_of_the_topic_and_their_answer_counts() {
+    let options = ClusterOptions::new("access-check-backs")
+        .with("transactionTimeOut", 200)
+        .with("transactionCheckInterval", 200)
+        .with("transactionCheckMax", 1_000);
+    let (story, root, _) = guarded(options, "enforce").await;
+    let at = story.leader_addr().await;
+    for name in ["shop", "disabled", "rotated"] {
+        create_producer(&root, &at, name).await;
+    }
+    let mut peers = Vec::new();
+    for name in ["shop", "disabled", "rotated", "app"] {
+        let mut peer = Peer::connect(&at, Some(name)).await;
+        peer.heartbeat(name, PRODUCER).await;
+        peers.push(peer);
+    }
+    disable(&root, &at, "disabled").await;
+    root.update_user_at(&at, &user("rotated", "another", "Normal")).await.unwrap();
+    let (shop, others) = peers.split_first_mut().unwrap();
+    let half = shop.call(send(TOPIC, "TRAN_MSG\u{1}true\u{2}PGROUP\u{1}shop\u{2}", b"half")).await;
+    assert_eq!(half.code, code::SUCCESS);
+
+    // The producers of a group take turns, so each of the others would have been asked in between.
+    shop.accept(RequestCode::CHECK_TRANSACTION_STATE).await;
+    let check = shop.accept(RequestCode::CHECK_TRANSACTION_STATE).await;
+    for peer in others {
+        assert_eq!(peer.received().await, [0; 0]);
+    }
+    let commit = Command::request(RequestCode::END_TRANSACTION).with_header(&EndTransaction {
+        producer_group: "shop".to_owned(),
+        commit_log_offset: check.ext.required_i64("commitLogOffset").unwrap(),
+        tran_state_table_offset: check.ext.required_i64("tranStateTableOffset").unwrap(),
+        commit_or_rollback: message::sys_flag::TRANSACTION_COMMIT,
+        from_transaction_check: true,
+        ..EndTransaction::default()
+    });
+    // Java's client copies the topic of the check-back, which is the half topic.
+    let answer = shop.call(commit.with("topic", check.ext.get("topic").unwrap())).await;
+    assert_eq!(answer.code, code::SUCCESS, "{answer:?}");
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_consumer_gets_only_what_its_user_may_have_now() {
+    let (story, root, _) = guarded(ClusterOptions::new("access-relays"), "enforce").await;
+    let at = story.leader_addr().await;
+    root.create_user_at(&at, &user("second", "pw", "Super")).await.unwrap();
+    let mut consumer = Peer::connect(&at, Some("app")).await;
+    consumer.heartbeat("c", CONSUMER).await;
+    let consume = async |topic| {
+        let id = id::offset_message_id(at.parse().unwrap(), stored(&root, &at, topic, "", b"oars").await);
+        let request = Command::request(RequestCode::CONSUME_MESSAGE_DIRECTLY).with("consumerGroup", "app");
+        root.ask_at(&at, request.with("clientId", "c").with("msgId", id)).await.unwrap().code
+    };
+    let (answered, push) =
+        tokio::join!(consume(TOPIC), consumer.accept(RequestCode::CONSUME_MESSAGE_DIRECTLY));
+    assert_eq!((answered, push.ext.get(SIGNATURE)), (code::SUCCESS, None));
+    assert_eq!(consume("payroll").await, code::NO_PERMISSION);
+    consumer.received().await;
+
+    disable(&root, &at, "app").await;
+    assert_eq!(consume(TOPIC).await, code::SYSTEM_ERROR);
+    let mut second = Peer::connect(&at, Some("second")).await;
+    second.heartbeat("d", CONSUMER).await;
+    let members = Command::request(RequestCode::GET_CONSUMER_LIST_BY_GROUP).with("consumerGroup", "app");
+    eventually("the disabled consumer to leave its group", WAIT, async || {
+        root.ask_at(&at, members.clone()).await.unwrap().body.ends_with(br#"["d"]}"#).then_some(())
+    })
+    .await;
+    assert_eq!(consumer.received().await, [0; 0]);
+
+    // A super user's pull is admitted without a look at any rule.
+    let held = second.call(pull(CALL_WITHIN / 2).with("queueId", 1));
+    let demote = async {
+        wait_for_held(&story.cluster).await;
+        root.update_user_at(&at, &user("second", "pw", "Normal")).await.unwrap();
+    };
+    assert_eq!(tokio::join!(held, demote).0.code, code::NO_PERMISSION);
+    story.cluster.finish().await.unwrap();
+}

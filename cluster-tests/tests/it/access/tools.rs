@@ -1,0 +1,151 @@
+//! The operator's tools on a group with users: roles, imports, fixes, the audit log and terminal output.
+
+use std::process::Stdio;
+
+use super::*;
+
+/// Runs a shell line in the group's directory, with `trireme` at `$TRIREME` and `tools.yml` in `conf/`. Returns standard output.
+async fn shell(cluster: &Cluster, line: &str) -> String {
+    let output = tokio::process::Command::new("sh")
+        .args(["-c", line])
+        .current_dir(cluster.dir())
+        .env("TRIREME", harness::binary::built().unwrap())
+        .env("ROCKETMQ_HOME", cluster.dir())
+        .env("HOME", cluster.dir())
+        .env_remove("XDG_CONFIG_HOME")
+        .env("NAMESRV_ADDR", cluster.namesrv_addr())
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output();
+    let output = tokio::time::timeout(3 * CALL_WITHIN, output).await.unwrap().unwrap();
+    assert!(output.status.success(), "{line}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+async fn verb(cluster: &Cluster, words: &str) -> String {
+    shell(cluster, &format!("$TRIREME admin {words}")).await
+}
+
+async fn write_tools_yml(cluster: &Cluster, text: &str) {
+    shell(cluster, "mkdir -p conf").await;
+    files::write(&cluster.dir().join("conf/tools.yml"), text).unwrap();
+}
+
+const ROOT: &str = "accessKey: root\nsecretKey: secret\n";
+
+#[tokio::test]
+async fn each_role_is_enough_for_its_application() {
+    let (story, root, _) = guarded(ClusterOptions::new("access-roles"), "enforce").await;
+    let (cluster, at) = (&story.cluster, story.leader_addr().await);
+    write_tools_yml(cluster, ROOT).await;
+    let reply = send("RaftCluster_REPLY_TOPIC", "", b"42");
+    let max_offset = Command::request(RequestCode::GET_MAX_OFFSET).with("topic", TOPIC).with("queueId", 0);
+    let pull_as = |group| pull(Duration::ZERO).with("consumerGroup", group);
+    for (role, resources, allowed, refused) in [
+        ("producer", "-t story", max_offset, pull_as("app")),
+        ("consumer", "-t story -g app", reply, send(TOPIC, "", b"oars")),
+        ("viewer", "", pull_as("TOOLS_CONSUMER"), pull_as("app")),
+    ] {
+        root.create_user_at(&at, &user(role, "pw", "Normal")).await.unwrap();
+        verb(cluster, &format!("grantRole -b {at} -s User:{role} -r {role} {resources}")).await;
+        let client = admin(cluster, Some((role, "pw"))).await;
+        let answer = client.ask_at(&at, allowed).await.unwrap();
+        assert_ne!(answer.code, code::NO_PERMISSION, "{role}: {answer:?}");
+        assert_eq!(client.ask_at(&at, refused).await.unwrap().code, code::NO_PERMISSION, "{role}");
+    }
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_import_does_what_its_plan_says_and_widens_nothing() {
+    let story = Story::begin_with(ClusterOptions::new("access-import")).await;
+    let (cluster, at) = (&story.cluster, story.cluster.broker_addr(story.whole().await));
+    let file = "accounts:
+- {accessKey: root, secretKey: secret, admin: true}
+- {accessKey: second, secretKey: pw, admin: true}
+- {accessKey: limited, secretKey: pw, admin: true, defaultTopicPerm: PUB, topicPerms: [payroll=DENY]}
+- {accessKey: limited, secretKey: other, admin: true}
+";
+    files::write(&cluster.dir().join("plain_acl.yml"), file).unwrap();
+    let import = format!("importAcl -b {at} plain_acl.yml");
+    let plan = verb(cluster, &format!("{import} --plan")).await;
+    assert_eq!(verb(cluster, &import).await, plan.replace("would be taken over", "are taken over"));
+    assert!(plan.starts_with("2 users") && plan.contains("user second: only a super user"), "{plan}");
+    write_tools_yml(cluster, ROOT).await;
+    assert!(verb(cluster, &import).await.starts_with("1 users are taken over\n  second (Super)"));
+
+    verb(cluster, "access enforce --force").await;
+    let limited = admin(cluster, Some(("limited", "pw"))).await;
+    for (topic, wanted) in [(TOPIC, code::SUCCESS), ("payroll", code::NO_PERMISSION)] {
+        assert_eq!(limited.ask_at(&at, send(topic, "", b"oars")).await.unwrap().code, wanted, "{topic}");
+    }
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_fix_undoes_no_deliberate_rule() {
+    let (story, root, app) = guarded(ClusterOptions::new("access-fix"), "observe").await;
+    let (cluster, at) = (&story.cluster, story.leader_addr().await);
+    write_tools_yml(cluster, ROOT).await;
+    let create_acl = format!("createAcl -b {at} -s User:app -a Pub");
+    verb(cluster, &format!("{create_acl} -r 'Topic:secret*' -d Deny")).await;
+    verb(cluster, &format!("{create_acl} -r 'Topic:inner*' -d Allow -i 10.0.0.0/8")).await;
+    for topic in ["secret1", "inner1", "orders"] {
+        app.ask_at(&at, send(topic, "", b"oars")).await.unwrap();
+    }
+    root.create_user_at(&at, &user("gone", "pw", "Normal")).await.unwrap();
+    admin(cluster, Some(("gone", "pw"))).await.ask_at(&at, send(TOPIC, "", b"oars")).await.unwrap();
+    root.delete_user_at(&at, "gone").await.unwrap();
+    let offset = stored(&root, &at, "payroll", "", b"oars").await;
+    admin(cluster, Some(("app", "wrong"))).await.ask_at(&at, view(offset)).await.unwrap();
+
+    let fix = verb(cluster, "accessReport --fix").await;
+    let commands: Vec<_> = fix.lines().filter(|line| !line.starts_with('#')).collect();
+    assert_eq!(
+        commands,
+        ["trireme admin createAcl -c RaftCluster -s User:app -r Topic:orders -a Pub -d Allow"]
+    );
+    for reported in ["Deny Pub Topic:secret*", "Topic:inner* from 10.0.0.0/8", "User:gone does not exist"] {
+        assert!(fix.contains(reported), "{fix}");
+    }
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_audit_line_names_the_verified_user_and_the_real_subject() {
+    let (story, root, _) = guarded(ClusterOptions::new("access-audit"), "off").await;
+    let (cluster, at) = (&story.cluster, story.cluster.broker_addr(0));
+    let acl =
+        Command::request(RequestCode::AUTH_CREATE_ACL).with_body(allowed(&["Topic:audited"]).to_bytes());
+    root.ask_at(&at, acl.with("subject", "User:decoy").with("username", "decoy")).await.unwrap();
+    let delete = Command::request(RequestCode::DELETE_SUBSCRIPTIONGROUP).with("groupName", "audited");
+    let impostor = admin(cluster, Some(("root", "wrong"))).await;
+    impostor.ask_at(&at, delete.with("consumerGroup", "decoy")).await.unwrap();
+    let lines = eventually("both audit lines", WAIT, async || {
+        let log = files::read(&cluster.dir().join("n0.1.log")).unwrap();
+        let lines =
+            log.lines().filter(|line| line.contains("asked for a change") && line.contains(":audited"));
+        Some(lines.map(str::to_owned).collect::<Vec<_>>()).filter(|lines| lines.len() == 2)
+    })
+    .await;
+    assert!(lines[0].contains(r#"user="root""#) && lines[0].contains(r#"subject="User:app""#), "{lines:?}");
+    assert!(lines[1].contains(r#"claimed="root""#) && !lines[1].contains("user="), "{lines:?}");
+    assert!(!lines.concat().contains("decoy"), "{lines:?}");
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn control_characters_of_clients_do_not_reach_a_terminal() {
+    let story = Story::begin_with(ClusterOptions::new("access-terminal")).await;
+    let (cluster, at) = (&story.cluster, story.leader_addr().await);
+    stored(&admin(cluster, None).await, &at, TOPIC, "TAGS\u{1}\u{1b}[2J\u{2}", b"oars").await;
+    let print = format!("$TRIREME admin printMsg -t {TOPIC}");
+    eventually("the raw tag in a pipe", WAIT, async || {
+        shell(cluster, &format!("{print} || true")).await.contains("\u{1b}[2J").then_some(())
+    })
+    .await;
+    // `script` runs the command on a pseudo-terminal.
+    let shown = shell(cluster, &format!("script -qec '{print}' /dev/null")).await;
+    assert!(shown.contains(r"\u001b[2J") && !shown.contains('\u{1b}'), "{shown:?}");
+    story.cluster.finish().await.unwrap();
+}
