@@ -179,7 +179,8 @@ pub trait Disk: Send + Sync + 'static {
     /// As the system says.
     fn space(&self, path: &Path) -> io::Result<Space>;
 
-    /// Locks `path` (made if missing) against other processes; `None` if another holds it.
+    /// Locks `path` (made if missing) against other processes; `None` if another holds it, with `flock` or
+    /// with `fcntl` as Java does.
     ///
     /// # Errors
     /// As the system says.
@@ -311,11 +312,22 @@ impl Disk for OsDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn DiskLock>>> {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
-        match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Some(Box::new(OsLock { _file: file }))),
-            Err(Errno::WOULDBLOCK) => Ok(None),
-            Err(error) => Err(error.into()),
+        // Java locks with `fcntl`, and the two kinds of lock do not see each other. Ours is `flock`, which belongs to the open
+        // file and not to the process. The probe is released first, because NFS implements one kind with the other.
+        let lock_like_java = || rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive);
+        match lock_like_java() {
+            Ok(()) => rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingUnlock)?,
+            Err(Errno::AGAIN | Errno::ACCESS) => return Ok(None),
+            Err(_) => {} // the file system has no such locks, so nobody holds one
         }
+        match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => {}
+            Err(Errno::WOULDBLOCK) => return Ok(None),
+            Err(error) => return Err(error.into()),
+        }
+        // Keeps RocketMQ out too. On NFS this fails, and the `flock` already does that.
+        let _ = lock_like_java();
+        Ok(Some(Box::new(OsLock { _file: file })))
     }
 
     fn birth(&self, path: &Path) -> Option<FileBirth> {
