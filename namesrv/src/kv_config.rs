@@ -125,6 +125,12 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<Namespaces, KvError> {
         return Ok(Namespaces::new());
     }
     let root: Value = protocol::json::parse(&text).map_err(|error| format(error.to_string()))?;
+    // The next change rewrites the file, and would drop whatever else it holds.
+    if !root.as_object().is_some_and(|root| root.keys().all(|key| key == "configTable")) {
+        return Err(format(
+            "it holds other data than configTable; set kvConfigPath to another file".to_owned(),
+        ));
+    }
     let namespaces = match root.get("configTable") {
         None | Some(Value::Null) => return Ok(Namespaces::new()),
         Some(Value::Object(namespaces)) => namespaces,
@@ -157,7 +163,9 @@ fn write(disk: &dyn Disk, path: &Path, text: &[u8]) -> Result<(), KvError> {
             _ => Path::new("."),
         };
         disk.create_dir_all(dir)?;
-        let beside = path.with_extension("tmp");
+        let mut beside = path.as_os_str().to_owned();
+        beside.push(".trireme-tmp");
+        let beside = PathBuf::from(beside);
         let file = disk.open(&beside, OpenMode::Create)?;
         file.set_len(0)?;
         file.write_all_at(&[IoSlice::new(text)], 0)?;
@@ -214,7 +222,13 @@ mod tests {
 
     #[test]
     fn a_file_that_is_something_else_is_refused_and_left_alone() {
-        for text in ["{\"configTable\":[1]}", "not json at all {", "{\"configTable\":{\"n\":3}}"] {
+        for text in [
+            "{\"configTable\":[1]}",
+            "not json at all {",
+            "{\"configTable\":{\"n\":3}}",
+            "{\"topicConfigTable\":{}}",
+            "[1]",
+        ] {
             let (_dir, path) = file(text);
             let error = open(&path).err().expect("no config");
             assert!(error.to_string().contains(path.to_str().unwrap()), "{error}");
