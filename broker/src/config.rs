@@ -18,7 +18,7 @@ mod vocabulary;
 
 use std::fmt::Write as _;
 
-use ::tls::{ClientSettings, ServerSettings};
+use ::tls::{ClientSettings, PeerSettings, ServerSettings};
 use settings::{InForce, Notice, Properties, Reader, Refusals};
 
 pub use access::{Access, AccessMode, FirstUser, HttpAccess};
@@ -70,9 +70,10 @@ impl BrokerConfig {
         if let Some(addrs) = &machine.namesrv_addr {
             properties.set_fallback("namesrvAddr", addrs, settings::Place::Environment("NAMESRV_ADDR"));
         }
-        let mut reader = Reader::new(properties.clone(), vocabulary::VOCABULARY);
+        let mut reader = Reader::new(properties.clone(), vocabulary::VOCABULARY, &machine.home);
         let identity = Identity::read(&mut reader, machine);
         let quorum = Quorum::read(&mut reader, &identity.broker_name);
+        identity::check_role(&mut reader, quorum.is_group);
         let failover = Failover::read(&mut reader);
         let network = Network::read(&mut reader, machine, &quorum, &failover);
         let storage = Storage::read(&mut reader, machine);
@@ -101,6 +102,19 @@ impl BrokerConfig {
             properties,
             machine,
         })
+    }
+
+    /// Whether the operator set `name`, rather than leaving it at its default.
+    pub(crate) fn is_set(&self, name: &str) -> bool {
+        self.in_force.iter().any(|one| one.name == name && one.place.is_some())
+    }
+
+    /// The certificates for connections between the nodes.
+    pub fn peer_certificates(&self) -> PeerSettings {
+        PeerSettings {
+            identity: self.tls.identity.clone(),
+            trust: self.tls.trust.clone().filter(|_| self.quorum.checks_certificates),
+        }
     }
 
     /// What this machine calls itself.

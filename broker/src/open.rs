@@ -1,5 +1,7 @@
 //! From a configuration to a node whose log is open: store, queues, tables, the Raft node.
 
+pub(crate) mod foreign;
+
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::sync::{Arc, Mutex, RwLock};
@@ -12,7 +14,6 @@ use raft::{Member, NodeConfig, Timing, node_name};
 use rand::Rng;
 use remoting::{Client, ClientConfig};
 use store::{FlushMode, KeyIndex, QueueOffset, QueueOptions, Queues};
-use tls::PeerSettings;
 use tokio::sync::mpsc;
 
 use crate::access::report::Report;
@@ -72,6 +73,19 @@ pub enum RunError {
         #[source]
         source: std::io::Error,
     },
+    /// The directory holds files of RocketMQ or of another program.
+    #[error(transparent)]
+    Foreign(#[from] foreign::ForeignStore),
+    /// The store was created under another name or node id.
+    #[error(
+        "{cause}. If it is this node's store, set {lines} in the configuration; otherwise correct storePathRootDir"
+    )]
+    OtherOwner {
+        /// Both identities.
+        cause: raft::StartError,
+        /// The properties that match the store.
+        lines: String,
+    },
     /// Another process has the store.
     #[error("{path} is in use by another process")]
     InUse {
@@ -123,8 +137,23 @@ pub struct Opened {
 pub fn open(config: BrokerConfig, platform: &Platform) -> Result<Opened, RunError> {
     let (store, apply, peers) = open_store(config, platform)?;
     let handler = Arc::clone(&peers) as Arc<_>;
-    let raft = raft::Node::start(node_config(&store.config), platform.clone(), apply, handler)?;
+    let raft = raft::Node::start(node_config(&store.config), platform.clone(), apply, handler)
+        .map_err(|error| with_remedy(error, &store.config))?;
     Ok(store.join(raft, &peers))
+}
+
+/// Adds the properties to set if the store has another identity, as after a change of the host name.
+fn with_remedy(cause: raft::StartError, config: &BrokerConfig) -> RunError {
+    let raft::StartError::Identity { found_node, found_group, node, group } = &cause else {
+        return cause.into();
+    };
+    let name = if config.is_set("dLegerGroup") { "dLegerGroup" } else { "brokerName" };
+    let lines = [
+        (found_group != group).then(|| format!("{name}={found_group}")),
+        (found_node != node).then(|| format!("dLegerSelfId={}", node_name(*found_node))),
+    ];
+    let lines = lines.into_iter().flatten().collect::<Vec<_>>().join(" and ");
+    RunError::OtherOwner { cause, lines }
 }
 
 /// The same on the caller's runtime, for simulations: see [`raft::Node::open_here`].
@@ -189,6 +218,7 @@ fn open_store(
         let path = path.display().to_string();
         move |source| RunError::Store { path, source }
     };
+    foreign::check_store(&**disk, &storage.root, &storage.commitlog)?;
     disk.create_dir_all(&storage.root).map_err(in_store(&storage.root))?;
     let lock = disk.lock(&storage.root.join(LOCK_FILE)).map_err(in_store(&storage.root))?;
     let Some(lock) = lock else {
@@ -227,6 +257,8 @@ fn open_store(
             lock_clock: Arc::clone(&lock_clock),
         },
     );
+    let tls_client =
+        config.tls_client.clone().map(|settings| tls::Client::new(settings, platform)).transpose()?;
     // What single features keep: a line each.
     let own = Own::default()
         .with(Gate::new(taken.sends))
@@ -250,12 +282,13 @@ fn open_store(
         .with(Notes::default())
         .with(LagAges::default())
         .with(tls::Server::new(config.tls.clone(), platform)?)
+        .with(tls_client.clone())
         .with(Changing::default())
         .with(Report::default());
     let peers = Arc::new(PeerDoor::new(Spawner::here()));
     let mut to_name_servers = platform.clone();
-    if let Some(settings) = &config.tls_client {
-        to_name_servers.net = tls::connecting(Arc::clone(&platform.net), settings, &*platform.disk)?;
+    if let Some(client) = tls_client {
+        to_name_servers.net = client.over(Arc::clone(&platform.net));
     }
     let platform = platform.clone();
     let (woken, leased, topics) = (woken_rx, leased_rx, topics_rx);
@@ -363,10 +396,7 @@ fn node_config(config: &BrokerConfig) -> NodeConfig {
     node.about = about.to_bytes();
     node.peer_secret.clone_from(&quorum.peer_secret);
     node.peer_secret_is_optional = quorum.peer_secret_is_optional;
-    node.peer_certificates = PeerSettings {
-        identity: config.tls.identity.clone(),
-        trust: config.tls.trust.clone().filter(|_| quorum.checks_certificates),
-    };
+    node.peer_certificates = config.peer_certificates();
     node.hold_feature_level = quorum.hold_feature_level;
     // One message may fill a segment, but for the head of its entry.
     node.entry_bytes_max = node.entry_bytes_max.min(storage.segment_bytes as usize - SEGMENT_REST_BYTES);

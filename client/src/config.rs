@@ -49,7 +49,7 @@ impl ClientConfig {
     /// # Errors
     /// If a file that the settings name cannot be used.
     pub fn with_tls(mut self, settings: &Tls) -> Result<Self, TlsError> {
-        self.platform.net = tls::connecting(self.platform.net, settings, &*self.platform.disk)?;
+        self.platform.net = tls::connecting(self.platform.net.clone(), settings, &self.platform)?;
         Ok(self)
     }
 

@@ -1,7 +1,7 @@
 //! The name server's properties: RocketMQ's own names, and two of ours for HTTP.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -109,13 +109,13 @@ const VOCABULARY: Vocabulary = Vocabulary {
         "shutdownWaitTimeSeconds",
         "supportActingMaster",
         "tls.client.*",
-        "tls.config.file",
         "tls.enable",
         "unRegisterBrokerQueueCapacity",
         "useEpollNativeSelector",
         "waitSecondsForService",
         "writeBuffer*WaterMark",
     ],
+    security: &["registerSecret*", "tls.*"],
 };
 
 /// Names that `mqadmin updateNamesrvConfig` may not touch. RocketMQ: `configBlackList`.
@@ -127,7 +127,7 @@ impl Config {
     /// # Errors
     /// Every value that cannot be, each with its place.
     pub fn read(properties: Properties, home: &str) -> Result<(Self, Vec<Notice>), Refusals> {
-        let mut reader = Reader::new(properties, VOCABULARY);
+        let mut reader = Reader::new(properties, VOCABULARY, Path::new(home));
         let any_address = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
         let bind = reader.ip("bindAddress", any_address);
         let port = reader.integer("listenPort", 9876, 0..=65535, "") as u16;
@@ -137,8 +137,8 @@ impl Config {
         if http_bind == bind && http_port == port && port != 0 {
             reader.refuse(&["listenPort", "httpPort"], "the two need ports of their own");
         }
-        let kv_config_path = reader.text("kvConfigPath", &format!("{home}/namesrv/kvConfig.json"));
-        if kv_config_path.is_empty() {
+        let kv_config_path = reader.path("kvConfigPath", &Path::new(home).join("namesrv/kvConfig.json"));
+        if kv_config_path.as_os_str().is_empty() {
             reader.refuse_value("kvConfigPath", "the path of a file");
         }
         let scan_ms = reader.integer("scanNotActiveBrokerInterval", 5_000, 1..=3_600_000, "ms");
@@ -157,7 +157,7 @@ impl Config {
             listen: SocketAddr::new(bind, port),
             http: SocketAddr::new(http_bind, http_port),
             http_is_wanted,
-            kv_config_path: kv_config_path.into(),
+            kv_config_path,
             scan_interval: Duration::from_millis(scan_ms),
             idle_close: Duration::from_secs(idle_s),
             register_secret,

@@ -3,19 +3,23 @@
 //!
 //! Four steps: [`Properties::parse`] one file, [`Properties::set`] what the command line says, ask a [`Reader`]
 //! for each known name, and [`Reader::finish`]. The names asked for *are* the table of known names: there is no
-//! second list that could differ. This crate knows no property by name, and touches no file but those that hold a
+//! second list that could differ. This crate knows no property by name, and reads no file but those that hold a
 //! secret.
 
+mod encoding;
 mod nearest;
 mod notice;
+mod path;
 mod place;
 mod properties;
 mod reader;
 mod secret;
+mod summary;
 mod syntax;
 
 pub use notice::{Notice, Refusal, Refusals};
 pub use place::Place;
 pub use properties::{Entry, NotAPair, Properties};
 pub use reader::{InForce, Reader, Values, Vocabulary};
+pub use summary::summarize;
 pub use syntax::SyntaxError;

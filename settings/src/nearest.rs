@@ -1,6 +1,6 @@
 //! Which known name a mistyped one was meant to be.
 
-use strsim::normalized_damerau_levenshtein;
+use strsim::{damerau_levenshtein, normalized_damerau_levenshtein};
 
 /// Below this likeness (0 to 1) a suggestion would only mislead.
 const LIKENESS_MIN: f64 = 0.6;
@@ -13,6 +13,14 @@ pub(crate) fn nearest<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> Op
         .filter(|(likeness, _)| *likeness >= LIKENESS_MIN)
         .max_by(|a, b| a.0.total_cmp(&b.0))
         .map(|(_, name)| name)
+}
+
+/// Whether `key` differs from `name` only in case, in punctuation and in at most two letters.
+pub(crate) fn is_typo_of(key: &str, name: &str) -> bool {
+    let letters = |text: &str| -> String {
+        text.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
+    };
+    damerau_levenshtein(&letters(key), &letters(name)) <= 2
 }
 
 fn likeness(a: &str, b: &str) -> f64 {

@@ -65,12 +65,14 @@ pub enum Notice {
     },
     /// What else is worth a warning.
     Warning(String),
+    /// Any other information.
+    Note(String),
 }
 
 impl Notice {
     /// Whether it deserves a warning; the others only inform.
     pub fn is_warning(&self) -> bool {
-        !matches!(self, Self::Alias { .. } | Self::WithoutEffect { .. })
+        !matches!(self, Self::Alias { .. } | Self::WithoutEffect { .. } | Self::Note(_))
     }
 }
 
@@ -96,7 +98,7 @@ impl fmt::Display for Notice {
             Self::OddBoolean { key, value, place } => {
                 write!(f, "{place}: {key} = {value:?} counts as false, as in RocketMQ; write true or false")
             }
-            Self::Warning(text) => f.write_str(text),
+            Self::Warning(text) | Self::Note(text) => f.write_str(text),
         }
     }
 }
@@ -105,7 +107,7 @@ impl fmt::Display for Notice {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// A known name with a value it cannot have.
-    #[error("{place}: {key} = {value:?} is refused; allowed is {allowed}")]
+    #[error("{place}: {key} = {value:?} is refused; allowed is {allowed}{}", comment_hint(.value))]
     Value {
         /// The name.
         key: String,
@@ -116,6 +118,16 @@ pub enum Refusal {
         /// What it may be, for people.
         allowed: String,
     },
+    /// A line that looks like a security setting and would be ignored.
+    #[error(
+        "{place}: this looks like the security setting {name} but would be ignored; write {name}=VALUE, or remove the line"
+    )]
+    Misspelled {
+        /// The name that was probably meant.
+        name: &'static str,
+        /// Where.
+        place: Place,
+    },
     /// Values that are each allowed, but not together.
     #[error("{}{why}", quoted(.set))]
     Together {
@@ -124,6 +136,15 @@ pub enum Refusal {
         /// Why not, and what to do.
         why: String,
     },
+}
+
+/// Whether the value ends in something that its author probably meant as a comment.
+pub(crate) fn has_comment(value: &str) -> bool {
+    value.split_whitespace().skip(1).any(|word| word.starts_with('#') || word.starts_with("//"))
+}
+
+fn comment_hint(value: &str) -> &'static str {
+    if has_comment(value) { " (a comment needs a line of its own)" } else { "" }
 }
 
 fn quoted(set: &[(String, String, Place)]) -> String {

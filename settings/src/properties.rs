@@ -1,6 +1,7 @@
 //! Properties as they were set, each with its place. Later ones win.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 
 use crate::syntax::{self, SyntaxError};
 use crate::{Place, nearest};
@@ -35,6 +36,9 @@ pub struct NotAPair {
 #[derive(Clone, Debug, Default)]
 pub struct Properties {
     entries: Vec<Entry>,
+    /// Secrets by file name, shared between clones: a running process that reads its properties again keeps the
+    /// secrets that it started with, even if their files are gone.
+    pub(crate) secrets: Arc<Mutex<BTreeMap<String, String>>>,
 }
 
 impl Properties {
@@ -46,7 +50,7 @@ impl Properties {
     /// Reads the bytes of a file in the format of `java.util.Properties`; `file_name` is only quoted.
     ///
     /// # Errors
-    /// A malformed `\u` escape, the only thing that the format forbids.
+    /// A malformed `\u` escape, or a file in mixed encodings.
     pub fn parse(bytes: &[u8], file_name: &str) -> Result<Self, SyntaxError> {
         let file: Arc<str> = file_name.into();
         let entries = syntax::pairs(bytes, file_name)?
@@ -57,7 +61,7 @@ impl Properties {
                 place: Place::Line { file: file.clone(), line: pair.line },
             })
             .collect();
-        Ok(Self { entries })
+        Ok(Self { entries, ..Self::default() })
     }
 
     /// Sets a property over all earlier ones of that name.

@@ -3,7 +3,10 @@
 use std::fmt;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
 
+use crate::nearest::is_typo_of;
+use crate::notice::has_comment;
 use crate::properties::{covers, meant};
 use crate::{Entry, Notice, Place, Properties, Refusal, Refusals};
 
@@ -14,6 +17,8 @@ pub struct Vocabulary {
     pub aliases: &'static [(&'static str, &'static str)],
     /// Accepted and without effect. A pattern may hold one `*`.
     pub without_effect: &'static [&'static str],
+    /// Security settings: a misspelling of one is refused, not ignored. A pattern may hold one `*`.
+    pub security: &'static [&'static str],
 }
 
 /// One value in force.
@@ -49,16 +54,17 @@ pub struct Values {
 /// Each getter returns a usable value even where the written one is refused (then the default), so that reading
 /// goes on and finds the other errors; [`Reader::finish`] tells all of them.
 pub struct Reader {
-    properties: Properties,
-    without_effect: &'static [&'static str],
+    pub(crate) properties: Properties,
+    pub(crate) home: PathBuf,
+    vocabulary: Vocabulary,
     in_force: Vec<InForce>,
     notices: Vec<Notice>,
     refusals: Vec<Refusal>,
 }
 
 impl Reader {
-    /// Takes aliases for the names they stand for.
-    pub fn new(mut properties: Properties, vocabulary: Vocabulary) -> Self {
+    /// Takes aliases for the names they stand for. `home` is what `~` means in paths.
+    pub fn new(mut properties: Properties, vocabulary: Vocabulary, home: &Path) -> Self {
         let mut notices = Vec::new();
         for (alias, name) in vocabulary.aliases {
             notices.extend(properties.rename(alias, name).into_iter().map(|entry| Notice::Alias {
@@ -67,12 +73,27 @@ impl Reader {
                 place: entry.place,
             }));
         }
-        let without_effect = vocabulary.without_effect;
-        Self { properties, without_effect, in_force: Vec::new(), notices, refusals: Vec::new() }
+        let home = home.to_owned();
+        Self { properties, home, vocabulary, in_force: Vec::new(), notices, refusals: Vec::new() }
     }
 
-    /// Any text; `default` where the name is not set.
+    /// Any text; `default` where the name is not set. Warns about comments, placeholders and quotes, which
+    /// count as part of the value.
     pub fn text(&mut self, name: &'static str, default: &str) -> String {
+        let written = self.written(name).unwrap_or_default();
+        let is_quoted =
+            ['"', '\''].iter().any(|quote| written.starts_with(*quote) && written.ends_with(*quote));
+        if has_comment(written) {
+            self.warn_about(name, "includes the comment behind it; a comment needs a line of its own");
+        } else if written.contains("${") {
+            self.warn_about(name, "contains a ${...} placeholder, which is not expanded");
+        } else if is_quoted {
+            self.warn_about(name, "includes the quotes around it");
+        }
+        self.verbatim(name, default)
+    }
+
+    pub(crate) fn verbatim(&mut self, name: &'static str, default: &str) -> String {
         self.parsed(name, default.to_owned(), "", |text| Some(text.to_owned()), Clone::clone)
     }
 
@@ -108,6 +129,17 @@ impl Reader {
             _ => None,
         };
         self.parsed(name, default, "true or false", parse, ToString::to_string)
+    }
+
+    /// A switch that must not be turned off by accident. It is false only if the value clearly says so (`false`, `no`,
+    /// `off`, `0`); any other value except `true` is refused.
+    pub fn safety_switch(&mut self, name: &'static str, default: bool) -> bool {
+        let word = self.written(name).and_then(|text| text.split('#').next()).unwrap_or_default().trim();
+        if ["false", "no", "off", "0"].iter().any(|off| word.eq_ignore_ascii_case(off)) {
+            self.bool(name, default)
+        } else {
+            self.strict_bool(name, default)
+        }
     }
 
     /// A whole number of `range`; `unit` stands in the message, as in `a whole number of ms from 1 to 10`.
@@ -288,6 +320,29 @@ impl Reader {
         self.notices.push(Notice::Warning(text.into()));
     }
 
+    /// Adds a warning about the value of `name`, if it is set. The value is not quoted, since it may be a secret.
+    pub fn warn_about(&mut self, name: &str, problem: &str) {
+        if let Some(Entry { place, .. }) = self.properties.get(name) {
+            self.notices.push(Notice::Warning(format!("{place}: the value of {name} {problem}")));
+        }
+    }
+
+    /// The unset security setting that an entry with an unknown name was meant to turn on.
+    fn misspelled(&self, entry: &Entry) -> Option<&'static str> {
+        let line = format!("{}={}", entry.key, entry.value);
+        let line = line.strip_prefix("export=").unwrap_or(&line);
+        // Text from a web page or an input method may have a full-width separator or a no-break space.
+        let (key, value) = line.split_once(['=', '＝', '：', '\u{a0}', '\u{3000}'])?;
+        let is_commented_out = key.starts_with([';', '/']);
+        if is_commented_out || value.is_empty() || value.eq_ignore_ascii_case("false") {
+            return None;
+        }
+        let names = self.in_force.iter().map(|known| known.name);
+        names
+            .filter(|name| self.vocabulary.security.iter().any(|pattern| covers(pattern, name)))
+            .find(|name| is_typo_of(key, name) && !self.is_set(name))
+    }
+
     /// Ends the reading: what was never asked for is unknown, or without effect.
     ///
     /// # Errors
@@ -305,8 +360,10 @@ impl Reader {
                 continue;
             }
             let (key, place) = (entry.key.clone(), entry.place.clone());
-            if self.without_effect.iter().any(|pattern| covers(pattern, &key)) {
+            if self.vocabulary.without_effect.iter().any(|pattern| covers(pattern, &key)) {
                 self.notices.push(Notice::WithoutEffect { key, place });
+            } else if let Some(name) = self.misspelled(entry) {
+                self.refusals.push(Refusal::Misspelled { name, place });
             } else {
                 let nearest = meant(&key, self.in_force.iter().map(|known| known.name)).map(str::to_owned);
                 self.notices.push(Notice::Unknown { key, place, nearest });
@@ -341,10 +398,11 @@ mod tests {
     const VOCABULARY: Vocabulary = Vocabulary {
         aliases: &[("enableDLedgerCommitLog", "enableDLegerCommitLog")],
         without_effect: &["*ThreadPoolNums", "forceRegister"],
+        security: &[],
     };
 
     fn reader(text: &str) -> Reader {
-        Reader::new(Properties::parse(text.as_bytes(), "b.conf").unwrap(), VOCABULARY)
+        Reader::new(Properties::parse(text.as_bytes(), "b.conf").unwrap(), VOCABULARY, Path::new("/h"))
     }
 
     #[test]

@@ -1,10 +1,13 @@
 //! Secrets: in the file itself, or in a file of their own. No listing shows them.
 
+use std::collections::btree_map::Entry;
 use std::path::Path;
+use std::sync::PoisonError;
 
 use platform::{Disk, OpenMode, OsDisk};
 
 use crate::Reader;
+use crate::encoding::Wide;
 
 /// Shortest secret: 16 random characters cannot be guessed over a network.
 pub const SECRET_CHARS_MIN: usize = 16;
@@ -16,7 +19,7 @@ impl Reader {
     /// what is set is refused.
     pub fn secret(&mut self, name: &'static str, file_name: &'static str) -> Option<String> {
         let written = self.optional_text(name);
-        let file = self.optional_text(file_name);
+        let file = self.optional_path(file_name);
         if written.is_some() {
             self.derive(name, "");
         }
@@ -26,7 +29,7 @@ impl Reader {
                 return None;
             }
             (Some(secret), None) => secret,
-            (None, Some(file)) => match first_line(&file) {
+            (None, Some(file)) => match self.secret_in(&file) {
                 Ok(secret) => secret,
                 Err(error) => {
                     self.refuse_value(file_name, format!("a file that can be read: {error}"));
@@ -42,10 +45,18 @@ impl Reader {
         }
         Some(secret)
     }
+
+    fn secret_in(&self, file: &Path) -> std::io::Result<String> {
+        let mut secrets = self.properties.secrets.lock().unwrap_or_else(PoisonError::into_inner);
+        match secrets.entry(file.display().to_string()) {
+            Entry::Occupied(known) => Ok(known.get().clone()),
+            Entry::Vacant(new) => Ok(new.insert(first_line(file)?).clone()),
+        }
+    }
 }
 
-fn first_line(path: &str) -> std::io::Result<String> {
-    let file = OsDisk.open(Path::new(path), OpenMode::Read)?;
+fn first_line(path: &Path) -> std::io::Result<String> {
+    let file = OsDisk.open(path, OpenMode::Read)?;
     let bytes = file.len()?;
     if bytes > FILE_BYTES_MAX {
         return Err(std::io::Error::other(format!(
@@ -54,6 +65,9 @@ fn first_line(path: &str) -> std::io::Result<String> {
     }
     let mut content = vec![0; bytes as usize];
     file.read_exact_at(&mut content, 0)?;
+    if let Some(wide) = Wide::detect(&content).filter(|_| str::from_utf8(&content).is_err()) {
+        return Err(std::io::Error::other(format!("the file is {}; save it as UTF-8", wide.name())));
+    }
     let content = String::from_utf8(content).map_err(std::io::Error::other)?;
     Ok(content.lines().next().unwrap_or_default().trim().to_owned())
 }

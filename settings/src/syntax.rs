@@ -1,20 +1,30 @@
 //! The text format of `java.util.Properties.load`: comments, continuation lines, escapes.
 //!
 //! Our own rather than the `java-properties` crate's, because that one takes escapes apart in comments too: a
-//! file with `# C:\users` in it would be refused. Two leniences beyond Java: UTF-8 is read as such (Java takes
-//! every file for ISO-8859-1, which stays the reading of what is not valid UTF-8), and a byte order mark is
-//! skipped.
+//! file with `# C:\users` in it would be refused. Two leniences beyond Java: Unicode encodings are detected (Java takes
+//! every file for ISO-8859-1), and byte order marks are skipped.
+
+use crate::encoding;
 
 /// A line that is not in the format.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{file} line {line}: \\u must be followed by four hexadecimal digits, found {found:?}")]
+#[error("{file} line {line}: {problem}")]
 pub struct SyntaxError {
     /// The file, as the user named it.
     pub file: String,
     /// Counted from 1.
     pub line: usize,
-    /// What stands there instead.
-    pub found: String,
+    problem: Problem,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum Problem {
+    #[error("\\u must be followed by four hexadecimal digits, found {found:?}")]
+    Escape { found: String },
+    #[error("the file starts as {encoding} and continues in another encoding; save it as UTF-8")]
+    MixedEncodings { encoding: &'static str },
+    #[error("the line contains NUL bytes, as UTF-16 text does; save the whole file as UTF-8")]
+    Nul,
 }
 
 /// One `key = value`, escapes undone, not yet trimmed.
@@ -29,31 +39,24 @@ pub(crate) struct Pair {
 /// All pairs in the order of the file.
 ///
 /// # Errors
-/// The first malformed `\u` escape.
+/// A file in mixed encodings, or the first malformed `\u` escape.
 pub(crate) fn pairs(bytes: &[u8], file: &str) -> Result<Vec<Pair>, SyntaxError> {
-    let text = decode(bytes);
-    logical_lines(&text)
+    let error = |line, problem| SyntaxError { file: file.to_owned(), line, problem };
+    let text = encoding::decode(bytes)
+        .map_err(|wide| error(1, Problem::MixedEncodings { encoding: wide.name() }))?;
+    logical_lines(text.trim_end_matches('\0'))
         .into_iter()
         .map(|(line, text)| {
+            if text.contains('\0') {
+                return Err(error(line, Problem::Nul));
+            }
             let (key, value) = split(&text);
             let plain = |part| {
-                unescape(part).map_err(|found| SyntaxError {
-                    file: file.to_owned(),
-                    line,
-                    found: found.to_owned(),
-                })
+                unescape(part).map_err(|found| error(line, Problem::Escape { found: found.to_owned() }))
             };
             Ok(Pair { line, key: plain(key)?, value: plain(value)? })
         })
         .collect()
-}
-
-fn decode(bytes: &[u8]) -> String {
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-    match str::from_utf8(bytes) {
-        Ok(text) => text.to_owned(),
-        Err(_) => bytes.iter().map(|byte| char::from(*byte)).collect(), // ISO-8859-1 is Unicode's first 256
-    }
 }
 
 fn is_blank(c: char) -> bool {
@@ -67,7 +70,8 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines = (1..).zip(text.split('\n'));
     let mut logical = Vec::new();
     while let Some((line, first)) = lines.next() {
-        let first = first.trim_start_matches(is_blank);
+        // Concatenated files have a byte order mark in the middle.
+        let first = first.trim_start_matches('\u{feff}').trim_start_matches(is_blank);
         if first.is_empty() || first.starts_with(['#', '!']) {
             continue;
         }
@@ -155,6 +159,7 @@ mod tests {
             ("x=1\r\na=b\r\n", 2, "a", "b"),
             ("a=\\u0041\\u00e9\\ud83d\\ude00\\t\\q", 1, "a", "Aé😀\tq"),
             ("\u{feff}a=b", 1, "a", "b"),
+            ("x=1\n\u{feff}a=b", 2, "a", "b"),
             ("a=Übung", 1, "a", "Übung"),
         ] {
             let last = read(text).pop().unwrap();
@@ -173,7 +178,32 @@ mod tests {
             [("a=\\u12", 1, "12"), ("\na=\\uzzzz", 2, "zzzz"), ("a=\\u+123", 1, "+123")]
         {
             let error = pairs(text.as_bytes(), "f.conf").unwrap_err();
-            assert_eq!((error.line, error.found.as_str()), (line, found), "in {text:?}");
+            let expected = (line, Problem::Escape { found: found.to_owned() });
+            assert_eq!((error.line, error.problem), expected, "in {text:?}");
+        }
+    }
+
+    #[test]
+    fn wide_encodings_are_read_with_or_without_a_byte_order_mark() {
+        for text in ["# 注释\r\na=Übung\r\n", "\u{feff}# 注释\r\na=Übung"] {
+            let (units, chars) = (|| text.encode_utf16(), || text.chars().map(u32::from));
+            for bytes in [
+                units().flat_map(u16::to_le_bytes).collect::<Vec<_>>(),
+                units().flat_map(u16::to_be_bytes).collect(),
+                chars().flat_map(u32::to_le_bytes).collect(),
+                chars().flat_map(u32::to_be_bytes).collect(),
+            ] {
+                let expected = Pair { line: 2, key: "a".into(), value: "Übung".into() };
+                assert_eq!(pairs(&bytes, "f").unwrap(), [expected], "{bytes:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn mixed_encodings_are_refused() {
+        for bytes in [&b"a=b\nc\0=\0d\0\n\0"[..], b"\xff\xfea\0=\0b\0\n\0c=d\n", b"\xff\xfea\0\n\0c=d"] {
+            let error = pairs(bytes, "f").unwrap_err().to_string();
+            assert!(error.contains("UTF-16") && error.contains("as UTF-8"), "{error}");
         }
     }
 }

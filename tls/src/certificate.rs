@@ -8,13 +8,32 @@ use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::CertifiedKey;
+use x509_cert::Certificate;
 use x509_cert::der::Decode;
 
 use crate::settings::Identity;
-use crate::{TlsError, provider};
+use crate::{TlsError, advice, provider};
 
 /// Far longer than any chain of certificates.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// An alarm is raised this long before a certificate expires.
+const EXPIRY_WARNING_MS: u64 = 14 * 24 * 3_600_000;
+
+/// The alarm for a certificate that has expired or soon will. `what` names it.
+pub(crate) fn expiry_alarm(what: &str, not_after_ms: Option<u64>, now_ms: u64) -> Option<String> {
+    let not_after_ms = not_after_ms.filter(|not_after_ms| *not_after_ms < now_ms + EXPIRY_WARNING_MS)?;
+    Some(match not_after_ms.checked_sub(now_ms) {
+        Some(left_ms) => format!("{what} ends in {} days", left_ms / 86_400_000),
+        None => format!("{what} has ended"),
+    })
+}
+
+/// The alarm for renewed files that cannot be used.
+pub(crate) fn reload_alarm(error: &TlsError) -> String {
+    let cause = std::error::Error::source(error).map_or_else(String::new, |cause| format!(": {cause}"));
+    format!("new certificate not used, the old one stays: {error}{cause}")
+}
 
 /// A certificate with its key, and when it ends.
 pub(crate) struct Certified {
@@ -75,24 +94,60 @@ fn chain(pem: &[u8], path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsErr
 /// The certificate and the key that two files have, which were read.
 pub(crate) fn parse(identity: &Identity, certificate: &[u8], key: &[u8]) -> Result<Certified, TlsError> {
     let chain = chain(certificate, &identity.certificate)?;
-    let not_after_ms = x509_cert::Certificate::from_der(&chain[0]).ok().map(|certificate| {
-        certificate.tbs_certificate.validity.not_after.to_unix_duration().as_millis() as u64
+    let unsupported = |path: &Path, cause, remedy| TlsError::Unsupported {
+        path: path.display().to_string(),
+        cause,
+        remedy,
+    };
+    let leaf = Certificate::from_der(&chain[0]).ok();
+    let cause = leaf.as_ref().and_then(|leaf| {
+        advice::old_version(leaf).or_else(|| advice::unsupported_key(leaf, advice::RSA_SIGNING_BITS_MAX))
     });
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| TlsError::Pem {
-        path: identity.key.display().to_string(),
-        what: "private key",
-        reason: format!("{error}; one with a password has to be decrypted: openssl pkey -in FILE -out FILE"),
+    if let Some(cause) = cause {
+        return Err(unsupported(&identity.certificate, cause, advice::new_certificate(identity)));
+    }
+    let not_after_ms =
+        leaf.map(|leaf| leaf.tbs_certificate.validity.not_after.to_unix_duration().as_millis() as u64);
+    let key = private_key(key, &identity.key)?;
+    let key = provider().key_provider.load_private_key(key).map_err(|_| {
+        let cause = format!("the key is damaged, or not one of {}", advice::SUPPORTED_KEYS);
+        unsupported(&identity.key, cause, advice::new_certificate(identity))
     })?;
-    let key = CertifiedKey::from_der(chain, key, &provider());
-    let path = || identity.certificate.display().to_string();
-    let key = Arc::new(key.map_err(|source| TlsError::Unusable { path: path(), source })?);
-    Ok(Certified { key, not_after_ms })
+    let key = CertifiedKey::new(chain, key);
+    match key.keys_match() {
+        Ok(()) => Ok(Certified { key: Arc::new(key), not_after_ms }),
+        Err(rustls::Error::InconsistentKeys(_)) => {
+            let cause = format!("its first certificate does not match the key in {}", identity.key.display());
+            let remedy = "Configure the matching key, and put CA certificates after your own".to_owned();
+            Err(unsupported(&identity.certificate, cause, remedy))
+        }
+        Err(source) => Err(TlsError::Unusable { path: identity.certificate.display().to_string(), source }),
+    }
+}
+
+fn private_key(pem: &[u8], path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
+    let error = |reason| TlsError::Pem { path: path.display().to_string(), what: "private key", reason };
+    let text = String::from_utf8_lossy(pem);
+    // PKCS #8, and OpenSSL's traditional format.
+    if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
+        return Err(error(format!("the key is encrypted; {}", advice::decrypt(path))));
+    }
+    PrivateKeyDer::from_pem_slice(pem).map_err(|reason| error(reason.to_string()))
 }
 
 /// Those whose signatures are believed.
 pub(crate) fn roots(pem: &[u8], path: &Path) -> Result<Arc<RootCertStore>, TlsError> {
+    let chain = chain(pem, path)?;
+    // A bundle may contain some CAs that are not supported, but one of them must be.
+    let causes = chain.iter().map(|der| {
+        advice::unsupported_key(&Certificate::from_der(der).ok()?, advice::RSA_VERIFYING_BITS_MAX)
+    });
+    if let Some(cause) = causes.collect::<Option<Vec<_>>>().and_then(|mut causes| causes.pop()) {
+        let remedy = advice::new_authority(path);
+        return Err(TlsError::Unsupported { path: path.display().to_string(), cause, remedy });
+    }
     let mut roots = RootCertStore::empty();
-    for certificate in chain(pem, path)? {
+    for certificate in chain {
         let added = roots.add(certificate);
         added.map_err(|source| TlsError::Unusable { path: path.display().to_string(), source })?;
     }

@@ -4,9 +4,10 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use platform::{Connection, Disk, Listener, Net};
+use platform::{Clock, Connection, Disk, Listener, Net, Platform};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
@@ -15,12 +16,16 @@ use rustls::server::ParsedCertificate;
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use tokio_rustls::TlsConnector;
+use tracing::{error, info};
 
 use crate::settings::ClientSettings;
 use crate::stream::{halves, joined};
-use crate::{TlsError, certificate, provider};
+use crate::{TlsError, advice, certificate, provider};
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// [`Client::alarm`] reads the files at most this often.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The same network, whose connections speak TLS. What listens there speaks plain text.
 ///
@@ -29,29 +34,110 @@ type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub fn connecting(
     net: Arc<dyn Net>,
     settings: &ClientSettings,
-    disk: &dyn Disk,
+    platform: &Platform,
 ) -> Result<Arc<dyn Net>, TlsError> {
-    let believed = match &settings.trust {
-        Some(path) => Believed::SignedBy(certificate::roots(&certificate::read(disk, path)?, path)?),
-        None => Believed::All,
-    };
-    let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-    let config = config.dangerous().with_custom_certificate_verifier(Arc::new(believed));
-    let config = match &settings.identity {
-        None => config.with_no_client_auth(),
-        Some(identity) => {
-            let files =
-                (certificate::read(disk, &identity.certificate)?, certificate::read(disk, &identity.key)?);
-            let certified = certificate::parse(identity, &files.0, &files.1)?;
-            config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified.key)))
+    Ok(Client::new(settings.clone(), platform)?.over(net))
+}
+
+/// The connecting side of TLS. Each new connection uses the certificates that the files hold at that moment.
+pub struct Client {
+    settings: ClientSettings,
+    disk: Arc<dyn Disk>,
+    clock: Arc<dyn Clock>,
+    state: Mutex<State>,
+}
+
+struct State {
+    loaded: Loaded,
+    /// Why the newest files are not used.
+    error: Option<String>,
+    /// When the files were last read, on the monotonic clock.
+    checked_at: Duration,
+}
+
+/// The last set of files that could be used.
+struct Loaded {
+    files: Vec<Vec<u8>>,
+    connector: TlsConnector,
+    not_after_ms: Option<u64>,
+}
+
+impl Loaded {
+    fn new(settings: &ClientSettings, files: Vec<Vec<u8>>) -> Result<Self, TlsError> {
+        let believed = match settings.trust.as_ref().zip(files.last()) {
+            Some((path, pem)) => Believed::SignedBy(certificate::roots(pem, path)?),
+            None => Believed::All,
+        };
+        let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
+        let config = config.dangerous().with_custom_certificate_verifier(Arc::new(believed));
+        let (config, not_after_ms) = match &settings.identity {
+            None => (config.with_no_client_auth(), None),
+            Some(identity) => {
+                let certified = certificate::parse(identity, &files[0], &files[1])?;
+                let resolver = Arc::new(SingleCertAndKey::from(certified.key));
+                (config.with_client_cert_resolver(resolver), certified.not_after_ms)
+            }
+        };
+        Ok(Self { files, connector: TlsConnector::from(Arc::new(config)), not_after_ms })
+    }
+}
+
+impl Client {
+    /// Loads the certificates.
+    ///
+    /// # Errors
+    /// If a file that the settings name cannot be used.
+    pub fn new(settings: ClientSettings, platform: &Platform) -> Result<Arc<Self>, TlsError> {
+        let (disk, clock) = (Arc::clone(&platform.disk), Arc::clone(&platform.clock));
+        let files = certificate::read_all(&*disk, settings.identity.as_ref(), settings.trust.as_ref())?;
+        let state =
+            State { loaded: Loaded::new(&settings, files)?, error: None, checked_at: clock.monotonic() };
+        Ok(Arc::new(Self { settings, disk, clock, state: Mutex::new(state) }))
+    }
+
+    /// The same network, with TLS on outgoing connections.
+    pub fn over(self: &Arc<Self>, net: Arc<dyn Net>) -> Arc<dyn Net> {
+        Arc::new(Connecting { net, client: Arc::clone(self) })
+    }
+
+    /// Reports renewed files that cannot be used, or a certificate that expires soon.
+    pub fn alarm(&self) -> Option<String> {
+        let is_stale = self.clock.monotonic().saturating_sub(self.lock().checked_at) >= CHECK_INTERVAL;
+        let state = if is_stale { self.reload() } else { self.lock() };
+        let what = "the TLS certificate in tls.client.certPath";
+        let expiry = certificate::expiry_alarm(what, state.loaded.not_after_ms, self.clock.wall_ms());
+        state.error.clone().or(expiry)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Loads the files if they have changed. The old certificates stay if the new ones cannot be used.
+    fn reload(&self) -> MutexGuard<'_, State> {
+        let settings = &self.settings;
+        let files = certificate::read_all(&*self.disk, settings.identity.as_ref(), settings.trust.as_ref());
+        let mut state = self.lock();
+        state.checked_at = self.clock.monotonic();
+        let reloaded = files.and_then(|files| {
+            if files != state.loaded.files {
+                state.loaded = Loaded::new(settings, files)?;
+                info!("reloaded the TLS certificates for outgoing connections");
+            }
+            Ok(())
+        });
+        let error = reloaded.as_ref().err().map(certificate::reload_alarm);
+        if let Some(error) = error.as_ref().filter(|error| state.error.as_ref() != Some(error)) {
+            error!("{error}");
         }
-    };
-    Ok(Arc::new(Connecting { net, connector: TlsConnector::from(Arc::new(config)) }))
+        state.error = error;
+        state
+    }
 }
 
 struct Connecting {
     net: Arc<dyn Net>,
-    connector: TlsConnector,
+    client: Arc<Client>,
 }
 
 impl Net for Connecting {
@@ -66,7 +152,9 @@ impl Net for Connecting {
             let host = host.trim_start_matches('[').trim_end_matches(']');
             let name = ServerName::try_from(host.to_owned());
             let name = name.unwrap_or_else(|_| ServerName::IpAddress(peer.ip().into()));
-            let stream = self.connector.connect(name, joined(reader, writer)).await?;
+            let connector = self.client.reload().loaded.connector.clone();
+            let stream =
+                connector.connect(name, joined(reader, writer)).await.map_err(advice::explain_handshake)?;
             Ok(halves(stream, (peer, local)))
         })
     }

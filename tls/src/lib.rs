@@ -6,8 +6,10 @@
 //! | `client.rs` | connections to such ports |
 //! | `peers.rs` | nodes of one group, which need no certificates and may have some |
 //! | `certificate.rs` | certificates and keys: from files, and made for the moment |
+//! | `advice.rs` | why a certificate or key cannot be used, and how to get a good one |
 //! | `settings.rs` | RocketMQ's properties for all that |
 
+mod advice;
 mod certificate;
 mod client;
 mod peers;
@@ -20,7 +22,7 @@ use std::sync::{Arc, OnceLock};
 
 use rustls::crypto::CryptoProvider;
 
-pub use client::connecting;
+pub use client::{Client, connecting};
 pub use peers::{ChannelKey, PeerSettings, Peers};
 pub use server::Server;
 pub use settings::{ClientAuth, ClientSettings, Identity, Mode, ServerSettings};
@@ -56,6 +58,16 @@ pub enum TlsError {
         /// Why.
         #[source]
         source: rustls::Error,
+    },
+    /// A certificate or key is of a kind that is not supported.
+    #[error("{path} cannot be used: {cause}. {remedy}")]
+    Unsupported {
+        /// The file.
+        path: String,
+        /// What is wrong with it.
+        cause: String,
+        /// How to get one that works.
+        remedy: String,
     },
     /// A certificate for the moment cannot be made.
     #[error("no certificate can be made: {0}")]

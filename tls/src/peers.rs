@@ -22,7 +22,7 @@ use tracing::{error, info};
 use crate::client::Believed;
 use crate::settings::Identity;
 use crate::stream::{halves, joined};
-use crate::{TlsError, certificate, provider};
+use crate::{TlsError, advice, certificate, provider};
 
 /// What the two ends of one connection have and nobody else.
 pub type ChannelKey = [u8; 32];
@@ -139,7 +139,8 @@ impl Peers {
     pub async fn call(&self, connection: Connection) -> io::Result<(Connection, ChannelKey)> {
         let Connection { reader, writer, peer, local } = connection;
         let name = ServerName::IpAddress(peer.ip().into());
-        let stream = self.ends().1.connect(name, joined(reader, writer)).await?;
+        let stream =
+            self.ends().1.connect(name, joined(reader, writer)).await.map_err(advice::explain_handshake)?;
         let key = stream.get_ref().1.export_keying_material([0; 32], LABEL, Some(&[]));
         Ok((halves(stream, (peer, local)), key.map_err(io::Error::other)?))
     }
@@ -150,7 +151,7 @@ impl Peers {
     /// If the connection breaks, or the other end speaks no TLS.
     pub async fn answer(&self, connection: Connection) -> io::Result<(Connection, ChannelKey)> {
         let Connection { reader, writer, peer, local } = connection;
-        let stream = self.ends().0.accept(joined(reader, writer)).await?;
+        let stream = self.ends().0.accept(joined(reader, writer)).await.map_err(advice::explain_handshake)?;
         let key = stream.get_ref().1.export_keying_material([0; 32], LABEL, Some(&[]));
         Ok((halves(stream, (peer, local)), key.map_err(io::Error::other)?))
     }

@@ -21,7 +21,7 @@ use tracing::{debug, error, info, warn};
 use crate::certificate::{self, Certified};
 use crate::settings::{ClientAuth, Mode, ServerSettings};
 use crate::stream::{FIRST_BYTE, first_byte, halves, joined};
-use crate::{TlsError, provider};
+use crate::{TlsError, advice, provider};
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -35,8 +35,6 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 const GREETED_MAX: usize = 4_096;
 /// Between two log lines about connections that were closed for the same reason.
 const REFUSED_LOGGED_EVERY: Duration = Duration::from_secs(60);
-/// An operator hears so early that a certificate ends.
-const ENDS_SOON_MS: u64 = 14 * 24 * 3_600_000;
 
 /// What listening ports need for TLS. Certificates are read again when their files change.
 pub struct Server {
@@ -119,11 +117,7 @@ impl Server {
         loop {
             sleep(LOOK).await;
             let loaded = self.load();
-            let error = loaded.as_ref().err().map(|error| {
-                let cause =
-                    std::error::Error::source(error).map_or_else(String::new, |cause| format!(": {cause}"));
-                format!("new certificate not used, the old one stays: {error}{cause}")
-            });
+            let error = loaded.as_ref().err().map(certificate::reload_alarm);
             if let Ok(true) = loaded {
                 info!("new certificate in force");
             }
@@ -143,12 +137,7 @@ impl Server {
     /// What an operator has to see to, in a sentence.
     pub fn alarm(&self) -> Option<String> {
         let known = self.lock();
-        let now_ms = self.clock.wall_ms();
-        let ends = known.not_after_ms.filter(|not_after_ms| *not_after_ms < now_ms + ENDS_SOON_MS);
-        let ends = ends.map(|not_after_ms| match not_after_ms.checked_sub(now_ms) {
-            Some(left_ms) => format!("the TLS certificate ends in {} days", left_ms / 86_400_000),
-            None => "the TLS certificate has ended".to_owned(),
-        });
+        let ends = certificate::expiry_alarm("the TLS certificate", known.not_after_ms, self.clock.wall_ms());
         known.error.clone().or(ends)
     }
 
@@ -177,7 +166,11 @@ impl Server {
         match timeout(HANDSHAKE_WITHIN, accepting).await {
             Ok(Ok(stream)) => Some((halves(stream, (peer, local)), true)),
             Ok(Err(error)) => {
-                self.log_refused(from, "its TLS handshake failed: ", &error.to_string());
+                self.log_refused(
+                    from,
+                    "its TLS handshake failed: ",
+                    &advice::explain_handshake(error).to_string(),
+                );
                 None
             }
             Err(_) => {
@@ -311,8 +304,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_port_takes_what_its_mode_allows() {
-        let disk = Platform::os().disk;
-        let tls = connecting(Arc::new(TokioNet), &ClientSettings::default(), &*disk).unwrap();
+        let platform = Platform::os();
+        let tls = connecting(Arc::new(TokioNet), &ClientSettings::default(), &platform).unwrap();
         let words = vec![7; 300_000];
         for (mode, plain, secret) in
             [(Mode::Disabled, true, false), (Mode::Permissive, true, true), (Mode::Enforcing, false, true)]
@@ -358,9 +351,12 @@ mod tests {
         let server = Server::new(settings, &Platform::os()).unwrap();
         let trusting = |identity: &Identity| {
             let settings = ClientSettings { trust: Some(identity.certificate.clone()), identity: None };
-            connecting(Arc::new(TokioNet), &settings, &*Platform::os().disk).unwrap()
+            connecting(Arc::new(TokioNet), &settings, &Platform::os()).unwrap()
         };
-        let by_first = trusting(&identity);
+        let pinned = files(&dir.path().join("pinned"));
+        Platform::os().disk.create_dir_all(&dir.path().join("pinned")).unwrap();
+        write(&pinned, &first.cert.pem(), "");
+        let by_first = trusting(&pinned);
         assert!(said(&server, &*by_first, b"oars").await.is_ok());
         // Half of a change: the key does not fit.
         write(&identity, &second.cert.pem(), &first.signing_key.serialize_pem());
@@ -371,5 +367,37 @@ mod tests {
         assert!(said(&server, &*trusting(&identity), b"oars").await.is_ok());
         assert!(said(&server, &*by_first, b"oars").await.is_err(), "nobody whom it trusts");
         assert!(server.not_after_ms().is_some() && server.alarm().is_none());
+    }
+
+    #[tokio::test]
+    async fn a_client_reloads_its_certificate_and_its_trust_file() {
+        let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+        let [of_server, of_client] = dirs.each_ref().map(|dir| files(dir.path()));
+        let renew = |identity: &Identity| {
+            let made = rcgen::generate_simple_self_signed(["n0".to_owned()]).unwrap();
+            write(identity, &made.cert.pem(), &made.signing_key.serialize_pem());
+        };
+        renew(&of_server);
+        renew(&of_client);
+        let settings = ServerSettings {
+            mode: Mode::Enforcing,
+            identity: Some(of_server.clone()),
+            client_auth: ClientAuth::Require,
+            trust: Some(of_client.certificate.clone()),
+        };
+        let server = Server::new(settings, &Platform::os()).unwrap();
+        let settings =
+            ClientSettings { trust: Some(of_server.certificate.clone()), identity: Some(of_client.clone()) };
+        let client = crate::Client::new(settings, &Platform::os()).unwrap();
+        let net = client.over(Arc::new(TokioNet));
+        for renewed in [&of_client, &of_server] {
+            renew(renewed);
+            assert!(server.load().unwrap());
+            assert_eq!(said(&server, &*net, b"oars").await.unwrap(), b"oars");
+            assert_eq!(client.alarm(), None);
+        }
+        write(&of_client, "", "");
+        assert!(said(&server, &*net, b"oars").await.is_ok(), "the old certificate stays");
+        assert!(client.alarm().unwrap().contains("cert.pem has no certificate"));
     }
 }

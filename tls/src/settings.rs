@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use settings::Reader;
 
+use crate::advice;
+
 /// What a port does with connections that speak TLS, and with others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Mode {
@@ -60,20 +62,18 @@ pub struct ClientSettings {
     pub identity: Option<Identity>,
 }
 
-const ENCRYPTED: &str =
-    "a key with a password is not read; decrypt it with `openssl pkey -in FILE -out FILE`";
-
 fn read_identity(reader: &mut Reader, names: [&'static str; 3]) -> Option<Identity> {
     let [certificate, key, password] = names;
-    let files = (reader.optional_text(certificate), reader.optional_text(key));
+    let files = (reader.optional_path(certificate), reader.optional_path(key));
     if reader.optional_text(password).is_some() {
         reader.derive(password, "");
-        reader.refuse(&[key], ENCRYPTED);
+        let remedy =
+            files.1.as_deref().map(|key| format!(". If the key is encrypted, {}", advice::decrypt(key)));
+        reader
+            .refuse(&[key], format!("{password} is not supported; remove it{}", remedy.unwrap_or_default()));
     }
     match files {
-        (Some(certificate), Some(key)) => {
-            Some(Identity { certificate: PathBuf::from(certificate), key: PathBuf::from(key) })
-        }
+        (Some(certificate), Some(key)) => Some(Identity { certificate, key }),
         (None, None) => None,
         _ => {
             reader.refuse(&[certificate, key], format!("{certificate} and {key} belong together"));
@@ -85,12 +85,14 @@ fn read_identity(reader: &mut Reader, names: [&'static str; 3]) -> Option<Identi
 impl ServerSettings {
     /// Reads them.
     pub fn read(reader: &mut Reader) -> Self {
+        // The caller has already merged this file into the properties.
+        reader.optional_path("tls.config.file");
         let modes =
             [("disabled", Mode::Disabled), ("permissive", Mode::Permissive), ("enforcing", Mode::Enforcing)];
         let mut mode = reader.one_of("tls.server.mode", &Mode::Permissive, &modes);
         let names = ["tls.server.certPath", "tls.server.keyPath", "tls.server.keyPassword"];
         let identity = read_identity(reader, names);
-        if !reader.bool("tls.test.mode.enable", true) && identity.is_none() {
+        if !reader.safety_switch("tls.test.mode.enable", true) && identity.is_none() {
             if mode == Mode::Enforcing {
                 let why = "without a certificate nobody could connect: set tls.server.certPath and tls.server.keyPath";
                 reader.refuse(&["tls.server.mode", "tls.test.mode.enable"], why);
@@ -103,8 +105,8 @@ impl ServerSettings {
             ("require", ClientAuth::Require),
         ];
         let client_auth = reader.one_of("tls.server.need.client.auth", &ClientAuth::None, &auth);
-        let is_checked = reader.bool("tls.server.authClient", false);
-        let trust = reader.optional_text("tls.server.trustCertPath").map(PathBuf::from);
+        let is_checked = reader.safety_switch("tls.server.authClient", false);
+        let trust = reader.optional_path("tls.server.trustCertPath");
         if client_auth != ClientAuth::None && (trust.is_none() || !is_checked) {
             reader.refuse(
                 &["tls.server.need.client.auth"],
@@ -118,11 +120,13 @@ impl ServerSettings {
 impl ClientSettings {
     /// Reads them; `None` if plain text is spoken (`tls.enable=false`, the default).
     pub fn read(reader: &mut Reader) -> Option<Self> {
-        let is_wanted = reader.bool("tls.enable", false);
+        // RocketMQ writes `useTLS=false` back into its files, which must not override `tls.enable`.
+        let is_wanted =
+            ["tls.enable", "useTLS"].map(|name| reader.safety_switch(name, false)).contains(&true);
         let names = ["tls.client.certPath", "tls.client.keyPath", "tls.client.keyPassword"];
         let identity = read_identity(reader, names);
-        let is_checked = reader.bool("tls.client.authServer", false);
-        let trust = reader.optional_text("tls.client.trustCertPath").map(PathBuf::from);
+        let is_checked = reader.safety_switch("tls.client.authServer", false);
+        let trust = reader.optional_path("tls.client.trustCertPath");
         if is_checked && trust.is_none() {
             reader.refuse(&["tls.client.authServer"], "it needs tls.client.trustCertPath");
         }

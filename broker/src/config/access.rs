@@ -20,6 +20,11 @@ impl AccessMode {
     const WORDS: [(&'static str, Self); 3] =
         [("off", Self::Off), ("observe", Self::Observe), ("enforce", Self::Enforce)];
 
+    /// The mode with this name.
+    pub(super) fn from_name(name: &str) -> Option<Self> {
+        Self::WORDS.iter().find(|(word, _)| *word == name).map(|(_, mode)| *mode)
+    }
+
     /// As the configuration has it.
     pub fn name(self) -> &'static str {
         Self::WORDS.iter().find(|(_, mode)| *mode == self).map_or("", |(word, _)| word)
@@ -87,15 +92,15 @@ impl Access {
     }
 
     pub(super) fn read(reader: &mut Reader, quorum: &Quorum) -> Self {
-        if reader.bool("aclEnable", false) {
+        if reader.safety_switch("aclEnable", false) {
             reader.refuse(
                 &["aclEnable"],
                 "this is the access control of RocketMQ 4, with users in files; here the group keeps them. Set \
                  authenticationEnabled=true and authorizationEnabled=true, and take the file over with `trireme admin importAcl`",
             );
         }
-        let authentication = reader.bool("authenticationEnabled", false);
-        let authorization = reader.bool("authorizationEnabled", false);
+        let authentication = reader.safety_switch("authenticationEnabled", false);
+        let authorization = reader.safety_switch("authorizationEnabled", false);
         if authorization && !authentication {
             reader.refuse(
                 &["authorizationEnabled"],
@@ -105,10 +110,12 @@ impl Access {
         let default = if authentication { AccessMode::Enforce } else { AccessMode::Off };
         let mode = reader.one_of("accessMode", &default, &AccessMode::WORDS);
         if mode == AccessMode::Enforce && quorum.is_open {
-            reader.refuse(
-                &["accessMode", "authenticationEnabled"],
-                "without peerSecret anyone who reaches the peers' ports gets past every check; set the same one on all nodes",
-            );
+            let why = if quorum.peer_secret_is_optional {
+                "with peerSecretOptional=true anyone who reaches the peers' ports gets past every check; remove it"
+            } else {
+                "without peerSecret anyone who reaches the peers' ports gets past every check; set the same one on all nodes"
+            };
+            reader.refuse(&["accessMode", "authenticationEnabled"], why);
         }
         Self {
             mode,

@@ -26,8 +26,11 @@ impl Identity {
                 reader.refuse_value(name, "a name of at least one character");
             }
         }
-        let broker_id = reader.integer("brokerId", 0, 0..=u64::from(u32::MAX), "");
-        if broker_id != 0 {
+        // A DLedger node writes -1 back into its file until it knows its role.
+        let parse = |text: &str| text.parse().ok().filter(|id| (-1..=i64::from(u32::MAX)).contains(id));
+        let allowed = format!("a whole number from -1 to {}", u32::MAX);
+        let broker_id = reader.parsed("brokerId", 0_i64, &allowed, parse, ToString::to_string);
+        if broker_id > 0 {
             // RocketMQ sets it to 0 for masters, and counts from dLegerSelfId in a group.
             reader
                 .warn(format!("brokerId = {broker_id} is ignored: the leader is 0, follower n<k> is k + 1"));
@@ -37,14 +40,27 @@ impl Identity {
         if reader.written("brokerRole").is_some_and(|written| !is_role(written)) {
             // RocketMQ ignores other words, and people have all kinds of them there.
             reader.instead("brokerRole", "ASYNC_MASTER".into(), "ASYNC_MASTER or SYNC_MASTER".into());
-        } else if reader.one_of("brokerRole", &false, &roles) {
-            reader.refuse(
-                &["brokerRole"],
-                "there are no masters and slaves here; three nodes with enableDLegerCommitLog=true replicate",
-            );
+        } else {
+            reader.one_of("brokerRole", &false, &roles);
         }
         let permission = reader.one_of("brokerPermission", &6, &[("2", 2), ("4", 4), ("6", 6)]);
         let region = reader.text("regionId", "DefaultRegion");
         Self { cluster, broker_name, permission, region }
+    }
+}
+
+/// `SLAVE` is harmless in a group, where RocketMQ's followers write it back into their files. A standalone node with it
+/// would be a second, empty master.
+pub(super) fn check_role(reader: &mut Reader, is_group: bool) {
+    if reader.written("brokerRole") != Some("SLAVE") {
+        return;
+    }
+    if is_group {
+        reader.has_no_effect("brokerRole");
+    } else {
+        reader.refuse(
+            &["brokerRole"],
+            "there are no masters and slaves here; three nodes with enableDLegerCommitLog=true replicate",
+        );
     }
 }

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
 use settings::{Notice, Place};
-use tracing::{info, warn};
+use tracing::{error, info};
 
-use super::BrokerConfig;
+use super::{AccessMode, BrokerConfig};
 
 /// Names that may be set while the node runs: each is looked up anew at every use.
 pub const CHANGEABLE: [&str; 22] = [
@@ -39,6 +39,8 @@ pub const CHANGEABLE: [&str; 22] = [
     "transactionTimeOut",
 ];
 
+const ACCESS_MODE: &str = "accessMode";
+
 /// What errors name as the place of a property that was set while the node runs.
 const PLACE: &str = "updateBrokerConfig";
 
@@ -65,12 +67,14 @@ pub enum SetError {
 pub struct LiveConfig {
     base: BrokerConfig,
     current: ArcSwap<BrokerConfig>,
+    /// One alarm for each replicated property that conflicts with this node's file.
+    conflicts: ArcSwap<Vec<String>>,
 }
 
 impl LiveConfig {
     /// What the node was started with.
     pub fn new(base: BrokerConfig) -> Self {
-        Self { current: ArcSwap::from_pointee(base.clone()), base }
+        Self { current: ArcSwap::from_pointee(base.clone()), conflicts: ArcSwap::default(), base }
     }
 
     /// The configuration in force now.
@@ -109,18 +113,44 @@ impl LiveConfig {
         Ok(())
     }
 
-    /// Puts `properties` in force.
+    /// Puts `properties` in force. One that conflicts with this node's file is left out and raises an alarm, except
+    /// `accessMode`, which always applies: a node must never be more open than its group.
     pub fn refresh(&self, properties: &BTreeMap<String, String>) {
-        match over(&self.base, properties) {
-            Ok(config) => {
-                for (name, value) in properties {
+        let mut config = self.base.clone();
+        let (mut applied, mut conflicts) = (BTreeMap::new(), Vec::new());
+        for (name, value) in properties {
+            applied.insert(name.clone(), value.clone());
+            match over(&self.base, &applied) {
+                Ok(with_it) => {
                     info!(name, value, "set by updateBrokerConfig");
+                    config = with_it;
                 }
-                self.current.store(Arc::new(config));
+                Err(refusals) => {
+                    applied.remove(name);
+                    let outcome = if name == ACCESS_MODE { "applies anyway" } else { "is ignored here" };
+                    let why = refusals.to_string().replace('\n', "; ");
+                    let alarm = format!(
+                        "the group's {name}={value} conflicts with this node's file and {outcome}: {why}"
+                    );
+                    error!("{alarm}");
+                    conflicts.push(alarm);
+                }
             }
-            // They fitted the file as it was when they were set.
-            Err(error) => warn!(%error, "properties set by updateBrokerConfig do not fit the file: left out"),
         }
+        if let Some(value) = properties.get(ACCESS_MODE) {
+            // A newer build may have set a mode that this one does not know.
+            config.access.mode = AccessMode::from_name(value.trim()).unwrap_or(AccessMode::Enforce);
+            for listed in config.in_force.iter_mut().filter(|one| one.name == ACCESS_MODE) {
+                config.access.mode.name().clone_into(&mut listed.value);
+            }
+        }
+        self.current.store(Arc::new(config));
+        self.conflicts.store(Arc::new(conflicts));
+    }
+
+    /// Alarms for the replicated properties that conflict with this node's file.
+    pub fn conflicts(&self) -> Vec<String> {
+        Vec::clone(&self.conflicts.load())
     }
 }
 
@@ -184,5 +214,39 @@ mod tests {
         for name in CHANGEABLE {
             assert!(current.in_force().iter().any(|one| one.name == name), "{name}");
         }
+    }
+
+    #[test]
+    fn a_file_that_conflicts_with_the_group_keeps_enforcing_and_raises_an_alarm() {
+        let group = "enableDLegerCommitLog=true\ndLegerSelfId=n0\ndLegerPeers=n0-a:1;n1-b:1;n2-c:1\n\
+                     mappedFileSizeCommitLog=8388608\n";
+        for (more, cause) in [
+            ("peerSecret=three banks of oars\npeerSecretOptional=true", "with peerSecretOptional=true"),
+            ("", "without peerSecret"),
+        ] {
+            let live = live(&format!("{group}{more}"));
+            let mut properties = set("accessMode", "enforce");
+            properties.extend(set("maxMessageSize", "16000000"));
+            properties.extend(set("traceOn", "false"));
+            live.refresh(&properties);
+            let current = live.current();
+            assert_eq!(current.access.mode, AccessMode::Enforce);
+            assert!(current.listing().contains("accessMode=enforce\n") && !current.messages.trace_on);
+            assert_eq!(current.messages.body_bytes_max, 4_194_304);
+            let conflicts = live.conflicts();
+            assert!(conflicts[0].contains(cause) && conflicts[1].contains("maxMessageSize"), "{conflicts:?}");
+            live.refresh(&set("accessMode", "observe"));
+            assert_eq!(live.conflicts(), [""; 0]);
+        }
+    }
+
+    #[test]
+    fn a_secret_file_is_read_only_at_the_start() {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        std::io::Write::write_all(&mut file, b"three banks of oars\n").unwrap();
+        let live = live(&format!("registerSecretFile={}", file.path().display()));
+        drop(file);
+        live.refresh(&set("brokerPermission", "4"));
+        assert_eq!((live.current().identity.permission, live.conflicts().len()), (4, 0));
     }
 }

@@ -63,7 +63,7 @@ impl Network {
             }
         }
         let ha_default = u64::from(port.saturating_add(1));
-        let ha_port = reader.integer("haListenPort", ha_default, 1..=65535, "") as u16;
+        let ha_port = reader.integer("haListenPort", ha_default, 0..=65535, "") as u16;
         let http_default = u64::from(port.checked_add(HTTP_PORTS_ABOVE).unwrap_or(0));
         let http_port = reader.integer("httpPort", http_default, 0..=65535, "") as u16;
         let http_ip = reader.ip("httpAddress", bind);

@@ -60,7 +60,7 @@ impl Quorum {
         let peers = read_peers(reader);
         let self_id = reader.text("dLegerSelfId", "");
         let preferred = reader.optional_text("preferredLeaderId");
-        if reader.bool("enableControllerMode", false) {
+        if reader.safety_switch("enableControllerMode", false) {
             let why =
                 if is_group { "these exclude each other" } else { "controller mode does not exist here" };
             reader.refuse(
@@ -78,7 +78,7 @@ impl Quorum {
         if checks_certificates && peer_secret.is_none() {
             reader.refuse(&["peerTls"], "nodes speak TLS if they share a peerSecret");
         }
-        let hold_feature_level = reader.bool("holdFeatureLevel", false);
+        let hold_feature_level = reader.safety_switch("holdFeatureLevel", false);
         if is_group {
             check_group(reader, &peers, &self_id, preferred.as_deref());
         } else {

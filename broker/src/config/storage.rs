@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use platform::{Disk, OsDisk};
 use settings::Reader;
 
 use super::Machine;
@@ -62,6 +63,7 @@ impl Storage {
         let root = read_path(reader, "storePathRootDir", &machine.home.join("store"));
         let commitlog = read_path(reader, "storePathCommitLog", &root.join("commitlog"));
         let commitlog = read_path(reader, "storePathDLedgerCommitLog", &commitlog);
+        check_single_directory(reader, &commitlog, &root);
         let flush_types = [("SYNC_FLUSH", FlushDiskType::Sync), ("ASYNC_FLUSH", FlushDiskType::Async)];
         let flush = reader.one_of("flushDiskType", &FlushDiskType::Sync, &flush_types);
         if flush == FlushDiskType::Async {
@@ -101,11 +103,29 @@ impl Storage {
 }
 
 fn read_path(reader: &mut Reader, name: &'static str, default: &Path) -> PathBuf {
-    let path = reader.text(name, &default.display().to_string());
-    if path.is_empty() {
+    let path = reader.path(name, default);
+    if path.as_os_str().is_empty() {
         reader.refuse_value(name, "a directory");
     }
-    PathBuf::from(path)
+    path
+}
+
+/// RocketMQ spreads its commitlog over a comma-separated list of directories; ours has one directory.
+fn check_single_directory(reader: &mut Reader, commitlog: &Path, root: &Path) {
+    if !commitlog.strip_prefix(root).unwrap_or(commitlog).to_string_lossy().contains(',') {
+        return;
+    }
+    let name = if reader.is_set("storePathDLedgerCommitLog") {
+        "storePathDLedgerCommitLog"
+    } else {
+        "storePathCommitLog"
+    };
+    // A node that has run with the list has its log in a directory of that name.
+    if OsDisk.exists(commitlog) {
+        reader.warn_about(name, "is one directory with a comma in its name, not a list of directories");
+    } else {
+        reader.refuse_value(name, "one directory; to use several disks, combine them with LVM or RAID");
+    }
 }
 
 fn read_segment_bytes(reader: &mut Reader) -> u64 {

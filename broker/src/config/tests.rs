@@ -196,7 +196,7 @@ fn what_cannot_stand_together_is_refused() {
         (open_group("accessMode=enforce"), "without peerSecret anyone who reaches the peers' ports"),
         (group("initAuthenticationUser=admin"), "initAuthenticationUser is not of the form"),
         ("tls.server.certPath=/a".to_owned(), "tls.server.certPath and tls.server.keyPath belong together"),
-        ("tls.server.keyPassword=x".to_owned(), "decrypt it with `openssl pkey"),
+        ("tls.server.keyPath=a.key\ntls.server.keyPassword=x".to_owned(), "decrypt it with `openssl pkey"),
         ("tls.server.need.client.auth=require".to_owned(), "a certificate that nobody checks proves nothing"),
         (
             "tls.server.mode=enforcing\ntls.test.mode.enable=false".to_owned(),
@@ -329,4 +329,84 @@ fn the_peer_secret_is_never_shown_and_its_absence_is_told() {
     assert_eq!(by_file.quorum.peer_secret, config.quorum.peer_secret);
     let both = group(&format!("peerSecretFile={}", path.display()));
     assert!(read(&both).unwrap_err().to_string().contains("exclude each other"));
+}
+
+#[test]
+fn a_security_setting_that_cannot_be_read_is_refused() {
+    for name in [
+        "authenticationEnabled",
+        "authorizationEnabled",
+        "aclEnable",
+        "tls.enable",
+        "useTLS",
+        "tls.test.mode.enable",
+        "tls.server.authClient",
+        "tls.client.authServer",
+    ] {
+        for value in ["true #note", "yes", "1", "\"true\"", "true;", "ture", ""] {
+            let refusals = read(&format!("{name}={value}")).unwrap_err().to_string();
+            assert!(refusals.contains(&format!("line 1: {name} = ")), "{refusals}");
+        }
+        for value in ["false #note", "no", "0", "FALSE"] {
+            read(&format!("{name}={value}")).unwrap();
+        }
+    }
+    for line in [
+        "authenticationEnable=true",
+        "AUTHENTICATION_ENABLED=true",
+        "export authenticationEnabled=true",
+        "authenticationEnabled＝true",
+        "accessmode=enforce",
+        "-Dtls.server.mode=enforcing",
+        "registerSecrte=three banks of oars",
+    ] {
+        let refusals = read(line).unwrap_err().to_string();
+        assert!(
+            refusals.contains("looks like the security setting") && !refusals.contains("oars"),
+            "{refusals}"
+        );
+    }
+    for line in ["authenticationEnable=false", "//authenticationEnabled=true"] {
+        read(line).unwrap();
+    }
+}
+
+#[test]
+fn the_home_directory_is_expanded_and_other_placeholders_are_reported() {
+    for home in ["~", "$HOME", "${HOME}", "${user.home}"] {
+        let text = format!("storePathRootDir={home}/s\ntls.server.trustCertPath={home}/ca.pem");
+        let config = read(&text).unwrap();
+        assert!(config.storage.commitlog.ends_with("rocketmq/s/commitlog"), "{text}");
+        assert!(config.tls.trust.unwrap().ends_with("rocketmq/ca.pem"), "{text}");
+    }
+    for (line, reason) in [
+        ("storePathRootDir=${DATA}/store", "without placeholders"),
+        ("storePathRootDir=/data/${HOSTNAME}", "without placeholders"),
+        ("storePathRootDir=~mq/store", "without placeholders"),
+        ("storePathCommitLog=/d1,/d2", "one directory"),
+        ("listenPort=10911 # default", "a comment needs a line of its own"),
+    ] {
+        let refusals = read(line).unwrap_err().to_string();
+        assert!(refusals.contains(reason), "{refusals}");
+    }
+    for (line, reason) in [
+        ("brokerClusterName=a #note", "includes the comment"),
+        ("storePathRootDir=/data\t# note", "includes the comment"),
+        ("brokerClusterName=${CLUSTER}", "not expanded"),
+        ("storePathRootDir=\"/data\"", "includes the quotes"),
+    ] {
+        let warnings = warnings(&read(&group(line)).unwrap());
+        assert!(warnings.len() == 1 && warnings[0].contains(reason), "{line}: {warnings:?}");
+    }
+}
+
+#[test]
+fn a_file_that_a_dledger_follower_wrote_back_is_accepted_with_one_warning() {
+    let unknown: Vec<_> = (0..300).map(|number| format!("javaOnly{number}=1")).collect();
+    let text = group(&format!("brokerId=-1\nbrokerRole=SLAVE\n{}\nlisenPort=1", unknown.join("\n")));
+    let summary = settings::summarize(&read(&text).unwrap().notices);
+    let warnings: Vec<_> =
+        summary.iter().filter(|notice| notice.is_warning()).map(ToString::to_string).collect();
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    assert!(warnings[0].contains("did you mean listenPort? | 300 unknown properties"), "{warnings:?}");
 }

@@ -272,6 +272,8 @@ pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
         ));
     }
     alarms.extend(node.own::<Arc<tls::Server>>().alarm());
+    alarms.extend(node.own::<Option<Arc<tls::Client>>>().as_ref().and_then(|client| client.alarm()));
+    alarms.extend(node.live.conflicts());
     if node.group.is_disk_full() {
         let root = &node.config.storage.root;
         let free = node.platform.disk.space(root).map_or_else(

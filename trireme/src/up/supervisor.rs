@@ -97,7 +97,7 @@ impl Supervisor {
         }
         let (leader, mut leaders) = channel::channel(None);
         let net = match &self.plan.tls {
-            Some(settings) => tls::connecting(self.platform.net.clone(), settings, &*self.platform.disk)?,
+            Some(settings) => tls::connecting(self.platform.net.clone(), settings, &self.platform)?,
             None => self.platform.net.clone(),
         };
         let follow = watch::follow(net, self.plan.clone(), leader);

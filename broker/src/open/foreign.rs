@@ -1,0 +1,171 @@
+//! Detects directories that hold RocketMQ's files or another program's, before anything is written to them.
+//!
+//! A node deletes and rebuilds its consume queues and its key index, and RocketMQ keeps its own under the same names.
+//! Stores have no marker file: a store is recognised by the files that every release has written.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use platform::{Disk, OpenMode};
+
+/// Files and directories that only RocketMQ's store or DLedger's log has.
+const ROCKETMQ_FILES: [&str; 7] = [
+    "abort",
+    "checkpoint",
+    "config/topics.json",
+    "config/subscriptionGroup.json",
+    "config/consumerOffset.json",
+    "currterm",
+    "timerwheel",
+];
+/// The directories in RocketMQ's store that it scans.
+const ROCKETMQ_DIRS: [&str; 4] = ["commitlog", "config", "consumequeue", "index"];
+/// One of these exists in a log directory from its first start on.
+const LOG_FILES: [&str; 3] = ["raft/identity", "raft/vote", "commitlog/run"];
+/// Bookkeeping files in the directory of the consume queues.
+const QUEUE_MARKS: [&str; 3] = ["boot.mark", "flushed.mark", "writing.mark"];
+const EVENT_FILES: [&str; 2] = ["events.jsonl", "events.1.jsonl"];
+
+/// Why a directory must not be used as a store.
+#[derive(Debug, thiserror::Error)]
+pub enum ForeignStore {
+    /// RocketMQ keeps its data there.
+    #[error(
+        "{} is part of a RocketMQ store (found {}), which Trireme cannot open; nothing was changed. Choose an empty \
+         directory, and see docs/migrating.md for how to move from RocketMQ",
+        dir.display(), found.display()
+    )]
+    RocketMq {
+        /// The configured directory.
+        dir: PathBuf,
+        /// The file that identifies it.
+        found: PathBuf,
+    },
+    /// A file is in a place where the node would delete or overwrite it.
+    #[error(
+        "{} was not created by Trireme, which would delete or overwrite it; nothing was changed. Move it away, or choose \
+         an empty directory. If it is RocketMQ's, see docs/migrating.md",
+        found.display()
+    )]
+    File {
+        /// The first such file.
+        found: PathBuf,
+    },
+    /// A directory cannot be listed, so its owner is unknown.
+    #[error("cannot use {}", dir.display())]
+    Unreadable {
+        /// The directory.
+        dir: PathBuf,
+        /// The system's error.
+        source: io::Error,
+    },
+}
+
+/// Checks that a node may use `root` as its store and `log` as its log directory. Writes nothing.
+///
+/// # Errors
+/// If either holds files of another program that the node could damage, or cannot be read.
+pub fn check_store(disk: &dyn Disk, root: &Path, log: &Path) -> Result<(), ForeignStore> {
+    let (queues, index) = (root.join("consumequeue"), root.join("index"));
+    let owns_log = first_existing(disk, log, &LOG_FILES).is_some();
+    let events = first_existing(disk, root, &EVENT_FILES);
+    // RocketMQ writes a word into its lock file; ours stays empty.
+    let owns_root = file_bytes(disk, &root.join("lock")) == Some(0)
+        || first_existing(disk, &queues, &QUEUE_MARKS).is_some()
+        || (owns_log && (log.starts_with(root) || events.is_some()));
+    // A node that already runs among the remains of a RocketMQ store keeps running. If RocketMQ has used the store since,
+    // its index files are found below.
+    if !(owns_log && owns_root) {
+        check_not_rocketmq(disk, root)?;
+        check_not_rocketmq(disk, log)?;
+    }
+    if let Some(found) = events.filter(|_| !owns_root) {
+        return Err(ForeignStore::File { found });
+    }
+    check_files(disk, &queues, &|name| owns_root && (is_offset(name) || QUEUE_MARKS.contains(&name)))?;
+    check_files(disk, &index, &|name| owns_root && name.split('.').next().is_some_and(is_offset))?;
+    check_files(disk, &log.join("checkpoints"), &|name| owns_log && is_checkpoint(name))?;
+    if !owns_root {
+        check_files(disk, &root.join("consumequeue.removed"), &|_| false)?;
+    }
+    if !owns_log {
+        check_files(disk, &log.join("commitlog"), &|_| false)?;
+    }
+    Ok(())
+}
+
+/// Checks that `dir` is neither a RocketMQ store nor one of its directories. Writes nothing.
+///
+/// # Errors
+/// If it is, or cannot be read.
+pub fn check_not_rocketmq(disk: &dyn Disk, dir: &Path) -> Result<(), ForeignStore> {
+    let is_log_part = |path: &PathBuf| is_offset(&name_of(path)) || is_dledger_log(disk, path);
+    let enclosing_stores = dir.ancestors().filter(|path| ROCKETMQ_DIRS.contains(&&*name_of(path)));
+    let found = list(disk, dir)?
+        .into_iter()
+        .find(is_log_part)
+        .or_else(|| first_existing(disk, dir, &ROCKETMQ_FILES))
+        .or_else(|| {
+            enclosing_stores
+                .filter_map(Path::parent)
+                .find_map(|store| first_existing(disk, store, &ROCKETMQ_FILES))
+        });
+    found.map_or(Ok(()), |found| Err(ForeignStore::RocketMq { dir: dir.to_owned(), found }))
+}
+
+fn is_dledger_log(disk: &dyn Disk, path: &Path) -> bool {
+    name_of(path).starts_with("dledger-") && first_existing(disk, path, &["data", "currterm"]).is_some()
+}
+
+/// Fails at the first file below `dir` whose name `is_ours` rejects.
+fn check_files(disk: &dyn Disk, dir: &Path, is_ours: &dyn Fn(&str) -> bool) -> Result<(), ForeignStore> {
+    for path in list(disk, dir)? {
+        let name = name_of(&path);
+        // The file system creates these two itself.
+        if is_ours(&name) || name == "lost+found" || name.starts_with(".nfs") {
+            continue;
+        }
+        match disk.list(&path) {
+            Err(error) if is_not_a_directory(&error) && disk.exists(&path) => {
+                return Err(ForeignStore::File { found: path });
+            }
+            _ => check_files(disk, &path, is_ours)?,
+        }
+    }
+    Ok(())
+}
+
+/// The entries of `dir`; none if it does not exist.
+fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<PathBuf>, ForeignStore> {
+    match disk.list(dir) {
+        Err(error) if is_not_a_directory(&error) => Ok(Vec::new()),
+        listed => listed.map_err(|source| ForeignStore::Unreadable { dir: dir.to_owned(), source }),
+    }
+}
+
+fn is_not_a_directory(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotADirectory | io::ErrorKind::NotFound)
+}
+
+fn first_existing(disk: &dyn Disk, dir: &Path, names: &[&str]) -> Option<PathBuf> {
+    names.iter().map(|name| dir.join(name)).find(|path| disk.exists(path))
+}
+
+fn file_bytes(disk: &dyn Disk, path: &Path) -> Option<u64> {
+    disk.exists(path).then(|| disk.open(path, OpenMode::Read).ok()?.len().ok())?
+}
+
+fn name_of(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// Segments, queue files and index files are named by an offset of 20 digits. RocketMQ's index files have 17.
+fn is_offset(name: &str) -> bool {
+    name.len() == 20 && name.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// `<index>-<term>-<offset>.<reason>`, or `<number>.writing`.
+fn is_checkpoint(name: &str) -> bool {
+    name.split_once('.')
+        .is_some_and(|(numbers, _)| numbers.split('-').all(|number| number.parse::<u64>().is_ok()))
+}

@@ -1,0 +1,44 @@
+//! Paths: expansion of the home directory, and refusal of placeholders that nothing expands.
+
+use std::path::{Path, PathBuf};
+
+use platform::{Disk, OsDisk};
+
+use crate::Reader;
+
+/// Spellings of the home directory at the start of a path.
+const HOME: [&str; 4] = ["~", "$HOME", "${HOME}", "${user.home}"];
+
+impl Reader {
+    /// A path, with a leading `~`, `$HOME` or `${user.home}` expanded. Other placeholders are refused.
+    ///
+    /// A path that exists exactly as written is never expanded or refused, because it may hold a node's data.
+    pub fn path(&mut self, name: &'static str, default: &Path) -> PathBuf {
+        let default = default.display().to_string();
+        let text = self.written(name).unwrap_or_default();
+        if !(text.starts_with(['~', '$']) || text.contains("${")) {
+            return self.text(name, &default).into();
+        }
+        let written = self.verbatim(name, &default);
+        if OsDisk.exists(Path::new(&written)) {
+            self.warn_about(name, "is not expanded, because a path with exactly this name exists");
+            return written.into();
+        }
+        let below_home = HOME
+            .iter()
+            .filter_map(|home| written.strip_prefix(home))
+            .find(|rest| (rest.is_empty() || rest.starts_with('/')) && !rest.contains("${"));
+        let Some(rest) = below_home else {
+            self.refuse_value(name, "a path without placeholders, except a leading ~, $HOME or ${user.home}");
+            return written.into();
+        };
+        let expanded = format!("{}{rest}", self.home.display());
+        self.derive(name, expanded.as_str());
+        expanded.into()
+    }
+
+    /// As [`Reader::path`]; `None` if the name is unset or empty.
+    pub fn optional_path(&mut self, name: &'static str) -> Option<PathBuf> {
+        Some(self.path(name, Path::new(""))).filter(|path| !path.as_os_str().is_empty())
+    }
+}
