@@ -62,6 +62,7 @@ fn here(cluster: &Cluster, commands: &str) -> String {
     let mut text = commands.replace("ns1:9879", &cluster.namesrv_http_addr());
     text = text.replace("127.0.0.1:10911", &cluster.broker_addr(0));
     text = text.replace("ns1:9876", &cluster.namesrv_addr()).replace("broker-a ", "RaftNode00 ");
+    text = text.replace("DefaultCluster", "RaftCluster");
     for node in 0..cluster.size() {
         text = text.replace(&format!("n{node}:10911"), &cluster.broker_addr(node));
         text = text.replace(&format!("n{node}:10913"), &cluster.http_addr(node));
