@@ -331,6 +331,7 @@ impl Store {
             is_disk_full: AtomicBool::new(false),
             kept_for: Mutex::default(),
             deletion: tokio::sync::Mutex::default(),
+            resets: tokio::sync::RwLock::default(),
         };
         let run = platform.rng.rng("unique-key").random();
         let node = Arc::new(Node {

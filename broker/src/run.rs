@@ -6,13 +6,14 @@ use std::time::Duration;
 use platform::Platform;
 use platform::watch;
 use raft::{BoxFuture, node_name};
-use remoting::{Handler, Server, ServerConfig};
+use remoting::{Server, ServerConfig};
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
 use crate::access::named_user;
 use crate::config::BrokerConfig;
 use crate::delay;
+use crate::door::admission::Admission;
 use crate::door::http;
 use crate::door::remoting::ClientDoor;
 use crate::door::second::SecondDoor;
@@ -195,11 +196,12 @@ async fn serve(
         [(network.listen, "clients, listenPort"), (network.vip_listen, "old clients, listenPort - 2")];
     let second = network.second_listen.into_iter().flatten();
     let second = second.zip(["second name, listenPort + 1", "second name, listenPort - 1"]);
-    let first = first.map(|(addr, what)| (addr, what, Arc::new(door()) as Arc<dyn Handler>));
-    let second = second.map(|(addr, what)| (addr, what, Arc::new(SecondDoor(door())) as Arc<dyn Handler>));
+    let first = first.map(|(addr, what)| (addr, what, Admission::new(node, route::route, door())));
+    let second =
+        second.map(|(addr, what)| (addr, what, Admission::new(node, route::route, SecondDoor(door()))));
     let mut servers = Vec::new();
     for (addr, what, door) in first.into_iter().chain(second) {
-        let server = Server::start(&*net, addr, door, config.clone()).await;
+        let server = Server::start(&*net, addr, Arc::new(door), config.clone()).await;
         servers.push(server.map_err(|source| RunError::Listen { addr, what, source })?);
     }
     Ok(servers)

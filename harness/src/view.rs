@@ -101,7 +101,7 @@ impl View {
     pub fn at_rest(&self) -> Option<usize> {
         let leader = self.whole()?;
         let last = self.statuses().map(|(_, status)| status.last_log_index).max()?;
-        self.statuses().all(|(_, status)| status.applied_index == last).then_some(leader)
+        self.statuses().all(|(_, status)| status.ready && status.applied_index == last).then_some(leader)
     }
 
     /// A node's word about itself.

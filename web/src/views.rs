@@ -200,7 +200,7 @@ pub struct Status {
     pub term: u64,
     /// Whom it takes for the leader.
     pub leader: Option<String>,
-    /// It leads and its first entry is applied, or it follows a leader that it knows.
+    /// It is caught up with its group, and serves clients.
     pub ready: bool,
     /// The group's random id.
     pub group_id: Option<String>,

@@ -2,19 +2,23 @@
 
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use tokio::time::sleep;
 use web::views::{Refusal, Status};
 
 use super::leader::{Nodes, ask_status, post};
+use super::status::available_voters;
 use crate::context::Context;
 use crate::report::Report;
 use crate::verb::Verb;
 
-/// Time for the node to take it in.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// Time for the node to ask its peers and answer.
+const PATIENCE: Duration = Duration::from_secs(5);
 /// How often the node is asked whether it is drained.
 const LOOK: Duration = Duration::from_millis(500);
+
+/// Builds of this feature level and above refuse by themselves a drain that loses the majority.
+const CHECKS_MAJORITY_SINCE: u16 = 9;
 
 /// Flags of `drain`.
 #[derive(Debug, clap::Args)]
@@ -33,6 +37,9 @@ pub(crate) struct Drain {
     /// The node is not stopped after all
     #[arg(long, conflicts_with = "wait")]
     off: bool,
+    /// Drain even if the group has no majority without the node
+    #[arg(long, conflicts_with = "off")]
+    force: bool,
 }
 
 impl Verb for Drain {
@@ -42,16 +49,11 @@ impl Verb for Drain {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let Self { node, wait, off, .. } = &self;
-        let addr = self.find(context).await?;
-        let path = if *off { "/drain?off=true" } else { "/drain" };
-        let answer = post(context, &addr, path, PATIENCE).await?;
-        if !answer.is_ok() {
-            bail!("{node} does not drain: {}", Refusal::of(&answer).error);
-        }
+        let (addr, status) = self.find(context).await?;
+        let mut left_ms = self.request(context, &addr, &status).await?;
         if *off {
             return Ok(Report::Done(format!("{node} takes part as before")));
         }
-        let mut left_ms = answer.json()["drainedInMs"].as_u64().unwrap_or_default();
         while *wait && left_ms > 0 {
             sleep(LOOK).await;
             let status = Status::ask(&*context.config().platform.net, &addr, PATIENCE).await?;
@@ -59,6 +61,11 @@ impl Verb for Drain {
                 bail!("{node} was told that it is not stopped after all")
             };
             left_ms = left;
+        }
+        if *wait {
+            // Another node may have failed, or begun to drain, in the meantime.
+            let again = self.request(context, &addr, &status).await;
+            again.with_context(|| format!("{node} is still draining; `drain {node} --off` ends that"))?;
         }
         Ok(Report::Done(match left_ms {
             0 => format!("{node} can be stopped: no client needs it"),
@@ -68,15 +75,45 @@ impl Verb for Drain {
 }
 
 impl Drain {
-    /// The HTTP address of the node.
-    async fn find(&self, context: &Context) -> anyhow::Result<String> {
+    /// Starts or ends the drain, and returns for how many milliseconds clients may still need the node.
+    async fn request(&self, context: &Context, addr: &str, status: &Status) -> anyhow::Result<u64> {
+        let (node, voters) = (&self.node, status.voters.len());
+        if !self.off && !self.force && voters > 1 && status.feature_level.build < CHECKS_MAJORITY_SINCE {
+            let others = available_voters(context, &self.nodes, &status.group).await?;
+            let others = others.iter().filter(|other| *other != node).count();
+            if 2 * others <= voters {
+                bail!(
+                    "{node} does not drain: without it only {others} of {voters} nodes would be available. `status` shows why; \
+                     --force drains it anyway"
+                );
+            }
+        }
+        let path = match (self.off, self.force) {
+            (true, _) => "/drain?off=true",
+            (_, true) => "/drain?force=true",
+            _ => "/drain",
+        };
+        let answer = post(context, addr, path, PATIENCE).await?;
+        match answer.status {
+            _ if answer.is_ok() => Ok(answer.json()["drainedInMs"].as_u64().unwrap_or_default()),
+            404 => bail!(
+                "{node} runs an older build that cannot drain. If it leads, run `trireme admin transferLeader` and wait 35 s for clients to \
+                 refresh their routes. Then stop it"
+            ),
+            409 => bail!("{node} does not drain: {} with --force", Refusal::of(&answer).error),
+            _ => bail!("{node} does not drain: {}", Refusal::of(&answer).error),
+        }
+    }
+
+    /// The HTTP address of the node, and its status.
+    async fn find(&self, context: &Context) -> anyhow::Result<(String, Status)> {
         let (mut found, mut known, mut silent) = (Vec::new(), Vec::new(), Vec::new());
         for (addr, _, status) in ask_status(context, self.nodes.find(context).await?).await {
             match status {
                 Ok(status) => {
                     let is_meant = self.group.as_ref().is_none_or(|group| *group == status.group);
                     if is_meant && status.node == self.node {
-                        found.push((addr, status.group.clone()));
+                        found.push((addr, status.clone()));
                     }
                     known.push(format!("{} of {}", status.node, status.group));
                 }
@@ -84,7 +121,7 @@ impl Drain {
             }
         }
         match &found[..] {
-            [(addr, _)] => Ok(addr.clone()),
+            [one] => Ok(one.clone()),
             [] => {
                 let silent = if silent.is_empty() {
                     String::new()
@@ -94,7 +131,7 @@ impl Drain {
                 bail!("no node is called {:?}; there are {}{silent}", self.node, known.join(", "))
             }
             several => {
-                let groups: Vec<_> = several.iter().map(|(_, group)| group.as_str()).collect();
+                let groups: Vec<_> = several.iter().map(|(_, status)| status.group.as_str()).collect();
                 bail!(
                     "several groups have a node {}: say which with --group: {}",
                     self.node,

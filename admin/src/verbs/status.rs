@@ -178,6 +178,23 @@ async fn look(context: &Context, nodes: &Nodes) -> anyhow::Result<Vec<Row>> {
     Ok(rows(answers))
 }
 
+/// The names of the voters of `group` that can be counted on for a majority.
+pub(super) async fn available_voters(
+    context: &Context,
+    nodes: &Nodes,
+    group: &str,
+) -> anyhow::Result<Vec<String>> {
+    let is_available = |status: &views::Status| {
+        status.group == group
+            && status.ready
+            && !status.fenced
+            && !status.disk_full
+            && status.drained_in_ms.is_none()
+    };
+    let statuses = look(context, nodes).await?.into_iter().filter_map(|row| row.status);
+    Ok(statuses.filter(is_available).map(|status| status.node).collect())
+}
+
 /// The nodes that a node names, with the address of their views: as it met them, and as the group's log has them.
 fn addresses(status: &views::Status) -> impl Iterator<Item = (&str, &str)> {
     let peers = status.peers.iter().map(|peer| (&peer.id, &peer.http));

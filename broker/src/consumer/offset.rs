@@ -221,6 +221,7 @@ pub fn rows_to_reset(node: &Node, asked: &ResetOffset) -> Result<Vec<OffsetRow>,
 /// # Errors
 /// As [`SubmitError`] says.
 pub async fn reset(node: &Node, rows: Vec<OffsetRow>) -> Result<(), SubmitError> {
+    let _resetting = node.group.resets.write().await;
     node.group.offsets.forget(&rows);
     let change = Change::ResetOffsets { rows: rows.clone(), now_ms: node.now_ms() };
     node.group.submit(change).await?;

@@ -110,7 +110,7 @@ async fn answer(node: Arc<Node>, table: Table, from: NodeId, request: Bytes) -> 
 
 /// A node that is about to be stopped takes it no more: then it is given to another one.
 fn take_second_name(node: &Node, version: i64) -> PeerResponse {
-    if !node.config.failover.second_name || node.own::<Routes>().drains() {
+    if !node.config.failover.second_name || node.own::<Routes>().drains() || !node.group.is_caught_up() {
         return PeerResponse::Refused("this node does not take the second name".into());
     }
     let now = node.monotonic();

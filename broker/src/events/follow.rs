@@ -176,6 +176,7 @@ fn fell_silent(node: &Arc<Node>, view: &View, peer: NodeId) {
 /// What is or is not so for a while, each told when it begins and when it ends.
 #[derive(Default)]
 struct Standing {
+    caught_up: bool,
     disk_full: bool,
     quorum_lost: bool,
     members_differ: bool,
@@ -183,6 +184,20 @@ struct Standing {
 
 impl Standing {
     fn look(&mut self, node: &Node, view: &View) {
+        let behind = view.why_behind();
+        if std::mem::replace(&mut self.caught_up, behind.is_none()) != behind.is_none() {
+            let text = match &behind {
+                Some(reason) => {
+                    warn!(group = node.group.name(), reason, "not caught up; refusing clients");
+                    format!("not caught up, and serves no client: {reason}")
+                }
+                None => {
+                    info!(group = node.group.name(), "caught up; serving clients");
+                    "caught up".to_owned()
+                }
+            };
+            node.events.note("catch-up", text, json!({"caughtUp": behind.is_none()}));
+        }
         let is_full = node.group.is_disk_full();
         if std::mem::replace(&mut self.disk_full, is_full) != is_full {
             let text =
@@ -250,6 +265,12 @@ fn of_view(view: &View) -> Vec<String> {
     if view.is_leader() && !view.is_ready() {
         alarms.push("leads, but a majority has not confirmed it".to_owned());
     }
+    let is_new = |reason: &String| !view.is_leader() && !alarms.iter().any(|alarm| alarm.contains(reason));
+    let behind = view.why_behind().filter(is_new);
+    alarms.extend(behind.map(|reason| format!("not caught up, and serves no client: {reason}")));
+    // The leader reports its own links with more detail.
+    let peers = view.peers.iter().filter(|peer| !view.is_leader() && view.voters.contains(&peer.id));
+    alarms.extend(peers.filter_map(peers::link_alarm));
     alarms
 }
 

@@ -8,12 +8,11 @@ use raft::node_name;
 use tokio::time::sleep;
 use tracing::info;
 
-use crate::housekeeping::fitness::KeepsLeadership;
+use crate::housekeeping::fitness::{self, KeepsLeadership};
 use crate::housekeeping::watchdog::is_there;
 use crate::node::Node;
 use crate::node::routes::Routes;
 use crate::pull;
-use crate::pull::held::HeldPulls;
 
 /// How often it is looked whether anybody still needs this node.
 const LOOK: Duration = Duration::from_millis(100);
@@ -23,11 +22,38 @@ const ALONE_FOR: Duration = Duration::from_secs(3);
 /// This node is about to be stopped, or is no longer. It gives the lead away at the next look at its fitness.
 pub fn set(node: &Arc<Node>, drains: bool) {
     node.own::<Routes>().drain(drains, node.monotonic());
+    // At once: a drain of another node may be about to ask.
+    fitness::publish(node);
     if drains && node.config.failover.pull_from_followers {
-        for held in node.own::<Arc<HeldPulls>>().drain() {
-            pull::end(node, held); // its answer says where to go
-        }
+        pull::end_all(node);
     }
+}
+
+/// Why the group would have no quorum without this node; `None` if it would have one, or if this node is its only member.
+pub async fn why_indispensable(node: &Node) -> Option<String> {
+    let (me, view) = (node.group.node_id(), node.group.raft.view());
+    let others: Vec<_> = view
+        .peers
+        .iter()
+        .map(|peer| peer.id)
+        .filter(|id| view.voters.is_empty() || view.voters.contains(id))
+        .collect();
+    let ask = |&id| {
+        let raft = node.group.raft.clone();
+        (node_name(id), platform::spawn(async move { raft.health_of(id).await }))
+    };
+    let mut unavailable = Vec::new();
+    for (name, health) in others.iter().map(ask).collect::<Vec<_>>() {
+        unavailable.extend(match health.await.ok().flatten() {
+            None => Some(format!("{name} does not answer")),
+            Some(health) if !health.is_caught_up => Some(format!("{name} is not caught up")),
+            Some(health) => health.unfit,
+        });
+    }
+    let has_quorum = others.is_empty() || 2 * (others.len() - unavailable.len()) > others.len() + 1;
+    (!has_quorum).then(|| {
+        format!("without {} the group would lose its majority: {}", node_name(me), unavailable.join("; "))
+    })
 }
 
 /// How long some client may still need this node; `None` if it is not about to be stopped.

@@ -1,10 +1,8 @@
-//! Keeps the lead with a node that can serve: one whose disk is full, or that has dropped old messages which others still
-//! have, gives it up, and takes it from nobody.
+//! Keeps the lead with a node that can serve: one whose disk is full, or that is draining, gives it up, and takes it from nobody.
 //!
 //! The group needs room on a majority of its disks. While the leader's own has none, it would refuse every send
 //! although two others could store it. What has no room on any node keeps its leader, which refuses sends and says why.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -16,6 +14,7 @@ use tracing::{info, warn};
 use crate::housekeeping::watchdog::is_there;
 use crate::node::Node;
 use crate::node::routes::Routes;
+use crate::pull;
 use raft::node_name;
 
 /// How often this node looks whether it is fit to lead.
@@ -46,10 +45,12 @@ pub async fn keep(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
             () = sleep(LOOK) => {}
             _ = shutdown.wait_for(|stop| *stop) => return,
         }
-        let why = unfit(&node);
-        node.group.raft.set_unfit(why.clone());
+        let why = publish(&node);
         let view = node.group.raft.view();
         node.own::<Routes>().note(node.group.node_id(), &view, node.monotonic());
+        if !view.is_caught_up() {
+            pull::end_all(&node);
+        }
         let Some(why) = why.filter(|_| view.is_leader()) else {
             tried = None;
             node.own::<KeepsLeadership>().0.store(false, Ordering::Relaxed);
@@ -61,6 +62,13 @@ pub async fn keep(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
             give_up_the_lead(&node, &why, is_first).await;
         }
     }
+}
+
+/// Lets the peers see whether this node should lead, and returns why not.
+pub fn publish(node: &Node) -> Option<String> {
+    let why = unfit(node);
+    node.group.raft.set_unfit(why.clone());
+    why
 }
 
 /// Why this node should not lead just now.
@@ -97,19 +105,4 @@ async fn give_up_the_lead(node: &Node, why: &str, is_first: bool) {
         let refusals = refusals.join("; ");
         warn!(group = node.group.name(), why, refusals, "lead kept: no other node takes it");
     }
-}
-
-/// Asks the others whether they could lead: consumers are not sent to one that could not.
-pub async fn ask_readers(node: &Node) {
-    let view = node.group.raft.view();
-    if !node.config.failover.pull_from_followers || !view.is_leader() {
-        return;
-    }
-    let mut unfit = BTreeSet::new();
-    for peer in view.peers.iter().filter(|peer| is_there(&view, peer)) {
-        if node.group.raft.may_lead(peer.id, ANSWER_WITHIN).await.is_err() {
-            unfit.insert(peer.id);
-        }
-    }
-    node.own::<Routes>().are_unfit(unfit);
 }

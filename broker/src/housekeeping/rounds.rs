@@ -1,4 +1,4 @@
-//! What is done every ten seconds, in order: other nodes, clock, preferred leader, followers for consumers, rates, silent
+//! What is done every ten seconds, in order: other nodes, clock, preferred leader, rates, silent
 //! clients, retention.
 
 use std::sync::Arc;
@@ -10,7 +10,6 @@ use tracing::{error, info, warn};
 
 use crate::housekeeping::ask_others::ask_others;
 use crate::housekeeping::clock_watch::ClockWatch;
-use crate::housekeeping::fitness::ask_readers;
 use crate::housekeeping::prefer_leader::prefer_leader;
 use crate::housekeeping::retention::expire;
 use crate::housekeeping::silent_clients::drop_silent_clients;
@@ -32,7 +31,6 @@ pub async fn keep(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
         ask_others(&node).await;
         watch_clock(&node, &mut clock);
         prefer_leader(&node).await;
-        ask_readers(&node).await;
         node.stats.sample(node.monotonic().as_secs(), local_time::date(node.now_ms()));
         drop_silent_clients(&node);
         if let Err(error) = expire(&node, false).await {

@@ -72,7 +72,7 @@ impl Given {
         }
         let now = node.monotonic();
         self.said = now;
-        let mut candidates = node.own::<Routes>().readers();
+        let mut candidates = node.own::<Routes>().available();
         candidates.retain(|id| self.not_before.get(id).is_none_or(|at| *at <= now));
         candidates.sort_by_key(|id| Some(*id) != self.holder); // the others stay in their order
         for id in candidates {

@@ -19,6 +19,8 @@ pub(super) fn tell(node: &Node, view: &View, out: &mut Families<'_>) -> fmt::Res
     out.gauge("rocketmq_raft_term", "Newest term known.", view.term)?;
     out.gauge("rocketmq_raft_leader", "1 if this node leads.", flag(leads))?;
     out.gauge("rocketmq_raft_ready", "1 if this node leads and serves.", flag(view.is_ready()))?;
+    let help = "1 if this node is caught up with its group; otherwise it serves no client.";
+    out.gauge("rocketmq_raft_caught_up", help, flag(view.is_caught_up()))?;
     let roles = [Role::Leader, Role::Follower, Role::Candidate, Role::Learner];
     let roles = roles.map(|role| ([("role", role_name(role))], flag(view.role == role)));
     out.gauges("rocketmq_raft_role", "1 for the role this node has.", roles)?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use platform::Clock;
 use platform::watch;
 use protocol::route::MessageQueue;
-use raft::{ChangeError, NodeId, View, node_name};
+use raft::{ChangeError, NodeId, PeerHealth, View, node_name};
 use store::codec::NUMBERED_SINCE;
 use store::{Backlog, CommitlogOffset, KeyIndex, LogReader, Queues};
 use tracing::info;
@@ -53,6 +53,8 @@ pub struct Group {
     pub(crate) kept_for: Mutex<Vec<String>>,
     /// Held while something is deleted.
     pub(crate) deletion: tokio::sync::Mutex<()>,
+    /// Write-locked while offsets are reset, and read-locked while a consumer takes a reset, which must not clear a newer one.
+    pub(crate) resets: tokio::sync::RwLock<()>,
 }
 
 impl Group {
@@ -101,6 +103,24 @@ impl Group {
     /// Whether this node leads and may answer for the group.
     pub fn is_ready(&self) -> bool {
         self.views.borrow().is_ready()
+    }
+
+    /// Whether this node's state is recent enough to serve clients: see [`View::is_caught_up`].
+    pub fn is_caught_up(&self) -> bool {
+        self.views.borrow().is_caught_up()
+    }
+
+    /// Why this node is not caught up; `None` if it is.
+    pub fn why_behind(&self) -> Option<String> {
+        self.views.borrow().why_behind()
+    }
+
+    /// Whether `node` is a peer to which no client should be sent.
+    pub fn is_unavailable(&self, node: NodeId) -> bool {
+        let view = self.views.borrow();
+        view.peers
+            .iter()
+            .any(|peer| peer.id == node && !peer.health.as_ref().is_some_and(PeerHealth::is_available))
     }
 
     /// The term in which this node leads and may answer for the group, if it may.

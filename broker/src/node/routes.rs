@@ -4,23 +4,16 @@
 //! follower's id is its node number, so that a node is found under it with the old route; with the new one, which has no such id for
 //! the leader, clients take any node.
 
-use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use raft::{NodeId, View};
+use raft::{NodeId, PeerHealth, PeerView, View};
 
 /// By then every client has looked at the route.
 pub const LOOKED_WITHIN: Duration = Duration::from_secs(35);
 /// A node that drains is named to consumers for no longer than this: by then the leader has asked it whether it serves.
 pub const ASKED_WITHIN: Duration = Duration::from_secs(12);
-/// A follower serves consumers as long as it lacks no more entries than this.
-const LAG_MAX: u64 = 1_000;
-/// One that was not heard of for so long does not.
-const SILENT_MS: u64 = 500;
-/// A follower keeps its consumers during an election. After this time without a leader it takes itself for cut off.
-const LEADERLESS_MAX: Duration = Duration::from_secs(5);
 /// A follower that serves a queue in another one's place sends its consumer to the leader at this interval, which spreads them anew.
 const SPREAD_ANEW_S: u64 = 60;
 /// The broker id of the leader in every route.
@@ -34,20 +27,16 @@ pub struct Routes(Mutex<State>);
 struct State {
     /// Who leads, and since when this node has known it.
     leader: Option<(NodeId, Duration)>,
-    /// When this node last knew of a leader.
-    had_leader: Duration,
     /// The voters other than that leader, in ascending order.
     followers: Vec<NodeId>,
     /// When this node last led, or had the group's second name.
     led: Option<Duration>,
     /// Since when this node prepares to be stopped.
     drains: Option<Duration>,
-    /// Followers that consumers may pull from; empty where this node does not lead.
-    readers: Vec<NodeId>,
-    /// Those that said that they do not serve.
-    unfit: BTreeSet<NodeId>,
-    /// Whether this node, which follows, has what consumers want.
-    is_level: bool,
+    /// Peers that clients can be sent to, in ascending order.
+    available: Vec<NodeId>,
+    /// Peers that answer, whether they serve or not.
+    reachable: Vec<NodeId>,
 }
 
 impl Routes {
@@ -60,40 +49,39 @@ impl Routes {
         let mut state = self.lock();
         if let Some(leader) = view.leader {
             state.leader = state.leader.filter(|(known, _)| *known == leader).or(Some((leader, now)));
-            state.had_leader = now;
             state.followers = view.voters.iter().copied().filter(|id| *id != leader).collect();
             state.followers.sort_unstable();
         }
-        let leads = view.leader == Some(me);
-        if leads {
+        if view.leader == Some(me) {
             state.led = Some(now);
         }
-        let lacks_little = |index: u64| index.saturating_add(LAG_MAX) >= view.known_commit_index;
-        state.is_level = !leads
-            && now.saturating_sub(state.had_leader) < LEADERLESS_MAX
-            && !view.fenced
-            && view.halted.is_none()
-            && view.waits_for.is_none()
-            && lacks_little(view.applied_index);
-        let serves = |peer: &&raft::PeerView| {
-            view.voters.contains(&peer.id)
-                && peer.last_contact_ms.is_some_and(|ms| ms < SILENT_MS)
-                && peer.matched_index.is_some_and(lacks_little)
-                && !state.unfit.contains(&peer.id)
-        };
-        let readers = view.peers.iter().filter(serves).map(|peer| peer.id);
-        state.readers = if leads { readers.collect() } else { Vec::new() };
-        state.readers.sort_unstable();
+        let voters = || view.peers.iter().filter(|peer| view.voters.contains(&peer.id));
+        let is_available = |peer: &&PeerView| peer.health.as_ref().is_some_and(PeerHealth::is_available);
+        state.available = voters().filter(is_available).map(|peer| peer.id).collect();
+        state.reachable = voters().filter(|peer| peer.health.is_some()).map(|peer| peer.id).collect();
     }
 
-    /// Those nodes have said that they could not lead: they lack messages, have no room or are about to be stopped.
-    pub fn are_unfit(&self, nodes: BTreeSet<NodeId>) {
-        self.lock().unfit = nodes;
+    /// Peers that are caught up, have room and are not draining.
+    pub fn available(&self) -> Vec<NodeId> {
+        self.lock().available.clone()
     }
 
-    /// Followers that could serve clients as well as this node, which leads.
-    pub fn readers(&self) -> Vec<NodeId> {
-        self.lock().readers.clone()
+    /// The broker id to which this node, `me`, sends consumers while it is not caught up. `None` if no other node would do better.
+    pub fn fallback(&self, me: NodeId, now: Duration) -> Option<i64> {
+        let state = self.lock();
+        let (leader, since) = state.leader.unzip();
+        let follower = state.available.iter().find(|id| Some(**id) != leader).map(|id| *id as i64);
+        if state.available.is_empty() && !state.reachable.is_empty() {
+            // An election. Broker id 0 is probably the dead leader, and would keep the consumer until it refreshes its route.
+            None
+        } else if leader == Some(me) {
+            // Clients still find this node under broker id 0.
+            follower.or(state.followers.first().map(|id| *id as i64))
+        } else if since.is_some_and(|since| now.saturating_sub(since) >= LOOKED_WITHIN) {
+            Some(LEADER)
+        } else {
+            follower.or(Some(LEADER))
+        }
     }
 
     /// Clients find this node under the group's second name.
@@ -121,7 +109,7 @@ impl Routes {
         Some(if has_readers { by_route.max(left(begun, ASKED_WITHIN)) } else { by_route })
     }
 
-    /// The broker id under which a consumer finds the node to pull from next. `me` is this node.
+    /// The broker id under which a consumer finds the node to pull from next. `me` is this node, which is caught up.
     pub fn next_for(&self, me: NodeId, (group, queue_id): (&str, i32), now: Duration) -> i64 {
         let state = self.lock();
         let Some((leader, since)) = state.leader else { return me as i64 };
@@ -130,7 +118,7 @@ impl Routes {
         let turn = hash(group).wrapping_add(queue_id as u64);
         let among = |nodes: &[NodeId]| nodes.get((turn % nodes.len().max(1) as u64) as usize).copied();
         if leader == me {
-            return among(&state.readers).map_or(leader_id, |reader| reader as i64);
+            return among(&state.available).map_or(leader_id, |reader| reader as i64);
         }
         // A pull that waits at the leader would stall with the leader's death, so no queue goes there without a reason.
         let is_spread_anew = is_known
@@ -138,10 +126,10 @@ impl Routes {
             && now.as_secs().wrapping_add(turn).is_multiple_of(SPREAD_ANEW_S);
         if state.drains.is_some() {
             // A client with the new route does not find the leader by its number, and may take this node instead.
-            let other = state.followers.iter().find(|id| **id != me && !is_known);
+            let other = state.available.iter().find(|id| **id != leader && !is_known);
             return other.map_or(leader_id, |id| *id as i64);
         }
-        if state.is_level && !is_spread_anew { me as i64 } else { leader_id }
+        if is_spread_anew { leader_id } else { me as i64 }
     }
 }
 
@@ -153,25 +141,17 @@ fn hash(text: &str) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use raft::PeerView;
-
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn peer(id: NodeId, matched: u64, last_contact_ms: u64) -> PeerView {
-        PeerView {
-            id,
-            matched_index: Some(matched),
-            last_contact_ms: Some(last_contact_ms),
-            ..PeerView::default()
-        }
+    fn peer(id: NodeId, is_caught_up: bool) -> PeerView {
+        PeerView { id, health: Some(PeerHealth { is_caught_up, unfit: None }), ..PeerView::default() }
     }
 
     fn view(leader: NodeId, peers: Vec<PeerView>) -> View {
         let mut view = View::default();
         (view.leader, view.peers, view.voters) = (Some(leader), peers, vec![1, 2, 3]);
-        (view.applied_index, view.known_commit_index) = (9_000, 9_000);
         view
     }
 
@@ -182,13 +162,15 @@ mod tests {
     #[test]
     fn a_leader_spreads_the_queues_of_a_group_over_the_followers_that_have_all() {
         let routes = Routes::default();
-        routes.note(1, &view(1, vec![peer(2, 9_000, 5), peer(3, 8_900, 5)]), SECOND);
+        routes.note(1, &view(1, vec![peer(2, true), peer(3, true)]), SECOND);
         let spread = next(&routes, 1, 99 * SECOND);
         assert!(spread == [2, 3, 2, 3] || spread == [3, 2, 3, 2], "{spread:?}");
-        routes.note(1, &view(1, vec![peer(2, 9_000, 5), peer(3, 7_000, 5)]), 2 * SECOND);
+        routes.note(1, &view(1, vec![peer(2, true), peer(3, false)]), 2 * SECOND);
         assert_eq!(next(&routes, 1, 99 * SECOND), [2; 4], "the other one lags");
-        routes.are_unfit(BTreeSet::from([2]));
-        routes.note(1, &view(1, vec![peer(2, 9_000, 5), peer(3, 9_000, 5_000)]), 3 * SECOND);
+        let full = Some(PeerHealth { is_caught_up: true, unfit: Some("disk full".into()) });
+        let peers =
+            vec![PeerView { health: full, ..peer(2, true) }, PeerView { health: None, ..peer(3, true) }];
+        routes.note(1, &view(1, peers), 3 * SECOND);
         assert_eq!(next(&routes, 1, 99 * SECOND), [0; 4], "nobody but the leader");
     }
 
@@ -199,7 +181,7 @@ mod tests {
         routes.note(1, &view(1, Vec::new()), SECOND);
         assert_eq!(next(&routes, 1, 30 * SECOND), [1; 4]);
         assert_eq!(next(&routes, 1, 40 * SECOND), [0; 4]);
-        routes.note(1, &view(3, Vec::new()), 50 * SECOND);
+        routes.note(1, &view(3, vec![peer(2, true), peer(3, true)]), 50 * SECOND);
         assert_eq!(next(&routes, 1, 60 * SECOND), [1; 4], "a follower that has all goes on");
         routes.drain(true, 60 * SECOND);
         assert_eq!(next(&routes, 1, 60 * SECOND), [2; 4], "both routes have that one");
@@ -228,7 +210,7 @@ mod tests {
     fn a_follower_sends_back_only_queues_that_the_leader_gives_to_another() {
         let (follower, leader) = (Routes::default(), Routes::default());
         follower.note(1, &view(2, Vec::new()), SECOND);
-        leader.note(2, &view(2, vec![peer(3, 9_000, 5), peer(1, 9_000, 5)]), SECOND);
+        leader.note(2, &view(2, vec![peer(1, true), peer(3, true)]), SECOND);
         for (queue, reader) in next(&leader, 2, SECOND).into_iter().enumerate() {
             let sent_back = (100..160).filter(|at| next(&follower, 1, *at * SECOND)[queue] == 0).count();
             assert_eq!(sent_back, usize::from(reader != 1));
@@ -244,7 +226,21 @@ mod tests {
         view.leader = None;
         routes.note(1, &view, 11 * SECOND);
         assert_eq!(next(&routes, 1, 11 * SECOND), [1; 4]);
+        view.peers = vec![peer(3, false)];
         routes.note(1, &view, 20 * SECOND);
-        assert_eq!(next(&routes, 1, 20 * SECOND), [2; 4], "it is cut off");
+        assert_eq!(routes.fallback(1, 20 * SECOND), None, "the other follower has no leader either");
+    }
+
+    #[test]
+    fn a_node_that_is_behind_sends_consumers_to_one_that_is_not() {
+        let routes = Routes::default();
+        assert_eq!(routes.fallback(1, SECOND), Some(0), "it has not heard from anybody");
+        routes.note(1, &view(2, vec![peer(2, true), peer(3, true)]), SECOND);
+        assert_eq!(routes.fallback(1, 2 * SECOND), Some(3), "the old and the new route both have it");
+        assert_eq!(routes.fallback(1, 40 * SECOND), Some(0));
+        routes.note(1, &view(2, vec![peer(2, true), peer(3, false)]), 3 * SECOND);
+        assert_eq!(routes.fallback(1, 3 * SECOND), Some(0));
+        routes.note(1, &view(1, Vec::new()), 4 * SECOND);
+        assert_eq!(routes.fallback(1, 99 * SECOND), Some(2), "a leader that is cut off");
     }
 }

@@ -28,7 +28,9 @@ use tracing::warn;
 
 use crate::node::Node;
 use crate::node::confirm::confirm_here;
+use crate::node::group::SUBMIT_WITHIN;
 use crate::node::routes::Routes;
+use crate::node::submit::{self, Ticket};
 use crate::pull::held::HeldPulls;
 use crate::state::{Change, OffsetRow};
 use crate::stats::name as stat;
@@ -75,9 +77,13 @@ async fn make_group(node: &Node, name: &str) -> Result<(), PullError> {
 /// Takes in what the consumer says of itself, then looks for messages.
 fn begin(node: &Arc<Node>, pull: HeldPull) {
     let header = &pull.header;
-    let reset = node.group.tables().pending_reset(&header.consumer_group, &header.topic, header.queue_id);
-    if let Some(reset) = reset {
-        return hand_over_reset(node, pull, reset);
+    if pending_reset(node, header).is_some() {
+        // On a follower it may have been taken or replaced already.
+        let Some(term) = node.group.serving_term() else {
+            return (pull.then)(Err(PullError::LeaderMustJudge));
+        };
+        platform::spawn(hand_over_reset(Arc::clone(node), pull, term));
+        return;
     }
     store_offset(node, header);
     let place = (header.consumer_group.as_str(), header.topic.as_str(), header.queue_id);
@@ -104,6 +110,13 @@ pub fn wake(node: &Arc<Node>, pull: HeldPull) {
 /// Answers a pull with whatever there is now.
 pub fn end(node: &Arc<Node>, pull: HeldPull) {
     look(node, pull, Pass::Last);
+}
+
+/// Answers all held pulls. Each response names the node to pull from next.
+pub fn end_all(node: &Arc<Node>) {
+    for pull in node.own::<Arc<HeldPulls>>().drain() {
+        end(node, pull);
+    }
 }
 
 fn look(node: &Arc<Node>, pull: HeldPull, pass: Pass) {
@@ -224,26 +237,29 @@ fn longest_wait(node: &Node, header: &PullRequest) -> Duration {
     }
 }
 
-/// The operator set this offset: the consumer is moved to it, once.
-fn hand_over_reset(node: &Arc<Node>, pull: HeldPull, reset: i64) {
+fn pending_reset(node: &Node, header: &PullRequest) -> Option<i64> {
+    node.group.tables().pending_reset(&header.consumer_group, &header.topic, header.queue_id)
+}
+
+/// The operator set an offset: the leader of `term` moves the consumer to it, once.
+async fn hand_over_reset(node: Arc<Node>, pull: HeldPull, term: u64) {
     let header = &pull.header;
-    let taken = Change::TakeReset {
+    let _no_newer_reset = node.group.resets.read().await;
+    let Some(next) = pending_reset(&node, header) else { return look(&node, pull, Pass::First) };
+    let taken = [Change::TakeReset {
         group: header.consumer_group.clone(),
         topic: header.topic.clone(),
         queue_id: header.queue_id,
-    };
-    let node = Arc::clone(node);
-    platform::spawn(async move {
-        if let Err(error) = node.group.submit(taken).await {
-            return (pull.then)(Err(PullError::NotReset(error)));
-        }
-        let term = node.group.serving_term();
-        let (min, max) = node.group.queue_ends(&pull.header.topic, pull.header.queue_id);
-        let asked = pull.header.queue_offset;
-        let status = Status::OffsetReset;
-        let look = Look { status, asked, next: reset, min, max, found: Found::default() };
-        answer(&node, pull, look, term);
-    });
+    }];
+    if let Err(error) =
+        submit::submit_with(&node.group.raft, Ticket::in_term(term), &taken, SUBMIT_WITHIN).await
+    {
+        return (pull.then)(Err(PullError::NotReset(error)));
+    }
+    let (min, max) = node.group.queue_ends(&header.topic, header.queue_id);
+    let (status, asked) = (Status::OffsetReset, header.queue_offset);
+    let look = Look { status, asked, next, min, max, found: Found::default() };
+    answer(&node, pull, look, node.group.serving_term());
 }
 
 /// The consumer told how far it is: only the leader takes that in. Others leave it to the consumer's next word.
@@ -274,11 +290,17 @@ fn store_offset(node: &Node, header: &PullRequest) {
 /// The broker id to pull from next: what an operator set for the group counts. Java clients send no SQL expression to a node before their
 /// next heartbeat to it, half a minute later: they stay with the leader.
 fn next_node(node: &Node, header: &PullRequest, filter: &Filter, of_group: i64) -> i64 {
+    let (routes, me) = (node.own::<Routes>(), node.group.node_id());
+    if !node.group.is_caught_up() {
+        return routes.fallback(me, node.monotonic()).unwrap_or(me as i64);
+    }
+    if of_group != 0 && of_group != me as i64 && node.group.is_unavailable(of_group as u64) {
+        return 0;
+    }
     if of_group != 0 || !node.config.failover.pull_from_followers || matches!(filter, Filter::Sql(_)) {
         return of_group;
     }
-    let queue = (header.consumer_group.as_str(), header.queue_id);
-    node.own::<Routes>().next_for(node.group.node_id(), queue, node.monotonic())
+    routes.next_for(me, (header.consumer_group.as_str(), header.queue_id), node.monotonic())
 }
 
 fn answer(node: &Node, pull: HeldPull, look: Look, term: Option<u64>) {

@@ -46,7 +46,6 @@ async fn a_node_that_drains_gives_the_lead_away_and_serves_on() {
     assert!((1..=35_000).contains(&left), "{left} ms");
     assert!(story.cluster.transfer_leader(new, old).await.is_err(), "it takes no lead");
     assert_eq!(next_nodes(&story, old).await, [id_of(3 - old - new); 3], "the old and the new route have it");
-    // The leader asks the others every ten seconds whether they serve.
     followers = (0..3).filter(|node| ![old, new].contains(node)).map(id_of).collect();
     let (mut tick, deadline) = (interval(Duration::from_millis(100)), Instant::now() + harness::WAIT);
     while next_nodes(&story, new).await != vec![followers[0]; 3] {

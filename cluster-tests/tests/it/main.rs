@@ -7,6 +7,7 @@
 #![expect(clippy::unwrap_used, reason = "tests may panic, their helpers too")]
 
 mod access;
+mod catch_up;
 mod compatibility;
 mod damage;
 mod delay;

@@ -13,7 +13,7 @@ use super::{ViewError, view};
 pub struct Access {
     /// The node's name.
     pub node: String,
-    /// `off`, `observe` or `enforce`.
+    /// `off`, `observe` or `enforce`; `unknown` while the node is not caught up.
     pub mode: String,
     /// How many users there are.
     pub users: u64,

@@ -21,7 +21,11 @@ use crate::state::{Action, Kind};
 const CLOCKS_APART_MS_MAX: u64 = 300_000;
 
 pub async fn access(State(node): State<Arc<Node>>) -> Response {
-    web::json(StatusCode::OK, &report::view(&node))
+    let mut view = report::view(&node);
+    if !node.group.is_caught_up() {
+        "unknown".clone_into(&mut view.mode);
+    }
+    web::json(StatusCode::OK, &view)
 }
 
 pub async fn clear(State(node): State<Arc<Node>>) -> Response {
@@ -38,6 +42,16 @@ pub async fn permitted(
 ) -> Response {
     let is_here = from.ip().to_canonical().is_loopback();
     let mode = mode_for(node.config.access.http, node.live().access.mode, is_here);
+    // The group may have begun to enforce, or disabled this user. A group whose peer port is open cannot enforce.
+    if !is_here
+        && (mode == AccessMode::Enforce || !node.config.quorum.is_open)
+        && let Some(reason) = node.group.why_behind()
+    {
+        let error = format!(
+            "this node is not caught up ({reason}), so it cannot check permissions. Run the command on its machine, against 127.0.0.1"
+        );
+        return web::json(StatusCode::SERVICE_UNAVAILABLE, &json!({"error": error}));
+    }
     let (method, path, now_ms) = (request.method().as_str(), request.uri().to_string(), node.now_ms());
     let header = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     // A password is checked by signing with it, which takes the same time wherever it is wrong.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use raft::{Role, View, node_name};
+use raft::{View, node_name};
 use serde_json::json;
 
 use crate::events::follow;
@@ -21,20 +21,6 @@ pub async fn healthz(State(node): State<Arc<Node>>) -> Response {
     }
 }
 
-/// Why the node does not serve clients. It does if it leads and is ready, or follows a leader that it knows.
-pub fn unready(view: &View) -> Option<String> {
-    match (view.fatal.as_ref().or(view.halted.as_ref()), view.role) {
-        (Some(reason), _) => Some(reason.clone()),
-        (None, Role::Leader) if !view.is_ready() => {
-            Some("leads, but a majority has not confirmed it yet".to_owned())
-        }
-        (None, Role::Leader) => None,
-        (None, _) if view.leader.is_none() => Some("no leader is known".to_owned()),
-        (None, Role::Learner) => Some("has no vote yet".to_owned()),
-        (None, _) => None,
-    }
-}
-
 /// A node of a group that exists has heard its leader after this time, if there is one.
 const FOUNDING_AFTER: Duration = Duration::from_secs(5);
 
@@ -43,6 +29,7 @@ const FOUNDING_AFTER: Duration = Duration::from_secs(5);
 fn waits_for_members(node: &Node, view: &View) -> bool {
     view.group_id.is_none()
         && view.leader.is_none()
+        && !view.peers.iter().any(|peer| peer.has_group)
         && view.fatal.is_none()
         && node.monotonic() >= FOUNDING_AFTER
 }
@@ -56,7 +43,7 @@ pub async fn readyz(State(node): State<Arc<Node>>) -> Response {
         )
     } else {
         let full = || node.group.is_disk_full().then(|| "the disk is full: sends are refused".to_owned());
-        let reason = unready(&view).or_else(full);
+        let reason = view.why_behind().or_else(full);
         (reason.is_none(), reason)
     };
     let code = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };

@@ -106,10 +106,19 @@ pub async fn transfer(State(node): State<Arc<Node>>, Query(query): Query<Transfe
 pub struct DrainQuery {
     #[serde(default)]
     off: bool,
+    #[serde(default)]
+    force: bool,
 }
 
 /// Prepares this node for its stop, or takes that back.
 pub async fn drain(State(node): State<Arc<Node>>, Query(query): Query<DrainQuery>) -> Response {
+    if !query.off
+        && !query.force
+        && let Some(reason) = drain::why_indispensable(&node).await
+    {
+        let error = format!("{reason}. Bring the other nodes back first, or force the drain");
+        return web::json(StatusCode::CONFLICT, &json!({"error": error}));
+    }
     let text = if query.off {
         "told that it is not stopped after all"
     } else {

@@ -10,7 +10,6 @@ use raft::{PeerView, View, node_name};
 use store::codec;
 use web::views::{Damage, DiskSpace, FeatureLevel, LogEnds, Membership, Peer, Role, Status, Unwritten};
 
-use super::health::unready;
 use crate::config::FlushDiskType;
 use crate::events::follow;
 use crate::housekeeping::drain;
@@ -39,7 +38,7 @@ fn status_of(node: &Node) -> Status {
         role: role(view.role),
         term: view.term,
         leader: view.leader.map(node_name),
-        ready: unready(&view).is_none(),
+        ready: view.is_caught_up(),
         group_id: view.group_id.map(|id| id.to_string()),
         fenced: view.fenced,
         halted: view.halted.clone(),

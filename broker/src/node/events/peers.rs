@@ -13,6 +13,8 @@ use web::views::Member;
 const SILENT_MS: u64 = 1_500;
 /// One heard of within this time answers again.
 const BACK_MS: u64 = 1_000;
+/// A running peer polls this node at least this often.
+const POLLED_MS: u64 = 2_000;
 /// How long a look at a silent peer's port may take.
 const LOOK_WITHIN: Duration = Duration::from_secs(1);
 
@@ -60,7 +62,7 @@ impl PeerTroubles {
 }
 
 /// Whether a peer answers; `None` where it is not this node's to know, or between the bounds. Only a leader hears of all
-/// others: followers do not speak with each other.
+/// others often enough.
 pub(crate) fn answers(view: &View, peer: NodeId) -> Option<bool> {
     if !view.is_leader() || !view.voters.contains(&peer) {
         return None;
@@ -99,6 +101,18 @@ pub(crate) async fn cause(net: &dyn Net, peer: &PeerView) -> String {
         }
         Ok(Err(error)) => format!("{addr} cannot be reached: {error}"),
     }
+}
+
+/// The alarm for a peer to which this node cannot connect.
+pub(crate) fn link_alarm(peer: &PeerView) -> Option<String> {
+    let (name, why) = (node_name(peer.id), peer.unreachable.as_ref()?);
+    Some(if peer.last_contact_ms.is_some_and(|ms| ms < POLLED_MS) {
+        format!(
+            "{name} is running, but this node cannot connect to it at {why}; check dLegerPeers of this node, and the firewall"
+        )
+    } else {
+        format!("cannot connect to {name} at {why}")
+    })
 }
 
 /// A row for every voter, this node included: what is known of it here.
