@@ -16,11 +16,15 @@ const LAST: usize = 1_000;
 /// How alike a word and a verb have to be for the one to be a slip of the other; 1 is the same.
 const NEAR: f64 = 0.8;
 
+/// The help of a verb, up to its examples.
+const VERB_TEMPLATE: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}\n\n";
+
 /// All verbs, for a program that is called so.
 pub(crate) fn command(program: &str) -> Command {
     let named = |verb: Command| {
         let help = verb.get_after_help().map(ToString::to_string).unwrap_or_default();
-        verb.after_help(help.replace("mqadmin", program))
+        // clap wraps `after_help`, which breaks commands, but never a template's own text.
+        verb.help_template([VERB_TEMPLATE, &help.replace("mqadmin", program)].concat())
     };
     Command::new("mqadmin")
         .bin_name(program)

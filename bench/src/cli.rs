@@ -18,15 +18,27 @@ pub(crate) const GROUP: &str = "trireme-bench";
     after_help = "\
 The numbers are those of requests that were answered between the warm-up and the end. Without --rate each connection sends as
 soon as it has an answer, and latency says how long the answers took. With --rate messages are due at fixed times, and one that
-had to wait for its turn counts from when it was due: a broker that stands still is seen in every message that it held up.
+had to wait for its turn counts from when it was due: a broker that stands still is seen in every message that it held up.",
+    // clap wraps `after_help`, which breaks commands, but never a template's own text.
+    help_template = "\
+{about-with-newline}
+{usage-heading} {usage}
+
+{all-args}{after-help}
 
 Examples:
-  trireme bench                                  8 connections with 32 sends of 1 KB in flight each, for 10 s
-  trireme bench --rate 10000 --duration 60       latency at a fixed rate
-  trireme bench --batch 32                       messages in batches
-  trireme bench --readers 2                      consumers at the end of the topic meanwhile
-  trireme bench --connections 0 --readers 1 --cold   what is there, from the beginning
-  trireme bench --floor                          and what this machine allows for the same job
+  # 8 connections with 32 sends of 1 KB in flight each, for 10 s
+  trireme bench
+  # Latency at a fixed rate
+  trireme bench --rate 10000 --duration 60
+  # Messages in batches
+  trireme bench --batch 32
+  # With consumers at the end of the topic
+  trireme bench --readers 2
+  # Read what is stored, from the beginning
+  trireme bench --connections 0 --readers 1 --cold
+  # Also measure what this machine allows for the same job, or only that
+  trireme bench --floor
   trireme bench floor --dir /var/lib/trireme"
 )]
 pub(crate) struct Cli {

@@ -11,12 +11,12 @@ pub(crate) const VERSION: &str = env!("TRIREME_VERSION");
 /// Trireme: a message broker that speaks RocketMQ, three nodes on one Raft log.
 #[derive(Debug, Parser)]
 #[command(name = "trireme", version = VERSION, disable_help_subcommand = true, arg_required_else_help = true)]
-#[command(after_help = "\
+#[command(help_template = with_examples("\
 Begin with:
   # a name server and three nodes on this machine
   trireme up
-Then point any RocketMQ client at 127.0.0.1:9876.
-
+Then point any RocketMQ client at 127.0.0.1:9876."))]
+#[command(after_help = "\
 Called as mqnamesrv, mqbroker or mqadmin (a link will do), it takes RocketMQ's own options.
 Exit status: 0 done, 1 failed (the reason is on the standard error), 2 not understood.")]
 pub(crate) struct Cli {
@@ -59,10 +59,10 @@ pub(crate) enum Command {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Stop all nodes of the group in order, carry each store over, then start the nodes with their new directories. The old ones
-stay as they are, and take as much room again until you delete them.
-
+stay as they are, and take as much room again until you delete them.")]
+#[command(help_template = with_examples("\
 Example:
-  trireme migrate /var/lib/trireme/store /var/lib/trireme/store-2")]
+  trireme migrate /var/lib/trireme/store /var/lib/trireme/store-2"))]
 pub(crate) struct MigrateArgs {
     /// storePathRootDir of the old node, which is stopped
     #[arg(value_name = "OLD")]
@@ -91,17 +91,17 @@ Ports, each moved by --port-offset:
 
 Below the directory: conf/ (written at each start), logs/, n0/ to n2/ (the data), and up.json, which always says
 what runs where. A second start finds the data again. Ctrl-C stops everything. A node that died comes back after
-three seconds.
-
+three seconds.")]
+#[command(help_template = with_examples("\
 Examples:
   trireme up
   trireme up --dir /tmp/second --port-offset 1000
-  trireme up --set fileReservedTime=12 --set autoCreateTopicEnable=false")]
+  trireme up --set fileReservedTime=12 --set autoCreateTopicEnable=false"))]
 pub(crate) struct UpArgs {
     /// Where everything is kept; made if missing
     #[arg(long, value_name = "DIR", default_value = "trireme-data")]
     pub dir: PathBuf,
-    /// Move all ports up by this many, to run several groups side by side
+    /// Move all ports up by this many, to run several groups side by side; keep their offsets 100 apart
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u16).range(0..=24_000))]
     pub port_offset: u16,
     /// Nodes in the group: 3, or 1 that survives nothing; a directory keeps the number it began with
@@ -120,10 +120,10 @@ pub(crate) struct UpArgs {
 
 /// `trireme namesrv`.
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(help_template = with_examples("\
 Example:
-  trireme namesrv -c conf/namesrv.conf
-
+  trireme namesrv -c conf/namesrv.conf"))]
+#[command(after_help = "\
 SIGTERM and Ctrl-C stop it cleanly. TRIREME_LOG=debug logs more.")]
 pub(crate) struct NamesrvArgs {
     /// Property file, with RocketMQ's names
@@ -145,15 +145,15 @@ pub(crate) struct NamesrvArgs {
 
 /// `trireme broker`.
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(help_template = with_examples("\
 Examples:
   # one node by itself, for development
   trireme broker -c conf/broker.conf
   # a node of a group, as RocketMQ's fast-try has it
   trireme broker -c conf/dledger/broker-n0.conf
   # check a file and print its values
-  trireme broker -c conf/broker-a-n0.conf -p
-
+  trireme broker -c conf/broker-a-n0.conf -p"))]
+#[command(after_help = "\
 Unknown names are warnings, bad values are refused. SIGTERM and Ctrl-C stop it cleanly. TRIREME_LOG=debug logs more.")]
 pub(crate) struct BrokerArgs {
     /// Property file, with RocketMQ's names
@@ -206,6 +206,11 @@ impl BrokerArgs {
         }));
         said
     }
+}
+
+/// A help template that ends with `examples`. clap wraps `after_help`, which breaks commands, but never a template's own text.
+fn with_examples(examples: &str) -> String {
+    ["{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}{after-help}\n\n", examples].concat()
 }
 
 /// Puts the subcommand in that the program's file name stands for.
