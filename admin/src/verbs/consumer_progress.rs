@@ -133,7 +133,7 @@ async fn all(admin: &Admin) -> anyhow::Result<Report> {
         ("version", "Version"),
         ("type", "Type"),
         ("model", "Model"),
-        ("tps", "Given out/s"),
+        ("tps", "Consumed/s"),
         ("diffTotal", "Waiting"),
     ]);
     let mut topics = admin.topics().await?;

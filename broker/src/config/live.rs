@@ -58,6 +58,9 @@ pub enum SetError {
     /// Known, but only read at the start.
     #[error("{key} cannot be changed while the broker runs: set it in the broker's file and restart")]
     Fixed { key: String },
+    /// A value that a file could hold only because the start replaces it with the nearest allowed one.
+    #[error("{key} = \"{value}\" is refused; allowed is {allowed}")]
+    OutOfRange { key: String, value: String, allowed: String },
     /// Values that are not allowed.
     #[error(transparent)]
     Refused(#[from] settings::Refusals),
@@ -109,7 +112,14 @@ impl LiveConfig {
         }
         let mut all = before.clone();
         all.extend(wanted.clone());
-        over(&self.base, &all)?;
+        // The caller would see success for a value that is not in force.
+        for notice in over(&self.base, &all)?.notices {
+            if let Notice::Instead { key, value, allowed, .. } = notice
+                && wanted.contains_key(&key)
+            {
+                return Err(SetError::OutOfRange { key, value, allowed });
+            }
+        }
         Ok(())
     }
 

@@ -96,6 +96,7 @@ fn every_verb_tells_what_is() {
     with_a_member_online(&admin, &leader, &ids);
     tracked(&admin, &ids.1);
     as_mqadmin(&admin, &leader);
+    assert!(admin.text(&["consumerProgress"]).contains("Consumed/s"));
     lists_and_exports(&admin, &leader);
     name_servers(&admin);
     measured(&admin);
@@ -427,6 +428,13 @@ fn what_is_refused(admin: &Admin<'_>) {
     admin.refused(&["brokerStatus", "-b", "127.0.0.1:1"], 1, "127.0.0.1:1");
     admin.refused(&["clusterList", "-c", "NoSuchCluster"], 1, "no cluster NoSuchCluster");
     admin.refused(&["updateTopic", "-b", "a:1", "-c", CLUSTER, "-t", "T"], 2, "cannot be used with");
+    for (key, value) in [("diskMaxUsedSpaceRatio", "500"), ("deleteWhen", "40"), ("syncFlushTimeout", "0")] {
+        admin.refused(
+            &["updateBrokerConfig", "-c", CLUSTER, "-k", key, "-v", value],
+            1,
+            "is refused; allowed is",
+        );
+    }
     admin.refused(&["queryMsgById", "-i", "nonsense"], 1, "say its topic with -t");
     admin.refused(&["consumeMessage", "-t", TOPIC, "-i", "0"], 2, "--brokerName");
     admin.refused(&["getAclConfig", "-c", CLUSTER], 1, "has nothing to act on in Trireme: getAclConfig");
