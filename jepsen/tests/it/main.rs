@@ -4,9 +4,9 @@ use harness::{binary, files, seed};
 use jepsen::checker::{Validity, check_all, overall};
 use jepsen::history::History;
 use jepsen::live::Screen;
-use jepsen::report::render;
+use jepsen::report::{Results, render};
 use jepsen::runner::{On, RunOptions, run};
-use jepsen::scenario::Scenario;
+use jepsen::scenario::{SHIPPED, Scenario};
 use platform::{Disk, OsDisk};
 
 const SCENARIO: &str = r#"
@@ -27,6 +27,36 @@ phase = [
 require = { faults = { kill = 1, kill-all = 1, pause = 1 }, acked = 500, leaders_seen = 2 }
 "#;
 
+fn validity_of(results: &Results, id: &str) -> Option<Validity> {
+    results.verdicts.iter().find(|verdict| verdict.id == id).map(|verdict| verdict.validity)
+}
+
+/// The shipped scenario, with its pauses shortened.
+#[tokio::test]
+async fn a_wiped_node_serves_no_unsigned_request() {
+    let seed = seed::pick();
+    let dir = std::env::temp_dir().join(format!("trireme-chaos-enforce-{seed}"));
+    let shipped = SHIPPED.iter().find(|shipped| shipped.name == "wipe-under-enforce").unwrap();
+    let text = shipped.text.replace("secs = 20", "secs = 5").replace("at = \"10s\"", "at = \"4s\"");
+    let options = RunOptions {
+        scenario: Scenario::parse(&text, shipped.name).unwrap(),
+        scenario_text: text,
+        seed,
+        dir: dir.clone(),
+        on: On::Own { binary: tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap() },
+        keep: false,
+        again: None,
+        undo: None,
+        screen: Screen::new(),
+        stop: tokio::sync::watch::channel(false).1,
+    };
+    let results = run(options).await.unwrap();
+    println!("{}", render(&results));
+    assert_eq!(results.validity, Validity::Valid, "see {}", dir.display());
+    assert_eq!(validity_of(&results, "C25"), Some(Validity::Valid));
+    OsDisk.remove_dir_all(&dir).unwrap();
+}
+
 #[tokio::test]
 async fn a_short_run_with_kills_and_a_pause_is_valid() {
     let seed = seed::pick();
@@ -46,6 +76,8 @@ async fn a_short_run_with_kills_and_a_pause_is_valid() {
     let results = run(options).await.unwrap();
     println!("{}", render(&results));
     assert_eq!(results.validity, Validity::Valid, "everything about it is in {}", dir.display());
+
+    assert_eq!(validity_of(&results, "C24"), Some(Validity::Valid), "liveness was judged");
 
     // What lies in the directory tells the same again.
     let history = History::from_text(&files::read(&dir.join("history.jsonl")).unwrap()).unwrap();
