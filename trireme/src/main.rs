@@ -2,9 +2,11 @@
 //! is `trireme up`, and being a well-behaved process.
 
 mod cli;
+mod java_options;
 mod log;
 mod machine;
 mod migrate;
+mod property_file;
 mod samples;
 mod serve;
 mod tied;
@@ -28,7 +30,8 @@ fn main() -> ExitCode {
         Command::Namesrv(args) => serve::namesrv(args),
         Command::Broker(args) => serve::broker(args),
         Command::Admin(forwarded) => {
-            let name = std::iter::once(cli::admin_name(std::env::args_os().next().as_deref()).into());
+            let program = std::env::var_os(samples::CALLED_AS).or_else(|| std::env::args_os().next());
+            let name = std::iter::once(cli::admin_name(program.as_deref()).into());
             Ok(admin::run(name.chain(forwarded.args.iter().cloned())))
         }
         Command::Chaos(forwarded) => Ok(jepsen::run(forwarded.args.clone())),

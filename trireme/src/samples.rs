@@ -36,6 +36,12 @@ const SAMPLES: [(&str, &str, &str); 10] = [
     ),
 ];
 
+/// Scripts that stand in for RocketMQ's, with the subcommand that each runs. Unlike links, they work with `sh mqbroker`.
+const WRAPPERS: [(&str, &str); 3] = [("mqbroker", "broker"), ("mqnamesrv", "namesrv"), ("mqadmin", "admin")];
+
+/// The variable in which a wrapper passes its name on, since POSIX `exec` cannot set the program name.
+pub(crate) const CALLED_AS: &str = "TRIREME_CALLED_AS";
+
 /// Where completions stand among them.
 const COMPLETIONS: &str = "completions/";
 
@@ -56,9 +62,11 @@ pub(crate) fn run(name: Option<&str>) -> anyhow::Result<ExitCode> {
 
 fn list() -> String {
     let samples = SAMPLES.iter().map(|(name, about, _)| ((*name).to_owned(), (*about).to_owned()));
+    let wrappers = WRAPPERS.map(|(name, _)| (name.to_owned(), format!("wrapper script for `sh {name}`")));
     let shells = [Shell::Bash, Shell::Zsh, Shell::Fish];
     let shells = shells.map(|shell| (format!("{COMPLETIONS}{shell}"), format!("completions for {shell}")));
-    let lines: Vec<_> = samples.chain(shells).map(|(name, about)| format!("{name:<26}{about}")).collect();
+    let lines: Vec<_> =
+        samples.chain(wrappers).chain(shells).map(|(name, about)| format!("{name:<26}{about}")).collect();
     lines.join("\n")
 }
 
@@ -66,7 +74,24 @@ fn sample(name: &str) -> Option<String> {
     if let Some(shell) = name.strip_prefix(COMPLETIONS) {
         return completions(shell.parse().ok()?);
     }
+    if let Some((name, subcommand)) = WRAPPERS.iter().find(|(known, _)| *known == name) {
+        return Some(wrapper(name, subcommand));
+    }
     SAMPLES.iter().find(|(known, ..)| *known == name).map(|(.., text)| (*text).to_owned())
+}
+
+fn wrapper(name: &str, subcommand: &str) -> String {
+    let program = std::env::current_exe().unwrap_or_default().display().to_string().replace('\'', r"'\''");
+    format!(
+        r#"#!/bin/sh
+# Replaces RocketMQ's {name}. Runs the trireme next to this script, the one that printed it, or the one on PATH.
+program=$(dirname "$0")/trireme
+[ -f "$program" ] || program='{program}'
+[ -f "$program" ] || program=trireme
+export {CALLED_AS}={name}
+exec "$program" {subcommand} "$@"
+"#
+    )
 }
 
 fn completions(shell: Shell) -> Option<String> {

@@ -1,46 +1,51 @@
 //! Runs a name server or a broker in this process until it is told to stop.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
+use platform::Platform;
 use platform::watch;
-use platform::{Disk, OpenMode, Platform};
 use settings::{Notice, Place, Properties};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::{BrokerArgs, NamesrvArgs};
-use crate::{log, machine, tied};
+use crate::{java_options, log, machine, property_file, tied};
 
 /// A server that has not stopped by then is ended the hard way. Longer than its own deadlines.
 const STOPS_WITHIN: Duration = Duration::from_secs(30);
-/// A property file is a few KiB; anything far above is a mistake.
-const CONFIG_BYTES_MAX: u64 = 1 << 20;
 
 /// `trireme broker`, `mqbroker`.
 pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
     let platform = Platform::os();
-    let mut properties = read_file(&*platform.disk, args.config.as_deref())?;
+    let mut properties = property_file::read(&*platform.disk, args.config.as_deref())?;
     if let Some(addrs) = &args.namesrv_addrs {
         properties.set("namesrvAddr", addrs, Place::CommandLine);
     }
     override_with(&mut properties, &args.set)?;
     let file_names: Vec<_> = properties.entries().iter().filter(|entry| entry.is_of_file()).collect();
     let file_names: BTreeSet<_> = file_names.iter().map(|entry| entry.key.clone()).collect();
+    let mut notices = java_options::merge(&*platform.disk, &mut properties, &machine::home())?;
     let config = broker::BrokerConfig::read(properties, &machine::look())?;
     if let Some(path) = &args.config {
         knows_one(&file_names, &config.notices)
             .with_context(|| format!("{} is not a broker's configuration", path.display()))?;
     }
+    notices.extend(settings::summarize(&config.notices));
     if args.print_all || args.print_important {
-        warn_on_terminal(&config.notices);
+        warn_on_terminal(&notices);
+        if let Err(error) =
+            broker::check_store(&*platform.disk, &config.storage.root, &config.storage.commitlog)
+        {
+            eprintln!("the node would not start: {error}");
+        }
         print!("{}", if args.print_all { config.listing() } else { config.important_listing() });
+        check_certificates(&config, &platform).context("cannot speak TLS")?;
         return Ok(ExitCode::SUCCESS);
     }
     log::start()?;
-    tell(&config.notices);
+    tell(&notices);
     for said in args.ignored() {
         tracing::warn!("{said}");
     }
@@ -53,12 +58,15 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
 /// `trireme namesrv`, `mqnamesrv`.
 pub(crate) fn namesrv(args: &NamesrvArgs) -> anyhow::Result<ExitCode> {
     let platform = Platform::os();
-    let mut properties = read_file(&*platform.disk, args.config.as_deref())?;
+    let mut properties = property_file::read(&*platform.disk, args.config.as_deref())?;
     override_with(&mut properties, &args.set)?;
-    let (config, notices) = namesrv::Config::read(properties, &machine::home().display().to_string())?;
+    let mut notices = java_options::merge(&*platform.disk, &mut properties, &machine::home())?;
+    let (config, of_file) = namesrv::Config::read(properties, &machine::home().display().to_string())?;
+    notices.extend(settings::summarize(&of_file));
     if args.print_all {
         warn_on_terminal(&notices);
         config.in_force.iter().for_each(|one| println!("{one}"));
+        tls::Server::new(config.tls, &platform).context("cannot speak TLS")?;
         return Ok(ExitCode::SUCCESS);
     }
     log::start()?;
@@ -78,21 +86,16 @@ pub(crate) fn namesrv(args: &NamesrvArgs) -> anyhow::Result<ExitCode> {
     })
 }
 
-fn read_file(disk: &dyn Disk, path: Option<&Path>) -> anyhow::Result<Properties> {
-    let Some(path) = path else { return Ok(Properties::new()) };
-    let read = || -> std::io::Result<Vec<u8>> {
-        let file = disk.open(path, OpenMode::Read)?;
-        let bytes = file.len()?;
-        if bytes > CONFIG_BYTES_MAX {
-            let why = format!("{bytes} bytes exceed the limit of {CONFIG_BYTES_MAX} bytes");
-            return Err(std::io::Error::new(std::io::ErrorKind::FileTooLarge, why));
-        }
-        let mut text = vec![0; bytes as usize];
-        file.read_exact_at(&mut text, 0)?;
-        Ok(text)
-    };
-    let text = read().with_context(|| format!("cannot read the configuration {}", path.display()))?;
-    Ok(Properties::parse(&text, &path.display().to_string())?)
+/// Loads every certificate that the node would load at its start.
+fn check_certificates(config: &broker::BrokerConfig, platform: &Platform) -> Result<(), tls::TlsError> {
+    tls::Server::new(config.tls.clone(), platform)?;
+    if let Some(settings) = &config.tls_client {
+        tls::Client::new(settings.clone(), platform)?;
+    }
+    if config.quorum.peer_secret.is_some() {
+        tls::Peers::new(config.peer_certificates(), platform.disk.clone())?;
+    }
+    Ok(())
 }
 
 /// A file of which nothing counts is another one than was meant, and the node would start empty and alone.

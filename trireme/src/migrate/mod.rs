@@ -29,12 +29,18 @@ const DERIVED: [&str; 2] = ["consumequeue", "index"];
 /// If the old store is none of version 1, or was not closed in order, or the new one is there already.
 pub fn run(args: &MigrateArgs) -> Result<ExitCode> {
     let (old, new) = (&args.old, &args.new);
+    if !OsDisk.exists(&old.join("commitlog/raft/identity")) {
+        broker::check_not_rocketmq(&OsDisk, old)?;
+        bail!("{} is not the store of a node", old.display());
+    }
+    ensure!(!OsDisk.exists(new), "{} is there already", new.display());
     ensure!(
-        OsDisk.exists(&old.join("commitlog/raft/identity")),
-        "{} is not the store of a node",
+        !is_inside(new, old)?,
+        "{} is inside {}; choose a directory outside it",
+        new.display(),
         old.display()
     );
-    ensure!(!OsDisk.exists(new), "{} is there already", new.display());
+    broker::check_not_rocketmq(&OsDisk, new)?;
     check(old)?;
     copy(old, new)?;
     let log = new.join("commitlog");
@@ -59,6 +65,13 @@ pub fn run(args: &MigrateArgs) -> Result<ExitCode> {
         new.display()
     ));
     Ok(ExitCode::SUCCESS)
+}
+
+/// Whether `new`, which does not exist yet, would be created somewhere below `old`.
+fn is_inside(new: &Path, old: &Path) -> Result<bool> {
+    let old = old.canonicalize().with_context(|| old.display().to_string())?;
+    let existing = std::path::absolute(new)?.ancestors().find_map(|path| path.canonicalize().ok());
+    Ok(existing.is_some_and(|path| path.starts_with(old)))
 }
 
 /// Whether the store can be carried over.

@@ -12,7 +12,7 @@ use platform::{Disk, OpenMode};
 use super::files;
 
 /// Names of the members, one a line.
-const FILE: &str = "up-members";
+pub(crate) const FILE: &str = "up-members";
 /// Nodes of a new group unless said otherwise, and the most there are.
 pub(crate) const NODES: u16 = 3;
 /// The file is some ten bytes long.
@@ -104,7 +104,8 @@ fn from_conf(disk: &dyn Disk, dir: &Path) -> Option<u16> {
     [1, NODES].contains(&count).then_some(count)
 }
 
-fn read(disk: &dyn Disk, path: &Path) -> std::io::Result<String> {
+/// The start of a small text file.
+pub(crate) fn read(disk: &dyn Disk, path: &Path) -> std::io::Result<String> {
     let file = disk.open(path, OpenMode::Read)?;
     let mut text = vec![0; file.len()?.min(FILE_BYTES_MAX) as usize];
     file.read_exact_at(&mut text, 0)?;

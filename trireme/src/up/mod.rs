@@ -6,6 +6,7 @@
 
 mod child;
 mod files;
+mod foreign;
 mod members;
 mod plan;
 mod ports;
@@ -35,11 +36,12 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let disk = &*platform.disk;
+        foreign::check(disk, &dir)?;
         disk.create_dir_all(&dir).with_context(|| format!("cannot make the directory {}", dir.display()))?;
         let _lock = lock(disk, &dir)?;
         let node_count = members::count(disk, &dir, args.nodes.as_deref())?;
         let (plan, notices) = Plan::new(args, &dir, &exe, node_count)?;
-        for notice in notices {
+        for notice in settings::summarize(&notices) {
             tell::line(&format!("note: {notice}"));
         }
         ports::check(&*platform.net, &plan).await?;

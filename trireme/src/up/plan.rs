@@ -10,7 +10,7 @@ use broker::config::Machine;
 use settings::{Notice, Properties};
 
 use crate::cli::UpArgs;
-use crate::machine;
+use crate::{java_options, machine};
 
 /// Ports before `--port-offset`; those of clients are RocketMQ's fast-try. All lie below 32768, where the ports of
 /// outgoing connections begin, any of which could be taken at any moment.
@@ -23,6 +23,9 @@ const HTTP_PORTS_ABOVE: u16 = 2;
 const PEER_PORTS_ABOVE: u16 = 4;
 /// Smaller than RocketMQ's 1 GiB: each node allocates two of them in full, and this is often a laptop.
 const SEGMENT_BYTES: u64 = 256 << 20;
+
+/// How the property files that `up` writes begin.
+pub(crate) const HEADER: &str = "# Written by trireme up at each start";
 
 /// A process to be started.
 #[derive(Clone, Debug)]
@@ -192,7 +195,7 @@ fn command(exe: &Path, role: &str, conf: &Path) -> Vec<String> {
 
 fn namesrv_conf(addr: SocketAddr, http: SocketAddr, store: &Path) -> String {
     format!(
-        "# Written by trireme up at each start.\n\
+        "{HEADER}.\n\
          bindAddress = {}\n\
          listenPort = {}\n\
          httpAddress = {}\n\
@@ -216,7 +219,7 @@ fn broker_conf(
     peers: &str,
 ) -> String {
     format!(
-        "# Written by trireme up at each start; change it with --set key=value.\n\
+        "{HEADER}; change it with --set key=value.\n\
          brokerClusterName = RaftCluster\n\
          brokerName = RaftNode00\n\
          namesrvAddr = {namesrv}\n\
@@ -244,7 +247,9 @@ fn check(ours: &str, set: &[String], host: IpAddr) -> anyhow::Result<BrokerConfi
     for pair in set {
         properties.set_pair(pair).map_err(|error| anyhow::anyhow!("--set {error}"))?;
     }
-    let machine = Machine { local_ip: host, ..Machine::loopback(".") };
+    let machine = Machine { local_ip: host, ..Machine::loopback(machine::home()) };
+    // The nodes inherit the environment, and log the warnings themselves.
+    java_options::merge(&platform::OsDisk, &mut properties, &machine.home)?;
     Ok(BrokerConfig::read(properties, &machine)?)
 }
 

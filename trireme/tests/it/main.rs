@@ -7,9 +7,12 @@
 )]
 
 mod admin;
+mod advice;
 mod bench;
 mod examples;
+mod foreign;
 mod help;
+mod settings;
 mod unread;
 
 use std::io::{BufRead, BufReader, Read, Write};
@@ -55,7 +58,7 @@ fn samples_come_with_the_program() {
     let listed = run(Path::new(TRIREME), &["conf"]);
     let listed = String::from_utf8(listed.stdout).unwrap();
     let names: Vec<&str> = listed.lines().filter_map(|line| line.split_whitespace().next()).collect();
-    assert!(names.len() >= 13, "{listed}");
+    assert!(names.len() >= 16 && names.contains(&"mqbroker"), "{listed}");
     let dir = tempfile::tempdir().unwrap();
     for name in names {
         let sample = run(Path::new(TRIREME), &["conf", name]);
@@ -68,6 +71,16 @@ fn samples_come_with_the_program() {
             check(&[program, "-c", file.to_str().unwrap(), "-p"], 0, "listenPort=", "");
         } else if kind == Some("service") {
             assert!(String::from_utf8(sample.stdout).unwrap().contains(&format!("trireme {program} -c")));
+        } else if name.starts_with("mq") {
+            let script = dir.path().join(name);
+            std::fs::write(&script, &sample.stdout).unwrap();
+            let (argument, expected) = match name {
+                "mqadmin" => ("--help", "Usage: mqadmin"),
+                "mqnamesrv" => ("-p", "listenPort=9876"),
+                _ => ("-p", "listenPort=10911"),
+            };
+            let output = run(Path::new("sh"), &[script.to_str().unwrap(), argument]);
+            assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{name}: {output:?}");
         } else {
             assert!(String::from_utf8(sample.stdout).unwrap().contains("consumerProgress"), "{name}");
         }

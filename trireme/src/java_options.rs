@@ -1,0 +1,129 @@
+//! RocketMQ's settings outside the property file: `-D` options in the environment, and the file `tls.config.file`.
+//!
+//! TLS settings from there are honoured, because ignoring them would leave ports open. In order of precedence: `--set`, the
+//! property file, `tls.config.file`, `-D` options.
+
+use std::path::Path;
+
+use anyhow::{Context, bail};
+use platform::Disk;
+use settings::{Entry, Notice, Place, Properties, Reader, Vocabulary};
+
+use crate::property_file;
+
+/// The variables that RocketMQ's scripts and the JVM take options from. Later ones win.
+const VARIABLES: [&str; 5] =
+    ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "JAVA_OPT", "JAVA_OPT_EXT", "_JAVA_OPTIONS"];
+const TLS_FILE: &str = "tls.config.file";
+/// RocketMQ reads this file if `tls.config.file` is not set.
+const DEFAULT_TLS_FILE: &str = "/etc/rocketmq/tls.properties";
+/// Values that only `--set` may override with a weaker one.
+const STRICT_VALUES: [(&str, &str); 5] = [
+    ("tls.server.mode", "enforcing"),
+    ("tls.server.need.client.auth", "require"),
+    ("tls.server.authClient", "true"),
+    ("tls.client.authServer", "true"),
+    ("tls.enable", "true"),
+];
+
+/// Adds the TLS settings from the environment and from `tls.config.file` to `properties`. Returns warnings about the
+/// options that are ignored.
+///
+/// # Errors
+/// If `tls.config.file` cannot be read, or one source weakens what another demands.
+pub(crate) fn merge(
+    disk: &dyn Disk,
+    properties: &mut Properties,
+    home: &Path,
+) -> anyhow::Result<Vec<Notice>> {
+    let options = from_environment();
+    let (tls_options, others): (Vec<_>, Vec<_>) = options.entries().iter().partition(|entry| is_tls(entry));
+    let mut ignored: Vec<_> =
+        others.into_iter().filter(|entry| is_obeyed_by_rocketmq(entry)).map(describe).collect();
+    let mut notices = Vec::new();
+
+    let mut named = properties.clone();
+    add_fallbacks(&mut named, tls_options.iter().copied());
+    if let Some(path) = Reader::new(named, Vocabulary::default(), home).optional_path(TLS_FILE) {
+        let file = property_file::read(disk, Some(&path)).context(TLS_FILE)?;
+        let (settings, others): (Vec<_>, Vec<_>) = file.entries().iter().partition(|entry| is_tls(entry));
+        if settings.is_empty() && !others.is_empty() {
+            bail!("{TLS_FILE}: {} sets no tls.* property", path.display());
+        }
+        ignored.extend(others.into_iter().map(describe));
+        add_fallbacks(properties, settings);
+    } else if disk.exists(Path::new(DEFAULT_TLS_FILE)) {
+        notices.push(Notice::Warning(format!("{DEFAULT_TLS_FILE} is not read unless {TLS_FILE} names it")));
+    }
+    add_fallbacks(properties, tls_options);
+    check_not_weakened(properties)?;
+
+    // With -Dtls.server.mode=enforcing, RocketMQ's broker also speaks TLS to its name servers.
+    if let Some(mode) = options.get("tls.server.mode").filter(|mode| mode.value == "enforcing")
+        && properties.get(&mode.key).is_some_and(|in_force| in_force.value == mode.value)
+    {
+        properties.set_fallback("tls.enable", "true", mode.place.clone());
+    }
+    if !ignored.is_empty() {
+        let text =
+            format!("ignored, set the equivalent in the property file instead: {}", ignored.join(", "));
+        notices.push(Notice::Warning(text));
+    }
+    Ok(notices)
+}
+
+fn from_environment() -> Properties {
+    let mut options = Properties::new();
+    for variable in VARIABLES {
+        // Compose files often leave quotes in the value.
+        let text = std::env::var_os(variable).unwrap_or_default().to_string_lossy().replace(['"', '\''], "");
+        for option in text.split_whitespace().filter_map(|word| word.strip_prefix("-D")) {
+            let (key, value) = option.split_once('=').unwrap_or((option, ""));
+            options.set(key, value, Place::Environment(variable));
+        }
+    }
+    options
+}
+
+fn is_tls(entry: &Entry) -> bool {
+    entry.key.trim_start_matches("-D").to_ascii_lowercase().starts_with("tls.")
+}
+
+fn is_obeyed_by_rocketmq(entry: &Entry) -> bool {
+    entry.key.contains("rocketmq") || ["user.home", "user.timezone"].contains(&entry.key.as_str())
+}
+
+fn describe(entry: &Entry) -> String {
+    format!("{} ({})", entry.key, entry.place)
+}
+
+/// Puts `entries` below everything in `properties`, in their own order.
+fn add_fallbacks<'a>(
+    properties: &mut Properties,
+    entries: impl IntoIterator<Item = &'a Entry, IntoIter: DoubleEndedIterator>,
+) {
+    for entry in entries.into_iter().rev() {
+        properties.set_fallback(&entry.key, &entry.value, entry.place.clone());
+    }
+}
+
+fn check_not_weakened(properties: &Properties) -> anyhow::Result<()> {
+    for (name, strict) in STRICT_VALUES {
+        let is_strict = |entry: &Entry| entry.key == name && entry.value.eq_ignore_ascii_case(strict);
+        let Some(weak) = properties.get(name).filter(|entry| !is_strict(entry)) else { continue };
+        let overrides = |entry: &Entry| match (&entry.place, &weak.place) {
+            (_, Place::CommandLine) => false,
+            (Place::Line { file, .. }, Place::Line { file: other, .. }) => file != other,
+            _ => true,
+        };
+        if let Some(lost) = properties.entries().iter().find(|entry| is_strict(entry) && overrides(entry)) {
+            bail!(
+                "{name} is {strict:?} in {} but {:?} in {}; remove one of them",
+                lost.place,
+                weak.value,
+                weak.place
+            );
+        }
+    }
+    Ok(())
+}

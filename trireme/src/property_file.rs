@@ -1,0 +1,28 @@
+//! Reads a property file from disk.
+
+use std::path::Path;
+
+use anyhow::Context;
+use platform::{Disk, OpenMode};
+use settings::Properties;
+
+/// A property file is a few KiB; anything far above is a mistake.
+const CONFIG_BYTES_MAX: u64 = 1 << 20;
+
+/// The properties in the file; none without a path.
+pub(crate) fn read(disk: &dyn Disk, path: Option<&Path>) -> anyhow::Result<Properties> {
+    let Some(path) = path else { return Ok(Properties::new()) };
+    let read = || -> std::io::Result<Vec<u8>> {
+        let file = disk.open(path, OpenMode::Read)?;
+        let bytes = file.len()?;
+        if bytes > CONFIG_BYTES_MAX {
+            let why = format!("{bytes} bytes exceed the limit of {CONFIG_BYTES_MAX} bytes");
+            return Err(std::io::Error::new(std::io::ErrorKind::FileTooLarge, why));
+        }
+        let mut text = vec![0; bytes as usize];
+        file.read_exact_at(&mut text, 0)?;
+        Ok(text)
+    };
+    let text = read().with_context(|| format!("cannot read the configuration {}", path.display()))?;
+    Ok(Properties::parse(&text, &path.display().to_string())?)
+}

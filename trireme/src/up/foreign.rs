@@ -1,0 +1,42 @@
+//! Keeps `trireme up` out of directories in which it would overwrite another program's files.
+
+use std::path::Path;
+
+use anyhow::bail;
+use platform::Disk;
+
+use super::members;
+use super::plan::HEADER;
+
+/// Checks `dir` and the stores in it. Writes nothing.
+///
+/// # Errors
+/// If it is a RocketMQ store, holds one, or has files under the names that `up` writes.
+pub(crate) fn check(disk: &dyn Disk, dir: &Path) -> anyhow::Result<()> {
+    let nodes = || (0..members::NODES).map(|k| format!("n{k}"));
+    for store in nodes().map(|node| dir.join(node)) {
+        broker::check_store(disk, &store, &store.join("commitlog"))?;
+    }
+    if disk.exists(&dir.join(members::FILE)) {
+        return Ok(());
+    }
+    // Early builds wrote no member list, but their property files have the header.
+    let confs =
+        nodes().map(|node| format!("conf/broker-{node}.conf")).chain(["conf/namesrv.conf".to_owned()]);
+    let confs = confs.map(|name| dir.join(name)).filter(|path| disk.exists(path));
+    let (ours, mut foreign): (Vec<_>, Vec<_>) =
+        confs.partition(|path| members::read(disk, path).is_ok_and(|text| text.starts_with(HEADER)));
+    if ours.is_empty() && !disk.exists(&dir.join("up.lock")) {
+        broker::check_not_rocketmq(disk, dir)?;
+        let others = ["up.json", "logs/namesrv.log", "namesrv/kvConfig.json"].map(|name| dir.join(name));
+        foreign.extend(others.into_iter().filter(|path| disk.exists(path)));
+    }
+    if let Some(path) = foreign.first() {
+        bail!(
+            "{} was not created by trireme up, which would write to it; nothing was changed. Choose an empty --dir. \
+             If it is RocketMQ's, see docs/migrating.md",
+            path.display()
+        );
+    }
+    Ok(())
+}

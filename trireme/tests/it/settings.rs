@@ -1,0 +1,51 @@
+//! Settings from outside the property file, and files in other encodings.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::TRIREME;
+
+/// Runs `trireme ROLE -c app.conf -p` in `dir`. Returns whether it succeeded, and all of its output.
+fn print(dir: &Path, role: &str, conf: impl AsRef<[u8]>, variables: &[(&str, &str)]) -> (bool, String) {
+    std::fs::write(dir.join("app.conf"), conf).unwrap();
+    let mut command = Command::new(TRIREME);
+    command.args([role, "-c", "app.conf", "-p"]).current_dir(dir).env_clear().envs(variables.iter().copied());
+    let output = command.output().unwrap();
+    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+#[test]
+fn tls_settings_in_java_options_and_in_the_tls_file_are_honoured() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("tls.properties"), "tls.server.mode=enforcing\n").unwrap();
+    let enforcing = "-Xmx1g \"-Dtls.server.mode=enforcing\"";
+    for role in ["broker", "namesrv"] {
+        for (conf, variable, options, is_accepted, expected) in [
+            ("", "JAVA_OPT", enforcing, true, "tls.server.mode=enforcing\n"),
+            ("", "JAVA_OPT_EXT", enforcing, true, "tls.server.mode=enforcing\n"),
+            ("", "JAVA_OPT", "-Dtls.config.file=tls.properties", true, "tls.server.mode=enforcing\n"),
+            ("tls.config.file=tls.properties", "JAVA_OPT", "", true, "tls.server.mode=enforcing\n"),
+            ("", "JAVA_OPT_EXT", "-Duser.home=/opt", true, "user.home (environment variable JAVA_OPT_EXT)"),
+            ("tls.config.file=missing", "JAVA_OPT", "", false, "cannot read the configuration missing"),
+            ("tls.server.mode=permissive", "JAVA_OPT", enforcing, false, "remove one of them"),
+            ("", "JAVA_OPT", "-Dtls.server.mode=enforce", false, "environment variable JAVA_OPT"),
+        ] {
+            let conf = format!("listenPort=20000\n{conf}");
+            let (succeeded, output) = print(dir.path(), role, &conf, &[(variable, options)]);
+            assert!(
+                succeeded == is_accepted && output.contains(expected),
+                "{role} {conf} {options}: {output}"
+            );
+        }
+    }
+    let (_, output) = print(dir.path(), "broker", "brokerName=a", &[("JAVA_OPT", enforcing)]);
+    assert!(output.contains("tls.enable=true\n"), "{output}");
+}
+
+#[test]
+fn a_name_server_reads_its_secret_from_a_utf_16_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let conf: Vec<_> = "\u{feff}registerSecret=short\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let (succeeded, output) = print(dir.path(), "namesrv", conf, &[]);
+    assert!(!succeeded && output.contains("registerSecret has 5 characters"), "{output}");
+}
