@@ -3,7 +3,7 @@
 pub(crate) mod foreign;
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicI64};
+use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, Mutex, RwLock};
 
 use platform::watch;
@@ -33,6 +33,7 @@ use crate::node::others::Others;
 use crate::node::peer_call::About;
 use crate::node::readers::Readers;
 use crate::node::registrar::Registrar;
+use crate::node::reserve::Reserve;
 use crate::node::routes::Routes;
 use crate::node::second_name::SecondName;
 use crate::node::verified::Verified;
@@ -328,7 +329,7 @@ impl Store {
             tables,
             offsets: OffsetBuffer::default(),
             room: Mutex::default(),
-            is_disk_full: AtomicBool::new(false),
+            reserve: Reserve::default(),
             kept_for: Mutex::default(),
             deletion: tokio::sync::Mutex::default(),
             resets: tokio::sync::RwLock::default(),

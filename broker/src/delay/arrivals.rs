@@ -73,14 +73,13 @@ impl Arrivals {
         }
     }
 
-    /// Whether the record at `offset`, stored at `store_ms` by some leader's clock, is due. One that was not seen
-    /// by [`Arrivals::look`] yet is not.
-    pub fn is_due(&self, offset: u64, store_ms: i64, now: Duration) -> bool {
-        let at = self.marks.partition_point(|mark| mark.end <= offset);
-        let Some(mark) = self.marks.get(at) else { return false };
+    /// How long the record at `offset`, stored at `store_ms` by some leader's clock, still has to wait; zero if it is
+    /// due. `None` if [`Arrivals::look`] has not seen it yet.
+    pub fn remaining(&self, offset: u64, store_ms: i64, now: Duration) -> Option<Duration> {
+        let mark = self.marks.get(self.marks.partition_point(|mark| mark.end <= offset))?;
         let age_ms = if mark.is_fresh { 0 } else { (mark.at.wall_ms as i64).saturating_sub(store_ms).max(0) };
         let age = Duration::from_millis(age_ms as u64).min(self.delay);
-        now >= (mark.at.monotonic + self.delay).saturating_sub(age)
+        Some((mark.at.monotonic + self.delay).saturating_sub(age).saturating_sub(now))
     }
 }
 
@@ -89,6 +88,12 @@ mod tests {
     use super::*;
 
     const DELAY: Duration = Duration::from_secs(10);
+
+    impl Arrivals {
+        fn is_due(&self, offset: u64, store_ms: i64, now: Duration) -> bool {
+            self.remaining(offset, store_ms, now) == Some(Duration::ZERO)
+        }
+    }
 
     fn at(monotonic_s: u64, wall_s: u64) -> Moment {
         Moment { monotonic: Duration::from_secs(monotonic_s), wall_ms: wall_s * 1_000 }

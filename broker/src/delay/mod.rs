@@ -6,9 +6,13 @@
 //! What is due is decided from applied state, in one term: a leader that is ready has applied everything earlier
 //! leaders delivered, delivers one batch of a level after the other, and proposes each in the term in which it was
 //! decided. So a delivery that does not follow the last one is a broken log, and stops applying.
+//!
+//! When disk space is short, messages in a segment that retention wants to drop leave their level early, as timer messages
+//! (`to_timer.rs`). The same effect records that.
 
 mod arrivals;
 pub mod attention;
+mod to_timer;
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,7 +23,7 @@ use platform::mutants::is_planted;
 use platform::watch;
 use protocol::message::{self, MessageView, UnitError, UnitFields, properties};
 use protocol::names;
-use raft::{Proposal, ProposeError};
+use raft::{Priority, Proposal, ProposeError};
 use store::QueueOffset;
 use store::codec::{self, CodecError, EFFECTS_SINCE};
 use tracing::{debug, error, info, warn};
@@ -36,8 +40,6 @@ use arrivals::{Arrivals, Moment};
 const LOOK: Duration = Duration::from_millis(50);
 /// Messages of one level delivered as one entry.
 const BATCH_MESSAGES: usize = 64;
-/// Bytes after which a batch of deliveries is closed.
-const BATCH_BYTES: usize = 256 << 10;
 /// More than a delivery's effect takes in an entry.
 const EFFECT_BYTES: usize = 128;
 /// Levels in which messages are looked for that the configuration does not have: RocketMQ has 18.
@@ -175,7 +177,7 @@ impl Level {
     }
 
     async fn deliver(&mut self, node: &Arc<Node>, arrivals: &Arc<Mutex<Vec<Arrivals>>>) {
-        while !node.group.is_disk_full() && node.monotonic() >= self.not_before {
+        while node.monotonic() >= self.not_before {
             let Some(term) = node.group.serving_term().filter(|term| self.unsure_in != Some(*term)) else {
                 return;
             };
@@ -221,7 +223,7 @@ impl Level {
             }
         };
         let proposal = match aside {
-            Ok(proposal) => proposal,
+            Ok(proposal) => proposal.with_priority(Priority::Release),
             Err(error) => {
                 error!(level, %error, "delayed messages are not set aside");
                 self.not_before = node.monotonic() + AGAIN;
@@ -264,7 +266,13 @@ fn due(
     let has_marks = node.group.views.borrow().group_feature_level < EFFECTS_SINCE;
     let units = queue.read(QueueOffset(first as u64), count_max)?;
     let mut tested = Tested::default();
+    let (limits, batch_bytes) = (node.group.release_limits(), node.group.release_batch_bytes());
     for (n, unit) in units.iter().enumerate() {
+        if unit.offset >= limits.deliver_below
+            || (count > 0 && payload.len() + unit.size as usize > batch_bytes)
+        {
+            break;
+        }
         let offset = first + n as i64;
         let place = QueueOffset(offset as u64);
         let record = match stored::message(&node.group, &queue, place, unit, &mut tested) {
@@ -291,13 +299,17 @@ fn due(
         if gone.is_some() {
             break;
         }
-        let is_due = {
+        let remaining = {
             let arrivals = arrivals.lock().unwrap_or_else(PoisonError::into_inner);
-            arrivals[(level - 1) as usize].is_due(offset as u64, view.store_timestamp_ms, node.monotonic())
-                || is_planted("delivery-early")
+            arrivals[(level - 1) as usize].remaining(offset as u64, view.store_timestamp_ms, node.monotonic())
         };
-        if !is_due {
-            break;
+        if remaining != Some(Duration::ZERO) && !is_planted("delivery-early") {
+            let to_move = remaining.filter(|_| unit.offset < limits.move_below);
+            if !to_move.is_some_and(|remaining| to_timer::append(node, &view, remaining, &mut payload)) {
+                break;
+            }
+            count += 1;
+            continue;
         }
         let before = payload.len();
         let mark = has_marks.then_some((level, offset));
@@ -317,9 +329,6 @@ fn due(
             break;
         }
         count += 1;
-        if payload.len() >= BATCH_BYTES {
-            break;
-        }
     }
     if count == 0 {
         return Ok(gone.map(|last| Due::Gone { last }));

@@ -1,41 +1,71 @@
-//! Room on the disk: sends stop before it is full, so that Raft's own writes, which cannot be refused, still have some.
+//! Disk space: sends are refused while there is still a reserve for Raft's own writes and for releasing retention pins.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use platform::Space;
 use platform::watch;
+use raft::{NodeId, node_name};
 use tracing::{error, info, warn};
 
+use crate::housekeeping::needed::backlogs;
+use crate::housekeeping::relocate;
 use crate::node::Node;
+use crate::node::reserve::DiskCheck;
 use crate::node::ticks::Ticks;
 
 /// How often the room on the disk is looked at.
 const DISK: Duration = Duration::from_secs(1);
+/// How often a leader whose log is growing asks its followers whether their disks are full.
+const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(250);
+const FOLLOWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Above this use of the disk, in percent, sends may be refused. Source: RocketMQ `diskSpaceWarningLevelRatio`.
 const FULL_PERCENT: u64 = 90;
+/// Above this use of the disk, in percent, space is short even if `diskMaxUsedSpaceRatio` is higher.
+const SHORT_PERCENT: u64 = 85;
 /// Segments that must have room: the one prepared ahead, and one for everything beside the log.
 const SEGMENTS_AHEAD: u64 = 2;
+/// About how much larger a waiting message gets when it is moved forward or delivered.
+const GROWTH_BYTES: u64 = 192;
 
-/// Looks at the room on the disk. A fast producer fills it in seconds.
+/// Watches the disks and relocates messages that pin old segments, until shutdown. A fast producer fills a disk in seconds.
 pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
-    let mut ticks = Ticks::new(DISK, shutdown);
-    while ticks.next().await {
-        watch_disk(&node);
-    }
+    let own_disk = async {
+        let mut ticks = Ticks::new(DISK, shutdown.clone());
+        while ticks.next().await {
+            if let Err(error) = check_disk(&node).await {
+                let path = node.config.storage.commitlog.display();
+                warn!(%path, %error, "failed to check the free disk space; retrying");
+            }
+        }
+    };
+    let followers = watch_followers(&node, shutdown.clone());
+    tokio::join!(own_disk, followers, relocate::run(Arc::clone(&node), shutdown.clone()));
 }
 
-/// Sends stop before the disk is full, so that Raft's own writes, which cannot be refused, still have room.
-fn watch_disk(node: &Node) {
-    let path = &node.config.storage.commitlog;
-    let space = match node.platform.disk.space(path) {
-        Ok(space) => space,
-        Err(error) => return warn!(path = %path.display(), %error, "cannot ask for the room on the disk"),
-    };
+/// The reason that a node with a full disk gives for not leading. The leader recognizes such followers by it, also those
+/// that run older builds, so the text must not change.
+pub fn full_reason(node: NodeId) -> String {
+    format!("the disk of {} is full", node_name(node))
+}
+
+async fn check_disk(node: &Arc<Node>) -> io::Result<()> {
+    let (path, segment_bytes) = (&node.config.storage.commitlog, node.config.storage.segment_bytes);
+    let space = node.platform.disk.space(path)?;
     let (used, available) = (used_percent(space), space.available_bytes);
-    let is_full = is_full(space, node.config.storage.segment_bytes);
-    if node.group.is_disk_full.swap(is_full, Ordering::Relaxed) != is_full {
+    let release_bytes = release_bytes(node, available).await;
+    node.group.raft.set_reserved_bytes(release_bytes);
+    let reserve = &node.group.reserve;
+    let spare_bytes = available.saturating_sub(release_bytes.max(segment_bytes * SEGMENTS_AHEAD));
+    reserve.set_check(DiskCheck {
+        is_short: used > node.live().storage.disk_used_percent_max.min(SHORT_PERCENT)
+            || reserve.is_reached_by_follower.load(Ordering::Relaxed),
+        spare_segments: spare_bytes / 2 / segment_bytes,
+    });
+    let is_full = is_full(space, segment_bytes, release_bytes);
+    if reserve.is_reached.swap(is_full, Ordering::Relaxed) != is_full {
         let path = path.display();
         if is_full {
             error!(%path, used_percent = used, available_bytes = available, "disk is full: sends are refused");
@@ -43,12 +73,62 @@ fn watch_disk(node: &Node) {
             info!(%path, used_percent = used, available_bytes = available, "disk has room again: sends are taken");
         }
     }
+    Ok(())
 }
 
-/// Above the warning level, and with less room than the next segments take: either alone is not a reason. A large disk
-/// at 91 % has days left, and a small one in a test has no gigabyte to begin with.
-fn is_full(space: Space, segment_bytes: u64) -> bool {
-    used_percent(space) > FULL_PERCENT && space.available_bytes < segment_bytes * SEGMENTS_AHEAD
+/// The space needed to release every pin, one segment at a time: the pinned part of one segment, plus the growth of all
+/// waiting messages. Assumes a whole segment where that is affordable, or where the sizes cannot be read.
+async fn release_bytes(node: &Arc<Node>, available_bytes: u64) -> u64 {
+    let backlogs = backlogs(node);
+    if backlogs.is_empty() {
+        return 0;
+    }
+    let segment_bytes = node.config.storage.segment_bytes;
+    let growth = GROWTH_BYTES * backlogs.iter().map(|backlog| backlog.count).sum::<u64>();
+    if available_bytes >= segment_bytes + growth && node.group.log.room_left().is_none() {
+        return segment_bytes + growth;
+    }
+    let reader = Arc::clone(node);
+    let estimate = move || backlogs.iter().map(|backlog| backlog.estimate_bytes(&reader)).sum();
+    let bytes: io::Result<u64> = node.platform.tasks.off_thread(estimate).await;
+    bytes.unwrap_or(segment_bytes).min(segment_bytes) + growth
+}
+
+/// Keeps a leader with free space from using up the reserves of the followers that it needs for a quorum.
+async fn watch_followers(node: &Node, shutdown: watch::Receiver<bool>) {
+    let (mut ticks, mut checked) = (Ticks::new(FOLLOWER_POLL_INTERVAL, shutdown), None);
+    let (group, reserve) = (&node.group, &node.group.reserve);
+    while ticks.next().await {
+        let position = group.serving_term().map(|term| (term, group.log.ends().appended));
+        let is_idle = std::mem::replace(&mut checked, position) == position;
+        if is_idle && !reserve.is_reached_by_follower.load(Ordering::Relaxed) {
+            continue;
+        }
+        let voters = if position.is_some() { group.raft.view().voters } else { Vec::new() };
+        let mut refusals = Vec::new();
+        for follower in voters.iter().filter(|id| **id != group.node_id()) {
+            refusals.extend(group.raft.may_lead(*follower, FOLLOWER_TIMEOUT).await.err());
+        }
+        let is_any_full = refusals.iter().any(|refusal| refusal.reason.contains(&full_reason(refusal.node)));
+        // A follower that is silent or unfit for another reason is not known to have space.
+        let is_blocked = is_any_full && voters.len() - refusals.len() <= voters.len() / 2;
+        reserve.is_reached_by_follower.store(is_any_full, Ordering::Relaxed);
+        if reserve.is_reached_by_quorum.swap(is_blocked, Ordering::Relaxed) != is_blocked {
+            if is_blocked {
+                error!("too few followers have free disk space for a quorum: sends are refused");
+            } else {
+                info!("sends are no longer refused because of the followers' disks");
+            }
+        }
+    }
+}
+
+/// Sends stop when the space that is left is needed to release pins. They also stop above the warning level if the next
+/// segments do not fit. Either of those two alone is no reason: a large disk at 91 % has days left, and a small one in a
+/// test has no gigabyte to begin with.
+fn is_full(space: Space, segment_bytes: u64, release_bytes: u64) -> bool {
+    space.available_bytes < release_bytes
+        || (used_percent(space) > FULL_PERCENT && space.available_bytes < segment_bytes * SEGMENTS_AHEAD)
 }
 
 /// How much of a disk is used, in percent, rounded up.
@@ -64,10 +144,11 @@ mod tests {
     #[test]
     fn sends_stop_when_the_next_segments_have_no_room() {
         let space = |total_bytes, available_bytes| Space { total_bytes, available_bytes };
-        assert!(is_full(space(100 << 30, 1 << 30), 1 << 30));
-        assert!(!is_full(space(100 << 30, 20 << 30), 1 << 30));
-        assert!(!is_full(space(10 << 40, 500 << 30), 1 << 30));
-        assert!(is_full(space(100, 0), 64));
+        assert!(is_full(space(100 << 30, 1 << 30), 1 << 30, 0));
+        assert!(!is_full(space(100 << 30, 20 << 30), 1 << 30, 0));
+        assert!(!is_full(space(10 << 40, 500 << 30), 1 << 30, 0));
+        assert!(is_full(space(100, 0), 64, 0));
+        assert!(is_full(space(100 << 30, 20 << 30), 1 << 30, 21 << 30), "waiting messages need the rest");
     }
 
     #[test]

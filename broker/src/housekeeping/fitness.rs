@@ -11,6 +11,7 @@ use platform::watch;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
+use crate::housekeeping::disk;
 use crate::housekeeping::watchdog::is_there;
 use crate::node::Node;
 use crate::node::routes::Routes;
@@ -73,8 +74,8 @@ pub fn publish(node: &Node) -> Option<String> {
 
 /// Why this node should not lead just now.
 fn unfit(node: &Node) -> Option<String> {
-    if node.group.is_disk_full() {
-        return Some(format!("the disk of {} is full", node_name(node.group.node_id())));
+    if node.group.is_own_disk_full() {
+        return Some(disk::full_reason(node.group.node_id()));
     }
     if node.own::<Routes>().drains() {
         return Some(format!("{} is about to be stopped", node_name(node.group.node_id())));

@@ -5,11 +5,12 @@
 //! | `access_changes.rs` | waiting requests to the users and permissions of now |
 //! | `ask_others.rs` | the monotonic clock right after a standstill |
 //! | `clock_watch.rs` | an eye on a wall clock that jumps |
-//! | `disk.rs` | room on the disk for Raft's own writes |
+//! | `disk.rs` | a reserve on the disk for Raft's own writes and for releasing pins |
 //! | `fitness.rs` | the lead with a node that can serve |
 //! | `log_start.rs` | queues, index and segments in step with the replicated log start |
 //! | `prefer_leader.rs` | the lead with the node that the operator prefers |
 //! | `registration.rs` | the name servers informed |
+//! | `relocate.rs` | half messages and popped messages out of segments that must go |
 //! | `repair.rs` | the log intact |
 //! | `retention.rs` | no segment longer than asked for |
 //! | `rounds.rs` | what is done every ten seconds, in order |
@@ -29,6 +30,7 @@ pub mod log_start;
 mod needed;
 pub mod prefer_leader;
 pub mod registration;
+mod relocate;
 pub mod repair;
 pub mod retention;
 pub mod rounds;

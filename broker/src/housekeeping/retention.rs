@@ -155,7 +155,11 @@ async fn decide(
         DeletionCause::Operator => (request.cause, expired_bound(node, request.cause).await?),
         _ => (DeletionCause::Age, expired_bound(node, DeletionCause::Age).await?),
     };
-    let (start, _) = unpinned_bound(node, allowed.unwrap_or_default().min(CommitlogOffset(request.before)))?;
+    let wanted = allowed.unwrap_or_default().min(CommitlogOffset(request.before));
+    if cause == DeletionCause::DiskPressure {
+        node.group.reserve.need_start(wanted);
+    }
+    let (start, _) = unpinned_bound(node, wanted)?;
     if start <= node.group.log_start() {
         return Ok(respond(None));
     }

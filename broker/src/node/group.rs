@@ -1,10 +1,11 @@
 //! One Raft group as this node has it: the log, what is built from it, and what waits for it.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use platform::Clock;
+use platform::mutants::is_planted;
 use platform::watch;
 use protocol::route::MessageQueue;
 use raft::{ChangeError, NodeId, PeerHealth, View, node_name};
@@ -13,6 +14,7 @@ use store::{Backlog, CommitlogOffset, KeyIndex, LogReader, Queues};
 use tracing::info;
 
 use crate::node::offset_buffer::OffsetBuffer;
+use crate::node::reserve::{ReleaseLimits, Reserve};
 use crate::node::submit::{self, SubmitError, Ticket};
 use crate::node::verified::Verified;
 use crate::state::room::Room;
@@ -25,6 +27,11 @@ pub const SUBMIT_WITHIN: Duration = Duration::from_secs(3);
 
 /// So many entries are looked at for the first message of the log.
 const EARLIEST_ENTRIES_MAX: u64 = 1 << 16;
+
+/// The most bytes of waiting messages that one entry delivers or moves forward.
+const RELEASE_BATCH_BYTES: usize = 256 << 10;
+/// More than the effect of such an entry takes.
+const RELEASE_EFFECT_BYTES: usize = 4 << 10;
 
 /// One Raft group, as this node has it.
 pub struct Group {
@@ -47,8 +54,8 @@ pub struct Group {
     pub offsets: OffsetBuffer,
     /// What is known of the tables' size.
     pub(crate) room: Mutex<Room>,
-    /// No room for messages any more: sends are refused until old segments went or somebody made room.
-    pub(crate) is_disk_full: AtomicBool,
+    /// Whether sends are refused for lack of space, and what the remaining space may be used for.
+    pub(crate) reserve: Reserve,
     /// Old segments stay, because a half message in them waits for its end.
     pub(crate) kept_for: Mutex<Vec<String>>,
     /// Held while something is deleted.
@@ -133,9 +140,35 @@ impl Group {
         self.offsets.get(self.serving_term()?, group, topic, queue_id)
     }
 
-    /// Whether the disk has no room for messages any more.
+    /// Whether sends are refused for lack of space: on this node's disk or, if it leads, on too many followers' disks.
     pub fn is_disk_full(&self) -> bool {
-        self.is_disk_full.load(Ordering::Relaxed)
+        self.is_own_disk_full() || self.reserve.is_reached_by_quorum.load(Ordering::Relaxed)
+    }
+
+    /// Which waiting messages may be delivered or moved forward now.
+    pub(crate) fn release_limits(&self) -> ReleaseLimits {
+        let is_full = self.is_disk_full();
+        if is_full && is_planted("no-disk-reserve") {
+            let none = CommitlogOffset(0);
+            return ReleaseLimits { deliver_below: none, move_timers_below: none, move_below: none };
+        }
+        self.reserve.limits(self.log.ends().min, self.log.segment_bytes(), is_full)
+    }
+
+    /// The size at which a batch of such messages is closed. It shrinks with the room in the last segment.
+    pub(crate) fn release_batch_bytes(&self) -> usize {
+        let room = self.log.room_left().map_or(usize::MAX, |left| left as usize / 4);
+        RELEASE_BATCH_BYTES.min(self.raft.entry_bytes_max() / 2).min(room)
+    }
+
+    /// Whether a batch of such messages fits into one entry together with its effect.
+    pub(crate) fn fits_entry(&self, unit_bytes: usize) -> bool {
+        unit_bytes + RELEASE_EFFECT_BYTES <= self.raft.entry_bytes_max()
+    }
+
+    /// Whether this node's own disk has no room for sends.
+    pub fn is_own_disk_full(&self) -> bool {
+        self.reserve.is_reached.load(Ordering::Relaxed)
             || self.log.room_left().is_some()
             || self.queues.is_stuck()
             || self.index.is_stuck()

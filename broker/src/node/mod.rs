@@ -13,6 +13,7 @@ mod own;
 pub mod peer_call;
 pub mod readers;
 pub mod registrar;
+pub mod reserve;
 pub mod routes;
 pub mod second_name;
 pub mod submit;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft::{CallError, Proposal, ProposeError, Receipt};
+use raft::{CallError, Priority, Proposal, ProposeError, Receipt};
 use store::codec::{self, CodecError, MESSAGING_SINCE};
 
 use crate::node::peer_call::{PeerRequest, PeerResponse};
@@ -141,6 +141,8 @@ fn with_change(proposal: Proposal, change: &Change, level: u16) -> Result<Propos
         Change::DeleteTopic { topic, .. } if level >= MESSAGING_SINCE => {
             Ok(proposal.with_effect(codec::encode(&EndDelayed { topic: topic.clone() })?))
         }
+        // An operator must be able to shorten retention on a full disk.
+        Change::SetProperties { .. } => Ok(proposal.with_priority(Priority::Control)),
         _ => Ok(proposal),
     }
 }

@@ -12,7 +12,6 @@ use bytes::BytesMut;
 use platform::watch;
 use protocol::message::{self, UnitError, UnitFields, properties};
 use raft::Proposal;
-use store::{ConsumeQueue, QueueOffset};
 use tokio::sync::mpsc;
 use tracing::{debug, error, warn};
 
@@ -23,6 +22,7 @@ use crate::pop::due::{Due, DueTimes, Now};
 use crate::pop::error::PopError;
 use crate::pop::propose;
 use crate::pop::waits::Waits;
+use crate::pull::relocated::locate;
 use crate::pull::stored::{self, LookError, Tested};
 use crate::state::{Held, Leased, Revive, retry_topic_of};
 
@@ -211,7 +211,6 @@ fn copies(node: &Node, due: &Due) -> Copies {
         let left = popped.left_of(due.first, due.last, due.pop_ms);
         left.map(|held| (held, popped.is_in_order(held.offset))).collect()
     };
-    let queue = node.group.queues.get(&due.queue.topic, due.queue.queue_id as u32);
     let (mut batches, mut batch, mut again_later) = (Vec::new(), Batch::new(node, due), false);
     for (held, is_in_order) in held {
         if is_in_order {
@@ -222,7 +221,7 @@ fn copies(node: &Node, due: &Due) -> Copies {
             batches.push(std::mem::replace(&mut batch, Batch::new(node, due)));
         }
         let before = batch.units.len();
-        match copy(node, due, queue.as_deref(), held, &mut batch.units) {
+        match copy(node, due, held, &mut batch.units) {
             Ok(()) => batch.revive.again.push(held),
             Err(reason @ (NoCopy::Gone | NoCopy::Lost(_))) => {
                 let (topic, group) = (&due.queue.topic, &due.queue.group);
@@ -251,30 +250,14 @@ fn copies(node: &Node, due: &Due) -> Copies {
 }
 
 /// The message as it comes again: everything as it was, and one round more unless its consumer did not get to it.
-fn copy(
-    node: &Node,
-    due: &Due,
-    queue: Option<&ConsumeQueue>,
-    held: Held,
-    units: &mut BytesMut,
-) -> Result<(), NoCopy> {
-    let queue = queue.ok_or(NoCopy::Gone)?;
-    let place = QueueOffset(held.offset as u64);
-    if place < queue.min() {
-        return Err(NoCopy::Gone);
-    }
-    let unit = queue.unit(place)?.ok_or(NoCopy::Gone)?;
-    let record =
-        stored::message(&node.group, queue, place, &unit, &mut Tested::default()).map_err(|error| {
-            let is_lost = |damage: &store::Damage| {
-                damage.is_everywhere && (damage.stretch.start..damage.stretch.end).contains(&unit.offset)
-            };
-            match error {
-                LookError::Log(store::ReadError::Purged { .. }) => NoCopy::Gone,
-                error if node.group.log.damage().iter().any(is_lost) => NoCopy::Lost(error),
-                error => NoCopy::NotRead(error),
-            }
-        })?;
+fn copy(node: &Node, due: &Due, held: Held, units: &mut BytesMut) -> Result<(), NoCopy> {
+    let location = locate(&node.group, &due.queue.topic, due.queue.queue_id as u32, held.offset as u64)?;
+    let location = location.ok_or(NoCopy::Gone)?;
+    let record = location.read(&node.group, &mut Tested::default()).map_err(|error| match error {
+        LookError::Log(store::ReadError::Purged { .. }) => NoCopy::Gone,
+        error if stored::is_lost(&node.group, &location.unit) => NoCopy::Lost(error),
+        error => NoCopy::NotRead(error),
+    })?;
     let view = message::parse(&record)?;
     let is_given_back = node.group.tables().is_given_back(&due.queue, held);
     let mut stored = view.properties.clone().into_owned();

@@ -12,6 +12,7 @@ pub mod held;
 pub mod long_poll;
 pub mod look;
 pub mod pace;
+pub mod relocated;
 pub mod requests;
 mod sieve;
 pub mod stored;

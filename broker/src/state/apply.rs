@@ -227,6 +227,13 @@ impl BrokerApply {
                 self.tables.write().expect("nothing panics while it holds this lock").halves_asked(asked);
                 Bytes::new()
             }
+            Effect::Relocate(effect) => {
+                self.tables
+                    .write()
+                    .expect("nothing panics while it holds this lock")
+                    .relocate(effect, places);
+                Bytes::new()
+            }
             Effect::Taken(_) | Effect::Numbered(_) => Bytes::new(),
             Effect::SetFilters(told) => {
                 self.tables.write().expect("nothing panics while it holds this lock").set_filters(told);
@@ -360,7 +367,7 @@ fn numbered_of(effects: &[(u32, Effect)]) -> Vec<(usize, Numbered)> {
 
 /// The queue offsets of an entry's units, if an effect asks for them.
 fn places_of(entry: &StoredEntry, effects: &[(u32, Effect)]) -> Result<Vec<i64>, Halt> {
-    if !effects.iter().any(|(_, effect)| matches!(effect, Effect::Revive(_))) {
+    if !effects.iter().any(|(_, effect)| matches!(effect, Effect::Revive(_) | Effect::Relocate(_))) {
         return Ok(Vec::new());
     }
     let units = entry.units().map_err(|error| Halt::Entry(error.to_string()))?;
@@ -381,6 +388,12 @@ fn effects_of(entry: &StoredEntry) -> Result<Vec<(u32, Effect)>, Halt> {
             Effect::LevelDelivered(LevelDelivered { count, level, .. }) if *count != units => {
                 return Err(Halt::Entry(format!(
                     "it delivers {count} delayed messages of level {level}, and has {units} units for them"
+                )));
+            }
+            Effect::Relocate(effect) if effect.offsets.len() != units as usize => {
+                return Err(Halt::Entry(format!(
+                    "it relocates {} messages, and has {units} units for them",
+                    effect.offsets.len()
                 )));
             }
             Effect::Revive(revive) if revive.again.len() != units as usize => {

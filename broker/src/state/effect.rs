@@ -5,7 +5,7 @@ use store::codec::{self, CodecError, EFFECTS_SINCE, Record};
 
 use super::{
     Ack, AdvanceLogStart, Change, ChangeLease, EndDelayed, GiveBack, HalfEnded, HalvesAsked, Numbered, Pop,
-    Revive, SetFilters, SetPopMode, SetUser, Taken, TimersTaken,
+    Relocate, Revive, SetFilters, SetPopMode, SetUser, Taken, TimersTaken,
 };
 
 /// An effect, read.
@@ -34,6 +34,8 @@ pub enum Effect {
     GiveBack(GiveBack),
     /// Popped messages come again: the units that the effect belongs to.
     Revive(Revive),
+    /// Half messages or popped messages are copied forward: the units that the effect belongs to.
+    Relocate(Relocate),
     /// Whether a group pops a topic.
     SetPopMode(SetPopMode),
     /// A group filters by these expressions.
@@ -67,6 +69,7 @@ impl Effect {
             Some(ChangeLease::KIND) => codec::decode(record).map(Self::ChangeLease),
             Some(GiveBack::KIND) => codec::decode(record).map(Self::GiveBack),
             Some(Revive::KIND) => codec::decode(record).map(Self::Revive),
+            Some(Relocate::KIND) => codec::decode(record).map(Self::Relocate),
             Some(SetPopMode::KIND) => codec::decode(record).map(Self::SetPopMode),
             Some(SetFilters::KIND) => codec::decode(record).map(Self::SetFilters),
             Some(SetUser::KIND) => codec::decode(record).map(Self::SetUser),

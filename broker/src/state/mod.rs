@@ -28,6 +28,7 @@ mod pop_effect;
 mod popping;
 mod pops;
 mod properties;
+mod relocations;
 mod request_modes;
 pub mod room;
 mod section;
@@ -57,6 +58,7 @@ pub use pop_effect::{
 };
 pub use popping::{leased_by, retry_topic_of};
 pub use pops::{Leased, Popped};
+pub use relocations::{COPY_QUEUE, RELOCATION_SINCE, Relocate};
 pub use section::Sink;
 pub use sent_keys::{SentKey, WINDOW_ATTRIBUTE, hash as sent_key_hash, may_have_window, window_of};
 pub use tables::{BYTES_MAX, Tables};

@@ -35,13 +35,6 @@ impl Tables {
         self.popped_queues().map(|(_, popped)| popped.lease_count()).sum()
     }
 
-    /// Of each queue with messages that consumers have: the offset of the first, and how many.
-    pub fn first_held(&self) -> Vec<(PoppedQueue, i64, u64)> {
-        let held = self.pops.queues.iter();
-        let held = held.filter_map(|(queue, popped)| Some((queue.clone(), popped.first_held()?, popped)));
-        held.map(|(queue, first, popped)| (queue, first, popped.lease_count() as u64)).collect()
-    }
-
     /// All messages that consumers have.
     pub fn leased(&self) -> impl Iterator<Item = Leased> {
         self.pops.queues.iter().flat_map(|(queue, popped)| popped.leased(queue))

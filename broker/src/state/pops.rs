@@ -170,9 +170,9 @@ impl Popped {
         self.leases.len()
     }
 
-    /// The first message that a consumer has.
-    pub(super) fn first_held(&self) -> Option<i64> {
-        self.leases.first_key_value().map(|(offset, _)| *offset)
+    /// The queue offsets of the messages that consumers hold, ascending.
+    pub fn held(&self) -> impl Iterator<Item = i64> {
+        self.leases.keys().copied()
     }
 
     /// How many messages consumers have that lie before the group's consumer offset: in order none does.

@@ -27,6 +27,7 @@ use super::log_start::{AdvanceLogStart, LogStart};
 use super::offsets::{Offsets, Resets};
 use super::pops::Pops;
 use super::properties::Properties;
+use super::relocations::{Relocate, Relocations};
 use super::request_modes::RequestModes;
 use super::section::{ENTRY, Section, Sink, text, texts};
 use super::sent_keys::SentKeys;
@@ -101,6 +102,7 @@ tables! {
     delayed_gone: DelayedGone,
     given_back: GivenBack,
     users: Users,
+    relocations: Relocations,
     log_start: LogStart,
 }
 
@@ -507,6 +509,16 @@ impl Tables {
     /// A topic was deleted, and `end` is the next timer record to be stored: those before are not for a topic made anew.
     pub fn end_timers_of(&mut self, topic: &str, end: u64) {
         self.timers.end_topic(topic, end);
+    }
+
+    /// Where half messages and popped messages have been copied to.
+    pub fn relocations(&self) -> &Relocations {
+        &self.relocations
+    }
+
+    /// Records that messages were copied to the queue offsets `copies`.
+    pub fn relocate(&mut self, effect: &Relocate, copies: &[i64]) {
+        self.relocations.apply(effect, copies);
     }
 
     /// Half messages, open and ended.

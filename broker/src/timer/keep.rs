@@ -1,32 +1,34 @@
 //! Messages that wait for long keep the log from being purged, and the list of records that are done with from being forgotten. So the
 //! leader moves them on: a copy at the end of the log, and the effect that takes the old record, are one entry. RocketMQ
 //! does the same with what waits for more than two days.
+//!
+//! While the disk is full `deliver.rs` is paused, and due messages of the oldest segment are delivered here instead.
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use platform::watch;
 use protocol::names;
-use raft::ProposeError;
+use raft::{Priority, ProposeError};
 use store::{CommitlogOffset, ConsumeQueue, QueueOffset};
 use tracing::{debug, info, warn};
 
 use crate::node::Node;
+use crate::node::reserve::ReleaseLimits;
 use crate::node::ticks::Ticks;
 use crate::pull::stored::Tested;
+use crate::stats::name as stat;
 use crate::timer::QUEUE;
 use crate::timer::deliver::{proposal, set_aside};
 use crate::timer::notes::Notes;
-use crate::timer::record::Record;
+use crate::timer::record::{Record, Undeliverable};
 
 /// How often is looked whether something has to move.
 const LOOK: Duration = Duration::from_secs(1);
 /// Records that are moved in one entry.
 const BATCH_MESSAGES: usize = 256;
-const BATCH_BYTES: usize = 256 << 10;
 /// What is due so soon is delivered, and does not move any more.
 const SOON_MS: i64 = 1_000;
 /// So many records may be done with behind the first one that waits, and as many again for each that waits: 8 of them take a byte of
@@ -40,7 +42,7 @@ const DONE_A_WAITING: u64 = 8;
 /// # Errors
 /// If the queue cannot be read.
 pub fn purge_bound(node: &Node, wanted: CommitlogOffset) -> io::Result<CommitlogOffset> {
-    node.own::<Notes>().wanted_min.fetch_max(wanted.0, Ordering::Relaxed);
+    node.group.reserve.want_start(wanted);
     let Some(queue) = node.group.queues.get(names::TIMER_TOPIC, QUEUE as u32) else { return Ok(wanted) };
     let end = queue.max().0;
     let first = node.group.tables().timers().first_waiting(end).max(queue.min().0);
@@ -59,7 +61,7 @@ pub fn purge_bound(node: &Node, wanted: CommitlogOffset) -> io::Result<Commitlog
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(LOOK, shutdown);
     while ticks.next().await {
-        while let Some(term) = node.group.serving_term().filter(|_| !node.group.is_disk_full()) {
+        while let Some(term) = node.group.serving_term() {
             if !move_on(&node, term).await {
                 break;
             }
@@ -77,12 +79,14 @@ async fn move_on(node: &Arc<Node>, term: u64) -> bool {
             return false;
         }
     };
-    let Gathered { units, count, taken } = gathered;
+    let Gathered { units, count, taken, delivered_to } = gathered;
     if taken.is_empty() {
         return false;
     }
     let outcome = match proposal(units, count, &taken) {
-        Ok(proposal) => node.group.raft.propose_in_term(term, proposal).await,
+        Ok(proposal) => {
+            node.group.raft.propose_in_term(term, proposal.with_priority(Priority::Release)).await
+        }
         Err(error) => {
             warn!(%error, "old messages with a time of delivery not moved on");
             node.own::<Notes>().claims.release(term, &taken);
@@ -97,6 +101,9 @@ async fn move_on(node: &Arc<Node>, term: u64) -> bool {
         Ok(_) => debug!(count, first = taken[0], "messages that wait for their time moved on in the log"),
         Err(error) => debug!(%error, "messages that wait for their time not moved on"),
     }
+    for topic in delivered_to.iter().filter(|_| outcome.is_ok()) {
+        node.stats.counter(stat::TIMER_DEQUEUE_NUMS, topic).add(1);
+    }
     outcome.is_ok()
 }
 
@@ -105,33 +112,48 @@ struct Gathered {
     units: BytesMut,
     count: u32,
     taken: Vec<u64>,
+    /// The topic of each message that is delivered rather than moved.
+    delivered_to: Vec<String>,
 }
 
 /// The first records that wait, as long as they have to move. They are claimed.
 fn gather(node: &Node, term: u64) -> io::Result<Gathered> {
     let mut gathered = Gathered::default();
     let Some(queue) = node.group.queues.get(names::TIMER_TOPIC, QUEUE as u32) else { return Ok(gathered) };
-    let candidates = candidates(node, &queue)?;
+    let (is_full, limits) = (node.group.is_disk_full(), node.group.release_limits());
+    let candidates = candidates(node, &queue, limits, is_full)?;
     let claimed = {
         let tables = node.group.tables();
         node.own::<Notes>().claims.claim(term, candidates, |offset| tables.timers().is_taken(offset))
     };
     let (mut left, mut tested) = (Vec::new(), Tested::default());
+    let batch_bytes = node.group.release_batch_bytes();
     for offset in claimed {
-        let record = Record::read(node, &queue, offset, &mut tested);
-        let (Ok(Some(record)), true) = (record, gathered.units.len() < BATCH_BYTES) else {
+        let record = Record::read(node, &queue, offset, &mut tested).ok().flatten();
+        let fits =
+            |record: &Record| gathered.count == 0 || gathered.units.len() + record.bytes() <= batch_bytes;
+        let Some(record) = record.filter(fits) else {
             left.push(offset); // whoever delivers it tells what is wrong with it
             continue;
         };
         let due_at_ms = node.own::<Notes>().clocks().due_at_ms(offset, record.timing);
         let now_ms = node.monotonic().as_millis() as i64;
-        let delay_ms = due_at_ms.map(|due_at_ms| due_at_ms.saturating_sub(now_ms));
-        let Some(delay_ms) = delay_ms.filter(|delay_ms| *delay_ms > SOON_MS) else {
-            left.push(offset);
-            continue;
+        let may_move = !is_full || record.commitlog_offset < limits.move_timers_below;
+        let copied = match due_at_ms.map(|due_at_ms| due_at_ms.saturating_sub(now_ms)) {
+            Some(delay_ms) if delay_ms > SOON_MS && may_move => {
+                record.move_on(node, delay_ms as u64, &mut gathered.units)
+            }
+            Some(..=0) if is_full => {
+                record.deliver(node, &mut gathered.units).map(|topic| gathered.delivered_to.push(topic))
+            }
+            _ => {
+                left.push(offset);
+                continue;
+            }
         };
-        match record.move_on(node, delay_ms as u64, &mut gathered.units) {
+        match copied {
             Ok(()) => gathered.count += 1,
+            Err(Undeliverable::TopicGone(_)) => {}
             Err(reason) => set_aside(node, offset, &reason),
         }
         gathered.taken.push(offset);
@@ -140,19 +162,24 @@ fn gather(node: &Node, term: u64) -> io::Result<Gathered> {
     Ok(gathered)
 }
 
-/// The first records that wait and have to move.
-fn candidates(node: &Node, queue: &ConsumeQueue) -> io::Result<Vec<u64>> {
+/// The first records that wait and have to move or, on a full disk, may be delivered.
+fn candidates(
+    node: &Node,
+    queue: &ConsumeQueue,
+    limits: ReleaseLimits,
+    is_full: bool,
+) -> io::Result<Vec<u64>> {
     let (min, end) = (queue.min().0, queue.max().0);
     let timers = node.group.tables().timers().clone();
     let first = timers.first_waiting(end).max(min);
-    let has_many_done = end - first > DONE_MAX + DONE_A_WAITING.saturating_mul(timers.waiting(end));
-    let wanted_min = CommitlogOffset(node.own::<Notes>().wanted_min.load(Ordering::Relaxed));
+    let has_many_done =
+        !is_full && end - first > DONE_MAX + DONE_A_WAITING.saturating_mul(timers.waiting(end));
+    let bound = if is_full { limits.deliver_below } else { limits.move_timers_below };
     let waiting = (first..end).filter(|offset| !timers.is_taken(*offset));
     let mut found = Vec::new();
     for offset in waiting.take(BATCH_MESSAGES) {
-        let is_old = || {
-            Ok::<_, io::Error>(queue.unit(QueueOffset(offset))?.is_some_and(|unit| unit.offset < wanted_min))
-        };
+        let is_old =
+            || Ok::<_, io::Error>(queue.unit(QueueOffset(offset))?.is_some_and(|unit| unit.offset < bound));
         if !has_many_done && !is_old()? {
             break;
         }

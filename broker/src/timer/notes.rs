@@ -1,6 +1,5 @@
 //! What a node knows of messages with a time of delivery, beside the queue that they wait in and the replicated table.
 
-use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, MutexGuard};
 
 use platform::Histogram;
@@ -18,8 +17,6 @@ pub struct Notes {
     clocks: Mutex<Clocks>,
     pub(super) claims: Claims,
     pub(super) askers: Askers,
-    /// The log should begin here: records before it are to move on.
-    pub(super) wanted_min: AtomicU64,
     /// How late messages were committed to their queues, in milliseconds.
     pub late: Histogram,
 }
@@ -30,7 +27,6 @@ impl Default for Notes {
             clocks: Mutex::default(),
             claims: Claims::default(),
             askers: Askers::default(),
-            wanted_min: AtomicU64::new(0),
             late: Histogram::new(&LATE_MS),
         }
     }

@@ -5,7 +5,7 @@ use std::io;
 use bytes::{Bytes, BytesMut};
 use protocol::message::{self, MessageView, Timing, UnitError, UnitFields, properties};
 use protocol::names;
-use store::{ConsumeQueue, QueueOffset};
+use store::{CommitlogOffset, ConsumeQueue, QueueOffset};
 
 use crate::delay::readable_queue;
 use crate::node::Node;
@@ -45,6 +45,7 @@ pub enum ReadError {
 pub struct Record {
     /// Its place in the timer topic's queue.
     pub offset: u64,
+    pub commitlog_offset: CommitlogOffset,
     pub timing: Timing,
     unit: Bytes,
 }
@@ -65,12 +66,30 @@ impl Record {
             let Some(unit) = queue.unit(QueueOffset(offset))? else { return Ok(None) };
             let timing = Timing::from_code(unit.tag_hash);
             match stored::message(&node.group, queue, QueueOffset(offset), &unit, tested) {
-                Ok(unit) => return Ok(Some(Self { offset, timing, unit })),
+                Ok(bytes) => {
+                    return Ok(Some(Self { offset, commitlog_offset: unit.offset, timing, unit: bytes }));
+                }
                 Err(_) if stored::is_lost(&node.group, &unit) => return Ok(None),
                 Err(LookError::Mended) if !is_mended => is_mended = true,
                 Err(error) => return Err(error.into()),
             }
         }
+    }
+
+    /// Its size in the log.
+    pub fn bytes(&self) -> usize {
+        self.unit.len()
+    }
+
+    /// Fails if its topic was deleted since it was stored. A consumer retry that was moved here from a delay level also
+    /// ends with the topic that it was first sent to.
+    fn check_topic(&self, node: &Node, view: &MessageView<'_>) -> Result<(), Undeliverable> {
+        let topic = view.property(properties::REAL_TOPIC);
+        let is_retry = topic.is_some_and(|topic| topic.starts_with(names::RETRY_PREFIX));
+        let origin = view.property(properties::RETRY_TOPIC).filter(|_| is_retry);
+        let tables = node.group.tables();
+        let gone = topic.into_iter().chain(origin).find(|topic| tables.timers().is_gone(topic, self.offset));
+        gone.map_or(Ok(()), |topic| Err(Undeliverable::TopicGone(topic.to_owned())))
     }
 
     /// The message that it says.
@@ -87,13 +106,8 @@ impl Record {
         let view = self.view()?;
         let topic = view.property(properties::REAL_TOPIC).ok_or(Undeliverable::NoRealTopic)?;
         let queue_id = view.property(properties::REAL_QUEUE_ID).and_then(|id| id.parse().ok()).unwrap_or(0);
-        let queue_id = {
-            let tables = node.group.tables();
-            if tables.timers().is_gone(topic, self.offset) {
-                return Err(Undeliverable::TopicGone(topic.to_owned()));
-            }
-            readable_queue(&tables, topic, queue_id)
-        };
+        self.check_topic(node, &view)?;
+        let queue_id = readable_queue(&node.group.tables(), topic, queue_id);
         // The other properties stay, as on RocketMQ.
         let mut text = view.properties.clone().into_owned();
         properties::append(&mut text, properties::TIMER_DEQUEUE_MS, &node.now_ms().to_string());
@@ -107,6 +121,8 @@ impl Record {
     /// If it never can be delivered either.
     pub fn move_on(&self, node: &Node, delay_ms: u64, units: &mut BytesMut) -> Result<(), Undeliverable> {
         let view = self.view()?;
+        // The copy gets a new offset, by which it would belong to a new topic of the same name.
+        self.check_topic(node, &view)?;
         let mut text = view.properties.clone().into_owned();
         accept::note_times(&mut text, node.now_ms(), delay_ms);
         let moved = view.property(properties::TIMER_ROLL_TIMES).and_then(|times| times.parse::<u32>().ok());

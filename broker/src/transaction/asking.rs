@@ -193,10 +193,9 @@ impl Term {
 
     /// No record stands in the way of retention forever.
     async fn not_read(&mut self, node: &Arc<Node>, half: i64, next: &Next, error: &RecordError) {
+        let is_lost = record::is_lost(&node.group, half);
         let lost = match node.group.tables().halves().state(half) {
-            HalfState::Open { half, source, .. } if record::is_lost(&node.group, half.commitlog_offset) => {
-                Some(source.clone())
-            }
+            HalfState::Open { source, .. } if is_lost => Some(source.clone()),
             _ => None,
         };
         if let Some(source) = lost {

@@ -87,7 +87,10 @@ fn ended_as(is_commit: bool) -> &'static str {
 /// # Errors
 /// As [`EndError`] says.
 pub async fn end(node: &Arc<Node>, request: &Request, term: u64, said: &Said) -> Result<(), EndError> {
-    let record = record::at(node, said.commitlog_offset).await?.ok_or(EndError::NoRecord)?;
+    let record = match record::at(node, said.commitlog_offset).await? {
+        Some(record) => record,
+        None => record::relocated(node, said.half).await?.ok_or(EndError::NoRecord)?,
+    };
     let view = message::parse(&record)?;
     if view.topic != names::HALF_TOPIC {
         return Err(EndError::NoRecord);

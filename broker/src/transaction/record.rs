@@ -5,11 +5,12 @@ use std::io;
 use bytes::Bytes;
 use protocol::message::{self, UnitError};
 use protocol::names;
-use store::{CommitlogOffset, QueueOffset};
+use store::CommitlogOffset;
 
 use crate::lookup;
 use crate::node::Node;
 use crate::node::group::Group;
+use crate::pull::relocated::locate;
 use crate::pull::stored::{self, FRESH_BYTES, LookError, Tested};
 
 /// Why a half message cannot be read.
@@ -43,6 +44,18 @@ pub async fn at(node: &std::sync::Arc<Node>, commitlog_offset: i64) -> Result<Op
     read.await.ok_or(TooManyReads)
 }
 
+/// The record of a half message that has been relocated, by its offset in the half topic's queue; `None` for any other.
+///
+/// # Errors
+/// If too many requests wait for their turn to read.
+pub async fn relocated(node: &std::sync::Arc<Node>, half: i64) -> Result<Option<Bytes>, TooManyReads> {
+    if node.group.tables().relocations().copies_of(names::HALF_TOPIC, 0)(half as u64).is_none() {
+        return Ok(None);
+    }
+    let reader = std::sync::Arc::clone(node);
+    node.lookups.run(move || of(&reader.group, half).ok()).await.ok_or(TooManyReads)
+}
+
 /// A request was not done, because others that read old messages are in its way.
 #[derive(Debug, thiserror::Error)]
 #[error("too many requests that read old messages wait for the disk")]
@@ -53,17 +66,12 @@ pub struct TooManyReads;
 /// # Errors
 /// If it is not there as it was stored. The next attempt may find it mended.
 pub fn of(group: &Group, half: i64) -> Result<Bytes, RecordError> {
-    let place = QueueOffset(half as u64);
-    let queue = group.queues.get(names::HALF_TOPIC, 0).ok_or(RecordError::NotQueued(half))?;
-    let unit = queue.unit(place)?.ok_or(RecordError::NotQueued(half))?;
-    Ok(stored::message(group, &queue, place, &unit, &mut Tested::default())?)
+    let location = locate(group, names::HALF_TOPIC, 0, half as u64)?.ok_or(RecordError::NotQueued(half))?;
+    Ok(location.read(group, &mut Tested::default())?)
 }
 
-/// Whether the record that begins there is damaged on every node, so that nobody can mend it.
-pub fn is_lost(group: &Group, commitlog_offset: u64) -> bool {
-    let is_it = |damage: &store::Damage| {
-        damage.is_everywhere
-            && (damage.stretch.start..damage.stretch.end).contains(&CommitlogOffset(commitlog_offset))
-    };
-    group.log.damage().iter().any(is_it)
+/// Whether the record of a half message is damaged on every node, so that it cannot be repaired. Locks the tables.
+pub fn is_lost(group: &Group, half: i64) -> bool {
+    let location = locate(group, names::HALF_TOPIC, 0, half as u64).ok().flatten();
+    location.is_some_and(|location| stored::is_lost(group, &location.unit))
 }

@@ -1,0 +1,110 @@
+//! Copies open half messages and unacknowledged popped messages out of segments that retention needs to drop.
+//!
+//! Delayed messages and timer messages are moved by `delay/` and `timer/keep.rs`.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use platform::watch;
+use protocol::message::{self, UnitError, UnitFields, properties};
+use protocol::names;
+use raft::{Priority, Proposal};
+use store::{CommitlogOffset, codec};
+use tracing::{debug, warn};
+
+use crate::housekeeping::needed::{PinnedQueue, relocatable_below};
+use crate::node::Node;
+use crate::node::ticks::Ticks;
+use crate::pull::relocated::locate;
+use crate::pull::stored::Tested;
+use crate::state::{COPY_QUEUE, RELOCATION_SINCE, Relocate};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Messages copied in one log entry.
+const BATCH_MESSAGES: usize = 256;
+
+/// Relocates messages while this node is the leader, until shutdown.
+pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
+    let mut ticks = Ticks::new(POLL_INTERVAL, shutdown);
+    while ticks.next().await {
+        let Some(term) = node.group.serving_term() else { continue };
+        let bound = node.group.release_limits().move_below;
+        let is_supported = node.group.views.borrow().group_feature_level >= RELOCATION_SINCE;
+        if is_supported
+            && bound > node.group.log.ends().min
+            && let Err(error) = relocate_below(&node, term, bound).await
+        {
+            warn!(%error, "failed to move half messages and popped messages forward; retrying");
+        }
+    }
+}
+
+async fn relocate_below(node: &Arc<Node>, term: u64, bound: CommitlogOffset) -> io::Result<()> {
+    let reader = Arc::clone(node);
+    for pinned in node.platform.tasks.off_thread(move || relocatable_below(&reader, bound)).await? {
+        let (pinned, mut done) = (Arc::new(pinned), 0);
+        // The limit shrinks when the disk fills up. The next tick then starts over with the oldest segment.
+        while done < pinned.offsets.len() && node.group.release_limits().move_below >= bound {
+            let (reader, pinned) = (Arc::clone(node), Arc::clone(&pinned));
+            let (proposal, consumed) =
+                node.platform.tasks.off_thread(move || build_batch(&reader, &pinned, done)).await?;
+            done += consumed;
+            // Copying a message twice is harmless, so an unknown outcome needs no special care.
+            if proposal.unit_count > 0
+                && let Err(error) = node.group.raft.propose_in_term(term, proposal).await
+            {
+                debug!(%error, "failed to commit relocated messages; retrying");
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Copies the next messages after the first `skip`. Returns the proposal and how many offsets it used up, at least one.
+///
+/// A message that cannot be copied is skipped and keeps its segment pinned, which the alarms report.
+fn build_batch(node: &Node, pinned: &PinnedQueue, skip: usize) -> io::Result<(Proposal, usize)> {
+    let group = &node.group;
+    let (mut units, mut offsets, mut consumed) = (BytesMut::new(), Vec::new(), 0);
+    let (batch_bytes, mut tested) = (group.release_batch_bytes(), Tested::default());
+    for offset in pinned.offsets.iter().copied().skip(skip).take(BATCH_MESSAGES) {
+        let location = locate(group, &pinned.topic, pinned.queue_id, offset)?;
+        let bytes = location.as_ref().map_or(0, |location| location.unit.size as usize);
+        if !units.is_empty() && units.len() + bytes > batch_bytes {
+            break;
+        }
+        consumed += 1;
+        let Some(Ok(record)) = location.map(|location| location.read(group, &mut tested)) else { continue };
+        let before = units.len();
+        if wrap(&record, &mut units).is_ok() && group.fits_entry(units.len()) {
+            offsets.push(offset);
+        } else {
+            units.truncate(before);
+        }
+    }
+    let count = offsets.len() as u32;
+    let purged_below = group.queue_ends(names::TIMER_TOPIC, COPY_QUEUE as i32).0 as u64;
+    let effect = Relocate { topic: pinned.topic.clone(), queue_id: pinned.queue_id, offsets, purged_below };
+    let effect = codec::encode(&effect).map_err(io::Error::other)?;
+    Ok((Proposal::units(units, count).with_effect(effect).with_priority(Priority::Release), consumed))
+}
+
+/// Appends a unit whose body is the stored message. Access control checks its `REAL_TOPIC`.
+fn wrap(record: &[u8], units: &mut BytesMut) -> Result<(), UnitError> {
+    let view = message::parse(record)?;
+    let real_topic = view.property(properties::REAL_TOPIC).filter(|_| view.topic == names::HALF_TOPIC);
+    let mut text = String::new();
+    properties::set(&mut text, properties::REAL_TOPIC, real_topic.unwrap_or(view.topic));
+    let fields = UnitFields {
+        topic: names::TIMER_TOPIC,
+        queue_id: COPY_QUEUE as i32,
+        sys_flag: 0,
+        prepared_transaction_offset: 0,
+        body: record,
+        ..UnitFields::copy_of(&view, &text)
+    };
+    message::encode_unit(&fields, units)
+}

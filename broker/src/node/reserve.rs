@@ -1,0 +1,106 @@
+//! Disk reserve: whether sends are refused, and which waiting messages may be copied forward to unpin old segments.
+//!
+//! Releasing a pin takes about as much space as the message that holds it. Once sends are refused, the remaining space is
+//! therefore spent on the oldest segment only: dropping that segment pays the space back, and the next one follows.
+//! `housekeeping/disk.rs` keeps this state up to date.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+
+use store::CommitlogOffset;
+
+/// The result of the latest disk check.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DiskCheck {
+    /// Space is short, so all kinds of waiting messages are moved forward, not just timers.
+    pub is_short: bool,
+    /// How many segments after the oldest one may be copied forward without touching the reserve.
+    pub spare_segments: u64,
+}
+
+/// This node's view of the group's disk space.
+#[derive(Debug, Default)]
+pub struct Reserve {
+    /// Only the reserve is left on this node's disk.
+    pub is_reached: AtomicBool,
+    /// This node leads, and cannot commit without a follower whose disk is full.
+    pub is_reached_by_quorum: AtomicBool,
+    /// This node leads, and the disk of at least one follower is full.
+    pub is_reached_by_follower: AtomicBool,
+    check: Mutex<DiskCheck>,
+    /// Where retention would start the log if nothing pinned it.
+    wanted_start: AtomicU64,
+    /// The same, for requests from a node that is short of space.
+    urgent_start: AtomicU64,
+}
+
+impl Reserve {
+    fn check(&self) -> DiskCheck {
+        *self.check.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn set_check(&self, check: DiskCheck) {
+        *self.check.lock().unwrap_or_else(PoisonError::into_inner) = check;
+    }
+
+    /// Records that retention wants to drop everything below `start`.
+    pub fn want_start(&self, start: CommitlogOffset) {
+        self.wanted_start.fetch_max(start.0, Ordering::Relaxed);
+    }
+
+    /// Records that some node needs everything below `start` dropped because it is short of space.
+    pub fn need_start(&self, start: CommitlogOffset) {
+        self.urgent_start.fetch_max(start.0, Ordering::Relaxed);
+    }
+
+    /// Whether any node is known to be short of space, in a log that starts at `log_start`.
+    pub fn is_short(&self, log_start: CommitlogOffset) -> bool {
+        self.check().is_short || self.urgent_start.load(Ordering::Relaxed) > log_start.0
+    }
+
+    /// The limits for a log that starts at `log_start`. `is_full`: sends are refused.
+    pub fn limits(&self, log_start: CommitlogOffset, segment_bytes: u64, is_full: bool) -> ReleaseLimits {
+        let segments = 1 + if is_full { 0 } else { self.check().spare_segments };
+        let affordable = (log_start.0 / segment_bytes).saturating_add(segments).saturating_mul(segment_bytes);
+        let wanted = affordable.min(self.wanted_start.load(Ordering::Relaxed));
+        ReleaseLimits {
+            deliver_below: CommitlogOffset(if is_full { affordable } else { u64::MAX }),
+            move_timers_below: CommitlogOffset(wanted),
+            move_below: CommitlogOffset(if is_full || self.is_short(log_start) { wanted } else { 0 }),
+        }
+    }
+}
+
+/// Which waiting messages the leader may write to the log again, by their commitlog offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_field_names, reason = "each is an exclusive upper bound")]
+pub struct ReleaseLimits {
+    /// Messages below this offset are delivered when they are due.
+    pub deliver_below: CommitlogOffset,
+    /// Timer messages below this offset are moved forward. They can wait for longer than segments are kept.
+    pub move_timers_below: CommitlogOffset,
+    /// Delayed, half and popped messages below this offset are moved forward.
+    pub move_below: CommitlogOffset,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_spends_its_reserve_on_the_oldest_segment_only() {
+        let reserve = Reserve::default();
+        let limits = |is_full| {
+            let limits = reserve.limits(CommitlogOffset(200), 100, is_full);
+            [limits.deliver_below, limits.move_timers_below, limits.move_below].map(|offset| offset.0)
+        };
+        assert_eq!(limits(true), [300, 0, 0], "retention wants nothing yet");
+        reserve.want_start(CommitlogOffset(900));
+        reserve.set_check(DiskCheck { is_short: false, spare_segments: 50 });
+        assert_eq!(limits(false), [u64::MAX, 900, 0]);
+        reserve.set_check(DiskCheck { is_short: false, spare_segments: 2 });
+        reserve.need_start(CommitlogOffset(300));
+        assert_eq!(limits(false), [u64::MAX, 500, 500]);
+        assert_eq!(limits(true), [300, 300, 300]);
+    }
+}
