@@ -1,5 +1,7 @@
 //! What a consumer group wants of a topic. Source: Java's `FilterAPI` and `SubscriptionData`.
 
+use std::collections::HashSet;
+
 use thiserror::Error;
 
 use crate::json::body::json_body;
@@ -55,8 +57,9 @@ impl SubscriptionData {
         if expression.split("||").all(str::is_empty) {
             return Err(SubscriptionError);
         }
+        let mut seen = HashSet::new();
         for tag in expression.split("||").map(|tag| tag.trim_matches(|c| c <= ' ')) {
-            if !tag.is_empty() && !data.tags_set.iter().any(|known| known == tag) {
+            if !tag.is_empty() && seen.insert(tag) {
                 data.tags_set.push(tag.to_owned());
                 data.code_set.push(java_hash_code(tag));
             }

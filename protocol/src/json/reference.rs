@@ -4,29 +4,56 @@ use serde_json::Value;
 
 use super::{JsonError, VALUES_MAX};
 
+/// Limit on the text (strings and member names) that the references of one body may copy.
+const COPIED_BYTES_MAX: usize = 16 << 20;
+
+/// What references may still copy.
+struct Budget {
+    values: usize,
+    bytes: usize,
+}
+
+impl Budget {
+    /// Accounts for a copy of `value`.
+    fn spend(&mut self, value: &Value) -> Result<(), JsonError> {
+        self.values = self.values.checked_sub(1).ok_or(JsonError::TooManyValues { limit: VALUES_MAX })?;
+        match value {
+            Value::String(text) => self.spend_text(text),
+            Value::Array(items) => items.iter().try_for_each(|item| self.spend(item)),
+            Value::Object(members) => members
+                .iter()
+                .try_for_each(|(name, item)| self.spend_text(name).and_then(|()| self.spend(item))),
+            _ => Ok(()),
+        }
+    }
+
+    fn spend_text(&mut self, text: &str) -> Result<(), JsonError> {
+        let exceeded = || JsonError::member("$ref", "references that copy at most 16777216 bytes in total");
+        self.bytes = self.bytes.checked_sub(text.len()).ok_or_else(exceeded)?;
+        Ok(())
+    }
+}
+
 /// Replaces every reference by a copy of what it points at. References inside such a copy stay as they are, and so
-/// does one that points nowhere. At most `values_max` values are copied in all, so that references cannot be used
-/// to blow a text up.
+/// does one that points nowhere. At most `values_max` values and [`COPIED_BYTES_MAX`] bytes are copied in all, so that
+/// references cannot be used to blow a text up.
 ///
 /// # Errors
 /// If the copies would be more.
 pub(super) fn resolve(root: &mut Value, values_max: usize) -> Result<(), JsonError> {
     let original = root.clone();
-    let mut values_left = values_max;
-    replace(root, &original, &mut values_left)
+    replace(root, &original, &mut Budget { values: values_max, bytes: COPIED_BYTES_MAX })
 }
 
-fn replace(value: &mut Value, root: &Value, values_left: &mut usize) -> Result<(), JsonError> {
+fn replace(value: &mut Value, root: &Value, budget: &mut Budget) -> Result<(), JsonError> {
     if let Some(target) = target_of(value).and_then(|path| follow(root, path)) {
-        let count = count(target);
-        *values_left =
-            values_left.checked_sub(count).ok_or(JsonError::TooManyValues { limit: VALUES_MAX })?;
+        budget.spend(target)?;
         *value = target.clone();
         return Ok(());
     }
     match value {
-        Value::Array(items) => items.iter_mut().try_for_each(|item| replace(item, root, values_left)),
-        Value::Object(members) => members.values_mut().try_for_each(|item| replace(item, root, values_left)),
+        Value::Array(items) => items.iter_mut().try_for_each(|item| replace(item, root, budget)),
+        Value::Object(members) => members.values_mut().try_for_each(|item| replace(item, root, budget)),
         _ => Ok(()),
     }
 }
@@ -51,12 +78,4 @@ fn follow<'a>(root: &'a Value, path: &str) -> Option<&'a Value> {
         };
     }
     Some(value)
-}
-
-fn count(value: &Value) -> usize {
-    1 + match value {
-        Value::Array(items) => items.iter().map(count).sum(),
-        Value::Object(members) => members.values().map(count).sum(),
-        _ => 0,
-    }
 }

@@ -8,6 +8,9 @@ use super::scan::{DEPTH_MAX, Scalar, Scanner};
 use super::{JsonError, VALUES_MAX, reference};
 use crate::text;
 
+/// Object keys within object keys. Each level escapes the text of the one inside it, which doubles its backslashes.
+const KEY_DEPTH_MAX: usize = 2;
+
 /// Reads a JSON text leniently. Invalid UTF-8 becomes U+FFFD, as in Java; keys that are objects become the compact
 /// text of that object; of two equal keys the last counts; `{"$ref":…}` is replaced by what it points at.
 ///
@@ -15,8 +18,7 @@ use crate::text;
 /// If the text cannot be read, or holds more than [`VALUES_MAX`] values, or nests too deeply.
 pub fn parse(text: &[u8]) -> Result<Value, JsonError> {
     let text = text::lossy(text);
-    let mut builder =
-        Builder { scanner: Scanner::new(&text), values_left: VALUES_MAX, has_references: false };
+    let mut builder = Builder::new(&text, VALUES_MAX, 0);
     let mut value = builder.value(0)?;
     builder.scanner.expect_end()?;
     if builder.has_references {
@@ -29,9 +31,15 @@ struct Builder<'a> {
     scanner: Scanner<'a>,
     values_left: usize,
     has_references: bool,
+    /// How many object keys enclose this text.
+    key_depth: usize,
 }
 
-impl Builder<'_> {
+impl<'a> Builder<'a> {
+    fn new(text: &'a str, values_left: usize, key_depth: usize) -> Self {
+        Self { scanner: Scanner::new(text), values_left, has_references: false, key_depth }
+    }
+
     fn value(&mut self, depth: usize) -> Result<Value, JsonError> {
         self.values_left =
             self.values_left.checked_sub(1).ok_or(JsonError::TooManyValues { limit: VALUES_MAX })?;
@@ -82,8 +90,10 @@ impl Builder<'_> {
 
     /// The strict, compact text of an object that stands as a key.
     fn compact(&mut self, key: &str, depth: usize) -> Result<String, JsonError> {
-        let mut builder =
-            Builder { scanner: Scanner::new(key), values_left: self.values_left, has_references: false };
+        if self.key_depth >= KEY_DEPTH_MAX {
+            return Err(JsonError::TooDeep { limit: KEY_DEPTH_MAX });
+        }
+        let mut builder = Builder::new(key, self.values_left, self.key_depth + 1);
         let value = builder.value(depth + 1)?;
         self.values_left = builder.values_left;
         Ok(value.to_string())

@@ -298,3 +298,20 @@ fn texts_that_would_take_too_much_memory_are_refused() {
     let deep_keys = "{".repeat(1_000_000);
     assert!(matches!(json::parse(deep_keys.as_bytes()), Err(JsonError::TooDeep { .. })));
 }
+
+#[test]
+fn references_to_a_long_string_cannot_blow_a_text_up() {
+    let with = |count: usize| {
+        let references = vec![r#"{"$ref":"$.a"}"#; count].join(",");
+        json::parse(format!(r#"{{"a":"{}","b":[{references}]}}"#, "x".repeat(1 << 20)).as_bytes())
+    };
+    assert_eq!(with(2).unwrap()["b"][1].as_str().map(str::len), Some(1 << 20));
+    assert!(with(17).is_err_and(|error| error.to_string().contains("at most 16777216 bytes")));
+}
+
+#[test]
+fn nested_object_keys_cannot_blow_a_text_up() {
+    let nested = |depth: usize| format!(r#"{}"a":1}}{}"#, "{".repeat(depth + 1), ":1}".repeat(depth));
+    assert!(json::parse(nested(2).as_bytes()).is_ok());
+    assert!(matches!(json::parse(nested(20).as_bytes()), Err(JsonError::TooDeep { .. })));
+}
