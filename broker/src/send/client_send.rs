@@ -19,6 +19,8 @@ pub struct ClientSend {
     answer: Answer,
     /// Monotonic time at which it came.
     pub came: Duration,
+    /// Its position among all sends that this node received; assigned in `probe.rs`.
+    pub arrival: u64,
 }
 
 impl ClientSend {
@@ -30,13 +32,24 @@ impl ClientSend {
                 command.ext = ExtFields::new();
                 let body = std::mem::take(&mut command.body);
                 let send = Send { header, body, client: origin.client(), is_late: false };
-                Some(Self { send, request: command, answer, came })
+                Some(Self { send, request: command, answer, came, arrival: 0 })
             }
             Err(error) => {
                 answer.send(refuse(&command, code::SYSTEM_ERROR, error.to_string()));
                 None
             }
         }
+    }
+
+    /// A copy that the leader answers if the message is a duplicate, and never stores. The response goes to `answer`.
+    pub fn as_probe(&self, answer: Answer) -> Self {
+        let send = Send { is_late: true, ..self.send.clone() };
+        Self { send, request: self.request.clone(), answer, came: self.came, arrival: 0 }
+    }
+
+    /// Answers with the response that its probe got.
+    pub fn answer_with(self, response: Command) {
+        self.answer.send(response);
     }
 
     /// It is stored.

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use crate::send::ClientSend;
+use crate::send::probe::Lanes;
 use crate::state::OwnSends;
 
 /// The gate of one node.
@@ -26,6 +27,8 @@ pub struct Gate {
     pub to_leader: Notify,
     /// Sends under way without a number, from before the group knew numbers, have a clone of it.
     pub unnumbered: Arc<()>,
+    /// The order of each connection's sends before they reach the gate.
+    pub lanes: Lanes,
 }
 
 /// Sends that came one after the other over one connection, and go into one log entry.
@@ -34,9 +37,16 @@ pub struct Bundle {
     pub first: u64,
     pub sends: Vec<ClientSend>,
     /// As the leader reads them, until they are on their way to it; `None` where this node leads.
-    pub to_leader: Option<Bytes>,
+    pub to_leader: Option<Encoded>,
     /// Monotonic time at which whoever waits is told that nobody knows what became of them.
     pub deadline: Duration,
+}
+
+/// A bundle in the form in which it is forwarded to the leader.
+pub struct Encoded {
+    pub bytes: Bytes,
+    /// Estimated size of its messages in the log, which for batches can be far larger.
+    pub stored_bytes: usize,
 }
 
 /// Bundles that go to the leader together.
@@ -105,6 +115,7 @@ impl Gate {
             unsettled: Notify::new(),
             to_leader: Notify::new(),
             unnumbered: Arc::default(),
+            lanes: Lanes::default(),
         }
     }
 
@@ -177,30 +188,33 @@ impl State {
     }
 
     /// These pass. Returns the number of the first.
-    pub fn open(&mut self, sends: Vec<ClientSend>, to_leader: Option<Bytes>, deadline: Duration) -> u64 {
+    pub fn open(&mut self, sends: Vec<ClientSend>, to_leader: Option<Encoded>, deadline: Duration) -> u64 {
         let first = self.next();
         self.last += sends.len() as u64;
         self.open.push_back(Bundle { first, sends, to_leader, deadline });
         first
     }
 
-    /// Open sends that are not on their way to the leader yet, up to so many bytes, but those of one bundle at least.
-    pub fn take_to_leader(&mut self, bytes_max: usize) -> Option<Pieces> {
+    /// Open sends that are not on their way to the leader yet, up to `bytes_max` on the wire and `stored_bytes_max` in the log,
+    /// but those of one bundle at least.
+    pub fn take_to_leader(&mut self, bytes_max: usize, stored_bytes_max: usize) -> Option<Pieces> {
         let mut pieces = Pieces::default();
-        let mut bytes = 0;
+        let (mut bytes, mut stored_bytes) = (0, 0_usize);
         for bundle in self.open.iter_mut().skip_while(|bundle| bundle.to_leader.is_none()) {
-            let Some(piece) =
-                bundle.to_leader.take_if(|piece| bytes == 0 || bytes + piece.len() <= bytes_max)
-            else {
-                break;
+            let fits = |piece: &mut Encoded| {
+                bytes == 0
+                    || (bytes + piece.bytes.len() <= bytes_max
+                        && stored_bytes.saturating_add(piece.stored_bytes) <= stored_bytes_max)
             };
-            bytes += piece.len();
+            let Some(piece) = bundle.to_leader.take_if(fits) else { break };
+            bytes += piece.bytes.len();
+            stored_bytes += piece.stored_bytes;
             if pieces.firsts.is_empty() {
                 pieces.deadline = bundle.deadline;
             }
             pieces.firsts.push(bundle.first);
             pieces.last = bundle.end() - 1;
-            pieces.bytes.push(piece);
+            pieces.bytes.push(piece.bytes);
         }
         (bytes > 0).then_some(pieces)
     }

@@ -2,8 +2,8 @@
 //!
 //! | file | has |
 //! |---|---|
-//! | `pass.rs`, `gate.rs` | every send of this node's clients takes its place in one order |
-//! | `propose.rs`, `check.rs`, `unit.rs`, `once.rs`, `under_way.rs`, `priority.rs` | at the leader: what came together is checked, made into units, and proposed as one |
+//! | `pass.rs`, `probe.rs`, `gate.rs` | every send of this node's clients takes its place in one order |
+//! | `propose.rs`, `check.rs`, `unit.rs`, `batch.rs`, `once.rs`, `under_way.rs`, `priority.rs` | at the leader: what came together is checked, made into units, and proposed as one |
 //! | `to_leader.rs`, `wire.rs`, `for_others.rs` | from a node that does not lead to the one that does |
 //! | `settle.rs`, `stored.rs` | after a change of the leader: which sends the log has, and which go to the next one |
 //! | `client_send.rs`, `told.rs`, `outcome.rs` | one send from its request to its answer |
@@ -12,6 +12,7 @@
 
 pub mod back;
 pub mod back_fate;
+mod batch;
 pub mod check;
 mod client_send;
 pub mod fate;
@@ -21,6 +22,7 @@ mod once;
 mod outcome;
 pub mod pass;
 mod priority;
+mod probe;
 mod propose;
 pub mod requests;
 pub mod settle;

@@ -5,7 +5,6 @@
 //! known gets the answer of the first one; one whose key is on its way shares the outcome of that, also a refusal. All this is
 //! decided in one term and proposed in it, so that no other leader can have taken the message.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,9 +19,9 @@ use crate::request::Refusal;
 use crate::send::outcome::{SendError, Sent};
 use crate::send::stored::{NotKnown, is_delivered_or_will_be, sent, sent_at, topic_of};
 use crate::send::under_way::UnderWay;
-use crate::send::under_way::{Claim, Ended, Place};
+use crate::send::under_way::{Claim, Ended, Mismatches, Place};
 use crate::send::unit::Send;
-use crate::state::{TopicConfig, sent_key_hash, window_of};
+use crate::state::{Tables, TopicConfig, sent_key_hash, window_of};
 
 /// What is known of a message when it is sent.
 pub enum Look {
@@ -47,9 +46,8 @@ pub fn look(node: &Node, term: u64, send: &Send, topic: &str, new_topics: &[Topi
     let Some(window_s) = window_s else { return Look::New(None) };
     let Some(unique_key) = unique_key_of(send) else { return Look::New(None) };
     let hash = sent_key_hash(topic, &unique_key);
-    let stored = |others: &HashSet<CommitlogOffset>| {
-        node.group.tables().sent_keys().find(hash).filter(|at| !others.contains(at))
-    };
+    let stored =
+        |others: &Mismatches| node.group.tables().sent_keys().find(hash).filter(|at| !others.contains(*at));
     match node.own::<Arc<UnderWay>>().enter(term, hash, &unique_key, stored) {
         Place::Taken(claim) => Look::New(Some(claim)),
         // Nothing of an older term is stored any more.
@@ -57,6 +55,13 @@ pub fn look(node: &Node, term: u64, send: &Send, topic: &str, new_topics: &[Topi
         Place::UnderWay(ended) => Look::Seen(Seen::UnderWay(ended)),
         Place::Stored(at) => Look::Seen(Seen::Stored { at, window_ms: i64::from(window_s) * 1_000 }),
     }
+}
+
+/// Whether the key table has an entry for this send, which therefore may be a duplicate.
+pub fn is_key_known(tables: &Tables, send: &Send) -> bool {
+    let (keys, topic) = (tables.sent_keys(), &send.header.topic);
+    keys.window_s(topic).is_some()
+        && unique_key_of(send).is_some_and(|key| keys.find(sent_key_hash(topic, &key)).is_some())
 }
 
 /// The unique key of a send's first message. Half messages are known by their transactions.

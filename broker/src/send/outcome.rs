@@ -53,6 +53,13 @@ pub fn late() -> Refusal {
     Refusal::new(code::SERVICE_NOT_AVAILABLE, remark)
 }
 
+/// A send turned out not to be a duplicate after later sends of its connection had gone ahead.
+pub fn overtaken() -> Refusal {
+    let remark =
+        "not stored: later messages of this connection overtook it during the duplicate check; send it again";
+    Refusal::new(code::SERVICE_NOT_AVAILABLE, remark)
+}
+
 impl From<SendError> for Refused {
     fn from(error: SendError) -> Self {
         match error {

@@ -1,5 +1,6 @@
 //! Sends pass the gate: to this node's own log where it leads, to the leader else, and nowhere while it is not known who leads.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,8 +15,10 @@ use crate::request::place::carry_out;
 use crate::request::{Answer, Refusal, Request};
 use crate::send::ClientSend;
 use crate::send::gate::Gate;
-use crate::send::gate::{Held, Waiting};
+use crate::send::gate::{Encoded, Held, Waiting};
 use crate::send::once::Seen;
+use crate::send::outcome::overtaken;
+use crate::send::probe::{self, Next};
 use crate::send::propose::{self, Each, Proposed, Stores, refusal_of};
 use crate::send::{unnumbered, wire};
 
@@ -55,6 +58,37 @@ pub fn take_one(node: &Arc<Node>, request: Request, answer: Answer) {
 
 /// Takes sends that came one after the other over one connection, in this order. They are answered when it is known what became of each.
 pub fn take(node: &Arc<Node>, sends: Vec<ClientSend>) {
+    let Some(client) = sends.first().map(|send| send.send.client) else { return };
+    proceed(node, client, node.own::<Gate>().lanes.enter(node, client, sends));
+}
+
+/// Handles a send that looked like a duplicate to the leader and is not one, which happens if this node had not yet applied its key. It is
+/// submitted again unless that could store it behind a later send of its connection.
+pub fn resubmit(node: &Arc<Node>, send: ClientSend) {
+    let client = send.send.client;
+    match node.own::<Gate>().lanes.reenter(send) {
+        Ok(next) => proceed(node, client, next),
+        Err(send) => send.refused(node, overtaken()),
+    }
+}
+
+fn proceed(node: &Arc<Node>, client: SocketAddr, next: Next) {
+    match next {
+        Next::Submit(sends) => submit(node, sends),
+        Next::Drain => {
+            let node = Arc::clone(node);
+            platform::spawn(async move {
+                while let Some(round) = node.own::<Gate>().lanes.next_round(client) {
+                    probe::run_round(&node, round, |sends| submit(&node, sends)).await;
+                }
+            });
+        }
+        Next::Wait => {}
+    }
+}
+
+/// Passes sends through the gate, or queues them until it opens.
+fn submit(node: &Arc<Node>, sends: Vec<ClientSend>) {
     let Some(came) = sends.first().map(|send| send.came) else { return };
     let Err((sends, held)) = pass(node, sends, false) else { return };
     let within = match held {
@@ -98,13 +132,14 @@ fn pass_there(
             return Ok(());
         }
     };
+    let stored_bytes = sends.iter().map(|send| send.send.unit_bytes()).sum();
     let gate = &node.own::<Gate>();
     let mut state = gate.lock();
     if !gate.lets_pass(&mut state, term, has_waited) {
         return Err((sends, Held::Shut));
     }
     let deadline = sends.first().map_or(Duration::ZERO, |send| send.came) + FORWARD_WITHIN;
-    state.open(sends, Some(bytes), deadline);
+    state.open(sends, Some(Encoded { bytes, stored_bytes }), deadline);
     drop(state);
     gate.to_leader.notify_one();
     Ok(())
@@ -197,7 +232,7 @@ fn stores(each: Vec<Each>) -> impl Iterator<Item = Box<Stores>> {
 async fn repeat(node: Arc<Node>, send: ClientSend, seen: Seen) {
     match seen.settle(&node, &send.send).await {
         Ok(Some(sent)) => send.stored(&node, &sent),
-        Ok(None) => take(&node, vec![send]),
+        Ok(None) => resubmit(&node, send),
         Err(error) => send.failed(&node, error),
     }
 }

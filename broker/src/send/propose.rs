@@ -57,8 +57,9 @@ pub struct Built {
 /// Checks sends in their order, and builds the units of those that are stored. `term`: the one that this node leads, and in which they are
 /// proposed.
 pub fn build<'a>(node: &Node, term: u64, sends: impl Iterator<Item = &'a Send> + Clone) -> Built {
+    let estimate = sends.clone().map(Send::unit_bytes).fold(0, usize::saturating_add);
     let mut built = Built {
-        units: BytesMut::with_capacity(sends.clone().map(Send::unit_bytes).sum()),
+        units: BytesMut::with_capacity(estimate.min(unit::proposal_bytes_max(node))),
         unit_count: 0,
         effects: Vec::new(),
         makes_topics: false,
@@ -89,7 +90,8 @@ impl Built {
         let makes_topics = !new_topics.is_empty();
         let ready = self
             .create(node, new_topics, new_groups.clone())
-            .and_then(|()| unit::prepare(node, send, &admission, &mut self.units));
+            .and_then(|()| unit::prepare(node, send, &admission, &mut self.units))
+            .and_then(|ready| self.check_size(node, ready.bytes).map(|()| ready));
         match ready {
             Ok(ready) => {
                 self.unit_count += ready.count;
@@ -105,6 +107,17 @@ impl Built {
                 Err(refusal)
             }
         }
+    }
+
+    /// Refuses the send that was added last if it overflows the log entry, so that Raft does not reject all the others with it.
+    fn check_size(&self, node: &Node, send_bytes: u64) -> Result<(), Refusal> {
+        let limit = unit::proposal_bytes_max(node);
+        if send_bytes > limit as u64 {
+            let remark = format!("{send_bytes} stored bytes exceed the limit of {limit} bytes per log entry");
+            return Err(Refusal::new(code::MESSAGE_ILLEGAL, remark));
+        }
+        let bytes = self.units.len() + self.effects.iter().map(Bytes::len).sum::<usize>();
+        if bytes > limit { Err(too_much()) } else { Ok(()) }
     }
 
     /// What a message needs is made in its own entry: a later one cannot overtake it, and a kill leaves none without the other.

@@ -19,13 +19,15 @@ use crate::request;
 use crate::request::forward::FORWARD_WITHIN;
 use crate::send::gate::Gate;
 use crate::send::gate::Pieces;
-use crate::send::pass::{Way, take, way};
+use crate::send::pass::{Way, resubmit, way};
 use crate::send::wire::{Answer, Ended, Head};
 
 /// Frames on the way at a time. What comes meanwhile goes together in the next one.
 const FRAMES_MAX: usize = 8;
 /// A frame takes no further sends once it has this many bytes.
 const FRAME_BYTES: usize = 256 << 10;
+/// Nor once its messages take this many bytes in the log, or half of a log entry if that is less: a frame is one proposal.
+const FRAME_STORED_BYTES: usize = 1 << 20;
 /// How soon frames that were not taken go again.
 const AGAIN: Duration = Duration::from_millis(5);
 
@@ -84,17 +86,19 @@ impl Stream {
     fn send(&mut self, node: &Arc<Node>, told: &mpsc::UnboundedSender<Called>) {
         let Way::There(leader) = way(&node.group) else { return };
         let gate = &node.own::<Gate>();
+        // Before the window is checked: calls to a leader that hangs fill it until they time out.
+        if self.term < leader.term {
+            *self = Self { term: leader.term, ..Self::default() };
+        }
+        let stored_bytes_max = FRAME_STORED_BYTES.min(node.group.raft.entry_bytes_max() / 2);
         while !self.is_broken && self.under_way < FRAMES_MAX {
             let answered_below = {
                 let mut state = gate.lock();
                 if state.term() != leader.term {
                     return;
                 }
-                if self.term != leader.term {
-                    *self = Self { term: leader.term, ..Self::default() };
-                }
                 if self.under_way == self.frames.len() {
-                    let Some(pieces) = state.take_to_leader(FRAME_BYTES) else { return };
+                    let Some(pieces) = state.take_to_leader(FRAME_BYTES, stored_bytes_max) else { return };
                     let previous = std::mem::replace(&mut self.last, pieces.last);
                     self.frames.push_back(Frame { previous, pieces });
                 }
@@ -157,7 +161,7 @@ fn end(node: &Arc<Node>, frame: &Pieces, ended: Vec<Ended>) {
             match ended.outcome(&send.send) {
                 Some(Ok(sent)) => stored.push(send.stored_as(node, &sent)),
                 Some(Err(error)) => send.failed(node, error),
-                None => take(node, vec![send]),
+                None => resubmit(node, send),
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Sends of topics with a window whose outcome is open: each has its place, where others of the same message wait.
 
 use std::collections::hash_map::Entry;
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use platform::watch;
@@ -12,7 +12,7 @@ use crate::request::Refusal;
 use crate::send::outcome::late;
 
 /// Places that are remembered, of messages that are not what their keys' hashes say.
-const OTHERS_MAX: usize = 4_096;
+const OTHERS_MAX: usize = 1 << 16;
 
 /// The sends of one term, by the hash of topic and key. No more than there are proposals on their way, but for those whose
 /// outcome this node cannot know: they stay until the term is over, which it is when there are some.
@@ -24,7 +24,32 @@ struct Sends {
     term: u64,
     by_hash: HashMap<u64, First>,
     /// Where a message lies that was found to be another one, or too old to be known.
-    others: HashSet<CommitlogOffset>,
+    others: Mismatches,
+}
+
+/// Commitlog offsets that the key table points to in vain. The oldest are evicted first, so that an offset that a probe has just
+/// added is still there when its send follows.
+#[derive(Default)]
+pub struct Mismatches {
+    offsets: HashSet<CommitlogOffset>,
+    order: VecDeque<CommitlogOffset>,
+}
+
+impl Mismatches {
+    pub fn contains(&self, offset: CommitlogOffset) -> bool {
+        self.offsets.contains(&offset)
+    }
+
+    fn insert(&mut self, offset: CommitlogOffset) {
+        if self.offsets.insert(offset) {
+            self.order.push_back(offset);
+        }
+        if self.order.len() > OTHERS_MAX
+            && let Some(oldest) = self.order.pop_front()
+        {
+            self.offsets.remove(&oldest);
+        }
+    }
 }
 
 /// The first send of a message.
@@ -73,11 +98,7 @@ impl UnderWay {
 
     /// The message at that place is not the one that its key's hash stands for: whoever sends that one again stores it.
     pub fn is_another(&self, at: CommitlogOffset) {
-        let mut sends = self.lock();
-        if sends.others.len() >= OTHERS_MAX {
-            sends.others.clear();
-        }
-        sends.others.insert(at);
+        self.lock().others.insert(at);
     }
 
     /// Takes the place of a message, unless it is under way in this term, or `stored` finds it. That is asked last: a send
@@ -87,7 +108,7 @@ impl UnderWay {
         term: u64,
         hash: u64,
         unique_key: &str,
-        stored: impl FnOnce(&HashSet<CommitlogOffset>) -> Option<T>,
+        stored: impl FnOnce(&Mismatches) -> Option<T>,
     ) -> Place<T> {
         let mut sends = self.lock();
         if term < sends.term {

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::delay;
 use crate::node::Node;
 use crate::request::Refusal;
+use crate::send::batch::{Inherited, check_expansion};
 use crate::send::check::{self, Admission, Target};
 use crate::send::priority;
 use crate::state::FilterType;
@@ -34,12 +35,20 @@ pub struct Send {
 }
 
 impl Send {
-    /// About how many bytes it takes in an entry.
+    /// About how many bytes it takes in an entry. Every member of a batch is stored with the topic and the batch's properties.
     pub fn unit_bytes(&self) -> usize {
         /// What stands around body, properties and topic, and what the broker adds to the properties.
         const AROUND_BYTES: usize = 256;
-        self.body.len() + self.header.properties.len() + self.header.topic.len() + AROUND_BYTES
+        let count = if self.header.batch { batch::decode(&self.body).count().max(1) } else { 1 };
+        let each_bytes = self.header.properties.len() + self.header.topic.len() + AROUND_BYTES;
+        count.saturating_mul(each_bytes).saturating_add(self.body.len())
     }
+}
+
+/// Room for the units and effects of one proposal, leaving space for the record of its sends' sequence numbers.
+pub fn proposal_bytes_max(node: &Node) -> usize {
+    const SEQUENCE_RECORD_BYTES: usize = 16 << 10;
+    node.group.raft.entry_bytes_max().saturating_sub(SEQUENCE_RECORD_BYTES)
 }
 
 /// A message, or a batch of them, ready to be proposed.
@@ -178,9 +187,6 @@ fn pack_batch(
     body_bytes_max: u64,
     units: &mut BytesMut,
 ) -> Result<u32, Refusal> {
-    // Interceptors of tracing see the batch as one message, and put their context there.
-    let of_batch: Vec<_> =
-        properties::parse(fields.properties).filter(|(name, _)| *name != properties::UNIQ_KEY).collect();
     if names::group_of_retry_topic(fields.topic).is_some() {
         return Err(Refusal::new(code::MESSAGE_ILLEGAL, "batch request does not support retry group"));
     }
@@ -189,6 +195,15 @@ fn pack_batch(
             format!("batch body of {} bytes exceeds the limit of {body_bytes_max} bytes", fields.body.len());
         return Err(Refusal::new(code::MESSAGE_ILLEGAL, remark));
     }
+    let inherited = Inherited::new(fields.properties);
+    let mut properties = String::with_capacity(STAMP_BYTES);
+    stamp(node, &mut properties, properties::append);
+    check_expansion(
+        fields.body,
+        &inherited,
+        fields.topic.len() + properties.len(),
+        proposal_bytes_max(node),
+    )?;
     let mut count = 0;
     for item in batch::decode(fields.body) {
         let item = item.map_err(|error| Refusal::new(code::MESSAGE_ILLEGAL, error.to_string()))?;
@@ -199,22 +214,12 @@ fn pack_batch(
         if transaction::is_half(&item.properties, 0) {
             return Err(Refusal::new(code::MESSAGE_ILLEGAL, "a batch cannot hold half messages"));
         }
-        let mut properties =
-            String::with_capacity(item.properties.len() + fields.properties.len() + STAMP_BYTES);
-        properties.push_str(&item.properties);
-        for (name, value) in &of_batch {
-            if properties::get(&item.properties, name).is_none() {
-                properties::append(&mut properties, name, value);
-            }
-        }
+        inherited.merge(&item.properties, &mut properties);
         stamp(node, &mut properties, properties::set);
         check::check_sizes(item.body.len(), properties.len(), body_bytes_max)?;
         let fields = UnitFields { body: item.body, properties: &properties, flag: item.flag, ..*fields };
         message::encode_unit(&fields, units).map_err(illegal)?;
         count += 1;
-    }
-    if count == 0 {
-        return Err(Refusal::new(code::MESSAGE_ILLEGAL, "batch without a message"));
     }
     Ok(count)
 }

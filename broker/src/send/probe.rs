@@ -1,0 +1,152 @@
+//! Duplicate probes, which keep a connection's sends in order on idempotent topics.
+//!
+//! The key table says only that a send *may* be a duplicate. To be sure, the leader has to read the earlier message, and later sends
+//! must not be stored in the meantime: if the key has expired, say, the send is new and belongs before them. So when the node that
+//! accepts a send finds its key in the table, it holds that connection's sends and submits a probe, a copy that is never stored. If the
+//! probe is acknowledged, so is the send. Otherwise the leader now treats the key as unknown, and the held sends continue in order.
+//! Other connections do not wait.
+
+use std::collections::{HashMap, VecDeque};
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use protocol::ResponseCode as code;
+use tokio::sync::oneshot;
+
+use crate::node::Node;
+use crate::request::Answer;
+use crate::request::forward::FORWARD_WITHIN;
+use crate::send::ClientSend;
+use crate::send::once::is_key_known;
+
+/// Beyond this many connections, those without held sends are forgotten.
+const LANES_MAX: usize = 16 << 10;
+/// No further bundle joins a round of probes once it has this many sends.
+const ROUND_SENDS_MAX: usize = 1_024;
+
+/// Per-connection ordering state, by client address.
+#[derive(Default)]
+pub struct Lanes(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// The last arrival number assigned.
+    arrivals: u64,
+    lanes: HashMap<SocketAddr, Lane>,
+}
+
+#[derive(Default)]
+struct Lane {
+    /// Arrival number of the connection's newest send.
+    newest: u64,
+    /// Bundles waiting for probes, while a task drains this lane. Bounded by the connection's limit on requests in flight.
+    held: Option<VecDeque<Vec<ClientSend>>>,
+}
+
+/// What the caller has to do with sends that it gave to a lane.
+pub enum Next {
+    /// Submit them now.
+    Submit(Vec<ClientSend>),
+    /// They are held: start a task that drains the lane with [`Lanes::next_round`].
+    Drain,
+    /// Nothing: they are held, and a task is draining the lane.
+    Wait,
+}
+
+impl Lane {
+    fn hold(&mut self, sends: Vec<ClientSend>) -> Next {
+        let next = if self.held.is_some() { Next::Wait } else { Next::Drain };
+        self.held.get_or_insert_default().push_back(sends);
+        next
+    }
+}
+
+impl Lanes {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Registers consecutive sends of `client`, and holds them if they, or earlier ones, need a probe.
+    pub fn enter(&self, node: &Node, client: SocketAddr, mut sends: Vec<ClientSend>) -> Next {
+        let needs_probe = {
+            let tables = node.group.tables();
+            sends.iter().any(|send| is_key_known(&tables, &send.send))
+        };
+        let mut state = self.lock();
+        let State { arrivals, lanes } = &mut *state;
+        for send in &mut sends {
+            *arrivals += 1;
+            send.arrival = *arrivals;
+        }
+        if lanes.len() >= LANES_MAX {
+            lanes.retain(|_, lane| lane.held.is_some());
+        }
+        let lane = lanes.entry(client).or_default();
+        lane.newest = *arrivals;
+        if needs_probe || lane.held.is_some() { lane.hold(sends) } else { Next::Submit(sends) }
+    }
+
+    /// Holds a send that has to be submitted a second time.
+    ///
+    /// # Errors
+    /// Returns the send if its connection has sent anything since, which it would be stored behind. Probes are always returned.
+    pub fn reenter(&self, send: ClientSend) -> Result<Next, Box<ClientSend>> {
+        let mut state = self.lock();
+        match state.lanes.get_mut(&send.send.client) {
+            Some(lane) if lane.newest == send.arrival => Ok(lane.hold(vec![send])),
+            _ => Err(Box::new(send)),
+        }
+    }
+
+    /// Takes the oldest held bundles of `client`. Returns `None`, and reopens the lane, when there are none.
+    pub fn next_round(&self, client: SocketAddr) -> Option<Vec<Vec<ClientSend>>> {
+        let mut state = self.lock();
+        let lane = state.lanes.get_mut(&client)?;
+        let (mut round, mut count) = (Vec::new(), 0);
+        while count < ROUND_SENDS_MAX
+            && let Some(sends) = lane.held.as_mut()?.pop_front()
+        {
+            count += sends.len();
+            round.push(sends);
+        }
+        if round.is_empty() {
+            lane.held = None;
+            return None;
+        }
+        Some(round)
+    }
+}
+
+/// Probes the sends whose keys are known, answers the duplicates, and passes all others to `submit` in their original order.
+pub async fn run_round(node: &Node, round: Vec<Vec<ClientSend>>, submit: impl Fn(Vec<ClientSend>)) {
+    let mut responses = Vec::new();
+    for sends in &round {
+        let mut probes = Vec::new();
+        for send in sends {
+            let is_known = is_key_known(&node.group.tables(), &send.send);
+            responses.push(is_known.then(|| {
+                let (sender, response) = oneshot::channel();
+                probes.push(send.as_probe(Answer::to_task(sender)));
+                response
+            }));
+        }
+        submit(probes);
+    }
+    let mut responses = responses.into_iter();
+    for sends in round {
+        let mut remaining = Vec::with_capacity(sends.len());
+        for send in sends {
+            let timeout = (send.came + FORWARD_WITHIN).saturating_sub(node.monotonic());
+            let response = match responses.next().flatten() {
+                Some(response) => tokio::time::timeout(timeout, response).await.ok().and_then(Result::ok),
+                None => None,
+            };
+            // Whatever else made the probe fail, the send meets it too and reports it.
+            match response.filter(|response| response.head.code == code::SUCCESS) {
+                Some(response) => send.answer_with(response.head),
+                None => remaining.push(send),
+            }
+        }
+        submit(remaining);
+    }
+}
