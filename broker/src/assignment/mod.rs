@@ -26,6 +26,8 @@ const ROUTE_WITHIN: Duration = Duration::from_secs(1);
 pub const PULL: &str = "PULL";
 /// The mode of a group that pops.
 pub const POP: &str = "POP";
+/// Limit on the queues that are assigned per broker group. Other brokers may register any number.
+const QUEUES_MAX: i32 = 65_536;
 /// In an assignment: any queue of the broker group.
 const ANY_QUEUE: i32 = -1;
 
@@ -96,7 +98,7 @@ async fn queues(node: &Node, topic: &str) -> Vec<MessageQueue> {
                 broker_name: data.broker_name.clone(),
                 queue_id,
             };
-            queues.extend((0..data.read_queue_nums).map(of_data));
+            queues.extend((0..data.read_queue_nums.min(QUEUES_MAX)).map(of_data));
         }
         break;
     }

@@ -1,5 +1,7 @@
 //! Clients come, stay and go, and their groups are told of it by notices (code 40).
 
+use std::collections::BTreeSet;
+
 use protocol::command::heartbeat::{ConsumerData, HeartbeatData, MessageModel};
 use protocol::subscription::SubscriptionData;
 use protocol::{Command, RequestCode, names};
@@ -59,7 +61,7 @@ pub async fn make(node: &Node, missing: Missing, client: &ClientInfo) {
 /// subscriptions in full next time.
 pub fn take_in(node: &Node, beat: &HeartbeatData, info: &ClientInfo) -> bool {
     let now_ms = node.monotonic().as_millis() as u64;
-    let mut to_notify = Vec::new();
+    let mut to_notify = BTreeSet::new();
     let mut is_sub_change = beat.heartbeat_fingerprint == 0;
     {
         let mut clients = node.clients();
@@ -89,7 +91,7 @@ pub fn take_in(node: &Node, beat: &HeartbeatData, info: &ClientInfo) -> bool {
                 now_ms,
             );
             if is_new && consumer.message_model != Some(MessageModel::Broadcasting) {
-                to_notify.push(group.clone());
+                to_notify.insert(group.clone());
             }
         }
     }

@@ -16,8 +16,8 @@ use protocol::signature::{ACCESS_KEY, SECURITY_TOKEN, SIGNATURE};
 use protocol::{Command, ResponseCode as code};
 
 use crate::access;
-use crate::clients::heartbeat;
 use crate::clients::relay::{self, RelayError};
+use crate::clients::{heartbeat, limits};
 use crate::filter::is_sql;
 use crate::filter::{self, FilterError, kept};
 use crate::node::Node;
@@ -31,6 +31,7 @@ use crate::state::Action;
 /// topic) is committed and known to the name servers before the answer, because the client asks for it next.
 pub async fn heartbeat(node: Arc<Node>, request: Arc<Request>) -> Answered {
     let beat = HeartbeatData::read(&request.body)?;
+    limits::check(&beat)?;
     let Origin::Client(connection) = &request.origin else {
         return Err(Refused::no(code::SYSTEM_ERROR, "a heartbeat is not forwarded"));
     };

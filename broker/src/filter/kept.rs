@@ -1,9 +1,9 @@
 //! The replicated filters of groups: told by the leader's clients, used by any node that has not heard them itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use protocol::command::heartbeat::{ConsumerData, HeartbeatData};
+use protocol::command::heartbeat::HeartbeatData;
 use protocol::command::pull::PullRequest;
 use protocol::subscription::{SQL92, SubscriptionData};
 use raft::Proposal;
@@ -33,7 +33,8 @@ pub async fn keep(node: &Node, beat: &HeartbeatData) {
     if node.group.views.borrow().group_feature_level < MESSAGING_SINCE {
         return; // a member could not read them; they are told again every half minute
     }
-    for ConsumerData { group_name: group, .. } in &beat.consumer_data_set {
+    let groups: BTreeSet<&str> = beat.consumer_data_set.iter().map(|data| data.group_name.as_str()).collect();
+    for group in groups {
         let Some(told) = news(node, group) else { continue };
         let kept = node.group.check_room_for_filters(&told).map_err(|error| error.to_string());
         let record = kept.and_then(|()| codec::encode(&told).map_err(|error| error.to_string()));

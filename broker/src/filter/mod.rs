@@ -8,10 +8,44 @@ pub mod kept;
 
 use std::sync::Arc;
 
-use protocol::subscription::SQL92;
+use protocol::subscription::{SQL92, SubscriptionData, SubscriptionError};
 use sql92::{Expression, SqlError};
 
 use crate::node::Node;
+
+/// Limit on the tags of one subscription. Every message that a pull scans, or that arrives for a held one, is compared with each.
+const TAGS_MAX: usize = 16_384;
+
+/// Why a tag subscription is refused.
+#[derive(Debug, thiserror::Error)]
+pub enum TagsError {
+    #[error("a subscription with {0} tags exceeds the limit of {TAGS_MAX} tags")]
+    TooMany(usize),
+    #[error(transparent)]
+    Syntax(#[from] SubscriptionError),
+}
+
+/// Parses the tag expression of a pull or a pop.
+///
+/// # Errors
+/// If it is malformed or has too many tags.
+pub fn parse_tags(topic: &str, expression: &str) -> Result<SubscriptionData, TagsError> {
+    check_tag_count(expression.split("||").count())?;
+    Ok(SubscriptionData::parse(topic, expression)?)
+}
+
+/// Checks the size of a subscription from a heartbeat, which has its tags in up to three forms.
+///
+/// # Errors
+/// If it has too many tags.
+pub fn check_tags(subscription: &SubscriptionData) -> Result<(), TagsError> {
+    let in_expression = subscription.expression().split("||").count();
+    check_tag_count(in_expression.max(subscription.tags_set.len()).max(subscription.code_set.len()))
+}
+
+fn check_tag_count(count: usize) -> Result<(), TagsError> {
+    if count > TAGS_MAX { Err(TagsError::TooMany(count)) } else { Ok(()) }
+}
 
 /// Why a node does not filter by an expression.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

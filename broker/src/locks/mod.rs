@@ -14,6 +14,10 @@ use crate::state::{Change, LockedQueue, Outcome};
 
 /// Of a group, a client, a topic and a broker group.
 const NAME_BYTES_MAX: usize = 1_024;
+/// Limit on the names in the locks of one request. The lock table has a copy of the client id for each queue.
+const LOCKS_BYTES_MAX: usize = 8 << 20;
+/// Limit on the queues of one request: as many as a topic may have.
+const QUEUES_MAX: usize = 65_536;
 
 /// Why no lock was taken.
 #[derive(Debug, thiserror::Error)]
@@ -21,6 +25,10 @@ pub enum LockError {
     /// Longer than any real one, which would stay in the tables as long as the lock.
     #[error("a name of {bytes} bytes exceeds the limit of {NAME_BYTES_MAX} bytes")]
     NameTooLong { bytes: usize },
+    #[error(
+        "locks on {queues} queues take {bytes} bytes; the limits per request are {QUEUES_MAX} queues and {LOCKS_BYTES_MAX} bytes"
+    )]
+    TooMany { queues: usize, bytes: usize },
     #[error(transparent)]
     NotSubmitted(#[from] SubmitError),
     #[error("unexpected outcome {0:?}")]
@@ -35,6 +43,12 @@ pub async fn lock(node: &Node, asked: LockBatch) -> Result<Vec<MessageQueue>, Lo
     let bytes = longest_name(&asked);
     if bytes > NAME_BYTES_MAX {
         return Err(LockError::NameTooLong { bytes });
+    }
+    let lock_bytes =
+        |queue: &MessageQueue| queue.topic.len() + queue.broker_name.len() + asked.client_id.len();
+    let (queues, bytes) = (asked.mq_set.len(), asked.mq_set.iter().map(lock_bytes).sum());
+    if queues > QUEUES_MAX || bytes > LOCKS_BYTES_MAX {
+        return Err(LockError::TooMany { queues, bytes });
     }
     let change = Change::Lock {
         group: asked.consumer_group,

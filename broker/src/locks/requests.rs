@@ -19,7 +19,7 @@ impl From<LockError> for Refused {
     fn from(error: LockError) -> Self {
         let code = match error {
             LockError::NotSubmitted(error) => return error.into(),
-            LockError::NameTooLong { .. } => code::INVALID_PARAMETER,
+            LockError::NameTooLong { .. } | LockError::TooMany { .. } => code::INVALID_PARAMETER,
             LockError::Unexpected(_) => code::SYSTEM_ERROR,
         };
         Self::no(code, error)

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use protocol::ResponseCode as code;
 use protocol::command::query::{QueryConsumeQueue, QueryMessage, QueryMessageResponse, ViewMessage};
 use remoting::Reply;
@@ -11,6 +12,9 @@ use crate::lookup;
 use crate::node::Node;
 use crate::request::{Answered, Refused, Request, done, refuse};
 use crate::state::Action;
+
+/// A frame, less room for the response header.
+const RESPONSE_BODY_BYTES_MAX: usize = protocol::FRAME_BYTES_MAX - 4_096;
 
 /// Code 33.
 pub fn message_by_id(node: &Arc<Node>, request: &Request) -> Answered {
@@ -24,7 +28,12 @@ pub fn message_by_id(node: &Arc<Node>, request: &Request) -> Answered {
 /// Code 12.
 pub fn messages_by_key(node: &Arc<Node>, request: &Request) -> Answered {
     let chunks = lookup::by_key(node, &QueryMessage::read(request)?);
-    let chunks = chunks.map_err(|error| Refused::no(code::SYSTEM_ERROR, error))?;
+    let mut chunks = chunks.map_err(|error| Refused::no(code::SYSTEM_ERROR, error))?;
+    // Keep the newest messages that fit into one frame.
+    let mut bytes: usize = chunks.iter().map(Bytes::len).sum();
+    while bytes > RESPONSE_BODY_BYTES_MAX && chunks.len() > 1 {
+        bytes -= chunks.remove(0).len();
+    }
     let last = node.group.index.last_update();
     let response = QueryMessageResponse {
         index_last_update_timestamp: last.store_timestamp_ms as i64,

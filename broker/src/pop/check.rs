@@ -1,6 +1,5 @@
 //! What a pop must fulfil before anything is looked at, in RocketMQ's order and with its codes.
 
-use protocol::subscription::SubscriptionData;
 use protocol::{ResponseCode as code, perm, pop};
 
 use crate::filter::is_sql;
@@ -56,7 +55,7 @@ pub fn filter(
             ),
         };
     }
-    match SubscriptionData::parse(topic, expression) {
+    match filter::parse_tags(topic, expression) {
         Ok(subscription) => Ok(Filter::Tags(subscription)),
         Err(error) => {
             let remark = format!("parse the consumer's subscription failed: {error}");

@@ -29,6 +29,8 @@ use crate::topics::group::GroupError;
 const POLL_MAX: Duration = Duration::from_secs(60);
 /// A request of another node's client is held for less: that node does not wait for longer.
 const FORWARDED_POLL_MAX: Duration = Duration::from_secs(1);
+/// Limit on the messages that one request acknowledges. Each is a bit in the request and 16 bytes in the log.
+const BATCH_ACK_MESSAGES_MAX: usize = 65_536;
 /// `initMode` of a group that wants all messages.
 const FROM_FIRST: i32 = 0;
 
@@ -174,6 +176,14 @@ pub async fn batch_ack(node: Arc<Node>, request: Arc<Request>) -> Answered {
         return Err(Refused::no(code::NO_MESSAGE, "a batch without a body"));
     }
     let asked = BatchAckRequest::read(&request.body)?;
+    let marked = |ack: &BatchAck| ack.bits.iter().map(|byte| byte.count_ones() as usize).sum::<usize>();
+    let count: usize = asked.acks.iter().map(marked).sum();
+    if count > BATCH_ACK_MESSAGES_MAX {
+        let remark = format!(
+            "a batch that acknowledges {count} messages exceeds the limit of {BATCH_ACK_MESSAGES_MAX} messages"
+        );
+        return Err(Refused::no(code::INVALID_PARAMETER, remark));
+    }
     let messages = asked.acks.iter().map(messages_of).collect::<Option<Vec<_>>>();
     let no_flag = || Refused::no(code::SYSTEM_ERROR, "a retry flag is none of 0, 1 and 2");
     ack::ack(&node, request.ticket(), messages.ok_or_else(no_flag)?).await?;

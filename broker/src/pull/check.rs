@@ -2,7 +2,6 @@
 
 use protocol::command::heartbeat::MessageModel;
 use protocol::command::pull::{PullRequest, sys_flag};
-use protocol::subscription::SubscriptionData;
 use protocol::{ResponseCode as code, perm};
 
 use crate::filter::{self, FilterError, is_sql, kept};
@@ -109,7 +108,7 @@ fn own_subscription(node: &Node, header: &PullRequest) -> Result<Filter, Unfit> 
     if let Some(kind) = header.expression_type.as_deref().filter(|kind| is_sql(Some(kind))) {
         return by_sql(node, kind, expression, code::SUBSCRIPTION_PARSE_FAILED);
     }
-    match SubscriptionData::parse(&header.topic, expression) {
+    match filter::parse_tags(&header.topic, expression) {
         Ok(subscription) => Ok(Filter::Tags(subscription)),
         Err(error) => {
             let remark = format!("parse the consumer's subscription failed: {error}");

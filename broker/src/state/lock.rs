@@ -84,7 +84,11 @@ impl Locks {
     pub(super) fn unlock(&mut self, group: &str, client_id: &str, queues: &[LockedQueue]) -> bool {
         let Some(locks) = self.0.get_mut(group) else { return false };
         let before = locks.len();
-        locks.retain(|queue, lock| lock.client_id != client_id || !queues.contains(queue));
+        for queue in queues {
+            if locks.get(queue).is_some_and(|lock| lock.client_id == client_id) {
+                locks.remove(queue);
+            }
+        }
         let changed = locks.len() != before;
         if locks.is_empty() {
             self.0.remove(group);

@@ -218,7 +218,8 @@ impl Group {
             }
         }
         let before = self.subscriptions.len();
-        self.subscriptions.retain(|topic, _| subscriptions.iter().any(|new| new.topic == *topic));
+        let topics: HashSet<&str> = subscriptions.iter().map(|new| new.topic.as_str()).collect();
+        self.subscriptions.retain(|topic, _| topics.contains(topic.as_str()));
         changed || self.subscriptions.len() != before
     }
 }
