@@ -37,9 +37,12 @@ pub struct Limits {
 
 /// What time it is.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_field_names, reason = "units go last")]
 pub struct Clocks {
     /// By the broker.
     pub broker_ms: i64,
+    /// How far the broker's clock has recently jumped; 0 if it has not.
+    pub jumped_ms: i64,
     /// By the client when it sent the message.
     pub client_ms: i64,
 }
@@ -47,10 +50,11 @@ pub struct Clocks {
 impl Clocks {
     /// What time it is for whoever named one. The client read its own clock a moment ago, and that it is the same clock is worth
     /// more than that it is right: a leader whose clock is ahead must not deliver early. One that makes no sense is
-    /// overruled.
+    /// overruled. After a jump of the broker's clock the client may agree with either reading: a jump that both made is a correction.
     fn asker_ms(self) -> i64 {
-        let is_near = self.client_ms.abs_diff(self.broker_ms) <= CLOCKS_APART_MAX_MS as u64;
-        if is_near { self.client_ms } else { self.broker_ms }
+        let before_jump_ms = self.broker_ms.saturating_sub(self.jumped_ms);
+        let is_near = |broker_ms| self.client_ms.abs_diff(broker_ms) <= CLOCKS_APART_MAX_MS as u64;
+        if is_near(self.broker_ms) || is_near(before_jump_ms) { self.client_ms } else { before_jump_ms }
     }
 }
 
@@ -117,7 +121,7 @@ mod tests {
     #[expect(clippy::needless_pass_by_value, reason = "numbers and texts stand there as they are")]
     fn asked(name: &str, value: impl ToString) -> Result<Option<u64>, i32> {
         let properties = format!("A\u{1}b\u{2}{name}\u{1}{}\u{2}", value.to_string());
-        let clocks = Clocks { broker_ms: NOW, client_ms: NOW };
+        let clocks = Clocks { broker_ms: NOW, jumped_ms: 0, client_ms: NOW };
         delay_ms(&properties, clocks, LIMITS).map_err(|refusal| refusal.code)
     }
 
@@ -159,7 +163,7 @@ mod tests {
         }
         assert_eq!(asked("TIMER_DEL_UNIQKEY\u{1}K\u{2}TIMER_DELIVER_MS", NOW + 9), illegal, "see recall");
         let off = Limits { is_enabled: false, ..LIMITS };
-        let clocks = Clocks { broker_ms: NOW, client_ms: NOW };
+        let clocks = Clocks { broker_ms: NOW, jumped_ms: 0, client_ms: NOW };
         let refused = delay_ms("TIMER_DELAY_MS\u{1}1\u{2}", clocks, off).unwrap_err();
         assert_eq!(refused.code, code::SYSTEM_ERROR);
         assert_eq!(delay_ms("", clocks, off), Ok(None));
@@ -170,12 +174,26 @@ mod tests {
     fn a_time_is_one_of_the_clients_clock_if_that_makes_sense() {
         let wanted = |broker_ms, client_ms| {
             let properties = format!("TIMER_DELIVER_MS\u{1}{}\u{2}", NOW + 10_000);
-            delay_ms(&properties, Clocks { broker_ms, client_ms }, LIMITS).unwrap()
+            delay_ms(&properties, Clocks { broker_ms, jumped_ms: 0, client_ms }, LIMITS).unwrap()
         };
         assert_eq!(wanted(NOW + 60_000, NOW), Some(10_000));
         assert_eq!(wanted(NOW - 600_000, NOW), Some(10_000));
         assert_eq!(wanted(NOW, 0), Some(10_000), "a client that does not say when it sent it");
         assert_eq!(wanted(NOW, NOW + 86_400_000), Some(10_000), "its clock is a day off");
+    }
+
+    #[test]
+    fn a_clock_jump_is_believed_if_the_client_made_it_too() {
+        for jumped_ms in [1_200_000, -1_200_000] {
+            let wanted = |at_ms: i64, client_ms| {
+                let properties = format!("TIMER_DELIVER_MS\u{1}{}\u{2}", at_ms + 3_000);
+                delay_ms(&properties, Clocks { broker_ms: NOW + jumped_ms, jumped_ms, client_ms }, LIMITS)
+                    .unwrap()
+            };
+            assert_eq!(wanted(NOW + jumped_ms, NOW + jumped_ms), Some(3_000), "both were corrected");
+            assert_eq!(wanted(NOW, NOW), Some(3_000), "only the broker's clock jumped");
+            assert_eq!(wanted(NOW, 0), Some(3_000), "the client does not report its time");
+        }
     }
 
     #[test]

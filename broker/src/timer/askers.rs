@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// A difference counts for so long, and at most for twice that: clocks drift.
 const COUNTS_FOR: Duration = Duration::from_secs(300);
+/// Clients time out before a message is in transit for this long. A larger difference means that the client's clock was set back.
+const TRANSIT_MS_MAX: i64 = 5_000;
 /// More connections than this are not remembered.
 const ASKERS_MAX: usize = 16 << 10;
 
@@ -37,7 +39,9 @@ impl Askers {
         }
         let fresh = Differences { since: now, least_ms: i64::MAX, before_ms: i64::MAX };
         let known = askers.entry(client).or_insert(fresh);
-        if now.saturating_sub(known.since) >= COUNTS_FOR {
+        if difference_ms.saturating_sub(known.least_ms.min(known.before_ms)) > TRANSIT_MS_MAX {
+            *known = fresh;
+        } else if now.saturating_sub(known.since) >= COUNTS_FOR {
             *known = Differences { before_ms: known.least_ms, ..fresh };
         }
         known.least_ms = known.least_ms.min(difference_ms);
@@ -48,6 +52,14 @@ impl Askers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_client_clock_that_is_set_is_followed_at_once() {
+        let (askers, client) = (Askers::default(), SocketAddr::from(([10, 0, 0, 1], 1)));
+        for (at_s, born_ms) in [(0, 5_000_000), (1, 3_801_000), (2, 5_002_000)] {
+            assert_eq!(askers.time_at(client, born_ms, Duration::from_secs(at_s)), born_ms);
+        }
+    }
 
     #[test]
     fn the_time_on_the_way_is_told_from_clocks_that_differ() {

@@ -83,10 +83,8 @@ pub fn put_off(
         return Ok(None);
     }
     let now_ms = node.now_ms();
-    // A clock that has jumped is not asked where that jump is known.
     let jumped_ms = node.clock_jumped_ms.load(Ordering::Relaxed);
-    let clocks =
-        accept::Clocks { broker_ms: (now_ms as i64).saturating_sub(jumped_ms), client_ms: client_ms() };
+    let clocks = accept::Clocks { broker_ms: now_ms as i64, jumped_ms, client_ms: client_ms() };
     let limits =
         if was_accepted { Limits { is_enabled: true, delay_ms_max: u64::MAX } } else { limits(node) };
     let Some(delay_ms) = accept::delay_ms(properties, clocks, limits)? else { return Ok(None) };
