@@ -179,9 +179,9 @@ pub fn route(request_code: i32) -> Option<Route> {
         code::GET_ALL_PRODUCER_INFO => any(GETS_CLUSTER, always!(clients::requests::all_producers)),
         code::QUERY_SUBSCRIPTION_BY_CONSUMER => any(GETS_BOTH, now!(clients::requests::subscription)),
         code::UPDATE_AND_GET_GROUP_FORBIDDEN => leader(Once, UPDATES_BOTH, later!(topics::requests::forbid)),
-        code::GET_CONSUME_STATS => reading(leader(Again, GETS_BOTH, now!(consumer::requests::group_stats))),
+        code::GET_CONSUME_STATS => reading(leader(Again, GETS_BOTH, later!(consumer::requests::group_stats))),
         code::GET_BROKER_CONSUME_STATS => {
-            reading(leader(Again, GETS_CLUSTER, now!(consumer::requests::broker_stats)))
+            reading(leader(Again, GETS_CLUSTER, later!(consumer::requests::broker_stats)))
         }
         code::QUERY_CONSUME_TIME_SPAN => {
             reading(leader(Again, GETS_BOTH, now!(consumer::requests::time_span)))
@@ -206,7 +206,7 @@ pub fn route(request_code: i32) -> Option<Route> {
         code::GET_BROKER_RUNTIME_INFO => reading(any(GETS_CLUSTER, always!(admin::requests::runtime_info))),
         code::GET_BROKER_CONFIG => any(GETS_CLUSTER, always!(admin::requests::config)),
         code::UPDATE_BROKER_CONFIG => leader(CHANGE, UPDATES_CLUSTER, later!(admin::requests::update_config)),
-        code::VIEW_BROKER_STATS_DATA => any(GETS_CLUSTER, now!(admin::requests::stats)),
+        code::VIEW_BROKER_STATS_DATA => any(GETS_CLUSTER, later!(admin::requests::stats)),
         code::GET_BROKER_HA_STATUS => any(GETS_CLUSTER, always!(admin::requests::ha_status)),
         code::DELETE_EXPIRED_COMMITLOG => any(UPDATES_CLUSTER, later!(admin::requests::delete_expired)),
         code::CLEAN_EXPIRED_CONSUMEQUEUE | code::CLEAN_UNUSED_TOPIC => {

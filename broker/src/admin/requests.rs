@@ -11,9 +11,10 @@ use settings::Properties;
 
 use crate::admin::config::{self, ConfigError};
 use crate::admin::runtime;
+use crate::consumer::rates;
 use crate::housekeeping::retention;
 use crate::node::Node;
-use crate::request::{Answered, Refused, Request, Told, done};
+use crate::request::{Answered, Origin, Refused, Request, Told, done};
 use crate::stats::Rate;
 
 /// Code 26: this node's values in force.
@@ -53,21 +54,27 @@ pub fn runtime_info(node: &Arc<Node>, request: &Request) -> Told {
     done(request).with_body(table.to_bytes()).into()
 }
 
-/// Code 315. A pair never counted is answered from one look-up, without a log line: dashboards ask for thousands.
-pub fn stats(node: &Arc<Node>, request: &Request) -> Answered {
-    let header = ViewBrokerStats::read(request)?;
-    let counter = node.stats.find(&header.stats_name, &header.stats_key).ok_or_else(|| {
+/// Code 315: the sum over the group's nodes for a client, this node's share for a peer. A pair never counted is answered without a log
+/// line: dashboards ask for thousands.
+pub async fn stats(node: Arc<Node>, request: Arc<Request>) -> Answered {
+    let header = ViewBrokerStats::read(&request)?;
+    let item = |rate: Rate| BrokerStatsItem { avgpt: 0.0, sum: rate.sum as i64, tps: rate.per_second };
+    let mut data = node.stats.find(&header.stats_name, &header.stats_key).map(|counter| {
+        let rates = counter.rates();
+        BrokerStatsData {
+            stats_day: item(rates.day),
+            stats_hour: item(rates.hour),
+            stats_minute: item(rates.minute),
+        }
+    });
+    if matches!(request.origin, Origin::Client(_)) {
+        data = rates::add_peers(&node, &request, header.clone(), data).await;
+    }
+    let data = data.ok_or_else(|| {
         let remark = format!("The stats <{}> <{}> not exist", header.stats_name, header.stats_key);
         Refused::no(code::SYSTEM_ERROR, remark)
     })?;
-    let rates = counter.rates();
-    let item = |rate: Rate| BrokerStatsItem { avgpt: 0.0, sum: rate.sum as i64, tps: rate.per_second };
-    let body = BrokerStatsData {
-        stats_day: item(rates.day),
-        stats_hour: item(rates.hour),
-        stats_minute: item(rates.minute),
-    };
-    Ok(done(request).with_body(body.to_bytes()).into())
+    Ok(done(&request).with_body(data.to_bytes()).into())
 }
 
 /// Code 907.

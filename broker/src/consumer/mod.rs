@@ -2,4 +2,5 @@
 
 pub mod offset;
 pub mod progress;
+pub mod rates;
 pub mod requests;

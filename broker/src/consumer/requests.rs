@@ -19,6 +19,7 @@ use store::Boundary;
 
 use crate::consumer::offset::{self, NotStored, ResetError};
 use crate::consumer::progress::{self, CloneError};
+use crate::consumer::rates;
 use crate::locks;
 use crate::node::Node;
 use crate::request::place::{Heard, ask_leader};
@@ -171,15 +172,22 @@ impl From<ResetError> for Refused {
 }
 
 /// Code 208: how far one group is.
-pub fn group_stats(node: &Arc<Node>, request: &Request) -> Answered {
-    let stats = progress::of_group(node, &GetConsumeStats::read(request)?);
-    Ok(done(request).with_body(stats.to_bytes()).into())
+pub async fn group_stats(node: Arc<Node>, request: Arc<Request>) -> Answered {
+    let header = GetConsumeStats::read(&request)?;
+    let mut stats = progress::of_group(&node, &header);
+    rates::add_consume_tps(&node, &request, &mut [(header.consumer_group.as_str(), &mut stats)]).await;
+    Ok(done(&request).with_body(stats.to_bytes()).into())
 }
 
 /// Code 317: how far all groups of the broker are.
-pub fn broker_stats(node: &Arc<Node>, request: &Request) -> Answered {
-    let stats = progress::of_broker(node, GetBrokerConsumeStats::read(request)?.is_order);
-    Ok(done(request).with_body(stats.to_bytes()).into())
+pub async fn broker_stats(node: Arc<Node>, request: Arc<Request>) -> Answered {
+    let mut stats = progress::of_broker(&node, GetBrokerConsumeStats::read(&request)?.is_order);
+    let mut entries = Vec::new();
+    for (group, topics) in stats.consume_stats_list.iter_mut().flatten() {
+        entries.extend(topics.iter_mut().map(|topic| (group.as_str(), topic)));
+    }
+    rates::add_consume_tps(&node, &request, &mut entries).await;
+    Ok(done(&request).with_body(stats.to_bytes()).into())
 }
 
 /// Code 303: how old what a group has consumed is.

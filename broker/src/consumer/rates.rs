@@ -1,0 +1,98 @@
+//! Group-wide rates. Each node counts only what it serves itself, while tools ask one node per broker group.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::command::admin::{BrokerStatsData, BrokerStatsItem, ConsumeStats, ViewBrokerStats};
+use protocol::{Command, RequestCode, ResponseCode};
+use raft::NodeId;
+use tokio::task::JoinSet;
+
+use crate::node::Node;
+use crate::request::Request;
+use crate::request::forward::ask_node;
+use crate::stats::name as stat;
+
+/// Time limit for all queries to one peer. What it has not reported by then is left out.
+const PEER_TIMEOUT: Duration = Duration::from_millis(500);
+/// A leader hears from its followers far more often. Dashboards send thousands of requests, which must not each wait for a hung node.
+const SILENCE_MS_MAX: u64 = 2_000;
+
+/// Adds to the `consume_tps` of each entry what the other nodes served to its consumer group from its topics.
+pub async fn add_consume_tps(node: &Arc<Node>, request: &Request, entries: &mut [(&str, &mut ConsumeStats)]) {
+    let (mut queries, mut owners) = (Vec::new(), Vec::new());
+    for (index, (group, stats)) in entries.iter().enumerate() {
+        let mut topics: Vec<&str> = stats.offset_table.keys().map(|queue| queue.topic.as_str()).collect();
+        topics.sort_unstable();
+        topics.dedup();
+        for topic in topics {
+            let (stats_name, stats_key) = (stat::GROUP_GET_NUMS.to_owned(), format!("{topic}@{group}"));
+            queries.push(ViewBrokerStats { stats_name, stats_key });
+            owners.push(index);
+        }
+    }
+    for (query, data) in query_peers(node, request, queries).await {
+        entries[owners[query]].1.consume_tps += data.stats_minute.tps;
+    }
+}
+
+/// Adds the other nodes' values of one statistic to `local`. Returns `None` if no node has counted it.
+pub async fn add_peers(
+    node: &Arc<Node>,
+    request: &Request,
+    query: ViewBrokerStats,
+    local: Option<BrokerStatsData>,
+) -> Option<BrokerStatsData> {
+    let add = |a: BrokerStatsItem, b: BrokerStatsItem| BrokerStatsItem {
+        avgpt: 0.0,
+        sum: a.sum.saturating_add(b.sum),
+        tps: a.tps + b.tps,
+    };
+    let of_peers = query_peers(node, request, vec![query]).await.into_iter().map(|(_, data)| data);
+    local.into_iter().chain(of_peers).reduce(|a, b| BrokerStatsData {
+        stats_day: add(a.stats_day, b.stats_day),
+        stats_hour: add(a.stats_hour, b.stats_hour),
+        stats_minute: add(a.stats_minute, b.stats_minute),
+    })
+}
+
+/// The values that reachable peers have for `queries`, each with the index of its query.
+async fn query_peers(
+    node: &Arc<Node>,
+    request: &Request,
+    queries: Vec<ViewBrokerStats>,
+) -> Vec<(usize, BrokerStatsData)> {
+    let (client, queries) = (request.origin.client(), Arc::new(queries));
+    let deadline = node.monotonic() + PEER_TIMEOUT;
+    let mut tasks = JoinSet::new();
+    for peer in reachable_peers(node) {
+        let (node, queries) = (Arc::clone(node), Arc::clone(&queries));
+        tasks.spawn(platform::of_group(async move {
+            let mut found = Vec::new();
+            for (index, query) in queries.iter().enumerate() {
+                let query = Command::request(RequestCode::VIEW_BROKER_STATS_DATA).with_header(query);
+                let timeout = deadline.saturating_sub(node.monotonic());
+                let Some(response) = ask_node(&node.group, peer, client, &query, timeout).await else {
+                    break;
+                };
+                if response.code == ResponseCode::SUCCESS {
+                    found.extend(BrokerStatsData::read(&response.body).map(|data| (index, data)));
+                }
+            }
+            found
+        }));
+    }
+    let mut found = Vec::new();
+    while let Some(of_peer) = tasks.join_next().await {
+        found.extend(of_peer.unwrap_or_default());
+    }
+    found
+}
+
+fn reachable_peers(node: &Node) -> Vec<NodeId> {
+    let view = node.group.views.borrow();
+    let is_silent = |ms: Option<u64>| view.is_leader() && ms.is_none_or(|ms| ms > SILENCE_MS_MAX);
+    let peers =
+        view.peers.iter().filter(|peer| peer.unreachable.is_none() && !is_silent(peer.last_contact_ms));
+    peers.map(|peer| peer.id).collect()
+}
