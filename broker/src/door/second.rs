@@ -1,17 +1,20 @@
 //! The door behind the group's second name.
 //!
-//! It does what the first one does, but for two kinds of requests. Tools ask every name and add up what they hear: here they hear
-//! nothing that would count twice. And nobody reads here, whatever a name server says.
+//! Requests are handled as at the first name, with three exceptions. Tools add up the statistics of all names, so this one reports none.
+//! Consumers that subscribe to its queues get no messages and store no offsets, because the same queues exist under the first name.
+//! And its write-only permission cannot be written back to a topic.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::command::admin::{BrokerConsumeStats, BrokerStatsData, ConsumeStats, ConsumeTimeSpan};
+use protocol::command::admin::{
+    BrokerConsumeStats, BrokerStatsData, ConsumeStats, ConsumeTimeSpan, CreateTopic, CreateTopics,
+};
 use protocol::command::offset::ResetOffsetBody;
-use protocol::command::pull::{PullRequest, PullResponse};
+use protocol::command::pull::{PullRequest, PullResponse, sys_flag};
 use protocol::route::KvTable;
-use protocol::{Command, RequestCode, ResponseCode as code};
+use protocol::{Command, RequestCode, ResponseCode as code, perm};
 use remoting::{Connection, Handler, Responder};
 use tokio::time::sleep;
 
@@ -78,7 +81,14 @@ fn answer(node: &Arc<Node>, request: &Command) -> Option<Told> {
     let with = |body: Bytes| Some(Told::Now(done(request).with_body(body)));
     match request.code {
         asked::PULL_MESSAGE | asked::LITE_PULL_MESSAGE => {
-            let from = PullRequest::read(request).map_or(0, |header| header.queue_offset);
+            let header = PullRequest::read(request).ok()?;
+            // A single lookup, such as of the queue and offset in a send result. Consumers use long polling or commit offsets.
+            if request.code == asked::PULL_MESSAGE
+                && header.sys_flag & (sys_flag::SUSPEND | sys_flag::COMMIT_OFFSET) == 0
+            {
+                return None;
+            }
+            let from = header.queue_offset;
             let response =
                 PullResponse { next_begin_offset: from, max_offset: from, ..PullResponse::default() };
             let nothing = refuse(request, code::PULL_NOT_FOUND, "nothing is read from the second name");
@@ -86,6 +96,17 @@ fn answer(node: &Arc<Node>, request: &Command) -> Option<Told> {
         }
         asked::POP_MESSAGE | asked::NOTIFICATION | asked::PEEK_MESSAGE => {
             Some(Told::Later(refuse(request, code::POLLING_TIMEOUT, "nothing is read from the second name")))
+        }
+        // The queues are idle here, so their offsets would overwrite the progress made under the first name.
+        asked::UPDATE_CONSUMER_OFFSET => Some(Told::Now(done(request))),
+        // Tools send each change to both names. One without the read permission may be this name's own route entry, written back.
+        asked::UPDATE_AND_CREATE_TOPIC => {
+            let topic = CreateTopic::read(request).ok()?;
+            (!perm::is_readable(topic.perm)).then(|| Told::Now(done(request)))
+        }
+        asked::UPDATE_AND_CREATE_TOPIC_LIST => {
+            let topics = CreateTopics::read(&request.body).ok()?.topic_config_list;
+            topics.iter().all(|topic| !perm::is_readable(topic.perm)).then(|| Told::Now(done(request)))
         }
         asked::QUERY_MESSAGE => {
             Some(Told::Now(refuse(request, code::QUERY_NOT_FOUND, "the first name knows what there is")))

@@ -152,11 +152,12 @@ impl Name {
         Self { group: names::second_name(node.group.name()), addr, id: 0, state: version, is_second: true }
     }
 
-    /// The permission of a topic under this name, of what the broker grants; `None` where it is not registered at all.
-    fn permission(&self, topic: i32, broker: i32) -> Option<i32> {
+    /// The permission of a topic under this name, of what the broker grants. A read-only topic is registered under the second name
+    /// with no permission: if it were left out, name servers would keep its last, writable entry.
+    fn permission(&self, topic: i32, broker: i32) -> i32 {
         // The inherit bit is not the broker's to take away.
         let granted = topic & (broker | !perm::READ_WRITE);
-        if self.is_second { Some(granted & perm::WRITE).filter(|perm| *perm != 0) } else { Some(granted) }
+        if self.is_second { granted & perm::WRITE } else { granted }
     }
 }
 
@@ -184,10 +185,10 @@ pub async fn register(
         let permission = node.live().identity.permission as i32;
         let topics: Vec<_> = tables
             .topics()
-            .filter_map(|topic| {
+            .map(|topic| {
                 let mut config = TopicConfig::from(topic);
-                config.perm = name.permission(config.perm, permission)?;
-                Some((topic.name.clone(), config))
+                config.perm = name.permission(config.perm, permission);
+                (topic.name.clone(), config)
             })
             .collect();
         (data_version(tables.topic_version(), name.state as u64), topics)
