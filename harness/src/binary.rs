@@ -20,6 +20,16 @@ pub fn built() -> Result<PathBuf> {
     }
 }
 
+/// The binary of the last release, which `TRIREME_RELEASED` names. Tests that call this are marked `#[ignore]`.
+///
+/// # Errors
+/// If the variable is not set.
+pub fn released() -> Result<PathBuf> {
+    let path = std::env::var_os("TRIREME_RELEASED").filter(|path| !path.is_empty());
+    path.map(PathBuf::from)
+        .context("TRIREME_RELEASED is not set; run `export TRIREME_RELEASED=$(.ci/released)` first")
+}
+
 fn build() -> Result<PathBuf> {
     if let Some(binary) = std::env::var_os("TRIREME_BIN") {
         return Ok(binary.into());

@@ -6,8 +6,10 @@ use crate::delay::Later;
 use crate::story::Story;
 
 /// The feature level of this build.
-const NEWEST: u16 = 8;
-/// That of the last release before it.
+const NEWEST: u16 = 9;
+/// That of the last release.
+const RELEASED: u16 = 8;
+/// An older one, at which sends have no sequence numbers.
 const OLDER: u16 = 5;
 
 /// Whose feature level.
@@ -107,28 +109,27 @@ async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
 async fn an_upgrade_node_by_node_loses_and_doubles_nothing() {
     let mut options = ClusterOptions::new("upgrade");
     options.old = (0..3).map(|node| (node, OLDER)).collect();
-    upgrade(options, |story, node| story.cluster.set_feature_level_max(node, None)).await;
+    upgrade(options, OLDER, |story, node| story.cluster.set_feature_level_max(node, None)).await;
 }
 
-/// The same with the program that was released, where `TRIREME_RELEASED` says that there is one (`.ci/released` builds it).
+/// The same from the binary of the last release.
 #[tokio::test]
+#[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]
 async fn an_upgrade_from_the_released_program_loses_and_doubles_nothing() {
-    let Some(released) = std::env::var_os("TRIREME_RELEASED").filter(|path| !path.is_empty()) else {
-        return println!("TRIREME_RELEASED names no program: nothing is upgraded");
-    };
+    let released = harness::binary::released().unwrap();
     let ours = tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap();
     let mut options = ClusterOptions::new("released");
-    options.binary = Some(released.into());
-    upgrade(options, |story, node| story.cluster.set_binary(node, ours.clone())).await;
+    options.binary = Some(released);
+    upgrade(options, RELEASED, |story, node| story.cluster.set_binary(node, ours.clone())).await;
 }
 
 /// Begins with old nodes, and makes one after the other new while clients of all of them send.
-async fn upgrade(options: ClusterOptions, make_new: impl Fn(&Story, usize)) {
+async fn upgrade(options: ClusterOptions, old_level: u16, make_new: impl Fn(&Story, usize)) {
     let mut story = Story::begin_with(options).await;
     let nodes = (0..3).map(|node| story.cluster.broker_addr(node)).collect();
     let load = story.keyed_load_to("upgrade", nodes);
     load.wait_for_acks(100).await;
-    group_level(&story, OLDER).await;
+    group_level(&story, old_level).await;
     for node in 0..3 {
         story.cluster.stop(node).await.unwrap();
         make_new(&story, node);

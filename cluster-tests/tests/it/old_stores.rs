@@ -24,6 +24,16 @@ type Message = [Option<Vec<u8>>; 4];
 type Messages = BTreeMap<(String, u32, i64), Message>;
 
 #[tokio::test]
+async fn a_store_of_d48ed91_opens_after_a_clean_shutdown() {
+    opens(include_bytes!("../stores/d48ed91-stopped.tar.zst"), Way::AsItIs).await;
+}
+
+#[tokio::test]
+async fn a_store_of_d48ed91_opens_after_a_kill() {
+    opens(include_bytes!("../stores/d48ed91-killed.tar.zst"), Way::AsItIs).await;
+}
+
+#[tokio::test]
 async fn what_765044d_stored_is_there_after_a_stop_in_order() {
     opens(include_bytes!("../stores/765044d-stopped.tar.zst"), Way::AsItIs).await;
 }
@@ -66,6 +76,8 @@ async fn opens(archive: &[u8], way: Way) {
     let _turn = turn().await;
     let options = ClusterOptions { between: Between::Nothing, ..ClusterOptions::new("old-stores") };
     let options = options.with("mappedFileSizeCommitLog", 1 << 20).with("maxMessageSize", 131_072);
+    // However old the archive is by now, nothing in it may expire.
+    let options = options.with("fileReservedTime", 1_000_000);
     let cluster = Cluster::prepare(options).await.unwrap();
     let old = cluster.dir().join("old");
     unpack(archive, &old);
@@ -140,6 +152,34 @@ async fn holds(cluster: &Cluster, id: usize, expected: &Value) {
         let known = RawClient::new(group).stored_offset(&addr, &queue, ASK_WITHIN).await.unwrap();
         assert_eq!(known, offset.as_u64(), "{at} at n{id}");
     }
+    // Users and idempotent topics came with the same release.
+    if expected["users"].is_object() {
+        assert_access_control(&client, &addr, expected).await;
+        let topics = body(&client, &addr, Command::request(RequestCode::GET_ALL_TOPIC_CONFIG)).await;
+        assert!(topics.contains("idempotent.window.seconds"), "{topics} at n{id}");
+    }
+}
+
+/// Asserts that the node at `addr` has the users, the rules and the access mode of `expected`.
+async fn assert_access_control(client: &RawClient, addr: &str, expected: &Value) {
+    for (name, user_type) in expected["users"].as_object().unwrap() {
+        let request = Command::request(RequestCode::AUTH_GET_USER).with("username", name.as_str());
+        let user: Value = serde_json::from_str(&body(client, addr, request).await).unwrap();
+        assert_eq!(&user["userType"], user_type, "{name} at {addr}");
+    }
+    for (name, resource) in expected["rules"].as_object().unwrap() {
+        let request = Command::request(RequestCode::AUTH_GET_ACL).with("subject", format!("User:{name}"));
+        let acl = body(client, addr, request).await;
+        assert!(acl.contains(&resource.to_string()), "{acl} at {addr}");
+    }
+    let config = body(client, addr, Command::request(RequestCode::GET_BROKER_CONFIG)).await;
+    let mode = format!("accessMode={}", expected["accessMode"].as_str().unwrap());
+    assert!(config.lines().any(|line| line == mode), "{config} at {addr}");
+}
+
+async fn body(client: &RawClient, addr: &str, request: Command) -> String {
+    let response = client.ask(addr, request, ASK_WITHIN).await.unwrap();
+    String::from_utf8(response.body.to_vec()).unwrap()
 }
 
 /// Those of a list in `expected.json`. `waits_in`: the topic that they lie in until their time comes.
