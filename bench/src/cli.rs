@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
 use clap::{Args, Parser, Subcommand};
-use harness::raw_client::RawClient;
 use protocol::signature::Credentials;
 
 /// The producer and consumer group of every run.
@@ -100,12 +99,15 @@ pub(crate) struct Options {
     /// Queues of the topic, if it is made
     #[arg(short = 'q', long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     pub queues: u32,
-    /// Who signs the requests, if the cluster asks for users
+    /// Who signs the requests, if the cluster asks for users [default: the user of tools.yml]
     #[arg(long, value_name = "NAME", env = "TRIREME_USER", requires = "password")]
     pub user: Option<String>,
     /// That user's password. The variable keeps it out of the list of processes
     #[arg(long, value_name = "TEXT", env = "TRIREME_PASSWORD", hide_env_values = true)]
     pub password: Option<String>,
+    /// The user of the operator's `tools.yml`.
+    #[arg(skip)]
+    pub default_user: Option<Credentials>,
     #[command(flatten)]
     pub load: Load,
     /// Messages a request
@@ -134,15 +136,8 @@ pub(crate) struct Options {
 impl Options {
     /// Who signs the requests.
     pub fn credentials(&self) -> Option<Credentials> {
-        self.user
-            .as_ref()
-            .zip(self.password.as_ref())
-            .map(|(user, password)| Credentials::new(user, password))
-    }
-
-    /// A client for single questions.
-    pub fn client(&self) -> RawClient {
-        RawClient::new(GROUP).signed_by(self.credentials())
+        let given = self.user.as_ref().zip(self.password.as_ref());
+        given.map(|(user, password)| Credentials::new(user, password)).or_else(|| self.default_user.clone())
     }
 }
 

@@ -18,9 +18,10 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use admin::Tools;
 use anyhow::ensure;
 use clap::Parser as _;
-use platform::{Platform, Sink};
+use platform::{OsDisk, Sink};
 use protocol::FRAME_BYTES_MAX;
 use tokio::task::JoinSet;
 
@@ -82,8 +83,10 @@ async fn measure(options: &Options) -> anyhow::Result<Report> {
         request_bytes <= FRAME_BYTES_MAX as u64,
         "{batch} messages of {size} bytes make a request of {request_bytes} bytes, the limit is {FRAME_BYTES_MAX}"
     );
-    let target = Target::find(options).await?;
-    let platform = Platform::os();
+    let tools = Tools::find(&OsDisk)?;
+    let platform = tools.platform()?;
+    let options = &Options { default_user: tools.user, ..options.clone() };
+    let target = Target::find(options, &platform).await?;
     // Before the clock starts: thousands of queues take their time.
     let queues = read::queues(options, &target).await?;
     let mut phases = Phases::from_now(&platform, &options.load);

@@ -60,7 +60,7 @@ pub(crate) struct Reader {
 /// # Errors
 /// If a broker does not say where a queue ends.
 pub(crate) async fn queues(options: &Options, target: &Target) -> anyhow::Result<Vec<Place>> {
-    let (client, mut queues) = (options.client(), Vec::new());
+    let (client, mut queues) = (&target.client, Vec::new());
     for place in target.places.iter().filter(|place| place.is_readable && options.readers > 0) {
         for queue in 0..place.queues {
             let (broker, addr) = (place.broker.clone(), place.addr.clone());
@@ -146,6 +146,7 @@ impl Reader {
         }
         while !self.is_over() && self.queues.iter().any(open) {
             writer.write_all(&out).await?;
+            writer.flush().await?; // TLS may hold the last bytes back
             out.clear();
             let left = self.phases.ends.saturating_sub(self.now());
             input.reserve(256 * 1024);

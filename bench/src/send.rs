@@ -118,9 +118,11 @@ impl Sender {
         while !self.is_over() {
             let next_due = self.write(&mut out, place);
             if !out.is_empty() {
-                timeout(ANSWER_WITHIN, writer.write_all(&out))
-                    .await
-                    .context("the broker reads nothing")??;
+                let write = async {
+                    writer.write_all(&out).await?;
+                    writer.flush().await // TLS may hold the last bytes back
+                };
+                timeout(ANSWER_WITHIN, write).await.context("the broker reads nothing")??;
                 out.clear();
             }
             if self.options.oneway {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use harness::raw_client::RawClient;
+use platform::Platform;
 use protocol::{Command, RequestCode, json};
 use serde_json::Value;
 
@@ -32,19 +33,20 @@ pub(crate) struct Target {
     namesrvs: Vec<String>,
     topic: String,
     only: Vec<String>,
-    client: RawClient,
+    /// For single requests.
+    pub client: RawClient,
 }
 
 impl Target {
     /// Asks the name servers, and makes the topic if it is not there.
-    pub async fn find(options: &Options) -> anyhow::Result<Self> {
+    pub async fn find(options: &Options, platform: &Platform) -> anyhow::Result<Self> {
         let namesrvs = options.namesrv.split([';', ',']).map(|addr| addr.trim().to_owned()).collect();
         let mut target = Self {
             places: Vec::new(),
             namesrvs,
             topic: options.topic.clone(),
             only: options.addr.clone(),
-            client: options.client(),
+            client: RawClient::over(platform.clone(), GROUP).signed_by(options.credentials()),
         };
         if let Ok(places) = target.ask().await {
             target.places = places;

@@ -38,10 +38,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("client", &["platform", "protocol", "remoting", "tls"]),
     ("client/alias", &["protocol"]),
     ("admin", &["client", "platform", "protocol", "web"]),
-    ("bench", &["harness", "platform", "protocol"]),
+    ("bench", &["admin", "harness", "platform", "protocol"]),
     ("harness", &["platform", "protocol", "remoting", "web"]),
     ("cluster-tests", &["client", "harness", "platform", "protocol", "tls", "web"]),
-    ("jepsen", &["harness", "platform", "protocol"]),
+    ("jepsen", &["admin", "harness", "platform", "protocol"]),
     (
         "trireme",
         &[

@@ -478,7 +478,11 @@ impl Cluster {
     /// What the nodes say now.
     pub async fn view(&self) -> View {
         let nodes = self.nodes.iter().enumerate();
-        let mut view = View::take(nodes.map(|(id, member)| (id, member.look(), self.http_addr(id)))).await;
+        let mut view = View::take(
+            &platform::TokioNet,
+            nodes.map(|(id, member)| (id, member.look(), self.http_addr(id))),
+        )
+        .await;
         for NodeView { id, run, status } in &mut view.nodes {
             if let (Run::Ended, Some(ending)) = (*run, &self.nodes[*id].state().ending) {
                 *status = Err(Silence::Ended { ending: ending.clone() });

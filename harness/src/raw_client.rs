@@ -102,6 +102,7 @@ impl std::fmt::Display for Queue {
 #[derive(Clone)]
 pub struct RawClient {
     client: Client,
+    platform: Platform,
     clock: Arc<OsClock>,
     group: Arc<str>,
     user: Option<Credentials>,
@@ -110,13 +111,18 @@ pub struct RawClient {
 impl RawClient {
     /// A client of the producer and consumer group `group`.
     pub fn new(group: &str) -> Self {
-        Self::with_handler(group, None)
+        Self::over(Platform::os(), group)
     }
 
-    fn with_handler(group: &str, handler: Option<Arc<dyn Handler>>) -> Self {
+    /// The same over the network of `platform`, which may speak TLS.
+    pub fn over(platform: Platform, group: &str) -> Self {
+        Self::with_handler(platform, group, None)
+    }
+
+    fn with_handler(platform: Platform, group: &str, handler: Option<Arc<dyn Handler>>) -> Self {
         let config = ClientConfig { connect_timeout: CONNECT_WITHIN, ..ClientConfig::default() };
-        let client = Client::new(Platform::os(), config, handler);
-        Self { client, clock: Arc::new(OsClock::new()), group: group.into(), user: None }
+        let client = Client::new(platform.clone(), config, handler);
+        Self { client, platform, clock: Arc::new(OsClock::new()), group: group.into(), user: None }
     }
 
     /// The same with its requests signed.
@@ -125,7 +131,7 @@ impl RawClient {
         Self { user, ..self }
     }
 
-    /// A client of `group` with its own connections and the same credentials.
+    /// A client of `group` with its own connections, and the same network and credentials.
     #[must_use]
     pub fn for_group(&self, group: &str) -> Self {
         self.sibling(group, None)
@@ -133,7 +139,17 @@ impl RawClient {
 
     /// Every derived client is created here, so that none loses the credentials.
     fn sibling(&self, group: &str, handler: Option<Arc<dyn Handler>>) -> Self {
-        Self::with_handler(group, handler).signed_by(self.user.clone())
+        Self::with_handler(self.platform.clone(), group, handler).signed_by(self.user.clone())
+    }
+
+    /// The user that signs its requests.
+    pub fn user(&self) -> Option<&Credentials> {
+        self.user.as_ref()
+    }
+
+    /// The platform that it connects through.
+    pub fn platform(&self) -> &Platform {
+        &self.platform
     }
 
     /// Its producer and consumer group.

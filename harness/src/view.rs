@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use platform::TokioNet;
+use platform::Net;
 use web::views::{Status, ViewError};
 
 /// How long a node may take to answer before it counts as silent.
@@ -67,10 +67,10 @@ pub struct View {
 
 impl View {
     /// Asks those that run, all at once.
-    pub async fn take(nodes: impl IntoIterator<Item = (usize, Run, String)>) -> Self {
+    pub async fn take(net: &dyn Net, nodes: impl IntoIterator<Item = (usize, Run, String)>) -> Self {
         let asked = nodes
             .into_iter()
-            .map(|(id, run, addr)| async move { NodeView { id, run, status: ask(run, &addr).await } });
+            .map(|(id, run, addr)| async move { NodeView { id, run, status: ask(net, run, &addr).await } });
         Self { nodes: join_all(asked).await }
     }
 
@@ -125,13 +125,13 @@ pub fn node_name(id: usize) -> String {
     format!("n{id}")
 }
 
-async fn ask(run: Run, addr: &str) -> Result<Status, Silence> {
+async fn ask(net: &dyn Net, run: Run, addr: &str) -> Result<Status, Silence> {
     match run {
         Run::Up => {}
         Run::Paused => return Err(Silence::Paused),
         Run::Down | Run::Ended => return Err(Silence::NotRunning),
     }
-    Status::ask(&TokioNet, addr, ANSWER_WITHIN).await.map_err(|error| Silence::NoAnswer(Arc::new(error)))
+    Status::ask(net, addr, ANSWER_WITHIN).await.map_err(|error| Silence::NoAnswer(Arc::new(error)))
 }
 
 impl fmt::Display for View {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use harness::files::{self, Appender};
+use platform::Net;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::Mutex;
@@ -55,6 +56,7 @@ pub struct Diary {
 }
 
 struct Asking {
+    net: Arc<dyn Net>,
     nodes: Arc<Nodes>,
     recorder: Recorder,
     file: Appender,
@@ -70,10 +72,11 @@ impl Diary {
     ///
     /// # Errors
     /// If the file cannot be made.
-    pub fn start(dir: &Path, nodes: Arc<Nodes>, recorder: Recorder) -> Result<Self> {
+    pub fn start(dir: &Path, net: Arc<dyn Net>, nodes: Arc<Nodes>, recorder: Recorder) -> Result<Self> {
         let file = Appender::create(&dir.join(FILE)).context("what the nodes tell")?;
         let next = vec![(0, Duration::ZERO); nodes.size()];
         let asking = Arc::new(Mutex::new(Asking {
+            net,
             nodes,
             recorder,
             file,
@@ -115,7 +118,7 @@ impl Asking {
         for node in 0..self.nodes.size() {
             let Some(http) = self.nodes.place(node).http else { continue };
             let (next, last) = self.next[node];
-            let Ok(events) = harness::events(&http, next, WITHIN).await else {
+            let Ok(events) = harness::events(&*self.net, &http, next, WITHIN).await else {
                 // It tells the rest when it is back. On an empty disk it counts from the beginning again.
                 self.next[node].0 = 0;
                 continue;

@@ -10,6 +10,7 @@ use super::leader::http_addr;
 use super::status;
 use crate::context::Context;
 use crate::report::{Report, Table};
+use crate::terminal::print_error;
 use crate::verb::Verb;
 
 /// Its flags.
@@ -45,7 +46,7 @@ impl Verb for ClusterList {
         let missing = format!("not there: {}", missing.join("; "));
         if context.is_classic() {
             // RocketMQ's tool has no failure for it, and scripts go on.
-            eprintln!("mqadmin: {missing}");
+            print_error(&format!("mqadmin: {missing}"));
             return Ok(Report::Silence);
         }
         bail!(missing)

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use platform::TokioNet;
+use platform::{Net, TokioNet};
+use protocol::signature::HttpProof;
 use serde_json::Value;
 use web::client;
 use web::views::{Ask, Leader, Status, ViewError};
 
 use super::Cluster;
+use crate::raw_client::RawClient;
 use crate::view::node_name;
 
 /// How long a node that has nothing to wait for may take.
@@ -16,13 +18,21 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// How long handing over the lead may take.
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(10);
 
-/// Has the node with these HTTP views hand the lead over to the node called `to`.
+/// Has the node with these HTTP views hand the lead over to the node called `to`. The call uses the network and the user of
+/// `caller`.
 ///
 /// # Errors
 /// What it answers if it refuses.
-pub async fn hand_over(http: &str, to: &str) -> Result<()> {
+pub async fn hand_over(caller: &RawClient, http: &str, to: &str) -> Result<()> {
     let path = format!("/leader/transfer?to={to}");
-    let answer = client::post(&TokioNet, http, &path, HAND_OVER_WITHIN).await?;
+    let platform = caller.platform();
+    let answer = match caller.user() {
+        None => client::post(&*platform.net, http, &path, HAND_OVER_WITHIN).await?,
+        Some(user) => {
+            let proof = HttpProof::new(user, "POST", &path, platform.clock.wall_ms()).to_string();
+            client::post_as(&*platform.net, http, &path, &proof, HAND_OVER_WITHIN).await?
+        }
+    };
     ensure!(answer.is_ok(), "transfer to {to}: {} {}", answer.status, answer.json());
     Ok(())
 }
@@ -31,8 +41,8 @@ pub async fn hand_over(http: &str, to: &str) -> Result<()> {
 ///
 /// # Errors
 /// No answer, or another one than events.
-pub async fn events(http: &str, since: u64, within: Duration) -> Result<Vec<Value>> {
-    let answer = client::get(&TokioNet, http, &format!("/events?since={since}"), within).await?;
+pub async fn events(net: &dyn Net, http: &str, since: u64, within: Duration) -> Result<Vec<Value>> {
+    let answer = client::get(net, http, &format!("/events?since={since}"), within).await?;
     ensure!(answer.is_ok(), "events at {http}: {} {}", answer.status, answer.json());
     match answer.json()["events"].take() {
         Value::Array(events) => Ok(events),
@@ -62,7 +72,7 @@ impl Cluster {
     /// # Errors
     /// What the leader answers if it refuses.
     pub async fn transfer_leader(&self, from: usize, to: usize) -> Result<()> {
-        hand_over(&self.http_addr(from), &node_name(to)).await
+        hand_over(&RawClient::new("harness"), &self.http_addr(from), &node_name(to)).await
     }
 
     /// Tells a node that it is about to be stopped, or that it is not.

@@ -5,11 +5,12 @@
 use std::sync::{Arc, Mutex as StdMutex, PoisonError};
 use std::time::Duration;
 
+use admin::Tools;
 use anyhow::{Context, Result, bail, ensure};
 use harness::raw_client::RawClient;
 use harness::views::{Role, Status};
 use harness::{NodeView, Run, Silence, View, node_name};
-use platform::{Net, TokioNet};
+use platform::{Net, OsDisk, TokioNet};
 use tokio::io::AsyncReadExt;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
@@ -48,7 +49,7 @@ struct Member {
 }
 
 impl Attached {
-    /// Finds the group.
+    /// Finds the group, with the user and the TLS settings of the operator's `tools.yml`.
     ///
     /// # Errors
     /// If it cannot be found, or not all of it.
@@ -59,7 +60,8 @@ impl Attached {
             .map(|addr| addr.trim().to_owned())
             .filter(|addr| !addr.is_empty())
             .collect();
-        let client = RawClient::new("trireme-chaos");
+        let tools = Tools::find(&OsDisk)?;
+        let client = RawClient::over(tools.platform()?, "trireme-chaos").signed_by(tools.user);
         let Found { group, nodes, is_ours } = ask::find(&client, &namesrv, commands.group.as_deref()).await?;
         let member = |_| Member { run: StdMutex::new(Run::Up), turn: Arc::default() };
         let members = (0..nodes.size()).map(member).collect();
@@ -152,7 +154,7 @@ impl Attached {
 
     async fn end_one(&self, node: usize, template: &str) -> Result<()> {
         let (name, addr) = (self.nodes.name(node), self.nodes.addr(node));
-        let connected = timeout(SEEN_WITHIN, TokioNet.connect(&addr)).await;
+        let connected = timeout(SEEN_WITHIN, self.client.platform().net.connect(&addr)).await;
         let mut line = connected.map_err(anyhow::Error::from).and_then(|line| Ok(line?));
         let line = line.as_mut().map_err(|error| anyhow::anyhow!("{name} was not there before: {error}"))?;
         let mut byte = [0];
@@ -267,7 +269,7 @@ impl Attached {
             let http = self.nodes.place(node).http;
             (node, self.run(node), http.map_or_else(String::new, |http| http.to_string()))
         });
-        let mut view = View::take(nodes).await;
+        let mut view = View::take(&*self.client.platform().net, nodes).await;
         // A view knows its nodes by number.
         for node in &mut view.nodes {
             if let Ok(status) = &mut node.status {

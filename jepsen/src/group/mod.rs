@@ -154,7 +154,7 @@ impl Group {
             Self::Attached(group) => {
                 let nodes = group.nodes();
                 let http = nodes.place(from).http.context("such brokers hand over no lead")?;
-                harness::hand_over(&http, &nodes.name(to)).await
+                harness::hand_over(group.client(), &http, &nodes.name(to)).await
             }
         }
     }

@@ -112,7 +112,8 @@ pub async fn run(options: RunOptions) -> Result<Results> {
         spec,
     };
     record_start(&recorder, &scenario, seed, &clients)?;
-    let diary = Diary::start(&dir, ground.nodes.clone(), recorder.clone())?;
+    let diary =
+        Diary::start(&dir, ground.client.platform().net.clone(), ground.nodes.clone(), recorder.clone())?;
     let run = Run { scenario, again, ground, clients, recorder, rng, dir, live, stop };
     let (replicas, mut failure) = match run.drive().await {
         Ok(replicas) if run.is_stopped() => {

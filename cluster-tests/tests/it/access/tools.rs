@@ -149,3 +149,47 @@ async fn control_characters_of_clients_do_not_reach_a_terminal() {
     assert!(shown.contains(r"\u001b[2J") && !shown.contains('\u{1b}'), "{shown:?}");
     story.cluster.finish().await.unwrap();
 }
+
+const ATTACHED: &str = r#"
+name = "signed"
+about = "a light load and a transfer of leadership"
+seed = 0
+workload = [{ use = "log", topics = 1, queues = 1, groups = 1, rate = 20, concurrency = 2, timeout = "10s" }]
+phase = [
+  { name = "chaos", secs = 3, fault = [{ do = "transfer-storm", every = "1s", for = "500ms" }] },
+  { name = "heal", recover_within = "60s" },
+  { name = "drain", secs = 60 },
+]
+require = { acked = 1, faults = { transfer-storm = 1 } }
+"#;
+
+#[tokio::test]
+async fn bench_and_chaos_attach_take_their_user_and_tls_from_tools_yml() {
+    let _turn = crate::story::turn().await;
+    let options = ClusterOptions::new("access-tools-yml")
+        .with("accessMode", "enforce")
+        .with("httpAccess", "users")
+        .with("initAuthenticationUser", r#"{"username":"root","password":"secret"}"#)
+        .with("tls.server.mode", "enforcing")
+        .with("tls.enable", true);
+    // The harness speaks plain text, so it cannot wait for this group.
+    let cluster = Cluster::prepare(options).await.unwrap();
+    cluster.start_namesrv().await.unwrap();
+    for node in 0..cluster.size() {
+        cluster.start_node(node).await.unwrap();
+    }
+    write_tools_yml(&cluster, &format!("{ROOT}tls: true\n")).await;
+    eventually("all nodes to serve", WAIT, async || {
+        let line = "$TRIREME admin health && $TRIREME admin listUser -c RaftCluster && echo serving; true";
+        shell(&cluster, line).await.ends_with("serving\n").then_some(())
+    })
+    .await;
+
+    let report =
+        shell(&cluster, "$TRIREME bench -d 2 --warmup 0 -c 1 -q 1 --rate 20 --readers 1 --json").await;
+    let report: serde_json::Value = serde_json::from_str(&report).unwrap();
+    assert!(["sends", "reads"].iter().all(|part| report[part]["messages"].as_u64() > Some(0)), "{report}");
+    files::write(&cluster.dir().join("signed.toml"), ATTACHED).unwrap();
+    shell(&cluster, "$TRIREME chaos attach signed.toml --namesrv $NAMESRV_ADDR --clean").await;
+    cluster.finish().await.unwrap();
+}
