@@ -99,7 +99,7 @@ async fn trim(node: &Node) {
     match result {
         Ok(()) => *trimmed = start,
         Err(error) => {
-            warn!(%error, log_start = start.0, "failed to trim the consume queues and the key index; retrying")
+            warn!(%error, log_start = start.0, "failed to trim the consume queues and the key index; retrying");
         }
     }
 }
@@ -145,7 +145,7 @@ async fn keep_start_servable(node: &Node) {
             match commit(node, term, first).await {
                 Ok(()) => info!(log_start = first.0, "advanced the log start to the leader's first entry"),
                 Err(error) => {
-                    warn!(%error, "failed to advance the log start to the leader's first entry; retrying")
+                    warn!(%error, "failed to advance the log start to the leader's first entry; retrying");
                 }
             }
         }

@@ -188,7 +188,9 @@ async fn wait(what: &str, holds: impl Fn() -> bool) {
 async fn a_pull_of_a_deleted_message_is_answered_at_once_when_all_disks_fill() {
     let cluster = Cluster::start().await;
     let [leader, ..] = cluster.roles().await;
-    NODES.into_iter().for_each(|id| cluster.fill(id, 88));
+    for id in NODES {
+        cluster.fill(id, 88);
+    }
     wait("the leader deletes a message", || ends(cluster.node(leader)).0 > 0).await;
     assert_eq!(cluster.pull_first(leader).await.code, ResponseCode::PULL_OFFSET_MOVED);
     let min = cluster.wait_for_common_start().await;
