@@ -357,3 +357,28 @@ async fn what_was_recalled_or_went_with_its_topic_is_sent_anew() {
     assert_eq!(peer.max_offset("T", 0).await, end + 1);
     node.stop().await;
 }
+
+/// A copy further on in the log would count as a message of the new topic, and its key would swallow the second send.
+#[tokio::test]
+async fn a_waiting_message_of_a_deleted_topic_is_not_moved_into_its_successor() {
+    let node = started("maxMessageSize=16384\nmappedFileSizeCommitLog=131072\nfileReservedTime=0").await;
+    let peer = node.connect().await;
+    let create = || create_topic("T", 1, 6).with("attributes", "+idempotent.window.seconds=600");
+    let after = |delay_ms: u64| {
+        send_now("T", 0, &format!("UNIQ_KEY\u{1}K\u{2}TIMER_DELAY_MS\u{1}{delay_ms}\u{2}"), "x")
+    };
+    peer.ok(create()).await;
+    peer.ok(after(3_600_000)).await;
+    peer.ok(Command::request(code::DELETE_TOPIC_IN_BROKER).with("topic", "T")).await;
+    peer.ok(create()).await;
+    let filler = "x".repeat(10_000);
+    for _ in 0..60 {
+        peer.send("Old", 0, "", &filler).await;
+    }
+    within("the first record's segment to go", async { while peer.oldest_kept(TIMER_TOPIC).await < 1 {} })
+        .await;
+    assert_eq!(peer.max_offset(TIMER_TOPIC, 0).await, 1, "the record was copied");
+    peer.ok(after(100)).await;
+    peer.wait_for_end("T", 0, 1).await;
+    node.stop().await;
+}
