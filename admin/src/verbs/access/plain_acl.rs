@@ -158,7 +158,7 @@ impl AccountReader<'_> {
             let is_list = LISTS.iter().any(|(known, _)| known.eq_ignore_ascii_case(key));
             match value {
                 _ if !is_scalar && !is_list => {
-                    self.note_unreadable(key, value, "this setting is not supported")
+                    self.note_unreadable(key, value, "this setting is not supported");
                 }
                 Yaml::List(_) | Yaml::Map(_) if is_scalar => {
                     self.note_unreadable(key, value, "it is not a single value");
