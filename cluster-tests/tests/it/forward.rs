@@ -8,7 +8,7 @@ use harness::{Between, ClusterOptions, WAIT, eventually};
 use protocol::ResponseCode;
 use protocol::message::batch::{self, BatchItem};
 use tokio::task::JoinSet;
-use tokio::time::interval;
+use tokio::time::{interval, timeout};
 
 use crate::story::{ASK_WITHIN, Story};
 
@@ -105,6 +105,11 @@ async fn a_full_window_of_frames_to_a_hung_leader_does_not_delay_the_next_term()
     // Both followers, because one of them becomes the leader and stops forwarding.
     let lines =
         [Line::open(&story.client, &addr).await.unwrap(), Line::open(&story.client, &other).await.unwrap()];
+    // Opens the forwarding connections: a handshake with a hung node would fail early.
+    for line in &lines {
+        let key = format!("first{}", line.id());
+        assert!(line.begin(queue, b"x".to_vec(), &key, ASK_WITHIN).await.await.1.is_some());
+    }
     story.cluster.pause(old).await.unwrap();
     let (mut sends, mut ticks) = (JoinSet::new(), interval(Duration::from_millis(10)));
     for n in 0..30 {
@@ -113,8 +118,10 @@ async fn a_full_window_of_frames_to_a_hung_leader_does_not_delay_the_next_term()
             sends.spawn(line.begin(queue, b"x".to_vec(), &format!("K{}-{n}", line.id()), ASK_WITHIN).await);
         }
     }
-    // Each has 2.5 s, which is also how long the frames to the hung leader stay open.
-    for (outcome, sent) in sends.join_all().await {
+    story.another_leader(old).await;
+    // The frames to the hung leader stay open for 2.5 s, well beyond the election.
+    let outcomes = timeout(Duration::from_secs(1), sends.join_all()).await;
+    for (outcome, sent) in outcomes.expect("sends still wait a second after the election") {
         assert!(sent.is_some(), "{outcome:?}");
     }
     story.cluster.resume(old).await.unwrap();

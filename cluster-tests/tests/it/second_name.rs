@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use harness::{ClusterOptions, WAIT, eventually};
+use platform::TokioNet;
 use protocol::command::admin::{BrokerStatsData, ConsumeStats};
 use protocol::command::pull::sys_flag::{SUBSCRIPTION, SUSPEND};
 use protocol::{Command, RequestCode, ResponseCode, perm};
@@ -122,7 +123,9 @@ async fn a_second_name_that_no_follower_takes_leaves_the_route() {
     let story = Story::begin_with(ClusterOptions::new("second-off").with("secondName", true)).await;
     moved(&story, "").await;
     for node in 0..3 {
-        story.cluster.drain(node, true).await.unwrap();
+        let addr = story.cluster.http_addr(node);
+        let answer = web::client::post(&TokioNet, &addr, "/drain?force=true", ASK_WITHIN).await.unwrap();
+        assert!(answer.is_ok(), "{}", answer.json());
     }
     eventually("one name", WAIT, async || second(&story).await.is_none().then_some(())).await;
     for node in 0..3 {
