@@ -50,6 +50,10 @@ pub async fn take_back(
     if group.retry_queue_nums <= 0 {
         return Ok(()); // the group wants no retries: as on RocketMQ
     }
+    // A retry is a new message. It must not use up the space that is reserved for freeing the disk.
+    if node.group.is_disk_full() {
+        return Err(propose::disk_full().into());
+    }
     let offset = header.offset;
     let record = {
         // It may have been stored long ago.

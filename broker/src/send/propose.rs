@@ -297,7 +297,7 @@ pub fn too_much() -> Refusal {
     Refusal::new(code::SYSTEM_BUSY, remark)
 }
 
-fn disk_full() -> Refusal {
+pub(super) fn disk_full() -> Refusal {
     let remark = "the disk is full: service not available now, maybe disk full, store path has no room left";
     Refusal::new(code::SERVICE_NOT_AVAILABLE, remark)
 }
