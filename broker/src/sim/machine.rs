@@ -60,6 +60,8 @@ pub struct Machine {
     /// There is next to no room on it.
     pub is_full: bool,
     pub starts: u64,
+    /// Further lines of its property file.
+    pub properties: &'static str,
     seed: u64,
 }
 
@@ -76,7 +78,7 @@ pub fn addr(id: u64) -> String {
 impl Machine {
     pub fn new(id: u64, seed: u64) -> Self {
         let disk = SimDisk::new();
-        Self { id, disk, running: None, has_fault: false, is_full: false, starts: 0, seed }
+        Self { id, disk, running: None, has_fault: false, is_full: false, starts: 0, properties: "", seed }
     }
 
     /// The disk is no longer full.
@@ -97,13 +99,16 @@ impl Machine {
              tls.server.mode=disabled\n\
              storePathRootDir=/store\nenableDLegerCommitLog=true\ndLegerSelfId=n{self_id}\ndLegerPeers={peers}\n\
              cleanFileForciblyEnable=false\n\
-             transactionTimeOut=700\ntransactionCheckInterval=500\ntransactionCheckMax=100000\n",
+             transactionTimeOut=700\ntransactionCheckInterval=500\ntransactionCheckMax=100000\n{more}",
+            more = self.properties,
             ip = ip(self.id),
             self_id = self.id - 1,
             peers = peers.join(";"),
         );
         let properties = Properties::parse(text.as_bytes(), "simulation").unwrap();
         let mut config = BrokerConfig::read(properties, &Facts::loopback("/")).unwrap();
+        // With a secret it would be the wildcard address, which the simulated network does not have.
+        config.quorum.listen.set_ip(ip(self.id));
         config.storage.segment_bytes = SEGMENT_BYTES;
         config.storage.units_per_file = 100;
         config

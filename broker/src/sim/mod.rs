@@ -5,17 +5,21 @@
 
 mod clients;
 mod decay;
+mod full_disks;
 mod ledger;
+mod liveness;
 mod machine;
 mod paused;
 mod pops;
 mod retention;
 mod skipped;
 mod transactions;
+mod wiped;
 mod world;
 
 use std::ops::Range;
 
+use full_disks::Fill;
 use world::{Outcome, Story, run};
 
 /// Runs with every test.
@@ -188,6 +192,29 @@ fn what_decays_on_the_disk_of_one_broker_is_seen_and_mended() {
     assert!(failed.is_empty(), "seeds that broke a promise: {failed:?}");
 }
 
+/// Delay levels, retries, timers, a half message and popped messages all pin the oldest segment.
+#[test]
+fn a_group_with_full_disks_frees_itself_whatever_pins_its_oldest_segment() {
+    const FILLS: [Fill; 5] =
+        [Fill::Followers, Fill::Ratio, Fill::DelayedBacklog, Fill::SmallDisks, Fill::LastByte];
+    begin();
+    let count = if seeds() == SEEDS { FILLS.len() } else { usize::MAX };
+    for seed in seeds().take(count) {
+        let fill = Some(FILLS[seed as usize % FILLS.len()]);
+        let outcome = run(seed, Story { fill, ..Story::default() });
+        assert!(outcome.violations.is_empty(), "seed {seed}, {fill:?}: {:#?}", outcome.violations);
+    }
+}
+
+#[test]
+fn a_wiped_broker_serves_no_unsigned_request_and_catches_up() {
+    begin();
+    for seed in seeds().take(3) {
+        let outcome = run(seed, Story { wipes: true, ..Story::default() });
+        assert!(outcome.violations.is_empty(), "seed {seed}: {:#?}", outcome.violations);
+    }
+}
+
 #[test]
 fn what_seeds_have_found_stays_mended() {
     begin();
@@ -237,6 +264,12 @@ fn find_planted(mutant: &'static str, story: Story, finding: &str) {
 #[test]
 fn nodes_that_judge_offsets_without_leading_are_found() {
     find_planted("stale-leader-read", Story::default(), "is said to be wrong");
+}
+
+#[test]
+fn the_liveness_check_finds_a_deadlock_on_full_disks() {
+    let story = Story { fill: Some(Fill::Ratio), ..Story::default() };
+    find_planted("no-disk-reserve", story, "sends do not resume");
 }
 
 #[test]

@@ -22,6 +22,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::clients::{self, Client, QUEUES, TOPIC};
+use super::full_disks::Fill;
 use super::ledger::{Ledger, Place, Stored};
 use super::machine::{End, Machine, WALL_MS, addr, ip};
 use super::transactions::{Answers, Decisions, Transactor};
@@ -72,6 +73,10 @@ pub struct Story {
     pub pauses: bool,
     /// Nothing goes wrong but this: a broker learns of what its clients sent from the tables of the next leader.
     pub skips: bool,
+    /// Nothing goes wrong but this: the disks fill up while waiting messages pin the oldest segment.
+    pub fill: Option<Fill>,
+    /// Nothing goes wrong but this: a broker loses its disk while access control is enforced.
+    pub wipes: bool,
     /// A fault in the brokers themselves, see `platform::mutants`.
     pub mutant: Option<&'static str>,
 }
@@ -152,6 +157,9 @@ impl World {
 
     async fn live(&mut self, story: Story) {
         for id in 1..=COUNT {
+            if story.wipes {
+                self.machine(id).properties = super::wiped::PROPERTIES;
+            }
             if story.lying_disks {
                 self.machines[&id].disk.lie_about_syncs_in(Path::new(SEGMENTS));
             }
@@ -160,6 +168,17 @@ impl World {
             }
             self.start(id).await;
         }
+        match story.fill {
+            Some(fill) => self.fill_disks(fill).await,
+            None if story.wipes => self.wipe_under_enforce().await,
+            None => self.serve_clients(story).await,
+        }
+        for id in 1..=COUNT {
+            self.end(id, End::Kill).await;
+        }
+    }
+
+    async fn serve_clients(&mut self, story: Story) {
         let (stop, stopped) = watch::channel(false);
         let clients = if story.transactions { Vec::new() } else { self.start_clients(&stopped, story) };
         let transactors = if story.transactions { self.start_transactors(&stopped) } else { Vec::new() };
@@ -183,9 +202,6 @@ impl World {
         // Until now they answered what brokers asked.
         for transactor in transactors {
             transactor.abort();
-        }
-        for id in 1..=COUNT {
-            self.end(id, End::Kill).await;
         }
     }
 
@@ -480,7 +496,7 @@ impl World {
         }
     }
 
-    fn nodes(&self) -> Vec<&Arc<Node>> {
+    pub fn nodes(&self) -> Vec<&Arc<Node>> {
         self.machines.values().filter_map(|machine| Some(&machine.running.as_ref()?.node)).collect()
     }
 
@@ -488,7 +504,7 @@ impl World {
         self.nodes().into_iter().find(|node| node.group.is_ready())
     }
 
-    /// The group elects a leader, which serves; all that was delayed comes; all nodes come to hold the same.
+    /// The group elects a leader, which serves and passes the liveness check; all that was delayed comes; all nodes come to hold the same.
     async fn settle(&mut self) {
         let deadline = Instant::now() + RECOVERY_TIME_MAX;
         let platform = self.client_platform(CLIENTS);
@@ -501,6 +517,7 @@ impl World {
             let (remoting, brokers) = (Arc::clone(&remoting), brokers.clone());
             tokio::spawn(async move { clients::make_topic(&remoting, &brokers, &never, "").await })
         };
+        let liveness = self.check_liveness(std::convert::identity);
         loop {
             // A cut of the power may still be to come.
             self.look().await;
@@ -519,6 +536,7 @@ impl World {
                 self.do_as_told().await;
             }
             if made.is_finished()
+                && liveness.is_finished()
                 && let Some(leader) = self.leader().map(Arc::clone)
             {
                 let stored = self.stored(&leader);

@@ -16,6 +16,7 @@ mod election;
 mod follower_pulls;
 mod forged_peers;
 mod forward;
+mod full_disk;
 mod hang;
 mod kill;
 mod manual;

@@ -1,0 +1,297 @@
+//! Scenario: the disks fill up while every kind of waiting message pins the oldest segment, and nobody frees any space.
+
+use std::collections::BTreeMap;
+use std::convert::identity;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::command::pop::{AckRequest, PopRequest, PopResponse};
+use protocol::command::send::EndTransaction;
+use protocol::message::{id, parse};
+use protocol::pop::{Handle, Origin};
+use protocol::{Command, RequestCode, ResponseCode, names};
+use remoting::Client;
+use store::{CommitlogOffset, QueueOffset};
+use tokio::time::{Instant, sleep};
+
+use super::clients::{self, QUEUES, TOPIC, message};
+use super::ledger::CLOCKS_MS;
+use super::machine::{End, SEGMENT_BYTES, WALL_MS, addr};
+use super::world::{COUNT, LOOK, RECOVERY_TIME_MAX, World};
+use crate::node::Node;
+use crate::state::{Change, GroupConfig, OffsetRow, RELOCATION_SINCE, TopicConfig};
+
+/// How long most pins last: longer than the group has to recover in.
+const WAIT_MS: u64 = 120_000;
+/// The delay level of that time.
+const WAIT_LEVEL: i32 = 6;
+/// How late a message may be delivered.
+const LATE_MS_MAX: u64 = 5_000;
+const GROUP: &str = "G";
+/// The queue that waiting messages are delivered to. Queue 0 takes the load.
+const QUEUE: i32 = 1;
+const FILL_BYTES: usize = 4_000;
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// How the disks become full.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fill {
+    /// Sends fill them until the usage ratio refuses more.
+    Ratio,
+    /// The same, and the first segments hold nothing but delayed messages.
+    DelayedBacklog,
+    /// They are so small that a segment cannot be allocated before the ratio is reached.
+    SmallDisks,
+    /// Another program takes the last byte, and consumers go on committing offsets.
+    LastByte,
+    /// Only the followers' disks are small.
+    Followers,
+}
+
+/// A message's topic and value -> the range of wall-clock times in which it must be delivered, exactly once.
+type Expected = BTreeMap<(String, String), std::ops::Range<u64>>;
+/// A message's topic and queue offset -> its value and store time.
+type Delivered = BTreeMap<(String, u64), (String, u64)>;
+
+/// Pins that a client releases later.
+struct Open {
+    commit: Command,
+    ack: Command,
+}
+
+impl World {
+    /// Runs the scenario on a group that has just started.
+    pub async fn fill_disks(&mut self, fill: Fill) {
+        let client = self.scenario_client();
+        self.prepare_topic().await;
+        let mut expected = Expected::new();
+        let open = self.pin_oldest_segment(&client, fill, &mut expected).await;
+        self.send_until_refused(&client, fill).await;
+        // Until now retention has not allowed anything to go.
+        let properties = [("cleanFileForciblyEnable".to_owned(), "true".to_owned())].into();
+        self.submit(Change::SetProperties { properties, now_ms: 1 }).await;
+
+        let (liveness, mut delivered) = (self.check_liveness(identity), Delivered::new());
+        let deadline = Instant::now() + RECOVERY_TIME_MAX;
+        while !liveness.is_finished() || self.nodes().iter().any(|node| node.group.log.ends().min.0 == 0) {
+            if !self.ledger.violations().is_empty() {
+                return;
+            }
+            assert!(Instant::now() < deadline, "the oldest segment is never dropped");
+            self.collect(&expected, &mut delivered).await;
+        }
+        self.restart_with_room().await;
+        self.call(&client, open.commit).await;
+        self.call(&client, open.ack).await;
+        let end_ms = expected.values().map(|range| range.end).max().unwrap();
+        expected.insert((TOPIC.into(), "half".into()), 0..end_ms);
+        while self.nodes()[0].now_ms() < end_ms {
+            self.collect(&expected, &mut delivered).await;
+        }
+        self.check_deliveries(expected, delivered);
+        client.shutdown().await;
+    }
+
+    /// Waits for a leader at the newest feature level, and creates the topic and a consumer group.
+    pub async fn prepare_topic(&self) {
+        let deadline = Instant::now() + RECOVERY_TIME_MAX;
+        while self.serving().await.group.raft.view().group_feature_level < RELOCATION_SINCE {
+            assert!(Instant::now() < deadline, "the feature level does not rise");
+            sleep(LOOK).await;
+        }
+        let (topics, groups) = (vec![TopicConfig::new(TOPIC, QUEUES, 6)], vec![GroupConfig::new(GROUP)]);
+        self.submit(Change::PutTopics { topics, only_new: false, now_ms: 1 }).await;
+        self.submit(Change::PutGroups { groups, only_new: false, now_ms: 1 }).await;
+    }
+
+    /// Waits for a leader and returns it.
+    pub async fn serving(&self) -> Arc<Node> {
+        self.wait_for_leader().await;
+        Arc::clone(self.leader().expect("a leader is elected"))
+    }
+
+    /// Commits a change at the leader.
+    pub async fn submit(&self, change: Change) {
+        self.serving().await.group.submit(change).await.unwrap();
+    }
+
+    async fn try_call(&self, client: &Client, request: Command) -> Command {
+        client.call(&addr(self.serving().await.group.node_id()), request, CALL_TIMEOUT).await.unwrap()
+    }
+
+    async fn call(&self, client: &Client, request: Command) -> Command {
+        let response = self.try_call(client, request).await;
+        assert_eq!(response.code, ResponseCode::SUCCESS, "{response:?}");
+        response
+    }
+
+    async fn pin_oldest_segment(&self, client: &Client, fill: Fill, expected: &mut Expected) -> Open {
+        let leader = self.serving().await;
+        let mut expect = |topic: &str, value: &str, after_ms: u64, late_ms: u64| {
+            let due_ms = leader.now_ms() + after_ms;
+            expected.insert((topic.into(), value.into()), due_ms - CLOCKS_MS..due_ms + late_ms);
+        };
+        let send = |value: &str, more: &str, queue, bytes| {
+            self.call(client, message(value, more, queue, bytes, leader.now_ms()))
+        };
+        let level = format!("DELAY\u{1}{WAIT_LEVEL}\u{2}");
+
+        // Due while the disks are full, and delivered then or once there is space again.
+        expect(TOPIC, "soon", 30_000, WAIT_MS);
+        send("soon", "DELAY\u{1}4\u{2}", QUEUE, 0).await;
+        expect(TOPIC, "timer-soon", 30_000, WAIT_MS);
+        send("timer-soon", "TIMER_DELAY_MS\u{1}30000\u{2}", QUEUE, 0).await;
+        expect(TOPIC, "level", WAIT_MS, LATE_MS_MAX);
+        send("level", &level, QUEUE, 0).await;
+        expect(TOPIC, "timer", WAIT_MS, LATE_MS_MAX);
+        send("timer", &format!("TIMER_DELAY_MS\u{1}{WAIT_MS}\u{2}"), QUEUE, 0).await;
+
+        let half = send("half", "TRAN_MSG\u{1}true\u{2}PGROUP\u{1}PG\u{2}", QUEUE, 0).await;
+        let commit = EndTransaction {
+            producer_group: "PG".into(),
+            tran_state_table_offset: half.ext.required_i64("queueOffset").unwrap(),
+            commit_log_offset: commitlog_offset(&half),
+            commit_or_rollback: 8,
+            ..EndTransaction::default()
+        };
+
+        let acked = send("acked", "", 0, 0).await;
+        send("popped", "", 0, 0).await;
+        expect(&Origin::Retry.real_topic(GROUP, TOPIC), "popped", WAIT_MS, LATE_MS_MAX);
+        let popped = self.call(client, pop_two()).await;
+
+        expect(&names::retry_topic(GROUP), "acked", WAIT_MS, LATE_MS_MAX);
+        let send_back = Command::request(RequestCode::CONSUMER_SEND_MSG_BACK)
+            .with("offset", commitlog_offset(&acked))
+            .with("group", GROUP)
+            .with("delayLevel", WAIT_LEVEL)
+            .with("unitMode", false);
+        self.call(client, send_back).await;
+
+        while fill == Fill::DelayedBacklog && leader.group.log.ends().appended.0 < 2 * SEGMENT_BYTES {
+            let value = format!("backlog.{}", leader.group.log.ends().appended.0);
+            expect(TOPIC, &value, WAIT_MS, LATE_MS_MAX);
+            send(&value, &level, QUEUE, 500).await;
+        }
+        let commit = Command::request(RequestCode::END_TRANSACTION).with_header(&commit);
+        Open { commit, ack: ack_first(&popped) }
+    }
+
+    async fn send_until_refused(&self, client: &Client, fill: Fill) {
+        let leader = self.serving().await;
+        let segments = if matches!(fill, Fill::SmallDisks | Fill::Followers) { 8 } else { 24 };
+        let is_small = |id: u64| fill != Fill::Followers || id != leader.group.node_id();
+        for machine in self.machines.values().filter(|machine| is_small(machine.id)) {
+            machine.disk.set_capacity(Some(segments * SEGMENT_BYTES));
+        }
+        for count in 0.. {
+            if fill == Fill::LastByte
+                && leader.group.log.ends().appended >= CommitlogOffset(8 * SEGMENT_BYTES)
+            {
+                self.machines
+                    .values()
+                    .for_each(|machine| machine.disk.set_capacity(Some(machine.disk.used_bytes())));
+            }
+            let send = message(&format!("fill.{count}"), "", 0, FILL_BYTES, WALL_MS);
+            let response = self.try_call(client, send).await;
+            if response.code != ResponseCode::SUCCESS {
+                assert!(
+                    response.remark.as_ref().is_some_and(|text| text.contains("disk is full")),
+                    "{response:?}"
+                );
+                break;
+            }
+            sleep(LOOK / 2).await;
+        }
+        if fill == Fill::LastByte {
+            for queue_offset in 0.. {
+                let rows =
+                    vec![OffsetRow { group: GROUP.into(), topic: TOPIC.into(), queue_id: 0, queue_offset }];
+                if self.serving().await.group.submit(Change::StoreOffsets { rows, now_ms: 1 }).await.is_err()
+                {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Restarts every broker, so that only what is on disk says where the pinned messages are.
+    async fn restart_with_room(&mut self) {
+        for id in 1..=COUNT {
+            self.machine(id).give_room();
+            self.machines[&id].running.as_ref().unwrap().node.group.raft.checkpoint_now().await.unwrap();
+            self.end(id, End::Kill).await;
+        }
+        for id in 1..=COUNT {
+            self.start(id).await;
+        }
+    }
+
+    /// Reads new deliveries before retention deletes them.
+    async fn collect(&mut self, expected: &Expected, delivered: &mut Delivered) {
+        sleep(5 * LOOK).await;
+        self.look().await;
+        let node = self.serving().await;
+        let topics: std::collections::BTreeSet<_> = expected.keys().map(|(topic, _)| topic).collect();
+        for topic in topics {
+            let queue_id = if topic == TOPIC { QUEUE as u32 } else { 0 };
+            let Some(queue) = node.group.queues.get(topic, queue_id) else { continue };
+            for offset in queue.min().0..queue.max().0 {
+                delivered.entry((topic.clone(), offset)).or_insert_with(|| {
+                    let unit = queue.unit(QueueOffset(offset)).unwrap().unwrap();
+                    let bytes = node.group.log.slice(unit.offset, unit.size).unwrap();
+                    (clients::read(&bytes).unwrap().1, parse(&bytes).unwrap().store_timestamp_ms as u64)
+                });
+            }
+        }
+    }
+
+    fn check_deliveries(&self, mut expected: Expected, delivered: Delivered) {
+        for ((topic, _), (value, stored_ms)) in delivered {
+            match expected.remove(&(topic.clone(), value.clone())) {
+                Some(range) if range.contains(&stored_ms) => {}
+                None if value.starts_with("probe.") => {}
+                range => {
+                    self.ledger.violation(format!("{value} is in {topic} at {stored_ms}, expected {range:?}"))
+                }
+            }
+        }
+        for (topic, value) in expected.keys() {
+            self.ledger.violation(format!("{value} is never delivered to {topic}"));
+        }
+    }
+}
+
+fn commitlog_offset(sent: &Command) -> i64 {
+    id::parse_offset_message_id(sent.ext.get("msgId").unwrap()).unwrap().1
+}
+
+fn pop_two() -> Command {
+    let pop = PopRequest {
+        consumer_group: GROUP.into(),
+        topic: TOPIC.into(),
+        queue_id: 0,
+        max_msg_nums: 2,
+        invisible_ms: WAIT_MS as i64,
+        ..PopRequest::default()
+    };
+    Command::request(RequestCode::POP_MESSAGE).with_header(&pop)
+}
+
+/// Acknowledges the first message of queue 0.
+fn ack_first(popped: &Command) -> Command {
+    let header = PopResponse::read(popped).unwrap();
+    let handle = Handle {
+        start_offset: 0,
+        pop_ms: header.pop_ms,
+        invisible_ms: header.invisible_ms,
+        revive_queue_id: header.revive_queue_id,
+        origin: Origin::Topic,
+        broker_name: "broker-a".into(),
+        queue_id: 0,
+        offset: Some(0),
+    };
+    let (consumer_group, topic) = (GROUP.into(), TOPIC.into());
+    let ack = AckRequest { consumer_group, topic, queue_id: 0, offset: 0, handle: handle.to_string() };
+    Command::request(RequestCode::ACK_MESSAGE).with_header(&ack)
+}
