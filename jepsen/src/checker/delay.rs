@@ -3,13 +3,15 @@
 //! Times are those of the harness's one monotonic clock: a message was stored between the beginning and the end of its
 //! send, and delivered before the answer that brought it. Being late is excused by a fault in force, up to a bound after
 //! it was healed; a wall clock that is wrong is not such a fault. Being early is excused by a wall clock that was set in
-//! between, forward or right again.
+//! between, forward or right again. In a run with retention the load itself fills the disks, so a period in which the
+//! group refuses sends counts as a fault; C24 checks that it ends.
 
 use std::collections::HashMap;
+use std::ops::Range;
 
 use super::arrivals::{arrivals, read_until};
 use super::verdict::{Verdict, events_of_read, events_of_send};
-use crate::history::{FaultSpan, Function, History, Moment, Outcome, Send};
+use crate::history::{Function, History, Moment, Outcome, Send};
 
 /// Stored times are cut to milliseconds, and a tick of the broker may come within one.
 pub const EARLY_NS: u64 = 50_000_000;
@@ -22,8 +24,7 @@ pub const RECOVERY_NS: u64 = 5_000_000_000;
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C13", "delay");
     let seen = arrivals(&history.delayed, &mut verdict);
-    let mut spans = history.fault_spans();
-    spans.retain(|span| span.fault.function != Function::ClockJump);
+    let spans = disruptions(history);
     let read_until = read_until(&history.delayed.reads);
     for send in &history.delayed.sends {
         let delay_ns = send.delay_ms * 1_000_000;
@@ -53,10 +54,29 @@ pub fn check(history: &History) -> Verdict {
     verdict
 }
 
+/// The periods that excuse a late delivery, in nanoseconds and ordered by their start.
+fn disruptions(history: &History) -> Vec<Range<u64>> {
+    let faults = history.fault_spans().into_iter().filter(|span| span.fault.function != Function::ClockJump);
+    let mut spans: Vec<_> = faults.map(|span| span.from..span.to).collect();
+    if history.start.retention {
+        let mut refused_since = None;
+        for send in &history.sends {
+            if let Some(acked) = send.acked() {
+                spans.extend(refused_since.take().map(|from| from..acked.ns));
+            } else if send.outcome == Outcome::Failed {
+                refused_since.get_or_insert(send.invoked.ns);
+            }
+        }
+        spans.extend(refused_since.map(|from| from..history.end_ns));
+        spans.sort_by_key(|span| span.start);
+    }
+    spans
+}
+
 fn missing(
     send: &Send,
     delay_ns: u64,
-    spans: &[FaultSpan<'_>],
+    spans: &[Range<u64>],
     read_until: &HashMap<&str, u64>,
     verdict: &mut Verdict,
 ) {
@@ -78,12 +98,12 @@ fn clock_was_set(history: &History, send: &Send, seen: Moment) -> bool {
 }
 
 /// Until when a message due at `due` may be seen first.
-fn latest(due: u64, spans: &[FaultSpan<'_>]) -> u64 {
+fn latest(due: u64, spans: &[Range<u64>]) -> u64 {
     let mut latest = due + LATE_NS;
     // In order of their beginnings, so that one fault's excuse can lead into the next.
     for span in spans {
-        let over = span.to.saturating_add(RECOVERY_NS);
-        if span.from <= latest && over >= due {
+        let over = span.end.saturating_add(RECOVERY_NS);
+        if span.start <= latest && over >= due {
             latest = latest.max(over.saturating_add(LATE_NS));
         }
     }
@@ -129,6 +149,20 @@ mod tests {
         assert_only(&late(false, 1_000), &["C13"]);
         let verdict = assert_only(&late(true, 9_000), &["C13"]);
         assert!(verdict.witnesses[0].what.starts_with("x was delivered 17"), "{verdict:#?}");
+    }
+
+    #[test]
+    fn refused_sends_excuse_being_late_only_in_a_run_that_fills_the_disks() {
+        let validity = |retention, ms| {
+            let mut script = script();
+            script.failed(1, "full").later(9_000).acked(1, "b", 2);
+            let mut history = script.later(ms).delay_poll(9, &[("x", 0)], true).history();
+            history.start.retention = retention;
+            check(&history).validity
+        };
+        assert_eq!(validity(true, 1_000), Validity::Valid);
+        assert_eq!(validity(true, 9_000), Validity::Invalid);
+        assert_eq!(validity(false, 1_000), Validity::Invalid);
     }
 
     #[test]
