@@ -122,19 +122,16 @@ impl Plan {
             let ours =
                 broker_conf(&id, args.host, remoting, http, &store, namesrv_addr, &peer_list.join(";"));
             let config = check(&ours, &args.set, told)?;
+            let mut listens = vec![("clients", bound(remoting)), ("old clients", bound(vip))];
+            let second = config.network.second_listen.into_iter().flatten();
+            listens.extend(["second name", "second name, old clients"].into_iter().zip(second));
+            listens.extend([("peers", raft), ("HTTP", bound(http))]);
             let process = Process {
                 command: command(exe, "broker", &conf),
                 conf,
                 conf_text: with_set(ours, &args.set),
                 log: dir.join(format!("logs/{id}.log")),
-                listens: vec![
-                    ("clients", bound(remoting)),
-                    ("old clients", bound(vip)),
-                    ("second name", bound(beside(remoting, 1))),
-                    ("second name, old clients", bound(beside(remoting, -1))),
-                    ("peers", raft),
-                    ("HTTP", bound(http)),
-                ],
+                listens,
                 name: id,
             };
             let node = Node { process, remoting, raft, http, store };
@@ -167,11 +164,6 @@ impl Plan {
     pub(crate) fn processes(&self) -> impl Iterator<Item = &Process> {
         std::iter::once(&self.namesrv).chain(self.nodes.iter().map(|node| &node.process))
     }
-}
-
-/// Some ports away.
-fn beside(addr: SocketAddr, by: i16) -> SocketAddr {
-    SocketAddr::new(addr.ip(), addr.port().saturating_add_signed(by))
 }
 
 /// What clients are told to connect to: the address to listen on or, where that is every one, one of this machine.
@@ -370,7 +362,16 @@ mod tests {
         assert_eq!(told("0.0.0.0", "10.0.0.8"), ip("10.0.0.8"));
         assert_eq!(told("::", "10.0.0.8"), ip("10.0.0.8"));
         assert!(told("0.0.0.0", "127.0.0.1").unwrap_err().contains("name the one they reach it by"));
-        let Ok((plan, notices)) = plan(&["--host", "0.0.0.0"], 3) else { return };
+    }
+
+    #[test]
+    fn nodes_that_listen_everywhere_need_an_address_to_advertise() {
+        let planned = plan(&["--host", "0.0.0.0"], 3);
+        if machine::look().local_ip.is_loopback() {
+            let error = planned.map(drop).unwrap_err().to_string();
+            return assert!(error.contains("name the one they reach it by"), "{error}");
+        }
+        let (plan, notices) = planned.unwrap();
         assert_eq!(notices, []);
         for node in &plan.nodes {
             let properties = Properties::parse(node.process.conf_text.as_bytes(), "f").unwrap();
@@ -379,6 +380,19 @@ mod tests {
             assert_eq!(config.network.advertised_addr(), node.remoting.to_string());
             assert!(!node.remoting.ip().is_unspecified() && config.quorum.listen.ip().is_loopback());
         }
+    }
+
+    #[test]
+    fn groups_without_the_second_name_fit_at_adjacent_offsets() {
+        let ports = |offset| {
+            let (plan, _) = plan(&["--port-offset", offset, "--set", "secondName=false"], 3).unwrap();
+            plan.processes()
+                .flat_map(|process| &process.listens)
+                .map(|(_, addr)| addr.port())
+                .collect::<Vec<_>>()
+        };
+        let (first, second) = (ports("0"), ports("1"));
+        assert!(first.iter().all(|port| !second.contains(port)), "{first:?} and {second:?}");
     }
 
     #[test]
