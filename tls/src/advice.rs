@@ -7,8 +7,6 @@ use x509_cert::der::Decode;
 use x509_cert::der::asn1::{ObjectIdentifier, UintRef};
 use x509_cert::{Certificate, Version};
 
-use crate::settings::Identity;
-
 const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");
 const EC: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
 const ED25519: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.101.112");
@@ -54,13 +52,13 @@ pub(crate) fn unsupported_key(certificate: &Certificate, rsa_bits_max: usize) ->
 }
 
 /// How to create a usable key and certificate next to the given ones.
-pub(crate) fn new_certificate(identity: &Identity) -> String {
+pub(crate) fn new_certificate(certificate: &Path, key: &Path) -> String {
     format!(
         "Create a new pair with `openssl req -x509 -newkey rsa:2048 -nodes -days 825 -subj /CN=trireme \
          -addext basicConstraints=CA:FALSE -keyout {} -out {}` and configure those files. To have your CA sign it, \
          add -CA and -CAkey with the CA's files (OpenSSL 3)",
-        quote(&unused_sibling(&identity.key, "new.key")),
-        quote(&unused_sibling(&identity.certificate, "new.pem")),
+        quote(&unused_sibling(key, "new.key")),
+        quote(&unused_sibling(certificate, "new.pem")),
     )
 }
 

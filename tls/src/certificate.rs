@@ -104,14 +104,18 @@ pub(crate) fn parse(identity: &Identity, certificate: &[u8], key: &[u8]) -> Resu
         advice::old_version(leaf).or_else(|| advice::unsupported_key(leaf, advice::RSA_SIGNING_BITS_MAX))
     });
     if let Some(cause) = cause {
-        return Err(unsupported(&identity.certificate, cause, advice::new_certificate(identity)));
+        return Err(unsupported(
+            &identity.certificate,
+            cause,
+            advice::new_certificate(&identity.certificate, &identity.key),
+        ));
     }
     let not_after_ms =
         leaf.map(|leaf| leaf.tbs_certificate.validity.not_after.to_unix_duration().as_millis() as u64);
     let key = private_key(key, &identity.key)?;
     let key = provider().key_provider.load_private_key(key).map_err(|_| {
         let cause = format!("the key is damaged, or not one of {}", advice::SUPPORTED_KEYS);
-        unsupported(&identity.key, cause, advice::new_certificate(identity))
+        unsupported(&identity.key, cause, advice::new_certificate(&identity.certificate, &identity.key))
     })?;
     let key = CertifiedKey::new(chain, key);
     match key.keys_match() {
