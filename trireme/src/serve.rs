@@ -59,8 +59,10 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
 pub(crate) fn namesrv(args: &NamesrvArgs) -> anyhow::Result<ExitCode> {
     let platform = Platform::os();
     let mut properties = property_file::read(&*platform.disk, args.config.as_deref())?;
+    let empty_file = args.config.as_ref().filter(|_| properties.entries().is_empty());
     override_with(&mut properties, &args.set)?;
     let mut notices = java_options::merge(&*platform.disk, &mut properties, &machine::home())?;
+    notices.extend(empty_file.map(|path| Notice::Warning(format!("{} sets no property", path.display()))));
     let (config, of_file) = namesrv::Config::read(properties, &machine::home().display().to_string())?;
     notices.extend(settings::summarize(&of_file));
     if args.print_all {
