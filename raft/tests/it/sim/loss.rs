@@ -81,8 +81,12 @@ impl World {
             if matches!(plot, Plot::LeadersDecay) && from < end {
                 let place = self.rng.random_range(from..end);
                 self.decay_at(leader, place);
+                // The two nodes that lack the entries meet first.
                 self.net.heal();
+                self.cut_off(lagging % COUNT + 1);
                 self.start(leader).await;
+                sleep(3 * LAG).await;
+                self.net.heal();
                 continue;
             }
             self.machine(leader).disk = disk;
@@ -124,6 +128,7 @@ impl World {
             self.cut_off(follower);
             let node = self.machines[&old].running.as_ref().expect("it leads").node.clone();
             let _ = node.transfer_leader(next, LAG).await; // whoever leads then
+            self.net.reset(ip(next), ip(follower)); // the vote request must not arrive late
             self.net.heal();
             let Some((_, term)) = self.wait_until_all_follow().await else { return };
             sleep(LAG).await;
