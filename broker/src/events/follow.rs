@@ -32,7 +32,7 @@ pub(crate) async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut before, mut was_ready) = (View::default(), false);
     let mut way = Way::default();
-    let mut standing = Standing::default();
+    let (mut standing, mut was_caught_up) = (Standing::default(), false);
     loop {
         let view = views.borrow_and_update().clone();
         let is_ready = view.is_ready();
@@ -55,6 +55,7 @@ pub(crate) async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
             platform::spawn(failover::tell(Arc::clone(&node), view.term, taken));
         }
         look_at_peers(&node, &view);
+        was_caught_up = report_catch_up(&node, &view, was_caught_up);
         standing.look(&node, &view);
         (before, was_ready) = (view, is_ready);
         tokio::select! {
@@ -64,6 +65,24 @@ pub(crate) async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
             _ = shutdown.wait_for(|stop| *stop) => return,
         }
     }
+}
+
+/// Reports that the node has caught up or fallen behind, and returns whether it is caught up.
+fn report_catch_up(node: &Node, view: &View, was_caught_up: bool) -> bool {
+    let behind = view.why_behind();
+    let text = match &behind {
+        Some(reason) if was_caught_up => {
+            warn!(group = node.group.name(), reason, "not caught up; refusing clients");
+            format!("not caught up, and serves no client: {reason}")
+        }
+        None if !was_caught_up => {
+            info!(group = node.group.name(), "caught up; serving clients");
+            "caught up".to_owned()
+        }
+        _ => return was_caught_up,
+    };
+    node.events.note("catch-up", text, json!({"caughtUp": behind.is_none()}));
+    behind.is_none()
 }
 
 /// What the second view has that the first had not.
@@ -176,7 +195,6 @@ fn fell_silent(node: &Arc<Node>, view: &View, peer: NodeId) {
 /// What is or is not so for a while, each told when it begins and when it ends.
 #[derive(Default)]
 struct Standing {
-    caught_up: bool,
     disk_full: bool,
     quorum_lost: bool,
     members_differ: bool,
@@ -184,20 +202,6 @@ struct Standing {
 
 impl Standing {
     fn look(&mut self, node: &Node, view: &View) {
-        let behind = view.why_behind();
-        if std::mem::replace(&mut self.caught_up, behind.is_none()) != behind.is_none() {
-            let text = match &behind {
-                Some(reason) => {
-                    warn!(group = node.group.name(), reason, "not caught up; refusing clients");
-                    format!("not caught up, and serves no client: {reason}")
-                }
-                None => {
-                    info!(group = node.group.name(), "caught up; serving clients");
-                    "caught up".to_owned()
-                }
-            };
-            node.events.note("catch-up", text, json!({"caughtUp": behind.is_none()}));
-        }
         let is_full = node.group.is_disk_full();
         if std::mem::replace(&mut self.disk_full, is_full) != is_full {
             let text =
