@@ -30,7 +30,7 @@ fn examples(help: &str) -> Vec<String> {
     let mut examples: Vec<String> = Vec::new();
     for line in help.lines() {
         match examples.last_mut() {
-            Some(example) if example.ends_with("\\\n") => *example += &format!("{line}\n"),
+            Some(example) if example.ends_with("\\\n") => example.extend([line, "\n"]),
             _ if line.starts_with("  trireme ") => examples.push(format!("{line}\n")),
             _ => {}
         }
