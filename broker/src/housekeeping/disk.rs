@@ -124,7 +124,7 @@ async fn watch_followers(node: &Node, shutdown: watch::Receiver<bool>) {
 }
 
 /// Sends stop when the space that is left is needed to release pins. They also stop above the warning level if the next
-/// segments do not fit. Either of those two alone is no reason: a large disk at 91 % has days left, and a small one in a
+/// segments do not fit. Neither of those two is enough alone: a large disk at 91 % has days left, and a small one in a
 /// test has no gigabyte to begin with.
 fn is_full(space: Space, segment_bytes: u64, release_bytes: u64) -> bool {
     space.available_bytes < release_bytes

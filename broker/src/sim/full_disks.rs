@@ -252,7 +252,8 @@ impl World {
                 Some(range) if range.contains(&stored_ms) => {}
                 None if value.starts_with("probe.") => {}
                 range => {
-                    self.ledger.violation(format!("{value} is in {topic} at {stored_ms}, expected {range:?}"))
+                    self.ledger
+                        .violation(format!("{value} is in {topic} at {stored_ms}, expected {range:?}"));
                 }
             }
         }
