@@ -40,5 +40,5 @@ pub use config::BrokerConfig;
 pub use node::local_time::time_zone;
 pub use node::routes::LOOKED_WITHIN as DRAINED_WITHIN;
 pub use open::RunError;
-pub use open::foreign::{ForeignStore, check_not_rocketmq, check_store};
+pub use open::foreign::{ForeignStore, check_not_rocketmq, check_store, resolve as resolve_dir};
 pub use run::{run, run_here};

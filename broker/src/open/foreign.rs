@@ -4,7 +4,7 @@
 //! Stores have no marker file: a store is recognised by the files that every release has written.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use platform::{Disk, OpenMode};
 
@@ -66,16 +66,18 @@ pub enum ForeignStore {
 /// # Errors
 /// If either holds files of another program that the node could damage, or cannot be read.
 pub fn check_store(disk: &dyn Disk, root: &Path, log: &Path) -> Result<(), ForeignStore> {
+    let (root, log) = (&resolve(disk, root), &resolve(disk, log));
     let (queues, index) = (root.join("consumequeue"), root.join("index"));
     let owns_log = first_existing(disk, log, &LOG_FILES).is_some();
     let events = first_existing(disk, root, &EVENT_FILES);
-    // RocketMQ writes a word into its lock file; ours stays empty.
-    let owns_root = file_bytes(disk, &root.join("lock")) == Some(0)
+    let owns_root = events.as_ref().is_some_and(|events| is_event_log(disk, events))
         || first_existing(disk, &queues, &QUEUE_MARKS).is_some()
         || (owns_log && (log.starts_with(root) || events.is_some()));
-    // A node that already runs among the remains of a RocketMQ store keeps running. If RocketMQ has used the store since,
-    // its index files are found below.
-    if !(owns_log && owns_root) {
+    // A node that already runs among the remains of a RocketMQ store keeps running, unless RocketMQ has used the store since.
+    let modified_ms =
+        |dir: &Path, names: &[&str]| names.iter().filter_map(|name| disk.modified_ms(&dir.join(name))).max();
+    let last_used_ms = modified_ms(log, &LOG_FILES).max(modified_ms(root, &EVENT_FILES));
+    if !(owns_log && owns_root) || modified_ms(root, &ROCKETMQ_FILES) > last_used_ms {
         check_not_rocketmq(disk, root)?;
         check_not_rocketmq(disk, log)?;
     }
@@ -92,6 +94,19 @@ pub fn check_store(disk: &dyn Disk, root: &Path, log: &Path) -> Result<(), Forei
         check_files(disk, &log.join("commitlog"), &|_| false)?;
     }
     Ok(())
+}
+
+/// The directory that `path` names once its missing directories are created: `missing/../store` does not exist now, but will be `store`.
+pub fn resolve(disk: &dyn Disk, path: &Path) -> PathBuf {
+    let mut resolved = PathBuf::new();
+    for part in path.components() {
+        if part == Component::ParentDir && resolved.file_name().is_some() && !disk.exists(&resolved) {
+            resolved.pop();
+        } else {
+            resolved.push(part);
+        }
+    }
+    if resolved.as_os_str().is_empty() { ".".into() } else { resolved }
 }
 
 /// Checks that `dir` is neither a RocketMQ store nor one of its directories. Writes nothing.
@@ -121,8 +136,8 @@ fn is_dledger_log(disk: &dyn Disk, path: &Path) -> bool {
 fn check_files(disk: &dyn Disk, dir: &Path, is_ours: &dyn Fn(&str) -> bool) -> Result<(), ForeignStore> {
     for path in list(disk, dir)? {
         let name = name_of(&path);
-        // The file system creates these two itself.
-        if is_ours(&name) || name == "lost+found" || name.starts_with(".nfs") {
+        // File systems and file browsers create these themselves.
+        if is_ours(&name) || ["lost+found", ".DS_Store"].contains(&&*name) || name.starts_with(".nfs") {
             continue;
         }
         match disk.list(&path) {
@@ -151,8 +166,12 @@ fn first_existing(disk: &dyn Disk, dir: &Path, names: &[&str]) -> Option<PathBuf
     names.iter().map(|name| dir.join(name)).find(|path| disk.exists(path))
 }
 
-fn file_bytes(disk: &dyn Disk, path: &Path) -> Option<u64> {
-    disk.exists(path).then(|| disk.open(path, OpenMode::Read).ok()?.len().ok())?
+/// Whether the file is empty or begins as a node's event log does.
+fn is_event_log(disk: &dyn Disk, path: &Path) -> bool {
+    const START: &[u8] = br#"{"n":"#;
+    let Ok(file) = disk.open(path, OpenMode::Read) else { return false };
+    let mut start = [0; START.len()];
+    file.len().is_ok_and(|bytes| bytes == 0) || (file.read_exact_at(&mut start, 0).is_ok() && start == START)
 }
 
 fn name_of(path: &Path) -> String {
@@ -166,6 +185,8 @@ fn is_offset(name: &str) -> bool {
 
 /// `<index>-<term>-<offset>.<reason>`, or `<number>.writing`.
 fn is_checkpoint(name: &str) -> bool {
-    name.split_once('.')
-        .is_some_and(|(numbers, _)| numbers.split('-').all(|number| number.parse::<u64>().is_ok()))
+    name.split_once('.').is_some_and(|(numbers, reason)| {
+        ["newest", "boundary", "installed", "writing"].contains(&reason)
+            && numbers.split('-').all(|number| number.parse::<u64>().is_ok())
+    })
 }

@@ -13,6 +13,7 @@ use super::plan::HEADER;
 /// # Errors
 /// If it is a RocketMQ store, holds one, or has files under the names that `up` writes.
 pub(crate) fn check(disk: &dyn Disk, dir: &Path) -> anyhow::Result<()> {
+    let dir = &broker::resolve_dir(disk, dir);
     let nodes = || (0..members::NODES).map(|k| format!("n{k}"));
     for store in nodes().map(|node| dir.join(node)) {
         broker::check_store(disk, &store, &store.join("commitlog"))?;

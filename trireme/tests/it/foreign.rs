@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use rustix::fs::{FlockOperation, fcntl_lock};
 
@@ -19,7 +20,7 @@ const DLEDGER: [&str; 5] =
 fn create(dir: &Path, files: &[&str]) {
     for path in files.iter().map(|file| dir.join(file)) {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-        std::fs::write(path, "not ours").unwrap();
+        std::fs::write(&path, if path.ends_with("lock") { "" } else { "not ours" }).unwrap();
     }
 }
 
@@ -63,7 +64,9 @@ fn start(dir: &Path, settings: &[&str]) -> Option<String> {
 
 #[test]
 fn a_foreign_store_is_refused_and_left_untouched() {
-    let cases: [(&[&str], &str); 11] = [
+    let cases: [(&[&str], &str); 13] = [
+        (&PLAIN, "storePathRootDir=missing/../old"),
+        (&["lock", "events.jsonl"], "storePathRootDir=old"),
         (&PLAIN, "storePathRootDir=old"),
         (&DLEDGER, "storePathRootDir=old"),
         (&PLAIN, "storePathCommitLog=old/commitlog"),
@@ -95,6 +98,12 @@ fn up_and_migrate_leave_foreign_files_alone() {
         let path = dir.path().to_str().unwrap();
         // The bad value ends an `up` that got past the check, instead of leaving it running.
         check(&["up", "--dir", path, "--set", "flushDiskType=x"], 1, "", "docs/migrating.md");
+        check(
+            &["up", "--dir", &format!("{path}/missing/.."), "--set", "flushDiskType=x"],
+            1,
+            "",
+            "docs/migrating.md",
+        );
         assert_eq!(snapshot(dir.path()), before, "{files:?}");
     }
     let dir = tempfile::tempdir().unwrap();
@@ -113,10 +122,21 @@ fn our_own_store_opens_beside_other_files_but_never_deletes_one() {
     let store = dir.path().join("home/store");
     create(&store, &["README", "lost+found/1"]);
     assert_eq!(start(dir.path(), &[]), None);
-    // An earlier release started in RocketMQ's store and left these.
-    create(&store, &["lock", "checkpoint", "config/topics.json"]);
+    let leftovers = ["checkpoint", "config/topics.json"];
+    let set_age = |time| {
+        for file in leftovers {
+            std::fs::File::open(store.join(file)).unwrap().set_modified(time).unwrap();
+        }
+    };
+    create(&store, &leftovers);
+    let written = std::fs::metadata(store.join("checkpoint")).unwrap().modified().unwrap();
+    set_age(written + Duration::from_secs(1));
+    assert!(start(dir.path(), &[]).unwrap().contains("RocketMQ store"), "RocketMQ has used the store since");
+    // An earlier release started in RocketMQ's store and left them.
+    set_age(written - Duration::from_secs(3_600));
     assert_eq!(start(dir.path(), &[]), None);
-    for file in [INDEX_FILE, "consumequeue/Orders/notes.txt", "commitlog/checkpoints/copy.tar"] {
+    let backups = ["commitlog/checkpoints/copy.tar", "commitlog/checkpoints/2026-12-25.tar.gz"];
+    for file in [INDEX_FILE, "consumequeue/Orders/notes.txt"].into_iter().chain(backups) {
         create(&store, &[file]);
         assert!(start(dir.path(), &[]).expect(file).contains(file));
         std::fs::remove_file(store.join(file)).unwrap();
