@@ -23,6 +23,22 @@ pub(crate) fn is_typo_of(key: &str, name: &str) -> bool {
     damerau_levenshtein(&letters(key), &letters(name)) <= 2
 }
 
+/// Whether `key` is `name` with its words reordered or abbreviated, or with one word left out or added: `enableAuth` is
+/// `authenticationEnabled`, and `tls.mode` is `tls.server.mode`.
+pub(crate) fn is_rewording_of(key: &str, name: &str) -> bool {
+    let words = |text: &str| -> Vec<String> {
+        sorted_words(text).split(' ').map(|word| word.replace(|c: char| !c.is_alphanumeric(), "")).collect()
+    };
+    let (key, name) = (words(key), words(name));
+    let (fewer, more) = if key.len() <= name.len() { (key, name) } else { (name, key) };
+    let matches = |a: &String, b: &String| {
+        a == b || (a.len().min(b.len()) >= 4 && (a.starts_with(b) || b.starts_with(a)))
+    };
+    fewer.len() >= 2
+        && more.len() <= fewer.len() + 1
+        && fewer.iter().all(|a| more.iter().any(|b| matches(a, b)))
+}
+
 fn likeness(a: &str, b: &str) -> f64 {
     let plain = normalized_damerau_levenshtein(&a.to_lowercase(), &b.to_lowercase());
     plain.max(normalized_damerau_levenshtein(&sorted_words(a), &sorted_words(b)))

@@ -128,6 +128,16 @@ pub enum Refusal {
         /// Where.
         place: Place,
     },
+    /// A security setting that became part of another value.
+    #[error(
+        "{place}: this value contains the security setting {name}, which would be ignored; put it on its own line, and check that the line before it does not end in a backslash"
+    )]
+    Swallowed {
+        /// The setting.
+        name: &'static str,
+        /// Where the value begins.
+        place: Place,
+    },
     /// Values that are each allowed, but not together.
     #[error("{}{why}", quoted(.set))]
     Together {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
-use crate::nearest::is_typo_of;
+use crate::nearest::{is_rewording_of, is_typo_of};
 use crate::notice::has_comment;
 use crate::properties::{covers, meant};
 use crate::{Entry, Notice, Place, Properties, Refusal, Refusals};
@@ -337,10 +337,20 @@ impl Reader {
         if is_commented_out || value.is_empty() || value.eq_ignore_ascii_case("false") {
             return None;
         }
-        let names = self.in_force.iter().map(|known| known.name);
-        names
-            .filter(|name| self.vocabulary.security.iter().any(|pattern| covers(pattern, name)))
-            .find(|name| is_typo_of(key, name) && !self.is_set(name))
+        let is_meant = |name: &&str| is_typo_of(key, name) || is_rewording_of(key, name);
+        self.unset_security_settings().find(is_meant)
+    }
+
+    /// The security setting whose line became part of this entry, because the line before it ends in a backslash.
+    fn swallowed(&self, entry: &Entry) -> Option<&'static str> {
+        let is_assigned = |rest: &str| rest.trim_start().starts_with('=');
+        self.unset_security_settings()
+            .find(|name| entry.value.split_once(name).is_some_and(|(_, rest)| is_assigned(rest)))
+    }
+
+    fn unset_security_settings(&self) -> impl Iterator<Item = &'static str> {
+        let is_security = |name: &&str| self.vocabulary.security.iter().any(|pattern| covers(pattern, name));
+        self.in_force.iter().map(|known| known.name).filter(is_security).filter(|name| !self.is_set(name))
     }
 
     /// Ends the reading: what was never asked for is unknown, or without effect.
@@ -356,6 +366,9 @@ impl Reader {
             }
             let is_new = earlier.is_none();
             seen.push(entry);
+            if let Some(name) = self.swallowed(entry).filter(|_| entry.key != "export") {
+                self.refusals.push(Refusal::Swallowed { name, place: entry.place.clone() });
+            }
             if !is_new || self.in_force.iter().any(|known| known.name == entry.key) {
                 continue;
             }

@@ -39,7 +39,7 @@ pub(crate) fn merge(
     let options = from_environment();
     let (tls_options, others): (Vec<_>, Vec<_>) = options.entries().iter().partition(|entry| is_tls(entry));
     let mut ignored: Vec<_> =
-        others.into_iter().filter(|entry| is_obeyed_by_rocketmq(entry)).map(describe).collect();
+        others.into_iter().filter(|entry| deserves_warning(entry)).map(describe).collect();
     let mut notices = Vec::new();
 
     let mut named = properties.clone();
@@ -89,8 +89,17 @@ fn is_tls(entry: &Entry) -> bool {
     entry.key.trim_start_matches("-D").to_ascii_lowercase().starts_with("tls.")
 }
 
-fn is_obeyed_by_rocketmq(entry: &Entry) -> bool {
-    entry.key.contains("rocketmq") || ["user.home", "user.timezone"].contains(&entry.key.as_str())
+/// Options that RocketMQ obeys, and security settings that someone may expect it to.
+fn deserves_warning(entry: &Entry) -> bool {
+    let names = [
+        "user.home",
+        "user.timezone",
+        "authenticationEnabled",
+        "authorizationEnabled",
+        "aclEnable",
+        "accessMode",
+    ];
+    entry.key.contains("rocketmq") || names.contains(&entry.key.as_str())
 }
 
 fn describe(entry: &Entry) -> String {

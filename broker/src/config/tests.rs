@@ -225,7 +225,7 @@ fn what_cannot_stand_together_is_refused() {
 fn what_is_odd_but_possible_is_a_warning() {
     for (text, said) in [
         (group("lisenPort=1"), "lisenPort is no known property and does nothing; did you mean listenPort?"),
-        (group("enableAcl=true"), "did you mean aclEnable?"),
+        (group("enableAcl=false"), "did you mean aclEnable?"),
         (group("flushDiskType=ASYNC_FLUSH"), "acknowledged before they are on disk"),
         (group("brokerId=2"), "brokerId = 2 is ignored"),
         (group("registerNameServerPeriod=5000"), "counts as 10000 ms"),
@@ -357,6 +357,11 @@ fn a_security_setting_that_cannot_be_read_is_refused() {
         "export authenticationEnabled=true",
         "authenticationEnabled＝true",
         "accessmode=enforce",
+        "enableAcl=true",
+        "enableAuthentication=true",
+        "authEnabled=true",
+        "tls.mode=enforcing",
+        "registerSecretPath=/etc/secret",
         "-Dtls.server.mode=enforcing",
         "registerSecrte=three banks of oars",
     ] {
@@ -366,6 +371,8 @@ fn a_security_setting_that_cannot_be_read_is_refused() {
             "{refusals}"
         );
     }
+    let swallowed = read("storePathRootDir=/data\\\nauthenticationEnabled=true").unwrap_err().to_string();
+    assert!(swallowed.contains("backslash"), "{swallowed}");
     for line in ["authenticationEnable=false", "//authenticationEnabled=true"] {
         read(line).unwrap();
     }
