@@ -53,11 +53,15 @@ impl Context {
 
     /// The client's admin calls; connects when first needed.
     pub(crate) async fn admin(&self) -> anyhow::Result<&Admin> {
-        let start = async || match &self.credentials {
-            Some(credentials) => Admin::start_as(&self.config, credentials.clone()).await,
-            None => Admin::start(&self.config).await,
-        };
-        Ok(self.admin.get_or_try_init(start).await?)
+        self.admin.get_or_try_init(|| self.start_admin(&self.config)).await
+    }
+
+    /// A separate admin client with other settings, which signs as the operator.
+    pub(crate) async fn start_admin(&self, config: &ClientConfig) -> anyhow::Result<Admin> {
+        Ok(match &self.credentials {
+            Some(credentials) => Admin::start_as(config, credentials.clone()).await?,
+            None => Admin::start(config).await?,
+        })
     }
 
     /// Settings for a client of another kind.

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use client::{ClientConfig, Credentials, Tls, TlsIdentity};
 use platform::{Disk, Platform};
 
@@ -72,6 +72,23 @@ fn read(text: &[u8]) -> anyhow::Result<Tools> {
         "false" | "no" | "off" | "" => false,
         other => bail!("tls is {other:?}: write true or false"),
     };
+    // Ignoring one of these would connect in plain text, or trust any server.
+    for key in yaml.keys() {
+        let is_known = ["tls", "trustCertPath", "certPath", "keyPath"]
+            .iter()
+            .any(|known| known.eq_ignore_ascii_case(key));
+        let is_about_tls =
+            ["tls", "tsl", "ssl", "trust", "cert"].iter().any(|word| key.to_ascii_lowercase().contains(word));
+        ensure!(
+            is_known || !is_about_tls,
+            "{key:?} is unknown: the TLS settings are tls, trustCertPath, certPath and keyPath"
+        );
+    }
+    let has_files = identity.is_some() || path("trustCertPath").is_some();
+    ensure!(
+        !has_files || !yaml.text("tls").is_empty(),
+        "certificates are named but tls is not set: add `tls: true`"
+    );
     Ok(Tools { user, tls: tls.then(|| Tls { trust: path("trustCertPath"), identity }) })
 }
 
@@ -99,6 +116,9 @@ mod tests {
         assert_eq!(read(b"accessKey:\nsecretKey:\n").unwrap(), Tools::default());
         assert!(read(b"accessKey: a").unwrap_err().to_string().contains("secretKey is missing"));
         assert!(read(b"tls: Yes").unwrap().tls.is_some() && read(b"tls: enforcing").is_err());
+        for unsafe_text in ["tsl: true", "trustCertPath: /ca.pem", "tls: true\ntrustPath: /ca.pem"] {
+            assert!(read(unsafe_text.as_bytes()).is_err(), "{unsafe_text}");
+        }
         let tls = read(b"tls: true\ntrustCertPath: /ca.pem").unwrap().tls.unwrap();
         assert_eq!((tls.trust, tls.identity), (Some(PathBuf::from("/ca.pem")), None));
     }

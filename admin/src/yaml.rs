@@ -41,6 +41,12 @@ impl Yaml {
         members.iter().rfind(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value)
     }
 
+    /// The names of the members that have a value.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
+        let members = if let Self::Map(members) = self { &members[..] } else { &[] };
+        members.iter().filter(|(_, value)| !value.is_empty()).map(|(name, _)| name.as_str())
+    }
+
     /// The text of the member of that name; empty if there is none.
     pub(crate) fn text(&self, name: &str) -> &str {
         match self.get(name) {

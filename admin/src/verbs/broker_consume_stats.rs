@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use client::Admin;
 use serde_json::json;
 
 use crate::context::Context;
@@ -35,7 +34,7 @@ impl Verb for BrokerConsumeStats {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let mut config = context.config();
         config.call_timeout = Duration::from_millis(self.timeout_ms);
-        let admin = Admin::start(&config).await?;
+        let admin = context.start_admin(&config).await?;
         let stats = admin.broker_consume_stats_at(&self.broker, self.order.0).await;
         admin.shutdown().await;
         let stats = stats?;

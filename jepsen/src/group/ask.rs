@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use harness::raw_client::RawClient;
 use protocol::route::ClusterInfo;
-use protocol::{Command, RequestCode};
+use protocol::{Command, RequestCode, names};
 
 use super::nodes::{Nodes, Place};
 
@@ -37,6 +37,10 @@ struct Described {
 /// If there is no such group, several where none is named, or one that is not complete.
 pub async fn find(client: &RawClient, namesrv: &[String], group: Option<&str>) -> Result<Found> {
     let mut groups = groups(client, namesrv).await?;
+    let known: Vec<_> = groups.keys().cloned().collect();
+    groups.retain(|name, _| {
+        names::first_name(name).is_none_or(|first| !known.iter().any(|known| known == first))
+    });
     let name = match group {
         Some(name) => name.to_owned(),
         None if groups.len() == 1 => groups.keys().next().cloned().unwrap_or_default(),

@@ -69,10 +69,15 @@ pub(super) struct PlainAcl {
 /// Translates a file.
 ///
 /// # Errors
-/// If it has no accounts.
+/// If it has no accounts, or a setting that belongs to one is at the top level.
 pub(super) fn read(yaml: &Yaml) -> anyhow::Result<PlainAcl> {
     let items = yaml.items("accounts");
     ensure!(!items.is_empty(), "it has no accounts");
+    for key in yaml.keys() {
+        let is_of_account =
+            LISTS.iter().map(|(list, _)| list).chain(&SCALARS).any(|known| known.eq_ignore_ascii_case(key));
+        ensure!(!is_of_account, "{key} is outside of any account; check its indentation");
+    }
     let (mut accounts, mut left_out, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     for address in yaml.items("globalWhiteRemoteAddresses") {
         left_out.push(format!("address {address}: clients there needed no user, and need one now"));
@@ -156,7 +161,11 @@ impl AccountReader<'_> {
         for (key, value) in settings.iter().filter(|(_, value)| !value.is_empty()) {
             let is_scalar = SCALARS.iter().any(|known| known.eq_ignore_ascii_case(key));
             let is_list = LISTS.iter().any(|(known, _)| known.eq_ignore_ascii_case(key));
+            let has_other_spelling = yaml.keys().any(|other| other != key && other.eq_ignore_ascii_case(key));
             match value {
+                _ if has_other_spelling => {
+                    self.note_unreadable(key, value, "it also appears in another spelling")
+                }
                 _ if !is_scalar && !is_list => {
                     self.note_unreadable(key, value, "this setting is not supported");
                 }
@@ -322,6 +331,7 @@ mod tests {
             "defaultTopicPerm: PUB, topicPerms: {payroll: DENY}",
             "defaultTopicPerm: PUB, topic_perms: [payroll=DENY]",
             "defaultGroupPerm: SUB, resourcePerms: [{resource: g, type: GROUP, perm: DENY}]",
+            "defaultTopicPerm: PUB, topicPerms: [payroll=DENY], topicperms: [a=PUB]",
             "admin: true, topicPerms: [payroll]",
             "topicPerms: [payroll=PUB, {payroll: DENY}]",
         ] {
@@ -362,6 +372,8 @@ accounts:
         );
         assert_eq!(file.accounts[1].password, "0012");
         assert_eq!(file.left_out.len(), 4, "{:?}", file.left_out);
+        let outdented = b"accounts: [{accessKey: a, secretKey: b}]\ntopicPerms: [payroll=DENY]";
+        assert!(read(&Yaml::read(outdented).unwrap()).is_err());
         assert!(read(&Yaml::read(b"a: b").unwrap()).is_err());
     }
 }

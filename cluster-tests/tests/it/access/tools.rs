@@ -38,6 +38,7 @@ async fn each_role_is_enough_for_its_application() {
     let (story, root, _) = guarded(ClusterOptions::new("access-roles"), "enforce").await;
     let (cluster, at) = (&story.cluster, story.leader_addr().await);
     write_tools_yml(cluster, ROOT).await;
+    verb(cluster, &format!("brokerConsumeStats -b {at}")).await;
     let reply = send("RaftCluster_REPLY_TOPIC", "", b"42");
     let max_offset = Command::request(RequestCode::GET_MAX_OFFSET).with("topic", TOPIC).with("queueId", 0);
     let pull_as = |group| pull(Duration::ZERO).with("consumerGroup", group);
