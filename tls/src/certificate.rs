@@ -29,6 +29,22 @@ pub(crate) fn expiry_alarm(what: &str, not_after_ms: Option<u64>, now_ms: u64) -
     })
 }
 
+/// Refuses a renewal that would replace a valid certificate with an expired one.
+pub(crate) fn check_renewal(
+    identity: Option<&Identity>,
+    [old_ms, new_ms]: [Option<u64>; 2],
+    now_ms: u64,
+) -> Result<(), TlsError> {
+    let is_worse = old_ms.is_some_and(|ms| ms > now_ms) && new_ms.is_some_and(|ms| ms <= now_ms);
+    identity.filter(|_| is_worse).map_or(Ok(()), |identity| {
+        Err(TlsError::Unsupported {
+            path: identity.certificate.display().to_string(),
+            cause: "it has expired".into(),
+            remedy: "Install a certificate that is still valid".into(),
+        })
+    })
+}
+
 /// The alarm for renewed files that cannot be used.
 pub(crate) fn reload_alarm(error: &TlsError) -> String {
     let cause = std::error::Error::source(error).map_or_else(String::new, |cause| format!(": {cause}"));

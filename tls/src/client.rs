@@ -121,7 +121,10 @@ impl Client {
         state.checked_at = self.clock.monotonic();
         let reloaded = files.and_then(|files| {
             if files != state.loaded.files {
-                state.loaded = Loaded::new(settings, files)?;
+                let loaded = Loaded::new(settings, files)?;
+                let ends = [state.loaded.not_after_ms, loaded.not_after_ms];
+                certificate::check_renewal(settings.identity.as_ref(), ends, self.clock.wall_ms())?;
+                state.loaded = loaded;
                 info!("reloaded the TLS certificates for outgoing connections");
             }
             Ok(())

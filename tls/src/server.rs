@@ -90,6 +90,7 @@ impl Server {
             Some(identity) => certificate::parse(identity, &files[0], &files[1])?,
             None => certificate::made()?,
         };
+        certificate::check_renewal(identity, [self.not_after_ms(), not_after_ms], self.clock.wall_ms())?;
         let verifier = match (self.settings.client_auth, &self.settings.trust, files.last()) {
             (ClientAuth::None, ..) | (_, None, _) | (.., None) => Arc::new(NoClientAuth),
             (auth, Some(path), Some(pem)) => {
@@ -358,6 +359,14 @@ mod tests {
         write(&pinned, &first.cert.pem(), "");
         let by_first = trusting(&pinned);
         assert!(said(&server, &*by_first, b"oars").await.is_ok());
+        let mut expired = rcgen::CertificateParams::new(["n0".to_owned()]).unwrap();
+        expired.not_after = rcgen::date_time_ymd(2001, 1, 1);
+        write(
+            &identity,
+            &expired.self_signed(&first.signing_key).unwrap().pem(),
+            &first.signing_key.serialize_pem(),
+        );
+        assert!(server.load().unwrap_err().to_string().contains("it has expired"));
         // Half of a change: the key does not fit.
         write(&identity, &second.cert.pem(), &first.signing_key.serialize_pem());
         assert!(server.load().is_err());
