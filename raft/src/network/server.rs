@@ -1,8 +1,7 @@
 //! The listening side: handshakes, and what each lane's frames are handed to.
 
-use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +11,7 @@ use store::codec;
 use store::{CheckpointDir, LogReader};
 use tls::ChannelKey;
 use tokio::io::AsyncWrite;
-use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, error};
 
@@ -215,19 +214,17 @@ impl Server {
         });
         let outcomes = self.responder.raft.stream_append(input);
         tokio::pin!(outcomes);
-        let open = OpenRequests::default();
         let read = async {
             loop {
                 let frame = reader.next(&[Kind::Append]).await?;
                 self.network.note_contact(peer);
-                let bytes = frame.body.len();
                 let request = decode_append(frame.body)?;
                 self.responder.check_append(&request)?;
                 self.network.note_leader(&request.vote);
-                if !request.entries.is_empty() {
-                    open.room_for(bytes as u64, &self.responder.reader).await?;
+                if let Some(last) = request.entries.last().and_then(|entry| entry.sealed()) {
+                    let log = &self.responder.reader;
+                    check_room(last.head.end().0, log.ends().appended.0, log.room_left())?;
                 }
-                open.handed_over(bytes as u64);
                 if requests.send(request).await.is_err() {
                     return Ok(()); // raft has ended the stream; its last answer is on its way
                 }
@@ -237,13 +234,11 @@ impl Server {
             let mut id = 0;
             while let Some(outcome) = outcomes.next().await {
                 let mut ends = false;
-                open.answered();
                 id += 1;
                 let mut frames = ack(id, outcome, &mut ends);
                 // What is ready goes in the same write.
                 while !ends {
                     let Some(Some(outcome)) = outcomes.next().now_or_never() else { break };
-                    open.answered();
                     id += 1;
                     frames.join(ack(id, outcome, &mut ends));
                 }
@@ -366,41 +361,18 @@ async fn write_answers(
     Ok(())
 }
 
-/// Append requests of one connection that raft has and has not answered.
-#[derive(Default)]
-struct OpenRequests {
-    /// Bytes of each, oldest first.
-    bytes: Mutex<VecDeque<u64>>,
-    answered: Notify,
-}
-
-impl OpenRequests {
-    fn handed_over(&self, bytes: u64) {
-        self.bytes.lock().unwrap_or_else(PoisonError::into_inner).push_back(bytes);
-    }
-
-    fn answered(&self) {
-        self.bytes.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
-        self.answered.notify_one();
-    }
-
-    /// Returns once the log has room for so many more bytes of entries, which it mostly has at once.
-    ///
-    /// # Errors
-    /// If it has none: a write that fails would end this node, and a leader that is refused tries again. What raft was
-    /// given before may not be in the log yet, so it is waited for first.
-    async fn room_for(&self, bytes: u64, reader: &LogReader) -> Result<(), AppendRefusal> {
-        loop {
-            let Some(left) = reader.room_left() else { return Ok(()) };
-            let open: u64 = self.bytes.lock().unwrap_or_else(PoisonError::into_inner).iter().sum();
-            if open + bytes + ROOM_KEPT_BYTES <= left {
-                return Ok(());
-            }
-            if open == 0 {
-                return Err(AppendRefusal::NoRoom { bytes, left });
-            }
-            self.answered.notified().await;
+/// Checks that the log has room for entries that end at commitlog offset `end`. Offsets are the same on every node, so this also accounts
+/// for entries that are still on their way into the log, and does not count those that are sent again.
+///
+/// # Errors
+/// If it has none: a write that fails would end this node, and a leader that is refused tries again.
+fn check_room(end: u64, appended: u64, room_left: Option<u64>) -> Result<(), AppendRefusal> {
+    let bytes = end.saturating_sub(appended);
+    match room_left {
+        Some(left) if bytes > 0 && bytes + ROOM_KEPT_BYTES > left => {
+            Err(AppendRefusal::NoRoom { bytes, left })
         }
+        _ => Ok(()),
     }
 }
 
@@ -432,4 +404,19 @@ fn ack<E: ToString>(id: u64, outcome: Result<AppendResult, E>, ends: &mut bool) 
     };
     *ends = !matches!(response, Response::Appended(_));
     Parts::new(Kind::Ack, id, [response.to_bytes()])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A new leader resends what its followers have, to get its first entry committed.
+    #[test]
+    fn a_full_disk_takes_a_request_of_which_only_a_small_part_is_new() {
+        let (appended, left) = (1_000_000, Some(10_000));
+        assert!(check_room(appended + 48, appended, left).is_ok());
+        assert!(check_room(appended, appended, Some(0)).is_ok());
+        assert!(check_room(appended + 9_000, appended, left).is_err());
+        assert!(check_room(appended + 9_000, appended, None).is_ok());
+    }
 }
