@@ -53,6 +53,7 @@ pub fn full_reason(node: NodeId) -> String {
 
 async fn check_disk(node: &Arc<Node>) -> io::Result<()> {
     let (path, segment_bytes) = (&node.config.storage.commitlog, node.config.storage.segment_bytes);
+    let appended = node.group.log.ends().appended.0;
     let space = node.platform.disk.space(path)?;
     let (used, available) = (used_percent(space), space.available_bytes);
     let release_bytes = release_bytes(node, available).await;
@@ -64,6 +65,8 @@ async fn check_disk(node: &Arc<Node>) -> io::Result<()> {
             || reserve.is_reached_by_follower.load(Ordering::Relaxed),
         spare_segments: spare_bytes / 2 / segment_bytes,
     });
+    let reached_at = reserve_reached_at(appended, space, segment_bytes, release_bytes);
+    reserve.reached_at.store(reached_at.unwrap_or(0), Ordering::Relaxed);
     let is_full = is_full(space, segment_bytes, release_bytes);
     if reserve.is_reached.swap(is_full, Ordering::Relaxed) != is_full {
         let path = path.display();
@@ -131,6 +134,17 @@ fn is_full(space: Space, segment_bytes: u64, release_bytes: u64) -> bool {
         || (used_percent(space) > FULL_PERCENT && space.available_bytes < segment_bytes * SEGMENTS_AHEAD)
 }
 
+/// The end of the log at which [`is_full`] will hold, given that it ends at `appended` now. Entering a segment allocates the next one.
+/// `None` if that is too far away to be reached before the next check.
+fn reserve_reached_at(appended: u64, space: Space, segment_bytes: u64, release_bytes: u64) -> Option<u64> {
+    const FAR_BYTES: u64 = 4 << 30;
+    let warning_bytes = space.total_bytes / 100 * (100 - FULL_PERCENT);
+    let reserve_bytes = release_bytes.max(warning_bytes.min(segment_bytes * SEGMENTS_AHEAD));
+    let spare_bytes = space.available_bytes.saturating_sub(reserve_bytes);
+    (spare_bytes < FAR_BYTES)
+        .then(|| (appended / segment_bytes + spare_bytes / segment_bytes + 1) * segment_bytes)
+}
+
 /// How much of a disk is used, in percent, rounded up.
 pub fn used_percent(space: Space) -> u64 {
     let used = space.total_bytes.saturating_sub(space.available_bytes);
@@ -149,6 +163,17 @@ mod tests {
         assert!(!is_full(space(10 << 40, 500 << 30), 1 << 30, 0));
         assert!(is_full(space(100, 0), 64, 0));
         assert!(is_full(space(100 << 30, 20 << 30), 1 << 30, 21 << 30), "waiting messages need the rest");
+    }
+
+    #[test]
+    fn a_burst_is_stopped_at_the_reserve_without_another_check() {
+        let reached_at = |available_bytes| {
+            reserve_reached_at(2_350, Space { total_bytes: 2_400, available_bytes }, 100, 110)
+        };
+        assert_eq!(reached_at(250), Some(2_400), "the next allocation leaves less than two segments");
+        assert_eq!(reached_at(450), Some(2_600));
+        let large = Space { total_bytes: 1 << 40, available_bytes: 1 << 39 };
+        assert_eq!(reserve_reached_at(0, large, 1 << 30, 0), None);
     }
 
     #[test]

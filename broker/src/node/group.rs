@@ -169,6 +169,7 @@ impl Group {
     /// Whether this node's own disk has no room for sends.
     pub fn is_own_disk_full(&self) -> bool {
         self.reserve.is_reached.load(Ordering::Relaxed)
+            || self.reserve.is_overrun(|| self.log.ends().appended)
             || self.log.room_left().is_some()
             || self.queues.is_stuck()
             || self.index.is_stuck()

@@ -27,6 +27,8 @@ pub struct Reserve {
     pub is_reached_by_quorum: AtomicBool,
     /// This node leads, and the disk of at least one follower is full.
     pub is_reached_by_follower: AtomicBool,
+    /// The end of the log at which only the reserve will be left; 0 if that is far away. A burst can get there between two checks.
+    pub reached_at: AtomicU64,
     check: Mutex<DiskCheck>,
     /// Where retention would start the log if nothing pinned it.
     wanted_start: AtomicU64,
@@ -41,6 +43,12 @@ impl Reserve {
 
     pub fn set_check(&self, check: DiskCheck) {
         *self.check.lock().unwrap_or_else(PoisonError::into_inner) = check;
+    }
+
+    /// Whether the log, whose end `appended` returns, has grown into the reserve since the last check.
+    pub fn is_overrun(&self, appended: impl FnOnce() -> CommitlogOffset) -> bool {
+        let reached_at = self.reached_at.load(Ordering::Relaxed);
+        reached_at != 0 && appended().0 >= reached_at
     }
 
     /// Records that retention wants to drop everything below `start`.

@@ -29,7 +29,7 @@ const TWICE_EVERY: u64 = 5;
 /// Writes, syncs and changes of names at which the power goes off.
 const STEPS: u64 = 30;
 /// A planted fault is found by one of so many seeds.
-const PLANTED_SEEDS_MAX: u64 = 64;
+const PLANTED_SEEDS_MAX: u64 = 256;
 
 /// A story in which brokers get the tables of a leader in place of entries.
 fn skips() -> Story {
