@@ -518,11 +518,12 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs a file system that records birth times"]
     fn a_copy_has_another_birth_and_a_write_or_a_new_name_has_not() {
         let dir = tempfile::tempdir().unwrap();
         let (path, moved, copy) = (dir.path().join("f"), dir.path().join("g"), dir.path().join("h"));
         let file = OsDisk.open(&path, OpenMode::CreateNew).unwrap();
-        let Some(birth) = OsDisk.birth(&path) else { return }; // a file system that cannot tell
+        let birth = OsDisk.birth(&path).expect("the file system records birth times");
         file.write_all_at(&[IoSlice::new(b"written")], 0).unwrap();
         OsDisk.rename(&path, &moved).unwrap();
         assert_eq!(OsDisk.birth(&moved), Some(birth));
