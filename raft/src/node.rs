@@ -342,6 +342,11 @@ impl Node {
         self.shared.network.set_unfit(why);
     }
 
+    /// Like [`Node::set_unfit`], for a node that is healthy otherwise: its peers still count on it for a quorum and for clients.
+    pub fn set_prefers_to_follow(&self, why: Option<String>) {
+        self.shared.network.set_prefers_to_follow(why);
+    }
+
     /// Asks `node` for its health now, where the view's copy is too old. `None` if it does not answer within a second or so.
     pub async fn health_of(&self, node: NodeId) -> Option<PeerHealth> {
         let peer = self.shared.network.peer(node)?;

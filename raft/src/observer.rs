@@ -17,7 +17,7 @@ use crate::log::waits::Waits;
 use crate::membership::fence::Fence;
 use crate::membership::level::Level;
 use crate::moment::Moment;
-use crate::network::Network;
+use crate::network::{Alarm, Network};
 use crate::state::state_machine::{Halted, RaftHandle};
 use crate::told::Told;
 use crate::types::Types;
@@ -265,6 +265,7 @@ impl Observer {
             last_contact_ms: self.network.contact_age_ms(&peer),
             health: peer.health.lock().unwrap_or_else(PoisonError::into_inner).clone(),
             has_group: peer.has_group.load(Ordering::Relaxed),
+            is_mismatched: self.network.has_alarm(Alarm::Peer(peer.id)),
             about: peer.about().unwrap_or_default(),
         });
         peers.collect()

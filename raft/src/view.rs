@@ -33,7 +33,7 @@ pub enum Role {
 pub struct PeerHealth {
     /// See [`View::is_caught_up`].
     pub is_caught_up: bool,
-    /// Why it would refuse leadership: a full disk, say, or a drain.
+    /// Why the group cannot count on it: a full disk, say, or a drain.
     pub unfit: Option<String>,
 }
 
@@ -61,6 +61,8 @@ pub struct PeerView {
     pub health: Option<PeerHealth>,
     /// Whether it belonged to a group at the last handshake.
     pub has_group: bool,
+    /// It answered, but the handshake failed: a different group, say, or a different secret.
+    pub is_mismatched: bool,
     /// What it told about itself in its handshake; empty before.
     pub about: Bytes,
 }

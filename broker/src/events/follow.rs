@@ -321,11 +321,6 @@ pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
         let jumped = jumped_ms / 1_000;
         alarms.push(format!("the wall clock has jumped by {jumped} s: nothing is deleted for its age"));
     }
-    if node.group.lacks_retained_messages() {
-        alarms.push(
-            "this node lacks old messages that the group retains: it leads only if no other can".to_owned(),
-        );
-    }
     alarms.extend(node.own::<DeletedUnread>().alarms());
     alarms.extend(node.registrar.alarms(node.monotonic()));
     alarms.extend(members_differ(node, view));

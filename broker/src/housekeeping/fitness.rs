@@ -69,19 +69,20 @@ pub async fn keep(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
 pub fn publish(node: &Node) -> Option<String> {
     let why = unfit(node);
     node.group.raft.set_unfit(why.clone());
-    why
+    let lacks = || format!("{} lacks old messages that the group retains", node_name(node.group.node_id()));
+    let lacks = node.group.lacks_retained_messages().then(lacks);
+    node.group.raft.set_prefers_to_follow(lacks.clone());
+    why.or(lacks)
 }
 
-/// Why this node should not lead just now.
+/// Why the group cannot count on this node just now.
 fn unfit(node: &Node) -> Option<String> {
     if node.group.is_own_disk_full() {
         return Some(disk::full_reason(node.group.node_id()));
     }
-    if node.own::<Routes>().drains() {
-        return Some(format!("{} is about to be stopped", node_name(node.group.node_id())));
-    }
-    let lacks = || format!("{} lacks old messages that the group retains", node_name(node.group.node_id()));
-    node.group.lacks_retained_messages().then(lacks)
+    node.own::<Routes>()
+        .drains()
+        .then(|| format!("{} is about to be stopped", node_name(node.group.node_id())))
 }
 
 /// Hands the lead to the node that lacks the least of those that would take it.

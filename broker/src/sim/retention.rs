@@ -18,6 +18,7 @@ use super::clients::{TOPIC, message};
 use super::machine::{End, Machine, SEGMENT_BYTES, WALL_MS, addr, ip};
 use crate::consumer::progress;
 use crate::events::follow::alarms;
+use crate::housekeeping::drain::why_indispensable;
 use crate::node::Node;
 use crate::node::deleted_unread::clear_resolved;
 use crate::state::{Change, GroupConfig, OffsetRow, TopicConfig};
@@ -283,6 +284,11 @@ async fn a_leader_that_lacks_retained_messages_moves_nobody_past_them() {
         assert!(cluster.started.elapsed() < WAIT_TIMEOUT, "{response:?}");
     }
     assert!(cluster.running().all(|node| node.group.log_start().0 == 0));
+    // Otherwise a rolling restart could not go on until retention has caught up.
+    let [leader, ..] = cluster.roles().await;
+    assert_eq!(why_indispensable(cluster.node(leader)).await, None);
+    let node = cluster.node(short);
+    assert!(!alarms(node, &node.group.raft.view()).iter().any(|alarm| alarm.contains("lacks")));
     cluster.stop().await;
 }
 

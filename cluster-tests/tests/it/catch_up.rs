@@ -277,3 +277,25 @@ async fn a_follower_reports_wrong_addresses_in_its_own_peer_list() {
     }
     story.cluster.finish().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_wiped_node_that_its_peers_refuse_is_not_ready() {
+    let mut story = Story::begin("wiped-refused").await;
+    let leader = story.whole().await;
+    let [wiped, _] = story.followers(leader);
+    let cluster = &story.cluster;
+    cluster.kill(wiped).await.unwrap();
+    cluster.wipe(wiped).await.unwrap();
+    let path = cluster.dir().join(format!("broker-n{wiped}.conf"));
+    files::write(&path, &(files::read(&path).unwrap() + "dLegerGroup = other\n")).unwrap();
+    cluster.start_node(wiped).await.unwrap();
+    // Longer than a node of a new group waits before it reports ready.
+    let began = tokio::time::Instant::now();
+    let code = eventually("the founding grace period to end", WAIT, async || {
+        let (code, _) = readyz(cluster, wiped).await?;
+        (code == 200 || began.elapsed() > Duration::from_secs(7)).then_some(code)
+    })
+    .await;
+    assert_eq!(code, 503);
+    story.cluster.finish().await.unwrap();
+}

@@ -252,7 +252,7 @@ pub(crate) enum Response {
     Leads(bool),
     Health {
         is_caught_up: bool,
-        /// Why the node would refuse leadership.
+        /// Why the group cannot count on the node.
         unfit: Option<String>,
         /// Set by a leader whose lease is valid.
         commit_index: Option<u64>,

@@ -168,7 +168,7 @@ impl Responder {
             (view.is_caught_up(), view.is_current_leader())
         };
         let commit_index = committed.filter(|_| is_leading).map(|id| id.index);
-        Response::Health { is_caught_up, unfit: self.network.cannot_lead(), commit_index }
+        Response::Health { is_caught_up, unfit: self.network.why_unfit(), commit_index }
     }
 
     fn last_log(&self, from: NodeId) -> Response {

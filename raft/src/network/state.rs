@@ -60,6 +60,8 @@ pub(crate) struct Network {
     pub(super) is_halted: AtomicBool,
     /// Why it could not serve as the leader just now, as its user says.
     pub(super) unfit: Mutex<Option<String>>,
+    /// Why another node would be a better leader, although this one is healthy.
+    prefers_to_follow: Mutex<Option<String>>,
     /// Who this node is, and what it remembers of its peers. Gone when the node is.
     pub(super) files: Weak<Files>,
     /// Something raised the fence.
@@ -169,6 +171,7 @@ impl Network {
             patience: Notify::new(),
             is_halted: AtomicBool::new(false),
             unfit: Mutex::default(),
+            prefers_to_follow: Mutex::default(),
             files: Arc::downgrade(files),
             fence_raised: Notify::new(),
             lost: Mutex::default(),
@@ -294,6 +297,10 @@ impl Network {
         self.alarms.lock().unwrap_or_else(PoisonError::into_inner).remove(&alarm);
     }
 
+    pub(crate) fn has_alarm(&self, alarm: Alarm) -> bool {
+        self.alarms.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&alarm)
+    }
+
     /// What a person has to look at.
     pub(crate) fn alarms(&self) -> Vec<String> {
         self.alarms.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
@@ -335,6 +342,16 @@ impl Network {
 
     /// Why the lead must not be handed to this node now.
     pub(crate) fn cannot_lead(&self) -> Option<String> {
+        self.why_unfit()
+            .or_else(|| self.prefers_to_follow.lock().unwrap_or_else(PoisonError::into_inner).clone())
+    }
+
+    pub(crate) fn set_prefers_to_follow(&self, why: Option<String>) {
+        *self.prefers_to_follow.lock().unwrap_or_else(PoisonError::into_inner) = why;
+    }
+
+    /// Why the group cannot count on this node, as a leader or for a quorum.
+    pub(crate) fn why_unfit(&self) -> Option<String> {
         if self.is_fenced() {
             return Some(
                 "this node may have forgotten entries and cannot lead before it has caught up".into(),

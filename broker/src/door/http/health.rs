@@ -29,7 +29,7 @@ const FOUNDING_AFTER: Duration = Duration::from_secs(5);
 fn waits_for_members(node: &Node, view: &View) -> bool {
     view.group_id.is_none()
         && view.leader.is_none()
-        && !view.peers.iter().any(|peer| peer.has_group)
+        && !view.peers.iter().any(|peer| peer.has_group || peer.is_mismatched)
         && view.fatal.is_none()
         && node.monotonic() >= FOUNDING_AFTER
 }
