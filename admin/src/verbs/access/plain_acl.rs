@@ -164,7 +164,7 @@ impl AccountReader<'_> {
             let has_other_spelling = yaml.keys().any(|other| other != key && other.eq_ignore_ascii_case(key));
             match value {
                 _ if has_other_spelling => {
-                    self.note_unreadable(key, value, "it also appears in another spelling")
+                    self.note_unreadable(key, value, "it also appears in another spelling");
                 }
                 _ if !is_scalar && !is_list => {
                     self.note_unreadable(key, value, "this setting is not supported");
