@@ -146,9 +146,12 @@ impl Node {
         decided_in: Option<u64>,
         proposal: Proposal,
     ) -> impl Future<Output = Result<Receipt, ProposeError>> + Send + use<> {
-        let room_left = self.shared.reader.room_left();
+        let (reader, proposer) = (&self.shared.reader, &self.shared.proposer);
+        let room_left = reader
+            .room_left()
+            .or_else(|| proposer.expected_room(proposal.priority, || reader.ends().appended.0));
         let views = self.shared.views.borrow();
-        let enqueued = self.shared.proposer.propose(proposal, decided_in, &views, room_left);
+        let enqueued = proposer.propose(proposal, decided_in, &views, room_left);
         drop(views);
         let node = self.shared.node;
         async move {
@@ -167,6 +170,12 @@ impl Node {
     /// another segment.
     pub fn set_reserved_bytes(&self, bytes: u64) {
         self.shared.proposer.set_reserved_bytes(bytes);
+    }
+
+    /// Sets the commitlog offset at which the disk is expected to run out. Proposals of normal priority stop short of it by the reserved
+    /// bytes. With small segments, a burst can otherwise need several of them before an allocation has failed.
+    pub fn set_capacity_end(&self, end: Option<CommitlogOffset>) {
+        self.shared.proposer.set_capacity_end(end.map(|end| end.0));
     }
 
     /// The most payload bytes that one proposal may have.

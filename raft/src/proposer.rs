@@ -66,6 +66,8 @@ pub(crate) struct Proposer {
     entry_bytes_max: usize,
     /// Room that proposals of [`Priority::Normal`] leave to the others.
     reserved_bytes: Arc<AtomicU64>,
+    /// The commitlog offset at which the disk is expected to run out; 0 if that is unknown or far away.
+    capacity_end: Arc<AtomicU64>,
 }
 
 /// Payload bytes in the queue, and whom to wake once they fill an entry.
@@ -123,7 +125,17 @@ impl Proposer {
         let bytes = Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX));
         let waiting = Arc::<WaitingBytes>::default();
         let tasks_end = Queue { receiver, waiting: Arc::clone(&waiting) };
-        (Self { queue, bytes, waiting, entry_bytes_max, reserved_bytes: Arc::default() }, tasks_end)
+        (
+            Self {
+                queue,
+                bytes,
+                waiting,
+                entry_bytes_max,
+                reserved_bytes: Arc::default(),
+                capacity_end: Arc::default(),
+            },
+            tasks_end,
+        )
     }
 
     pub(crate) fn entry_bytes_max(&self) -> usize {
@@ -132,6 +144,17 @@ impl Proposer {
 
     pub(crate) fn set_reserved_bytes(&self, bytes: u64) {
         self.reserved_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_capacity_end(&self, end: Option<u64>) {
+        self.capacity_end.store(end.unwrap_or(0), Ordering::Relaxed);
+    }
+
+    /// The room that a proposal can expect in a log whose end `appended` returns; `None` if there is no limit. An estimate must not
+    /// refuse what would free the disk.
+    pub(crate) fn expected_room(&self, priority: Priority, appended: impl FnOnce() -> u64) -> Option<u64> {
+        let end = self.capacity_end.load(Ordering::Relaxed);
+        (end != 0 && priority == Priority::Normal).then(|| end.saturating_sub(appended()))
     }
 
     /// The room that a proposal must leave free when the log has no next segment.

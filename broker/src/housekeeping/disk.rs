@@ -8,6 +8,7 @@ use std::time::Duration;
 use platform::Space;
 use platform::watch;
 use raft::{NodeId, node_name};
+use store::CommitlogOffset;
 use tracing::{error, info, warn};
 
 use crate::housekeeping::needed::backlogs;
@@ -27,6 +28,10 @@ const FULL_PERCENT: u64 = 90;
 const SHORT_PERCENT: u64 = 85;
 /// Segments that must have room: the one prepared ahead, and one for everything beside the log.
 const SEGMENTS_AHEAD: u64 = 2;
+/// More than a log grows between two checks.
+const FAR_BYTES: u64 = 4 << 30;
+/// The proposals in flight can fill more than one segment of this size or less. The next such segment is always allocated already.
+const SMALL_SEGMENT_BYTES: u64 = 128 << 20;
 /// About how much larger a waiting message gets when it is moved forward or delivered.
 const GROWTH_BYTES: u64 = 192;
 
@@ -58,6 +63,7 @@ async fn check_disk(node: &Arc<Node>) -> io::Result<()> {
     let (used, available) = (used_percent(space), space.available_bytes);
     let release_bytes = release_bytes(node, available).await;
     node.group.raft.set_reserved_bytes(release_bytes);
+    node.group.raft.set_capacity_end(capacity_end(appended, available, segment_bytes));
     let reserve = &node.group.reserve;
     let spare_bytes = available.saturating_sub(release_bytes.max(segment_bytes * SEGMENTS_AHEAD));
     reserve.set_check(DiskCheck {
@@ -134,10 +140,17 @@ fn is_full(space: Space, segment_bytes: u64, release_bytes: u64) -> bool {
         || (used_percent(space) > FULL_PERCENT && space.available_bytes < segment_bytes * SEGMENTS_AHEAD)
 }
 
+/// The end of the last segment that fits on the disk, for a log that ends at `appended`. `None` if that is far away, or if segments are
+/// so large that an allocation fails in time.
+fn capacity_end(appended: u64, available_bytes: u64, segment_bytes: u64) -> Option<CommitlogOffset> {
+    let segments = appended / segment_bytes + 2 + available_bytes / segment_bytes;
+    (segment_bytes <= SMALL_SEGMENT_BYTES && available_bytes < FAR_BYTES)
+        .then(|| CommitlogOffset(segments * segment_bytes))
+}
+
 /// The end of the log at which [`is_full`] will hold, given that it ends at `appended` now. Entering a segment allocates the next one.
 /// `None` if that is too far away to be reached before the next check.
 fn reserve_reached_at(appended: u64, space: Space, segment_bytes: u64, release_bytes: u64) -> Option<u64> {
-    const FAR_BYTES: u64 = 4 << 30;
     let warning_bytes = space.total_bytes / 100 * (100 - FULL_PERCENT);
     let reserve_bytes = release_bytes.max(warning_bytes.min(segment_bytes * SEGMENTS_AHEAD));
     let spare_bytes = space.available_bytes.saturating_sub(reserve_bytes);
@@ -174,6 +187,13 @@ mod tests {
         assert_eq!(reached_at(450), Some(2_600));
         let large = Space { total_bytes: 1 << 40, available_bytes: 1 << 39 };
         assert_eq!(reserve_reached_at(0, large, 1 << 30, 0), None);
+    }
+
+    #[test]
+    fn the_log_can_grow_by_the_allocated_segment_and_those_that_fit() {
+        assert_eq!(capacity_end(2_350, 250, 100), Some(CommitlogOffset(2_700)));
+        assert_eq!(capacity_end(2_350, 99, 100), Some(CommitlogOffset(2_500)));
+        assert_eq!(capacity_end(0, 1 << 30, 1 << 30), None);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use platform::mutants::plant;
-use raft::{Node, NodeConfig, Proposal, ProposeError, StartError};
+use raft::{Node, NodeConfig, Priority, Proposal, ProposeError, StartError};
 use std::sync::Arc;
 use std::time::Duration;
 use store::EFFECT_HEAD_BYTES;
@@ -121,4 +121,21 @@ async fn a_directory_is_not_taken_over_by_another_node_or_twice() {
     assert!(matches!(start(other), Err(StartError::Identity { .. })));
     platform::Platform::os().disk.remove_file(&group.dir(1).join("raft/vote")).unwrap();
     assert!(matches!(start(config), Err(StartError::File { .. })), "a node without its vote");
+}
+
+#[tokio::test]
+async fn a_burst_stops_short_of_the_expected_end_of_the_disk() {
+    let group = Group::start(1);
+    group.command("first").await;
+    let node = group.node(1);
+    let end = node.log().ends().appended.plus(100_000);
+    node.set_capacity_end(Some(end));
+    node.set_reserved_bytes(30_000);
+    let proposal = || Proposal::units(BytesMut::from(&unit("topic", 0, &[7; 5_000])[..]), 1);
+    let burst: Vec<_> = (0..100).map(|_| node.propose(proposal())).collect();
+    let outcomes = futures_util::future::join_all(burst).await;
+    assert!(outcomes[0].is_ok() && matches!(outcomes[99], Err(ProposeError::NoRoom { .. })));
+    assert!(node.log().ends().appended.plus(30_000) <= end);
+    node.set_capacity_end(Some(node.log().ends().appended));
+    node.propose(proposal().with_priority(Priority::Release)).await.unwrap();
 }
