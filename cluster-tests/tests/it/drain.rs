@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use harness::ClusterOptions;
+use harness::{ClusterOptions, eventually};
 use tokio::time::{Instant, interval};
 
 use crate::story::Story;
@@ -33,11 +33,15 @@ async fn a_node_that_drains_gives_the_lead_away_and_serves_on() {
     let load = story.load_to("drained", vec![story.cluster.broker_addr(old)]);
     load.wait_for_acks(100).await;
     assert_eq!(story.cluster.status(old).await.unwrap().drained_in_ms, None);
-    let mut spread = next_nodes(&story, old).await;
-    spread.sort_unstable();
-    spread.dedup();
     let mut followers: Vec<_> = (0..3).filter(|node| *node != old).map(id_of).collect();
-    assert_eq!(spread, followers, "the queues are spread over the followers");
+    // The leader names a follower only after it has reported that it is caught up.
+    eventually("the queues to be spread over the followers", harness::WAIT, async || {
+        let mut spread = next_nodes(&story, old).await;
+        spread.sort_unstable();
+        spread.dedup();
+        (spread == followers).then_some(())
+    })
+    .await;
 
     story.cluster.drain(old, true).await.unwrap();
     let new = story.another_leader(old).await;
