@@ -164,7 +164,7 @@ mod tests {
 
     fn node(id: usize, role: &str, term: u64, leader: &str, applied: u64) -> NodeView {
         let status = serde_json::json!({
-            "node": node_name(id), "role": role, "term": term, "leader": leader, "ready": role == "leader",
+            "node": node_name(id), "role": role, "term": term, "leader": leader, "ready": true,
             "commitIndex": applied, "appliedIndex": applied, "lastLogIndex": applied, "purgedIndex": 0,
             "somethingNew": [1, 2],
         });
@@ -193,6 +193,9 @@ mod tests {
         };
         assert_eq!((group(8).whole(), group(8).at_rest()), (Some(1), None));
         assert_eq!(group(9).at_rest(), Some(1));
+        let mut behind = group(9);
+        behind.nodes[0].status.as_mut().unwrap().ready = false;
+        assert_eq!((behind.whole(), behind.at_rest()), (Some(1), None));
         let mut silent = group(9);
         silent.nodes[2].status = Err(Silence::NotRunning);
         assert_eq!((silent.leader(), silent.whole()), (Some(1), None));
