@@ -15,10 +15,12 @@ use tokio::sync::Mutex;
 use tokio::time::{interval, timeout};
 
 mod ask;
+mod client_proxy;
 mod faults;
 mod network;
 
 pub use ask::{events, hand_over};
+pub use client_proxy::{ClientProxy, ClientProxyOptions};
 
 use crate::files;
 use crate::hang::Hang;
@@ -134,6 +136,26 @@ impl Member {
 
     fn state(&self) -> MutexGuard<'_, MemberState> {
         self.state.lock().expect("nothing panics under this lock")
+    }
+
+    /// Starts it, with a new log in `dir`.
+    async fn spawn(&self, dir: &Path, binary: &Path, mut surroundings: Surroundings) -> Result<()> {
+        let mut process = self.process.lock().await;
+        ensure!(process.is_none(), "{} runs already", self.name);
+        self.state().starts += 1;
+        let starts = self.state().starts;
+        let level_max = self.state().level_max;
+        let args: [OsString; 3] = [self.verb.into(), "-c".into(), self.config.clone().into()];
+        let log = dir.join(format!("{}.{starts}.log", self.name));
+        surroundings
+            .env
+            .extend(level_max.map(|level| ("TRIREME_FEATURE_LEVEL_MAX", PathBuf::from(level.to_string()))));
+        let binary = self.state().binary.clone().unwrap_or_else(|| binary.to_owned());
+        let started = Process::spawn(&binary, &args, &log, surroundings)?;
+        let mut state = self.state();
+        (state.run, state.pid, state.ending) = (Run::Up, Some(started.pid()), None);
+        *process = Some(started);
+        Ok(())
     }
 
     /// Looks whether it ended without our doing.
@@ -330,7 +352,7 @@ impl Cluster {
         let env = self.rig.env(id);
         let namespace = self.hosts.as_ref().map(|hosts| hosts.namespace(id));
         let surroundings = Surroundings { env, namespace, log_is_read: self.logs_are_read };
-        self.spawn(&self.nodes[id], surroundings).await
+        self.nodes[id].spawn(&self.dir, &self.binary, surroundings).await
     }
 
     /// Starts the name server.
@@ -338,26 +360,7 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::start_node`].
     pub async fn start_namesrv(&self) -> Result<()> {
-        self.spawn(&self.namesrv, Surroundings::default()).await
-    }
-
-    async fn spawn(&self, member: &Member, mut surroundings: Surroundings) -> Result<()> {
-        let mut process = member.process.lock().await;
-        ensure!(process.is_none(), "{} runs already", member.name);
-        member.state().starts += 1;
-        let starts = member.state().starts;
-        let level_max = member.state().level_max;
-        let args: [OsString; 3] = [member.verb.into(), "-c".into(), member.config.clone().into()];
-        let log = self.dir.join(format!("{}.{starts}.log", member.name));
-        surroundings
-            .env
-            .extend(level_max.map(|level| ("TRIREME_FEATURE_LEVEL_MAX", PathBuf::from(level.to_string()))));
-        let binary = member.state().binary.clone().unwrap_or_else(|| self.binary.clone());
-        let started = Process::spawn(&binary, &args, &log, surroundings)?;
-        let mut state = member.state();
-        (state.run, state.pid, state.ending) = (Run::Up, Some(started.pid()), None);
-        *process = Some(started);
-        Ok(())
+        self.namesrv.spawn(&self.dir, &self.binary, Surroundings::default()).await
     }
 
     /// `kill -9`, and waits for the end.

@@ -25,7 +25,10 @@ mod slow;
 mod view;
 mod wait;
 
-pub use cluster::{Between, CLUSTER_NAME, Cluster, ClusterOptions, GROUP_NAME, WAIT, events, hand_over};
+pub use cluster::{
+    Between, CLUSTER_NAME, ClientProxy, ClientProxyOptions, Cluster, ClusterOptions, GROUP_NAME, WAIT,
+    events, hand_over,
+};
 pub use doctor::Need;
 pub use proxy::Links;
 pub use rig::{StoreDisk, SyncTrouble};
