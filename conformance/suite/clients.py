@@ -47,7 +47,7 @@ class Client:
     # Whether it is this repository's own: it is built anew whenever its crate has changed.
     is_ours: bool = False
     # Finds in all that it logged a fault of its own, known and rare, that no broker can prevent; says which, or None.
-    own_fault: typing.Callable = lambda _logged: None
+    own_fault: typing.Callable = dataclasses.field(default=lambda _logged: None, repr=False)
     # Variants of `plain` that only this client has: case name to the words that switch it on.
     variants: dict = dataclasses.field(default_factory=dict)
 

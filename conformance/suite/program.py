@@ -5,7 +5,7 @@ import subprocess
 import threading
 import time
 
-KINDS = {"READY", "ACK", "SENT", "FAIL", "RECV", "BAD", "CHECK", "KILL", "DONE"}
+KINDS = {"READY", "TRY", "ACK", "SENT", "FAIL", "RECV", "BAD", "CHECK", "KILL", "DONE"}
 
 
 @dataclasses.dataclass(frozen=True)
