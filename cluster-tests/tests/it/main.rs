@@ -26,6 +26,7 @@ mod offsets;
 mod old_stores;
 mod partition;
 mod pause;
+mod proxy_failover;
 mod purge;
 mod restart;
 mod second_name;
