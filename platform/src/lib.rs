@@ -25,7 +25,7 @@ pub use clock::{Clock, ManualClock, OsClock};
 pub use disk::{Disk, DiskFile, DiskLock, FileBirth, OpenMode, OsDisk, Space};
 pub use histogram::{Counts, Histogram};
 pub use memory::memory_bytes;
-pub use net::{Connection, Listener, Net, TokioNet};
+pub use net::{Connection, Listener, Net, ResettingNet, TokioNet};
 pub use ports::{BLOCK_PORTS, PortBlock};
 pub use rng::{OsRng, RngSource, SeededRng};
 pub use sink::Sink;

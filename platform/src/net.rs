@@ -4,8 +4,11 @@ use std::future::Future;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::tcp::OwnedWriteHalf;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -51,32 +54,48 @@ pub trait Net: Send + Sync + 'static {
 /// TCP through tokio, with `TCP_NODELAY`.
 pub struct TokioNet;
 
+/// Like [`TokioNet`], but accepted connections end with a reset, also when the process is killed. Some clients ignore an orderly close.
+pub struct ResettingNet;
+
 struct TokioListener {
     listener: TcpListener,
     local: SocketAddr,
+    resets: bool,
+}
+
+fn listen(addr: SocketAddr, resets: bool) -> io::Result<Box<dyn Listener>> {
+    let socket = if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(addr)?;
+    let listener = socket.listen(BACKLOG)?;
+    let local = listener.local_addr()?;
+    Ok(Box::new(TokioListener { listener, local, resets }))
+}
+
+impl Net for ResettingNet {
+    fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
+        Box::pin(async move { listen(addr, true) })
+    }
+
+    fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
+        TokioNet.connect(addr)
+    }
 }
 
 impl Net for TokioNet {
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
-        Box::pin(async move {
-            let socket = if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-            socket.set_reuseaddr(true)?;
-            socket.bind(addr)?;
-            let listener = socket.listen(BACKLOG)?;
-            let local = listener.local_addr()?;
-            Ok(Box::new(TokioListener { listener, local }) as Box<dyn Listener>)
-        })
+        Box::pin(async move { listen(addr, false) })
     }
 
     #[expect(clippy::disallowed_methods, reason = "this is the seam")]
     fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
-        Box::pin(async move { split(TcpStream::connect(addr).await?) })
+        Box::pin(async move { split(TcpStream::connect(addr).await?, false) })
     }
 }
 
 impl Listener for TokioListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<Connection>> {
-        Box::pin(async move { split(self.listener.accept().await?.0) })
+        Box::pin(async move { split(self.listener.accept().await?.0, self.resets) })
     }
 
     fn local_addr(&self) -> SocketAddr {
@@ -84,12 +103,64 @@ impl Listener for TokioListener {
     }
 }
 
-fn split(stream: TcpStream) -> io::Result<Connection> {
+fn split(stream: TcpStream, resets: bool) -> io::Result<Connection> {
     stream.set_nodelay(true)?;
+    if resets {
+        rustix::net::sockopt::set_socket_linger(&stream, Some(Duration::ZERO))?;
+    }
     let peer = plain(stream.peer_addr()?);
     let local = plain(stream.local_addr()?);
     let (reader, writer) = stream.into_split();
-    Ok(Connection { reader: Box::new(reader), writer: Box::new(writer), peer, local })
+    let writer: Box<dyn AsyncWrite + Send + Unpin> =
+        if resets { Box::new(WithoutFin(Some(writer))) } else { Box::new(writer) };
+    Ok(Connection { reader: Box::new(reader), writer, peer, local })
+}
+
+/// A write half that sends no FIN, neither on shutdown nor when dropped. `None` only during the drop.
+struct WithoutFin(Option<OwnedWriteHalf>);
+
+impl WithoutFin {
+    fn half(&mut self) -> Pin<&mut OwnedWriteHalf> {
+        Pin::new(self.0.as_mut().expect("taken only when dropped"))
+    }
+}
+
+impl AsyncWrite for WithoutFin {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.half().poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.half().poll_write_vectored(context, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.half().poll_flush(context)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl Drop for WithoutFin {
+    fn drop(&mut self) {
+        if let Some(half) = self.0.take() {
+            half.forget();
+        }
+    }
 }
 
 /// IPv4 in IPv6 clothes becomes IPv4: a message unit with an IPv6 host is unreadable to C++ consumers.

@@ -93,6 +93,11 @@ impl Client {
         outcome.unwrap_or(Err(NotSent::Stopped)).map_err(|reason| not_sent(addr, reason))
     }
 
+    /// Runs a connection that the caller has established, with a handler of its own. No call of this client shares it.
+    pub fn adopt(&self, socket: platform::Connection, handler: Arc<dyn Handler>) -> Arc<Connection> {
+        self.inner.registry.start(socket, handler, self.inner.config.limits(&self.inner.shared), None)
+    }
+
     /// Closes the connection to `addr`, if there is one. The next call makes a new one.
     pub fn close_addr(&self, addr: &str) {
         let slot = self.inner.lock().as_mut().and_then(|slots| slots.remove(addr));

@@ -1,12 +1,13 @@
 //! One connection, of a server or of a client: its state, and sending through it.
 
+use std::any::Any;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use protocol::Command;
+use protocol::{Command, FrameError};
 use tokio::time::{Instant, timeout_at};
 
 use crate::budget::Budget;
@@ -15,6 +16,9 @@ use crate::error::{CallError, NotSent, Unknown};
 use crate::lifecycle::Lifecycle;
 use crate::outbox::{Frame, Outbox, Refused};
 use crate::pending::{Lost, Pending};
+
+/// Relayed bodies up to this size are copied next to their headers, so that a burst of small frames is one buffer.
+const COPIED_BODY_BYTES_MAX: usize = 4 << 10;
 
 /// Numbers connections from 1, over the whole process.
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
@@ -36,6 +40,8 @@ pub struct Connection {
     opened: Instant,
     /// Milliseconds from `opened` to the last write that made progress.
     last_write_ms: AtomicU64,
+    is_displaced: AtomicBool,
+    attachment: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 impl Connection {
@@ -59,6 +65,8 @@ impl Connection {
             next_opaque: AtomicI32::new(1),
             opened: Instant::now(),
             last_write_ms: AtomicU64::new(0),
+            is_displaced: AtomicBool::new(false),
+            attachment: OnceLock::new(),
         }
     }
 
@@ -85,6 +93,52 @@ impl Connection {
     /// Whether it is closed for good: nothing is read from it or written any more.
     pub fn is_closed(&self) -> bool {
         self.lifecycle.is_closed()
+    }
+
+    /// Closes the connection, and marks it as closed for the peer to reconnect elsewhere, not because the peer left. The mark may also
+    /// be set on a connection that is already closed.
+    pub fn displace(&self) {
+        self.is_displaced.store(true, Ordering::Release);
+        self.close();
+    }
+
+    /// Whether [`displace`](Self::displace) was called.
+    pub fn is_displaced(&self) -> bool {
+        self.is_displaced.load(Ordering::Acquire)
+    }
+
+    /// Stores the handler's own state with the connection. Returns `false`, and drops `value`, if there already is an attachment.
+    pub fn attach<T: Any + Send + Sync>(&self, value: T) -> bool {
+        self.attachment.set(Box::new(value)).is_ok()
+    }
+
+    /// The value given to [`attach`](Self::attach), if it has this type.
+    pub fn attachment<T: Any>(&self) -> Option<&T> {
+        self.attachment.get()?.downcast_ref()
+    }
+
+    /// Takes the next request number, for a request that goes through [`relay`](Self::relay).
+    pub fn next_opaque(&self) -> i32 {
+        self.next_opaque.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Queues requests in order and as they are, however full the queue is: the caller bounds them. Their responses go to
+    /// [`Handler::on_responses`](crate::Handler::on_responses). Returns the numbers of those that cannot be encoded.
+    pub fn relay<'a>(&self, requests: impl IntoIterator<Item = &'a Command>) -> Vec<(i32, FrameError)> {
+        let (mut frames, mut failed) = (Vec::new(), Vec::new());
+        let (mut small, mut count) = (Vec::new(), 0);
+        for request in requests {
+            let encoded = if request.body.len() <= COPIED_BODY_BYTES_MAX {
+                request.encode_to(&mut small).map(|()| count += 1)
+            } else {
+                frames.extend(Frame::joined(std::mem::take(&mut small), std::mem::take(&mut count)));
+                Frame::encode(request, Vec::new()).map(|frame| frames.push(frame))
+            };
+            failed.extend(encoded.err().map(|error| (request.opaque, error)));
+        }
+        frames.extend(Frame::joined(small, count));
+        self.outbox.push_replies(frames);
+        failed
     }
 
     /// Queues a request that gets no response. On return it is queued, not written.
@@ -172,7 +226,7 @@ impl Connection {
     }
 
     fn numbered(&self, mut command: Command) -> Command {
-        command.opaque = self.next_opaque.fetch_add(1, Ordering::Relaxed);
+        command.opaque = self.next_opaque();
         command
     }
 

@@ -39,6 +39,20 @@ impl Frame {
         Self { head, body: Bytes::new(), chunks: Vec::new(), call: None, permit, bytes, count }
     }
 
+    /// `count` encoded frames in one buffer; `None` if there are none.
+    pub fn joined(frames: Vec<u8>, count: usize) -> Option<Self> {
+        let (bytes, head) = (frames.len(), frames.into());
+        (count > 0).then(|| Self {
+            head,
+            body: Bytes::new(),
+            chunks: Vec::new(),
+            call: None,
+            permit: None,
+            bytes,
+            count,
+        })
+    }
+
     /// Length on the wire; never 0.
     pub fn bytes(&self) -> usize {
         self.bytes
@@ -125,6 +139,19 @@ impl Outbox {
             match self.try_push(&mut frame) {
                 Err(Refused::Full { .. }) => room.await,
                 done => return done,
+            }
+        }
+    }
+
+    /// Returns once the queue is below its bound, or closed.
+    pub async fn wait_for_room(&self) {
+        let is_full = || self.lock().bytes >= self.bytes_max;
+        while is_full() {
+            let room = self.room.notified();
+            tokio::pin!(room);
+            room.as_mut().enable(); // before checking again, so that room made in between is not missed
+            if is_full() {
+                room.await;
             }
         }
     }

@@ -82,14 +82,14 @@ impl Drop for Told<'_> {
 
 async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &dyn Handler) -> End {
     let mut buf = BytesMut::new();
-    let mut requests = Requests { connection, handler, read: Vec::new() };
+    let mut requests = Requests { connection, handler, read: Vec::new(), responses: Vec::new() };
     let mut idle = Idle::new(connection);
     let (mut is_first, mut read_bytes) = (true, 0);
     let mut large = Large { shared: &connection.limits.shared, bytes: 0 };
     loop {
         loop {
             let may_wait = !connection.is_open() || !has_room(connection, &large);
-            if may_wait && !requests.read.is_empty() {
+            if may_wait {
                 // What is read gives its room back only once it is answered.
                 requests.hand_over();
             }
@@ -111,6 +111,13 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
             }
         }
         requests.hand_over();
+        if let Some(target) = handler.relays_to() {
+            tokio::select! {
+                biased;
+                () = target.outbox.wait_for_room() => {}
+                () = connection.lifecycle.reader_woken() => continue,
+            }
+        }
         if !buf.is_empty() {
             // The decoder has passed the lengths, if they are there.
             let frame_bytes = frame::frame_bytes(&buf).ok().flatten().unwrap_or(0);
@@ -232,19 +239,15 @@ struct Requests<'a> {
     connection: &'a Arc<Connection>,
     handler: &'a dyn Handler,
     read: Vec<(Command, Responder)>,
+    /// Those that no call waits for.
+    responses: Vec<Command>,
 }
 
 impl Requests<'_> {
     /// Takes a frame: a request waits for the others of its read, a response goes to whoever waits for it.
     fn take(&mut self, command: Command, frame_bytes: usize) {
         if command.is_response() {
-            if let Some(response) = self.connection.pending.complete(command) {
-                tracing::debug!(
-                    opaque = response.opaque,
-                    code = response.code,
-                    "nobody waits for this response"
-                );
-            }
+            self.responses.extend(self.connection.pending.complete(command));
             return;
         }
         let permit = Permit::take(&self.connection.budget, frame_bytes);
@@ -253,6 +256,9 @@ impl Requests<'_> {
     }
 
     fn hand_over(&mut self) {
+        if !self.responses.is_empty() {
+            self.handler.on_responses(self.connection, std::mem::take(&mut self.responses));
+        }
         if !self.read.is_empty() {
             self.handler.on_requests(self.connection, std::mem::take(&mut self.read));
         }

@@ -22,6 +22,18 @@ pub trait Handler: Send + Sync + 'static {
         }
     }
 
+    /// Takes the responses of one read that no [`Connection::call`] waits for, in the order of arrival.
+    fn on_responses(&self, _connection: &Arc<Connection>, responses: Vec<Command>) {
+        for response in responses {
+            tracing::debug!(opaque = response.opaque, code = response.code, "nobody waits for this response");
+        }
+    }
+
+    /// The connection to which this handler relays what it reads. Reading pauses while that one's write queue is full.
+    fn relays_to(&self) -> Option<&Connection> {
+        None
+    }
+
     /// A connection is up; no request of it has been seen yet.
     fn on_open(&self, _connection: &Arc<Connection>) {}
 

@@ -12,6 +12,7 @@ pub mod query;
 pub mod recall;
 pub mod route;
 pub mod send;
+pub mod session;
 
 pub use envelope::{Command, Header, HeaderEncoding};
 pub(crate) use macros::header;
