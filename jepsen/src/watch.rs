@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use harness::views::{Role, Status};
-use harness::{NodeView, Run, View, node_name};
+use harness::{ClientProxy, NodeView, Run, View, node_name};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval};
@@ -12,6 +12,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::group::{Group, Nodes};
 use crate::history::{Facts, Function, Kind, Named, Process};
 use crate::recorder::Recorder;
+use crate::workload::PROXY;
 
 /// How often.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -27,9 +28,14 @@ pub struct Watch {
 
 impl Watch {
     /// Starts looking.
-    pub fn start(group: Group, nodes: Arc<Nodes>, recorder: Recorder) -> Self {
+    pub fn start(
+        group: Group,
+        proxy: Option<Arc<ClientProxy>>,
+        nodes: Arc<Nodes>,
+        recorder: Recorder,
+    ) -> Self {
         let (tx, views) = watch::channel(None);
-        let task = tokio::spawn(run(group, nodes, recorder, tx));
+        let task = tokio::spawn(run(group, proxy, nodes, recorder, tx));
         Self { views, task }
     }
 
@@ -54,10 +60,17 @@ impl Drop for Watch {
     }
 }
 
-async fn run(group: Group, nodes: Arc<Nodes>, recorder: Recorder, views: watch::Sender<Option<View>>) {
+async fn run(
+    group: Group,
+    proxy: Option<Arc<ClientProxy>>,
+    nodes: Arc<Nodes>,
+    recorder: Recorder,
+    views: watch::Sender<Option<View>>,
+) {
     let mut seen: Vec<Option<(u64, Role, Option<String>)>> = vec![None; group.size()];
     let is_ours = !matches!(&group, Group::Attached(group) if !group.is_ours());
     let mut ended = vec![false; group.size()];
+    let mut proxy_exited = false;
     let mut ticks = interval(if is_ours { LOOK_EVERY } else { LOOK_OUTSIDE_EVERY });
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -79,6 +92,13 @@ async fn run(group: Group, nodes: Arc<Nodes>, recorder: Recorder, views: watch::
                 }
             }
         }
+        let exit = proxy.as_ref().and_then(|proxy| proxy.unexpected_exit());
+        if let Some(status) = exit.as_ref().filter(|_| !proxy_exited) {
+            let error = Some(format!("exited unexpectedly: {status}"));
+            let facts = Facts { node: Some(PROXY.into()), error, ..Facts::default() };
+            recorder.record(Process::Named(Named::Harness), Kind::Info, Function::Exit, facts);
+        }
+        proxy_exited = exit.is_some();
         views.send_replace(Some(view));
     }
 }

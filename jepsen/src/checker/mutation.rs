@@ -68,6 +68,7 @@ impl World {
             queues: QUEUES.map(Arc::from).to_vec(),
             retries: false,
             retention: false,
+            proxy: false,
             scenario: "random".to_owned(),
             started_ms: 0,
             seed: 0,

@@ -4,6 +4,9 @@
 //!
 //! A send of unknown outcome takes part with the place where it was read: whatever was acknowledged
 //! before it began must lie before it. Within a connection only acknowledged sends are compared. Equal places are C3's.
+//!
+//! The proxy promises more: all stored sends of a connection are in the commitlog in the order in which they were sent,
+//! whatever their queue and whether or not they were acknowledged.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -14,8 +17,12 @@ use crate::history::{History, Place, Send};
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C6", "order");
     let placed = placed(history);
-    by_connection(&placed, &mut verdict);
     let mut told = HashSet::new();
+    if history.start.proxy {
+        by_proxied_connection(&placed, &mut verdict);
+    } else {
+        by_connection(&placed, &mut verdict);
+    }
     let mut queues: BTreeMap<&str, Vec<(u64, &Send)>> = BTreeMap::new();
     for &(send, place) in &placed {
         queues.entry(&send.queue).or_default().push((place.queue_offset, send));
@@ -55,6 +62,32 @@ fn by_connection(placed: &[(&Send, Place)], verdict: &mut Verdict) {
                 }
                 None => last = Some((offset, send)),
             }
+        }
+    }
+}
+
+/// Rejects each stored send that follows, in the commitlog, one that the same connection sent later.
+fn by_proxied_connection(placed: &[(&Send, Place)], verdict: &mut Verdict) {
+    let mut connections: BTreeMap<u64, Vec<(u64, &Send)>> = BTreeMap::new();
+    for &(send, place) in placed {
+        let Some(connection) = send.connection else { continue };
+        connections.entry(connection).or_default().push((place.commitlog_offset, send));
+    }
+    for (connection, mut sends) in connections {
+        sends.sort_by_key(|(offset, send)| (*offset, send.invoked));
+        let mut newest: Option<(u64, &Send)> = None;
+        for (offset, send) in sends {
+            let Some((later_offset, later)) = newest.filter(|(_, newest)| newest.invoked > send.invoked)
+            else {
+                newest = Some((offset, send));
+                continue;
+            };
+            let what = format!(
+                "connection {connection} sent {} before {} through the proxy, but they are stored at commitlog \
+                 offsets {offset} and {later_offset}",
+                send.value, later.value
+            );
+            verdict.reject(what, events_of_send(send).chain(events_of_send(later)));
         }
     }
 }
@@ -247,6 +280,36 @@ mod tests {
         script.ack(1, "a", 1).ack(2, "b", 0).ack(4, "d", 2).sentinel(3).ack(3, "c", 8);
         script.drain_all(&["b", "a", "d"]);
         assert_valid(&script.history());
+    }
+
+    #[test]
+    fn through_the_proxy_a_send_of_unknown_outcome_keeps_its_order_too() {
+        let history = |stored: &[&str], offset_of_b| {
+            let mut script = Script::new();
+            script.over(7).unknown(1, "a").acked(2, "b", offset_of_b).drain_all(stored);
+            let mut history = script.history();
+            assert_valid(&history);
+            history.start.proxy = true;
+            history
+        };
+        assert_valid(&history(&["a", "b"], 1));
+        assert_valid(&history(&["b"], 0));
+        let verdict = assert_only(&history(&["b", "a"], 0), &["C6"]);
+        assert_eq!(
+            verdict.witnesses[0].what,
+            "connection 7 sent a before b through the proxy, but they are stored at commitlog offsets 1100 and 1000"
+        );
+    }
+
+    #[test]
+    fn through_the_proxy_a_connection_keeps_its_order_across_queues() {
+        let mut script = Script::new();
+        script.over(7).to("u/0").invoke(1, "a").to(QUEUE).invoke(2, "b");
+        script.ack(2, "b", 0).sentinel(1).ack(1, "a", 8).drain_all(&["b"]);
+        let mut history = script.history();
+        assert_valid(&history);
+        history.start.proxy = true;
+        assert_only(&history, &["C6"]);
     }
 
     #[test]

@@ -35,6 +35,7 @@ impl Script {
             queues: vec![QUEUE.into()],
             retries: false,
             retention: false,
+            proxy: false,
             scenario: "hand-made".to_owned(),
             seed: 0,
             started_ms: 0,

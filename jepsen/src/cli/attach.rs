@@ -12,7 +12,7 @@ use super::scenarios;
 use crate::checker::Validity;
 use crate::group::Attached;
 use crate::runner::{self, On};
-use crate::scenario::{AttachSpec, Connect, FaultKind, Scenario, Target, WorkloadKind};
+use crate::scenario::{AttachSpec, ClientPath, Connect, FaultKind, Scenario, Target, WorkloadKind};
 
 /// What is run where no scenario is named.
 const DEFAULT: &str = "attach-kill-leader";
@@ -81,6 +81,9 @@ pub(super) fn attach(args: AttachArgs) -> Result<Validity> {
 fn refuse(scenario: &Scenario, group: &Attached) -> Result<()> {
     let commands = group.commands();
     let mut problems = Vec::new();
+    if scenario.cluster.clients == ClientPath::Proxy {
+        problems.push("`clients = \"proxy\"` is for groups that the run starts itself".into());
+    }
     for spec in scenario.workload.iter().filter(|spec| spec.kind != WorkloadKind::Log) {
         problems.push(format!("load `{}` is for groups that the run starts itself", spec.kind.word()));
     }

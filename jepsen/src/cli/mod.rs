@@ -19,7 +19,7 @@ use harness::files;
 use crate::checker::Validity;
 use crate::history::{from_jsonl, to_edn};
 use crate::runner::On;
-use crate::scenario::{Backend, Flush};
+use crate::scenario::{Backend, ClientPath, Flush};
 use attach::AttachArgs;
 use check::CheckArgs;
 use minimize::MinimizeArgs;
@@ -114,6 +114,9 @@ struct RunArgs {
     /// Whether an acknowledgement waits for the disks (sync) or not (async), over the scenario's own
     #[arg(long, value_name = "MODE")]
     flush: Option<Flush>,
+    /// Whether the workloads connect to the nodes or through `trireme proxy`; overrides the scenario
+    #[arg(long, value_name = "HOW")]
+    clients: Option<ClientPath>,
     /// Keep the nodes' stores and logs although all went well
     #[arg(long)]
     keep: bool,
@@ -169,8 +172,8 @@ fn exit(validity: Validity) -> ExitCode {
 
 fn run_scenario(args: RunArgs) -> Result<Validity> {
     let (mut scenario, mut text) = scenarios::read(&args.scenario)?;
-    if args.backend.is_some() || args.flush.is_some() {
-        (scenario, text) = scenarios::changed(&text, &args.scenario, args.backend, args.flush)?;
+    if args.backend.is_some() || args.flush.is_some() || args.clients.is_some() {
+        (scenario, text) = scenarios::changed(&text, &args.scenario, args.backend, args.flush, args.clients)?;
     }
     let play =
         Play { scenario, text, seed: args.seed, dir: args.dir, keep: args.keep, again: None, undo: None };

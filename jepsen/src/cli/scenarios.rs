@@ -8,7 +8,7 @@ use harness::files;
 use platform::{Disk, OsDisk};
 
 use crate::runner;
-use crate::scenario::{Backend, Flush, SHIPPED, Scenario, TEMPLATE};
+use crate::scenario::{Backend, ClientPath, Flush, SHIPPED, Scenario, TEMPLATE};
 
 pub(super) fn list() {
     let mut group = "";
@@ -64,6 +64,7 @@ pub(super) fn changed(
     name: &str,
     backend: Option<Backend>,
     flush: Option<Flush>,
+    clients: Option<ClientPath>,
 ) -> Result<(Scenario, String)> {
     let mut tables: toml::Table = text.parse()?;
     let cluster = tables.entry("cluster").or_insert_with(|| toml::Table::new().into());
@@ -71,6 +72,7 @@ pub(super) fn changed(
     let settings = [
         ("backend", backend.and_then(|backend| backend.to_possible_value())),
         ("flush", flush.and_then(|flush| flush.to_possible_value())),
+        ("clients", clients.and_then(|clients| clients.to_possible_value())),
     ];
     for (key, value) in settings {
         if let Some(value) = value {
@@ -104,11 +106,18 @@ mod tests {
     fn every_scenario_can_be_run_elsewhere_and_in_the_other_mode_and_says_so_in_its_text() {
         for shipped in SHIPPED {
             let (backend, flush) = (Some(Backend::Netns), Some(Flush::Async));
-            let (scenario, text) = changed(shipped.text, shipped.name, backend, flush).unwrap();
+            let (scenario, text) = changed(shipped.text, shipped.name, backend, flush, None).unwrap();
             assert!(scenario.needs().contains(&harness::Need::Hosts), "{text}");
             let cluster = Scenario::parse(&text, "again").unwrap().cluster;
             assert_eq!((cluster.backend, cluster.flush), (Backend::Netns, Flush::Async));
         }
+    }
+
+    #[test]
+    fn the_client_path_can_be_overridden() {
+        let text = shipped("pause-leader").unwrap();
+        let (_, text) = changed(text, "pause-leader", None, None, Some(ClientPath::Proxy)).unwrap();
+        assert_eq!(Scenario::parse(&text, "again").unwrap().cluster.clients, ClientPath::Proxy);
     }
 
     #[test]

@@ -148,6 +148,10 @@ pub enum Function {
     SlowLink,
     /// SIGKILL of the name server, and its restart.
     KillNamesrv,
+    /// SIGKILL of the proxy, and its restart.
+    KillProxy,
+    /// SIGTERM of the proxy, and its restart.
+    StopProxy,
 }
 
 /// What a fault is done to.
@@ -245,6 +249,8 @@ impl Function {
             Self::Swizzle => "swizzle",
             Self::SlowLink => "slow-link",
             Self::KillNamesrv => "kill-namesrv",
+            Self::KillProxy => "kill-proxy",
+            Self::StopProxy => "stop-proxy",
         }
     }
 }
@@ -319,6 +325,9 @@ pub struct Start {
     /// Whether the group may delete its oldest messages during the run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub retention: bool,
+    /// Whether the workloads connect through `trireme proxy`. Their operations then have `proxy` as their `node`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub proxy: bool,
     /// The scenario's name.
     pub scenario: String,
     /// The seed of every random choice.

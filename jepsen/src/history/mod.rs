@@ -489,7 +489,9 @@ impl History {
             | Function::Flap
             | Function::Swizzle
             | Function::SlowLink
-            | Function::KillNamesrv => {
+            | Function::KillNamesrv
+            | Function::KillProxy
+            | Function::StopProxy => {
                 let state = *required(event, facts.state.as_ref(), "st")?;
                 let nodes = facts.value.as_ref().and_then(|value| value.get("nodes"));
                 let nodes = nodes.and_then(|nodes| serde_json::from_value(nodes.clone()).ok());

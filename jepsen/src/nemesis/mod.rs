@@ -2,12 +2,13 @@
 
 mod disk;
 mod network;
+mod proxy;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use harness::{Run, View};
+use harness::{ClientProxy, Run, View};
 use platform::RngSource;
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -35,6 +36,8 @@ const WHOLE_WITHIN: Duration = Duration::from_secs(30);
 pub struct Nemesis {
     /// Its victims.
     pub group: Group,
+    /// The proxy in front of the group, if the run has one.
+    pub proxy: Option<Arc<ClientProxy>>,
     /// What its nodes are called.
     pub nodes: Arc<Nodes>,
     /// Takes down what it does.
@@ -109,6 +112,7 @@ impl Nemesis {
             FaultKind::Swizzle => self.swizzle(&nodes, fault.lasts, rng).await,
             FaultKind::SlowLink => self.slow_links(&nodes, fault.lasts, fault.by_ms).await,
             FaultKind::KillNamesrv => self.kill_namesrv(fault.lasts).await,
+            FaultKind::KillProxy | FaultKind::StopProxy => self.restart_proxy(function, fault.lasts).await,
         };
         if let Err(why) = done {
             self.record(function, &nodes, FaultState::Indeterminate, Some(format!("{why:#}")));

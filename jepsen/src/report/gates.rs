@@ -83,6 +83,10 @@ pub fn limits(scenario: &Scenario, verdicts: &[Verdict], stats: &Stats) -> Verdi
             verdict.reject(format!("{found} messages {what}, the limit is {limit}"), []);
         }
     }
+    let unacked = stats.ops.get("send").map_or(0, |sends| sends.invoked - sends.ok);
+    if let Some(limit) = limits.unacked.filter(|limit| unacked > *limit) {
+        verdict.reject(format!("{unacked} sends were not acknowledged, the limit is {limit}"), []);
+    }
     let mut bound = |what: &str, found: f64, limit: Option<Span>| {
         let Some(limit) = limit else { return };
         let limit = limit.mean.as_secs_f64() * 1_000.0;
@@ -132,6 +136,19 @@ mod tests {
                 "fault `kill-all` installed: 0 of the 1 required"
             ]
         );
+    }
+
+    #[test]
+    fn unacknowledged_sends_count_only_against_a_limit() {
+        let mut script = Script::new();
+        script.acked(1, "a", 0).failed(2, "b").unknown(3, "c").drain_all(&["a"]);
+        let stats = stats(&script.history());
+        for (limit, validity) in
+            [("", Validity::Valid), ("unacked = 2", Validity::Valid), ("unacked = 1", Validity::Invalid)]
+        {
+            let scenario = Scenario::parse(&format!("{SCENARIO}\nlimits = {{ {limit} }}"), "x.toml").unwrap();
+            assert_eq!(limits(&scenario, &[], &stats).validity, validity, "{limit}");
+        }
     }
 
     #[test]

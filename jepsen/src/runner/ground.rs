@@ -6,14 +6,18 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::raw_client::RawClient;
-use harness::{Between, Cluster, ClusterOptions, StoreDisk, View, node_name};
+use harness::{
+    Between, ClientProxy, ClientProxyOptions, Cluster, ClusterOptions, StoreDisk, View, node_name,
+};
 use platform::{OsRng, RngSource};
 use protocol::{Command, RequestCode};
 use rand::Rng;
 
 use super::access;
 use crate::group::{Attached, Group, Nodes, Place};
-use crate::scenario::{AccessMode, Backend, DiskKind, FaultKind, Scenario, Workload, WorkloadKind};
+use crate::scenario::{
+    AccessMode, Backend, ClientPath, DiskKind, FaultKind, Scenario, Workload, WorkloadKind,
+};
 
 /// How long a topic may take to be made, or to be removed.
 const TOPIC_WITHIN: Duration = Duration::from_secs(10);
@@ -48,6 +52,8 @@ pub enum On {
 pub struct Ground {
     /// The group.
     pub group: Group,
+    /// The proxy through which the workloads connect, if the scenario has one.
+    pub proxy: Option<Arc<ClientProxy>>,
     /// A client that the group accepts.
     pub client: RawClient,
     /// Its nodes.
@@ -79,6 +85,7 @@ impl Ground {
                     namesrv: group.namesrv().to_vec(),
                     only_leader_reads: !group.is_ours(),
                     group: Group::Attached(group),
+                    proxy: None,
                     tag: tag.into(),
                     clean,
                 });
@@ -95,6 +102,10 @@ impl Ground {
             AccessMode::Off => None,
             AccessMode::Enforce => Some(access::enforce(&cluster).await?),
         };
+        let proxy = match scenario.cluster.clients {
+            ClientPath::Direct => None,
+            ClientPath::Proxy => Some(Arc::new(cluster.start_proxy(ClientProxyOptions::default()).await?)),
+        };
         let nodes = (0..cluster.size()).map(|node| {
             let (client, http) = (cluster.broker_addr(node).into(), Some(cluster.http_addr(node).into()));
             (node_name(node).into(), Place { client, http })
@@ -104,6 +115,7 @@ impl Ground {
             nodes: Arc::new(Nodes::new(nodes)),
             namesrv: vec![cluster.namesrv_addr()],
             group: Group::Started(cluster),
+            proxy,
             tag: "".into(),
             only_leader_reads: false,
             clean: false,
@@ -115,6 +127,13 @@ impl Ground {
         let size = self.nodes.size();
         let name = &scenario.name;
         match &self.group {
+            Group::Started(_) if self.proxy.is_some() => (
+                format!(
+                    "{size} nodes of Trireme {} behind a proxy, started for this run",
+                    env!("CARGO_PKG_VERSION")
+                ),
+                format!("run {name} --seed {seed} --clients proxy"),
+            ),
             Group::Started(_) => (
                 format!("{size} nodes of Trireme {}, started for this run", env!("CARGO_PKG_VERSION")),
                 format!("run {name} --seed {seed}"),

@@ -101,6 +101,7 @@ pub async fn run(options: RunOptions) -> Result<Results> {
         recorder: recorder.clone(),
         client: ground.client.clone(),
         nodes: ground.nodes.clone(),
+        proxy: ground.proxy.as_ref().map(|proxy| proxy.broker_addr().into()),
         namesrv: ground.namesrv.first().context("no name server")?.as_str().into(),
         delayed_until: Arc::default(),
         awaited: Awaited::default(),
@@ -172,11 +173,13 @@ impl Run {
 
     /// Through all phases. Gives back what the nodes hold at rest.
     async fn drive(&self) -> Result<Replicas> {
-        let watch = Watch::start(self.ground.group.clone(), self.ground.nodes.clone(), self.recorder.clone());
+        let Ground { group, proxy, nodes, .. } = &self.ground;
+        let watch = Watch::start(group.clone(), proxy.clone(), nodes.clone(), self.recorder.clone());
         let _watching = self.live.watch(self.ground.nodes.clone(), watch.views());
         let nemesis = Nemesis {
-            group: self.ground.group.clone(),
-            nodes: self.ground.nodes.clone(),
+            group: group.clone(),
+            proxy: proxy.clone(),
+            nodes: nodes.clone(),
             recorder: self.recorder.clone(),
             views: watch.views(),
             rng: self.rng.clone(),
@@ -249,7 +252,7 @@ impl Run {
             finish_pops(clients).await;
         }
         if let Some(spec) = self.scenario.workload_of(WorkloadKind::Offsets) {
-            self.finish_offsets(&self.clients.with(spec)).await?;
+            self.finish_offsets(&self.clients.with(spec).direct()).await?;
         }
         if self.scenario.workload_of(WorkloadKind::Leader).is_some() {
             finish_leader(&self.clients).await;
@@ -290,6 +293,9 @@ impl Run {
 
     async fn end_faults(&self) -> Result<()> {
         self.ground.group.heal().await?;
+        if let Some(proxy) = self.ground.proxy.as_ref().filter(|proxy| !proxy.is_running()) {
+            proxy.start().await?;
+        }
         self.live.all_healed();
         Ok(())
     }
@@ -299,6 +305,9 @@ impl Run {
             .group
             .try_wait_for("the healed group to serve with all nodes", within, View::whole)
             .await?;
+        if let Some(proxy) = &self.ground.proxy {
+            proxy.wait_until_ready().await?;
+        }
         Ok(())
     }
 
@@ -341,6 +350,9 @@ impl Run {
 
     /// Ends the nodes and removes their stores and logs, if they are this run's own.
     async fn remove_stores(self) -> Result<()> {
+        if let Some(proxy) = self.ground.proxy.as_ref().filter(|proxy| proxy.is_running()) {
+            proxy.kill().await?;
+        }
         if let Group::Started(cluster) = self.ground.group {
             alone(cluster).await.context("the group is still in use")?.finish().await?;
         }
@@ -368,6 +380,7 @@ fn record_start(recorder: &Recorder, scenario: &Scenario, seed: u64, clients: &C
         queues: clients.queues.iter().map(|queue| queue.to_string().into()).collect(),
         retries: false,
         retention: clients.retention,
+        proxy: clients.proxy.is_some(),
         scenario: scenario.name.clone(),
         seed,
         started_ms: recorder.started_ms(),

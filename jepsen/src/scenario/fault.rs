@@ -89,6 +89,10 @@ pub enum FaultKind {
     SlowLink,
     /// SIGKILL of the name server, and its restart after `down`, without anything that it knew.
     KillNamesrv,
+    /// SIGKILL of the proxy, and a restart after `down`. Needs `cluster.clients = "proxy"`.
+    KillProxy,
+    /// SIGTERM of the proxy, and a restart after `down`. Needs `cluster.clients = "proxy"`.
+    StopProxy,
 }
 
 impl FaultKind {
@@ -113,6 +117,8 @@ impl FaultKind {
             Self::Swizzle => Function::Swizzle,
             Self::SlowLink => Function::SlowLink,
             Self::KillNamesrv => Function::KillNamesrv,
+            Self::KillProxy => Function::KillProxy,
+            Self::StopProxy => Function::StopProxy,
         }
     }
 
@@ -131,6 +137,11 @@ impl FaultKind {
         matches!(self, Self::Partition | Self::Flap | Self::Swizzle | Self::SlowLink)
     }
 
+    /// Whether it hits the proxy between the clients and the group.
+    pub fn targets_proxy(self) -> bool {
+        matches!(self, Self::KillProxy | Self::StopProxy)
+    }
+
     /// What the machine must offer.
     pub(super) fn needs(self) -> Option<Need> {
         match self {
@@ -146,7 +157,9 @@ impl FaultKind {
     fn members(self) -> [bool; 4] {
         match self {
             Self::Kill | Self::Wipe | Self::BitFlip | Self::PowerCut => [true, true, false, false],
-            Self::KillAll | Self::RollingRestart | Self::KillNamesrv => [false, true, false, false],
+            Self::KillAll | Self::RollingRestart | Self::KillNamesrv | Self::KillProxy | Self::StopProxy => {
+                [false, true, false, false]
+            }
             Self::Pause
             | Self::DiskRollback
             | Self::StuckLog

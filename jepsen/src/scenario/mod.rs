@@ -87,6 +87,8 @@ pub struct ClusterSpec {
     pub flush: Flush,
     /// Where the processes run.
     pub backend: Backend,
+    /// How the workloads reach the group.
+    pub clients: ClientPath,
     /// What the stores lie on.
     pub disk: DiskKind,
     /// Size of each store's disk in MiB, unless it is a directory.
@@ -133,6 +135,7 @@ impl Default for ClusterSpec {
             namesrv: 1,
             flush: Flush::Sync,
             backend: Backend::Proxy,
+            clients: ClientPath::Direct,
             disk: DiskKind::Dir,
             disk_mib: 512,
             access: AccessMode::Off,
@@ -169,6 +172,16 @@ pub enum Backend {
     Proxy,
     /// Each on a host of its own, between which packets are lost (root, iproute2)
     Netns,
+}
+
+/// How the workloads reach the group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum ClientPath {
+    /// Clients connect to the nodes
+    Direct,
+    /// Clients connect to a `trireme proxy` that the run starts
+    Proxy,
 }
 
 /// One load.
@@ -326,6 +339,8 @@ pub struct Limits {
     pub lost: u64,
     /// Messages duplicated by the broker.
     pub duplicated: u64,
+    /// Sends of `log` that failed or whose outcome is unknown. Default: any number.
+    pub unacked: Option<u64>,
     /// The longest time without an acknowledgement while sends were running.
     pub unavailable_max: Option<Span>,
     /// The longest time from a fault to the next acknowledgement.
@@ -448,6 +463,7 @@ impl Scenario {
                 problems.push("workload.connect wants followers; one node has none".to_owned());
             }
         }
+        self.client_path_problems(&mut problems);
         for kind in WorkloadKind::ALL {
             let count = self.workload.iter().filter(|workload| workload.kind == kind).count();
             // Without ordinary messages nothing tells whether the group served at all.
@@ -479,6 +495,23 @@ impl Scenario {
             }
         }
         problems
+    }
+
+    fn client_path_problems(&self, problems: &mut Vec<String>) {
+        match self.cluster.clients {
+            ClientPath::Direct => {
+                if let Some(fault) = self.faults().find(|fault| fault.kind.targets_proxy()) {
+                    problems.push(format!("fault `{}` needs cluster.clients = \"proxy\"", fault.kind.word()));
+                }
+            }
+            ClientPath::Proxy => {
+                if self.workload.iter().any(|workload| workload.connect == Connect::Followers) {
+                    problems.push(
+                        "workload.connect = \"followers\" needs cluster.clients = \"direct\"".to_owned(),
+                    );
+                }
+            }
+        }
     }
 }
 

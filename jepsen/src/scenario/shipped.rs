@@ -31,6 +31,8 @@ pub const SHIPPED: &[Shipped] = shipped![
     "disks": "wipe-one", "wipe-under-enforce", "disk-rollback", "corrupt-log", "enospc", "enospc-leader",
         "full-disks-delayed", "power-cut-all", "slow-read";
     "time and surroundings": "clock-jump", "stuck-log";
+    "through the proxy": "proxy-kill-leader", "proxy-pause-leader", "proxy-partition", "proxy-transfer-storm", "kill-proxy",
+        "proxy-mixed-faults";
     "everything": "all-loads-kill-leader", "mixed-faults", "mixed-faults-30min";
 ];
 

@@ -106,6 +106,22 @@ fn senders_of_log_only_may_be_told_where_to_connect() {
 }
 
 #[test]
+fn faults_and_workloads_must_fit_the_client_path() {
+    let scenario = |clients: &str, connect: &str| {
+        format!(
+            "name = \"x\"\ncluster = {{ clients = \"{clients}\" }}\n\
+             workload = [{{ use = \"log\", rate = 1, connect = \"{connect}\" }}]\n\
+             phase = [{{ name = \"a\", secs = 1, fault = [{{ do = \"stop-proxy\", at = \"0s\" }}] }}]\n"
+        )
+    };
+    Scenario::parse(&scenario("proxy", "any"), "mine.toml").unwrap();
+    let message = refused(&scenario("direct", "any"));
+    assert!(message.contains("fault `stop-proxy` needs cluster.clients = \"proxy\""), "{message}");
+    let message = refused(&scenario("proxy", "followers"));
+    assert!(message.contains("needs cluster.clients = \"direct\""), "{message}");
+}
+
+#[test]
 fn everything_impossible_is_told_at_once() {
     let message = refused(
         "name = \"x\"\ncluster = { nodes = 0 }\nworkload = [{ use = \"log\", rate = 0 }]\n\

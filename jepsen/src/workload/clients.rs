@@ -14,6 +14,9 @@ use crate::history::{Facts, Function, Kind, Process};
 use crate::recorder::Recorder;
 use crate::scenario::{Workload, WorkloadKind};
 
+/// The name under which the history records the proxy in place of a node.
+pub const PROXY: &str = "proxy";
+
 /// What every client of a run shares.
 #[derive(Clone)]
 pub struct Clients {
@@ -23,6 +26,8 @@ pub struct Clients {
     pub client: RawClient,
     /// Where the nodes are.
     pub nodes: Arc<Nodes>,
+    /// The group's address at the proxy. If it is set, it replaces the address of every node.
+    pub proxy: Option<Arc<str>>,
     /// Whether nobody but the leader gives out messages.
     pub only_leader_reads: bool,
     /// Whether the group may delete messages during the run. Consumers then skip to the first message that is left.
@@ -84,12 +89,18 @@ impl Clients {
 
     /// Where clients reach a node now.
     pub(super) fn addr(&self, node: usize) -> Arc<str> {
-        self.nodes.addr(node)
+        self.proxy.clone().unwrap_or_else(|| self.nodes.addr(node))
     }
 
     /// What a node is called.
     pub(super) fn name(&self, node: usize) -> Arc<str> {
-        self.nodes.name(node)
+        if self.proxy.is_some() { PROXY.into() } else { self.nodes.name(node) }
+    }
+
+    /// The same clients, bypassing the proxy: for operations that must reach a particular node.
+    #[must_use]
+    pub fn direct(&self) -> Self {
+        Self { proxy: None, ..self.clone() }
     }
 
     /// The queues of a load's topics: `t0` and on of `log`, `d0` and on of `delay`, `x0` of `txn`, `p0` of `pop`.

@@ -67,7 +67,7 @@ pub async fn drain(clients: &Clients, sentinels: &BTreeMap<Queue, u64>, within: 
         (0..clients.size()).map(Reader::Node).collect()
     };
     for reader in readers {
-        let (clients, sentinels) = (clients.clone(), sentinels.clone());
+        let (clients, sentinels) = (clients.direct(), sentinels.clone());
         nodes.spawn(async move {
             for queue in clients.queues.iter() {
                 if let Some(&sentinel) = sentinels.get(queue) {

@@ -17,7 +17,7 @@ const AT_REST_WITHIN: Duration = Duration::from_secs(5);
 
 pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut JoinSet<()>) {
     for number in 0..clients.spec.concurrency {
-        tasks.spawn(run(clients.clone(), switches.clone(), number));
+        tasks.spawn(run(clients.direct(), switches.clone(), number));
     }
 }
 
@@ -73,6 +73,7 @@ async fn route(clients: &Clients, process: u64, within: Duration, done: bool) {
 
 /// One question a node and one to the name server, when the group is at rest.
 pub async fn finish(clients: &Clients) {
+    let clients = &clients.direct();
     let process = clients.recorder.new_process();
     for node in 0..clients.size() {
         leader(clients, process, node, Function::Leader, AT_REST_WITHIN).await;

@@ -31,7 +31,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::scenario::{Workload, WorkloadKind};
 
 pub use awaited::Awaited;
-pub use clients::{Clients, Switches, group_name, ordered_group_name, pop_group_name, topic_name};
+pub use clients::{Clients, PROXY, Switches, group_name, ordered_group_name, pop_group_name, topic_name};
 pub use delay::{finish as finish_delayed, wait_for_all as wait_for_delayed};
 pub use drain::{LEADER, drain, send_sentinels};
 pub use leader::finish as finish_leader;

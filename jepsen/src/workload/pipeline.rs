@@ -144,12 +144,14 @@ impl Sender {
     /// Whether a sender may connect to this node now.
     fn is_to_connect_to(&self, node: usize) -> bool {
         let runs = self.views.borrow().as_ref().is_some_and(|view| view.nodes[node].run == Run::Up);
-        runs && self.may_be_at(node)
+        self.clients.proxy.is_some() || runs && self.may_be_at(node)
     }
 
-    /// A sender that may connect to any node leaves one that does not take its messages.
+    /// A sender that may connect to any node leaves one that does not take its messages. It has no alternative to
+    /// the proxy.
     fn end(&mut self, ended: Ended) {
-        let leaves = !ended.is_acked && self.clients.spec.connect == Connect::Any;
+        let leaves =
+            !ended.is_acked && self.clients.spec.connect == Connect::Any && self.clients.proxy.is_none();
         self.line.take_if(|(_, line)| leaves && line.id() == ended.connection);
         self.idle.push(ended.by);
     }

@@ -78,6 +78,7 @@ async fn page(
 
 /// Reads every queue of the load at every node to its end, if there is one.
 pub(super) async fn finish(clients: &Clients, function: Function) {
+    let clients = &clients.direct();
     let deadline = Instant::now() + FINISH_WITHIN;
     for queue in Clients::queues(&clients.tag, &clients.spec) {
         for node in 0..clients.size() {

@@ -12,11 +12,15 @@ use super::clients::{Clients, Switches, every, failed, operate};
 use crate::history::{Facts, Function, Kind};
 
 /// Starts `concurrency` workers per node, so that a node which holds requests does not slow down the probes of the others.
+/// One more probes the proxy, if there is one.
 pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut JoinSet<()>) {
     for node in 0..clients.size() {
         for _ in 0..clients.spec.concurrency {
-            tasks.spawn(run(clients.clone(), switches.clone(), node));
+            tasks.spawn(run(clients.direct(), switches.clone(), node));
         }
+    }
+    if clients.proxy.is_some() {
+        tasks.spawn(run(clients.clone(), switches.clone(), 0));
     }
 }
 

@@ -90,6 +90,50 @@ async fn a_short_run_with_kills_and_a_pause_is_valid() {
     OsDisk.remove_dir_all(&dir).unwrap();
 }
 
+const PROXY_SCENARIO: &str = r#"
+name = "short-proxy"
+cluster = { clients = "proxy" }
+workload = [{ use = "log", topics = 2, queues = 2, rate = 400, concurrency = 3, in_flight = 8, timeout = "3s" }]
+phase = [
+  { name = "chaos", secs = 6, fault = [
+    { do = "kill", target = "leader", at = "1s", down = "500ms" },
+    { do = "kill-proxy", at = "3s", down = "200ms" },
+    { do = "stop-proxy", at = "5s", down = "200ms" },
+  ] },
+  { name = "heal", recover_within = "20s" },
+  { name = "drain", secs = 60 },
+]
+require = { faults = { kill = 1, kill-proxy = 1, stop-proxy = 1 }, acked = 200 }
+"#;
+
+#[tokio::test]
+async fn a_short_run_through_the_proxy_is_valid() {
+    let seed = seed::pick();
+    let dir = std::env::temp_dir().join(format!("trireme-chaos-proxy-{seed}"));
+    let options = RunOptions {
+        scenario: Scenario::parse(PROXY_SCENARIO, "short-proxy.toml").unwrap(),
+        scenario_text: PROXY_SCENARIO.to_owned(),
+        seed,
+        dir: dir.clone(),
+        on: On::Own { binary: tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap() },
+        keep: false,
+        again: None,
+        undo: None,
+        screen: Screen::new(),
+        stop: tokio::sync::watch::channel(false).1,
+    };
+    let results = run(options).await.unwrap();
+    println!("{}", render(&results));
+    assert_eq!(results.validity, Validity::Valid, "see {}", dir.display());
+
+    let history = History::from_text(&files::read(&dir.join("history.jsonl")).unwrap()).unwrap();
+    assert!(history.start.proxy);
+    assert!(history.sends.iter().all(|send| send.node.as_deref() == Some("proxy")));
+    let mut drains = history.reads.iter().filter(|read| read.drain);
+    assert!(drains.all(|read| history.start.nodes.contains(read.node.as_ref().unwrap())));
+    OsDisk.remove_dir_all(&dir).unwrap();
+}
+
 /// S26: Ctrl-C left no verdict and 300 MB.
 #[tokio::test]
 async fn a_run_that_is_interrupted_is_judged_and_leaves_no_stores() {
