@@ -1,0 +1,1 @@
+//! `groupAddress`: topic routes show one address, while cluster views keep the nodes.

@@ -1,0 +1,1 @@
+//! A group behind a real HAProxy, configured with the shipped sample.
