@@ -26,7 +26,7 @@ const (
 
 type options struct {
 	namesrv, topic, group, tag        string
-	user, password                    string
+	user, password, workloads         string
 	first, sync, oneway, async        int
 	pollMs, intervalMs, giveUpSeconds int
 	retries                           int
@@ -256,10 +256,10 @@ func pull(o options) {
 
 func main() {
 	roles := map[string]func(options){
-		"send": send, "push": push, "pull": pull, "reply": reply, "transactions": transact, "filters": filters,
+		"send": send, "push": push, "pull": pull, "reply": reply, "transactions": transact, "filters": filters, "drill": drill,
 	}
 	if len(os.Args) < 2 || roles[os.Args[1]] == nil {
-		fail(fmt.Errorf("usage: client send|push|pull|reply|transactions|filters --namesrv A --topic T --group G …"))
+		fail(fmt.Errorf("usage: client send|push|pull|reply|transactions|filters|drill --namesrv A --topic T --group G …"))
 	}
 	var o options
 	flags := flag.NewFlagSet(os.Args[1], flag.ExitOnError)
@@ -269,6 +269,7 @@ func main() {
 	flags.StringVar(&o.tag, "tag", "*", "subscription expression")
 	flags.StringVar(&o.user, "user", "", "who signs; nobody if empty")
 	flags.StringVar(&o.password, "password", "", "with this")
+	flags.StringVar(&o.workloads, "workloads", "", "workloads of the drill, separated by commas")
 	flags.IntVar(&o.pollMs, "poll-ms", 0, "taken and ignored: this client cannot set it")
 	flags.IntVar(&o.first, "first", 0, "number of the first message")
 	flags.IntVar(&o.sync, "sync", 0, "synchronous sends")

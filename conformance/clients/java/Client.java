@@ -6,6 +6,7 @@ import java.nio.charset.StandardCharsets;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.Callable;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -22,7 +23,6 @@ import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendCallback;
 import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.client.producer.SendStatus;
-import org.apache.rocketmq.client.producer.selector.SelectMessageQueueByHash;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
@@ -66,6 +66,7 @@ public final class Client {
             case "pop": client.pop(); break;
             case "filters": client.filters(); break;
             case "ordered": client.ordered(); break;
+            case "drill": client.drill(); break;
             default: usage("unknown role " + words[0]);
         }
         say("DONE");
@@ -99,7 +100,7 @@ public final class Client {
     }
 
     private static void usage(String why) {
-        System.err.println(why + "\nusage: Client send|push|pull|lite|odd|reply|trace|timers|transactions|pop|filters|ordered --namesrv A --topic T --group G [--tag TagA]"
+        System.err.println(why + "\nusage: Client send|push|pull|lite|odd|reply|trace|timers|transactions|pop|filters|ordered|drill --namesrv A --topic T --group G [--tag TagA]"
             + " [--poll-ms N] [--first N] [--sync N] [--oneway N] [--async N] [--interval-ms N] [--give-up-s N]");
         System.exit(2);
     }
@@ -222,8 +223,7 @@ public final class Client {
         Message message = messageOf(number);
         while (true) {
             try {
-                SendResult result = text("keys") == null ? producer.send(message)
-                    : producer.send(message, new SelectMessageQueueByHash(), number % number("keys"));
+                SendResult result = producer.send(message);
                 if (result.getSendStatus() == SendStatus.SEND_OK) {
                     acked(number, result);
                     return;
@@ -266,7 +266,7 @@ public final class Client {
     }
 
     private void push() throws Exception {
-        DefaultMQPushConsumer consumer = startPush();
+        DefaultMQPushConsumer consumer = startPush(this::newPush);
         say("READY");
         waitForStop();
         consumer.shutdown();
@@ -277,9 +277,9 @@ public final class Client {
      * though it knows of others (as either of two exceptions, by the step that met it); its users start it again, and
      * so does this.
      */
-    private DefaultMQPushConsumer startPush() throws Exception {
+    private DefaultMQPushConsumer startPush(Callable<DefaultMQPushConsumer> factory) throws Exception {
         for (int tries = 1; ; tries++) {
-            DefaultMQPushConsumer consumer = newPush();
+            DefaultMQPushConsumer consumer = factory.call();
             try {
                 consumer.start();
                 return consumer;
@@ -402,5 +402,19 @@ public final class Client {
         Ordered ordered = new Ordered(text("namesrv"), topic, text("group"));
         say("READY");
         ordered.run();
+    }
+
+    private void drill() throws Exception {
+        // The suite shortens this interval for its other roles, but the drill measures the defaults.
+        System.clearProperty("rocketmq.client.rebalance.waitInterval");
+        for (String workload : text("workloads").split(",")) {
+            Drill drill = new Drill(text("namesrv"), topic, workload);
+            startPush(drill::newConsumer);
+            if (number("interval-ms") > 0) {
+                drill.startProducer(number("interval-ms"), text("retries"));
+            }
+        }
+        say("READY");
+        waitForStop();
     }
 }

@@ -8,6 +8,8 @@ const { Consumer, Message, Producer } = require('ali-ons');
 const PROPERTY = 'city';
 const PROPERTY_VALUE = '上海';
 const RETRY_PAUSE_MS = 100;
+// The library ignores a sharding key that hashes to queue 0. With four queues, none of these does.
+const DRILL_KEYS = [ 'key-0', 'key-1', 'key-3', 'key-4', 'key-5', 'key-6', 'key-7', 'key-8' ];
 
 function say(...words) {
   process.stdout.write(words.join(' ').replace(/\s+/g, ' ') + '\n');
@@ -118,6 +120,42 @@ async function push(options) {
   await consumer.close();
 }
 
+/** Runs the workloads of the failover drill, with default settings. */
+async function drill(options) {
+  for (const workload of options.workloads.split(',')) {
+    const topic = `${options.topic}-${workload}`;
+    const common = { httpclient, nameSrv: options.namesrv };
+    const consumer = new Consumer({ ...common, consumerGroup: topic, consumeFromWhere: 'CONSUME_FROM_FIRST_OFFSET' });
+    consumer.on('error', error => console.error(error));
+    consumer.subscribe(topic, '*', async message => say('RECV', message.body, workload, '-', message.queueId, message.queueOffset));
+    await consumer.ready();
+    if (options['interval-ms'] > 0) {
+      const producer = new Producer({ ...common, producerGroup: `${topic}-p` });
+      producer.on('error', error => console.error(error));
+      await producer.ready();
+      produce(producer, topic, workload, options['interval-ms']);
+    }
+  }
+  say('READY');
+  await stopped();
+}
+
+/** Sends until the process ends. */
+async function produce(producer, topic, workload, intervalMs) {
+  for (let number = 0; ; await pause(intervalMs)) {
+    const message = new Message(topic, 'drill', String(number));
+    if (workload === 'keyed') {
+      message.shardingKey = DRILL_KEYS[number % DRILL_KEYS.length];
+    }
+    say('TRY', number, workload);
+    const outcome = await producer.send(message).then(result => result.sendStatus, error => error.message);
+    say(outcome === 'SEND_OK' ? 'ACK' : 'FAIL', number, workload, outcome);
+    if (outcome === 'SEND_OK') {
+      number++;
+    }
+  }
+}
+
 function parse(words) {
   const options = { tag: '*', 'poll-ms': 3000, first: 0, sync: 0, 'interval-ms': 0, 'give-up-s': 60 };
   for (let i = 0; i + 1 < words.length; i += 2) {
@@ -127,11 +165,11 @@ function parse(words) {
 }
 
 async function main() {
-  const roles = { send, push };
+  const roles = { send, push, drill };
   const role = roles[process.argv[2]];
   const options = parse(process.argv.slice(3));
   if (!role || !options.namesrv || !options.topic || !options.group) {
-    console.error('usage: client.js send|push --namesrv A --topic T --group G …');
+    console.error('usage: client.js send|push|drill --namesrv A --topic T --group G …');
     process.exit(2);
   }
   await role(options);

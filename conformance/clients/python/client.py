@@ -5,6 +5,7 @@ the interpreter that runs it. Command line and output lines are described in con
 """
 
 import argparse
+import os
 import sys
 import threading
 import time
@@ -13,6 +14,7 @@ from rocketmq.client import Message, Producer, PullConsumer, PushConsumer, SendS
 
 PROPERTY = ("city", "上海")
 RETRY_PAUSE_S = 0.1
+DRILL_KEYS = 8
 
 line_lock = threading.Lock()
 
@@ -169,13 +171,52 @@ def pull(options):
     consumer.shutdown()
 
 
+def drill(options: argparse.Namespace) -> None:
+    """Runs the workloads of the failover drill, with default settings."""
+    consumers = []  # a consumer shuts down when it is garbage collected
+    for workload in options.workloads.split(","):
+        topic = f"{options.topic}-{workload}"
+        consumer = PushConsumer(topic, orderly=workload == "orderly")
+        consumer.set_namesrv_addr(options.namesrv)
+        consumer.subscribe(topic, lambda message, workload=workload: say(
+            "RECV", text(message.body), workload, "-", message.queue_id, message.queue_offset))
+        consumer.start()
+        consumers.append(consumer)
+        if options.interval_ms:
+            producer = Producer(f"{topic}-p")
+            producer.set_namesrv_addr(options.namesrv)
+            producer.start()
+            threading.Thread(target=produce, args=(producer, topic, workload, options.interval_ms), daemon=True).start()
+    say("READY")
+    wait_for_stop()
+    say("DONE")
+    os._exit(0)  # one of the two packages crashes when it shuts a consumer down
+
+
+def produce(producer: Producer, topic: str, workload: str, interval_ms: int) -> None:
+    """Sends until the process ends."""
+    number = 0
+    while True:
+        message = Message(topic)
+        message.set_body(str(number))
+        say("TRY", number, workload)
+        try:
+            result = producer.send_orderly(message, number % DRILL_KEYS) if workload == "orderly" else producer.send_sync(message)
+            say("ACK" if result.status == SendStatus.OK else "FAIL", number, workload, result.status.name)
+            number += result.status == SendStatus.OK
+        except Exception as error:
+            say("FAIL", number, workload, one_line(error))
+        time.sleep(interval_ms / 1000)
+
+
 def main():
     parser = argparse.ArgumentParser()
-    parser.add_argument("role", choices=["send", "push", "pull"])
+    parser.add_argument("role", choices=["send", "push", "pull", "drill"])
     parser.add_argument("--namesrv", required=True)
     parser.add_argument("--topic", required=True)
     parser.add_argument("--group", required=True)
     parser.add_argument("--tag", default="*")
+    parser.add_argument("--workloads")
     parser.add_argument("--user")
     parser.add_argument("--password")
     parser.add_argument("--poll-ms", type=int, default=3000, help="taken and ignored: the C interface cannot set it")
@@ -186,7 +227,7 @@ def main():
     parser.add_argument("--interval-ms", type=int, default=0)
     parser.add_argument("--give-up-s", type=int, default=60)
     options = parser.parse_args()
-    {"send": send, "push": push, "pull": pull}[options.role](options)
+    {"send": send, "push": push, "pull": pull, "drill": drill}[options.role](options)
     say("DONE")
 
 

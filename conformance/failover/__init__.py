@@ -1,0 +1,1 @@
+"""The failover drill: stock clients under load while nodes and the proxy fail."""
