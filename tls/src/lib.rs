@@ -3,6 +3,8 @@
 //! | file | is for |
 //! |---|---|
 //! | `server.rs` | ports that take TLS and plain text, told apart by their first byte |
+//! | `proxy_protocol.rs` | the header that a load balancer sends ahead of TLS |
+//! | `greeting.rs` | the listener that runs both of these handshakes |
 //! | `client.rs` | connections to such ports |
 //! | `peers.rs` | nodes of one group, which need no certificates and may have some |
 //! | `certificate.rs` | certificates and keys: from files, and made for the moment |
@@ -12,7 +14,9 @@
 mod advice;
 mod certificate;
 mod client;
+mod greeting;
 mod peers;
+pub mod proxy_protocol;
 mod server;
 mod settings;
 mod stream;
@@ -24,6 +28,7 @@ use rustls::crypto::CryptoProvider;
 
 pub use client::{Client, connecting};
 pub use peers::{ChannelKey, PeerSettings, Peers};
+pub use proxy_protocol::TrustedProxies;
 pub use server::Server;
 pub use settings::{ClientAuth, ClientSettings, Identity, Mode, ServerSettings};
 pub use stream::{FIRST_BYTE, first_byte};

@@ -1,38 +1,29 @@
 //! Ports that take TLS, plain text, or both: the first byte of a connection tells which it speaks.
 
 use std::collections::BTreeMap;
-use std::future::Future;
-use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use platform::{Clock, Connection, Disk, Listener, Net, Platform};
+use platform::{Clock, Connection, Disk, Net, Platform};
 use rustls::ServerConfig;
 use rustls::server::{NoClientAuth, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
-use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tracing::{debug, error, info, warn};
 
 use crate::certificate::{self, Certified};
+use crate::greeting::{self, BoxFuture, Greeter, SILENT_MAX};
 use crate::settings::{ClientAuth, Mode, ServerSettings};
 use crate::stream::{FIRST_BYTE, first_byte, halves, joined};
 use crate::{TlsError, advice, provider};
 
-type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
 /// How often the files of certificates are looked at.
 const LOOK: Duration = Duration::from_secs(2);
-/// A connection that says nothing for so long is closed, as RocketMQ closes idle ones.
-const SILENT_MAX: Duration = Duration::from_secs(120);
 /// A client has so long for its part of a handshake.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
-/// Connections that have said nothing yet, or shake hands.
-const GREETED_MAX: usize = 4_096;
 /// Between two log lines about connections that were closed for the same reason.
 const REFUSED_LOGGED_EVERY: Duration = Duration::from_secs(60);
 
@@ -146,12 +137,12 @@ impl Server {
     pub fn over(self: &Arc<Self>, net: Arc<dyn Net>) -> Arc<dyn Net> {
         match self.settings.mode {
             Mode::Disabled => net,
-            _ => Arc::new(Guarded { net, server: Arc::clone(self) }),
+            _ => greeting::over(net, Arc::clone(self) as Arc<dyn Greeter>),
         }
     }
 
     /// Finds out whether a connection speaks TLS. `None` if it is of no more use.
-    async fn greet(&self, connection: Connection) -> Option<(Connection, bool)> {
+    async fn handshake(&self, connection: Connection) -> Option<(Connection, bool)> {
         let from = connection.peer;
         let (first, connection) = timeout(SILENT_MAX, first_byte(connection)).await.ok()?.ok()?;
         if first != FIRST_BYTE {
@@ -191,76 +182,16 @@ impl Server {
     }
 }
 
-struct Guarded {
-    net: Arc<dyn Net>,
-    server: Arc<Server>,
-}
-
-impl Net for Guarded {
-    fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
-        Box::pin(async move {
-            let listener = self.net.listen(addr).await?;
-            let (greeted, accepted) = mpsc::channel(GREETED_MAX);
-            let (server, room) = (Arc::clone(&self.server), Arc::new(Semaphore::new(GREETED_MAX)));
-            let accepted = tokio::sync::Mutex::new(accepted);
-            Ok(Box::new(Greeting { listener, server, room, greeted, accepted }) as Box<dyn Listener>)
-        })
-    }
-
-    fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
-        self.net.connect(addr)
-    }
-}
-
-/// Greets connections beside each other, so that a silent one holds up nobody.
-struct Greeting {
-    listener: Box<dyn Listener>,
-    server: Arc<Server>,
-    /// For those that are being greeted.
-    room: Arc<Semaphore>,
-    greeted: mpsc::Sender<(Connection, bool)>,
-    accepted: tokio::sync::Mutex<mpsc::Receiver<(Connection, bool)>>,
-}
-
-impl Greeting {
-    fn greet(&self, connection: Connection) {
-        // One too many is closed: the others must not wait for it.
-        let Ok(place) = Arc::clone(&self.room).try_acquire_owned() else { return };
-        let (server, greeted) = (Arc::clone(&self.server), self.greeted.clone());
-        platform::spawn(async move {
-            if let Some(connection) = server.greet(connection).await {
-                let _ = greeted.send(connection).await; // the listener may be gone
-            }
-            drop(place);
-        });
-    }
-}
-
-impl Listener for Greeting {
-    fn accept(&self) -> BoxFuture<'_, io::Result<Connection>> {
-        Box::pin(async move { Ok(self.accept_marked().await?.0) })
-    }
-
-    fn accept_marked(&self) -> BoxFuture<'_, io::Result<(Connection, bool)>> {
-        Box::pin(async move {
-            let mut accepted = self.accepted.lock().await;
-            loop {
-                tokio::select! {
-                    biased;
-                    Some(connection) = accepted.recv() => return Ok(connection),
-                    connection = self.listener.accept() => self.greet(connection?),
-                }
-            }
-        })
-    }
-
-    fn local_addr(&self) -> SocketAddr {
-        self.listener.local_addr()
+impl Greeter for Server {
+    fn greet(&self, connection: Connection) -> BoxFuture<'_, Option<(Connection, bool)>> {
+        Box::pin(self.handshake(connection))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+
     use platform::TokioNet;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

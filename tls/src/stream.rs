@@ -33,13 +33,16 @@ pub(crate) fn halves<S: AsyncRead + AsyncWrite + Send + 'static>(
 /// If the connection ends before.
 pub async fn first_byte(mut connection: Connection) -> io::Result<(u8, Connection)> {
     let first = connection.reader.read_u8().await?;
-    let reader = Box::new(Prefixed { first: Some(first), rest: connection.reader });
-    Ok((first, Connection { reader, ..connection }))
+    Ok((first, with_prefix(connection, vec![first])))
 }
 
-/// A byte that was read already, and what comes behind it.
+/// Puts bytes that were already read back in front of the connection's input.
+pub(crate) fn with_prefix(connection: Connection, prefix: Vec<u8>) -> Connection {
+    Connection { reader: Box::new(Prefixed { prefix, rest: connection.reader }), ..connection }
+}
+
 struct Prefixed {
-    first: Option<u8>,
+    prefix: Vec<u8>,
     rest: Reader,
 }
 
@@ -49,11 +52,13 @@ impl AsyncRead for Prefixed {
         context: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if buf.remaining() > 0
-            && let Some(first) = self.first.take()
-        {
-            buf.put_slice(&[first]);
-            // More may be there; if not, the byte alone is an answer.
+        if !self.prefix.is_empty() {
+            let bytes = self.prefix.len().min(buf.remaining());
+            buf.put_slice(self.prefix.drain(..bytes).as_slice());
+            if buf.remaining() == 0 {
+                return Poll::Ready(Ok(()));
+            }
+            // More input may be waiting; if not, the prefix alone completes the read.
             return match Pin::new(&mut self.rest).poll_read(context, buf) {
                 Poll::Pending => Poll::Ready(Ok(())),
                 ready @ Poll::Ready(_) => ready,
