@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use protocol::proof::RegisterSecret;
 use settings::{InForce, Notice, Properties, Reader, Refusals, Vocabulary};
-use tls::ServerSettings;
+use tls::{ServerSettings, TrustedProxies};
 
 /// Everything a name server is told at start.
 #[derive(Clone, Debug)]
@@ -29,6 +29,8 @@ pub struct Config {
     pub register_secret: Option<RegisterSecret>,
     /// How its ports speak TLS.
     pub tls: ServerSettings,
+    /// `trustedProxies`: the addresses from which `listen` accepts a PROXY header. Default none.
+    pub trusted_proxies: TrustedProxies,
     /// What may be changed while it runs.
     pub switches: Switches,
     /// Every property with its value, sorted by name, for `mqadmin getNamesrvConfig` and `-p`.
@@ -145,6 +147,7 @@ impl Config {
         let idle_s = reader.integer("serverChannelMaxIdleTimeSeconds", 120, 1..=86_400, "s");
         let register_secret = reader.secret("registerSecret", "registerSecretFile").map(RegisterSecret::new);
         let tls = ServerSettings::read(&mut reader);
+        let trusted_proxies = TrustedProxies::read(&mut reader);
         let mut switches = Switches::default();
         for name in SWITCH_NAMES {
             if let Some(switch) = switches.by_name(name) {
@@ -162,6 +165,7 @@ impl Config {
             idle_close: Duration::from_secs(idle_s),
             register_secret,
             tls,
+            trusted_proxies,
             switches,
             in_force: values.in_force,
         };

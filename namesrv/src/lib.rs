@@ -65,7 +65,8 @@ impl Namesrv {
         let remoting = ServerConfig { idle_close: config.idle_close, ..ServerConfig::default() };
         let tls = tls::Server::new(config.tls.clone(), platform)?;
         let net = tls.over(Arc::clone(&platform.net));
-        let server = Server::start(&*net, config.listen, processor, remoting).await?;
+        let proxied = tls::proxy_protocol::over(Arc::clone(&platform.net), config.trusted_proxies.clone());
+        let server = Server::start(&*tls.over(proxied), config.listen, processor, remoting).await?;
         let http = match Http::start(&*net, config.http, shared.clone(), stopped.clone()).await {
             Ok(http) => Some(http),
             Err(error) if config.http_is_wanted => return Err(error.into()),

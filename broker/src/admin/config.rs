@@ -9,6 +9,7 @@ use store::codec::USERS_SINCE;
 
 use crate::access::users;
 use crate::config::live::SetError;
+use crate::config::network::GROUP_ADDRESS;
 use crate::config::{AccessMode, BrokerConfig};
 use crate::housekeeping::registration;
 use crate::node::Node;
@@ -58,6 +59,11 @@ pub enum ConfigError {
         "accessMode=enforce would shut everybody out: there is no super user; createUser -t Super makes one"
     )]
     NoSuper,
+    #[error(
+        "a live brokerIP1 or listenPort sets groupAddress, and {0} would tie all clients to one node of the group: \
+         to change a node's own address, edit its file and restart it"
+    )]
+    MemberAddress(String),
     #[error(transparent)]
     NotSettable(#[from] SetError),
     #[error(transparent)]
@@ -71,13 +77,17 @@ pub enum ConfigError {
 pub async fn set(
     node: &Node,
     request: &Request,
-    properties: BTreeMap<String, String>,
+    mut properties: BTreeMap<String, String>,
 ) -> Result<(), ConfigError> {
     if properties.keys().any(|key| BLACK_LIST.contains(&key.as_str())) {
         return Err(ConfigError::BlackListed);
     }
     if let Some((name, value)) = properties.iter().find(|(_, value)| value.len() > VALUE_BYTES_MAX) {
         return Err(ConfigError::TooLong { name: name.clone(), bytes: value.len() });
+    }
+    let folded = node.live().network.fold_into_group_address(&mut properties);
+    if let Some(address) = folded {
+        check_not_a_member(node, address)?;
     }
     node.live.check(node.group.tables().properties(), &properties)?;
     if properties.is_empty() {
@@ -87,7 +97,7 @@ pub async fn set(
         check_mode(node, mode)?;
     }
     let said = changed(&node.live(), &properties);
-    let is_in_routes = properties.contains_key("brokerPermission");
+    let is_in_routes = properties.contains_key("brokerPermission") || properties.contains_key(GROUP_ADDRESS);
     let client = request.origin.client();
     let facts = json!({"by": client.to_string(), "set": properties});
     let change = Change::SetProperties { properties, now_ms: node.now_ms() };
@@ -95,6 +105,15 @@ pub async fn set(
     node.events.note("configuration", format!("{client} set {said}, for the whole group"), facts);
     if is_in_routes {
         create::tell_name_servers(node).await;
+    }
+    Ok(())
+}
+
+/// A script that sets `brokerIP1` on each node, as it would with RocketMQ, must not take failover away from the group.
+fn check_not_a_member(node: &Node, address: String) -> Result<(), ConfigError> {
+    let voters = node.group.raft.view().voters;
+    if voters.len() > 1 && voters.iter().any(|id| node.remoting_addr_of(*id).as_ref() == Some(&address)) {
+        return Err(ConfigError::MemberAddress(address));
     }
     Ok(())
 }

@@ -42,6 +42,7 @@ impl From<ConfigError> for Refused {
             ConfigError::TooLong { .. }
             | ConfigError::NoUsers(_)
             | ConfigError::NoSuper
+            | ConfigError::MemberAddress(_)
             | ConfigError::NotSettable(_) => code::SYSTEM_ERROR,
         };
         Self::no(code, error)

@@ -14,7 +14,7 @@ use tracing::{error, info};
 use super::{AccessMode, BrokerConfig};
 
 /// Names that may be set while the node runs: each is looked up anew at every use.
-pub const CHANGEABLE: [&str; 22] = [
+pub const CHANGEABLE: [&str; 23] = [
     "accessMode",
     "autoCreateSubscriptionGroup",
     "autoCreateTopicEnable",
@@ -24,6 +24,7 @@ pub const CHANGEABLE: [&str; 22] = [
     "deleteWhen",
     "diskMaxUsedSpaceRatio",
     "fileReservedTime",
+    "groupAddress",
     "longPollingEnable",
     "maxMessageSize",
     "maxTransferBytesOnMessageInDisk",
@@ -208,7 +209,11 @@ mod tests {
         for (name, value, why) in [
             ("brokerPermission", "abc", "brokerPermission = \"abc\" is refused; allowed is 2 or 4 or 6"),
             ("brokerPermision", "4", "is no known property; did you mean brokerPermission?"),
-            ("listenPort", "1", "listenPort cannot be changed while the broker runs"),
+            ("httpPort", "1", "httpPort cannot be changed while the broker runs"),
+            ("groupAddress", "lb", "allowed is one host:port that clients can connect to, or none"),
+            ("groupAddress", "0.0.0.0:1", "is refused"),
+            ("groupAddress", "a:1;b:1", "is refused"),
+            ("groupAddress", "a\"b:1", "is refused"),
             ("messageDelayLevel", "1s", "messageDelayLevel cannot be changed while the broker runs"),
         ] {
             let error = live.check(&BTreeMap::new(), &set(name, value)).unwrap_err().to_string();

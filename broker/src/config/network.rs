@@ -1,9 +1,11 @@
 //! Where a node listens, and what it tells others to connect to.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use protocol::proof::RegisterSecret;
 use settings::Reader;
+use tls::TrustedProxies;
 
 use super::endpoint::{Endpoint, HOST_AND_PORT};
 use super::{Failover, Machine, Quorum};
@@ -12,6 +14,9 @@ use super::{Failover, Machine, Quorum};
 const VIP_PORTS_BELOW: u16 = 2;
 /// Our HTTP port is this many above `listenPort` unless set; 1 above is RocketMQ's HA port.
 const HTTP_PORTS_ABOVE: u16 = 2;
+
+/// The name of the property.
+pub(crate) const GROUP_ADDRESS: &str = "groupAddress";
 
 /// Addresses and the rhythm of talking to name servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +36,10 @@ pub struct Network {
     pub http_listen: Option<SocketAddr>,
     /// `brokerIP1`: the host that clients are told. Default the first local address that is not the loopback.
     pub advertised_host: String,
+    /// `groupAddress`, live: the `host:port` that topic routes show instead of the nodes. Default none.
+    pub group_address: Option<String>,
+    /// `trustedProxies`: the addresses from which the client ports accept a PROXY header. Default none.
+    pub trusted_proxies: TrustedProxies,
     /// What stored messages and offset message ids name as their store: `brokerIP1` if it is an address, else the
     /// local address; with `listenPort`.
     pub store_host: SocketAddr,
@@ -79,6 +88,8 @@ impl Network {
             http_listen: (http_port > 0).then(|| SocketAddr::new(http_ip, http_port)),
             store_host: SocketAddr::new(store_ip, port),
             advertised_host,
+            group_address: read_group_address(reader),
+            trusted_proxies: TrustedProxies::read(reader),
             ha_addr: Endpoint { host: ha_host, port: ha_port }.to_string(),
             register_period_ms: read_register_period(reader),
             register_secret: reader.secret("registerSecret", "registerSecretFile").map(RegisterSecret::new),
@@ -100,6 +111,38 @@ impl Network {
         Endpoint { host: self.advertised_host.clone(), port: self.listen.port().saturating_add(1) }
             .to_string()
     }
+
+    /// Replaces `brokerIP1` and `listenPort` in a live update by the `groupAddress` that they describe, and returns that address.
+    /// Test containers set them, one at a time, once they know their mapped port. The result still has to be validated.
+    pub(crate) fn fold_into_group_address(&self, update: &mut BTreeMap<String, String>) -> Option<String> {
+        let (host, port) = (update.remove("brokerIP1"), update.remove("listenPort"));
+        if host.is_none() && port.is_none() {
+            return None;
+        }
+        let current = update.get(GROUP_ADDRESS).or(self.group_address.as_ref());
+        let current = current
+            .and_then(|address| Endpoint::parse(address))
+            .unwrap_or_else(|| Endpoint { host: self.advertised_host.clone(), port: self.listen.port() });
+        let host = host.map_or(current.host, |host| host.trim().to_owned());
+        let host = if host.parse::<Ipv6Addr>().is_ok() { format!("[{host}]") } else { host };
+        let address = format!("{host}:{}", port.unwrap_or_else(|| current.port.to_string()).trim());
+        update.insert(GROUP_ADDRESS.to_owned(), address.clone());
+        Some(address)
+    }
+}
+
+/// `none` clears the address, like an empty value, which is awkward on a command line.
+fn read_group_address(reader: &mut Reader) -> Option<String> {
+    let is_reachable = |Endpoint { host, .. }: &Endpoint| match host.parse::<IpAddr>() {
+        Ok(ip) => !ip.is_unspecified(),
+        Err(_) => host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte)),
+    };
+    let parse = |text: &str| match text.trim() {
+        "" | "none" => Some(None),
+        text => Endpoint::parse(text).filter(is_reachable).map(|address| Some(address.to_string())),
+    };
+    let allowed = format!("one {HOST_AND_PORT} that clients can connect to, or none");
+    reader.parsed(GROUP_ADDRESS, None, &allowed, parse, |address| address.clone().unwrap_or_default())
 }
 
 fn read_namesrv_addrs(reader: &mut Reader) -> Vec<String> {

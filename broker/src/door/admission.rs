@@ -161,7 +161,10 @@ impl Inner {
 
     /// Where to repeat a pull. Clients heed a suggested broker only in a regular pull response, which here reveals nothing of the queue.
     fn redirect(&self, request: &Command) -> Option<PullResponse> {
-        if !matches!(request.code, RequestCode::PULL_MESSAGE | RequestCode::LITE_PULL_MESSAGE) {
+        // Behind a `groupAddress` the route has no other node. An error makes the client back off while its connection is closed.
+        if !matches!(request.code, RequestCode::PULL_MESSAGE | RequestCode::LITE_PULL_MESSAGE)
+            || self.node.is_behind_group_address()
+        {
             return None;
         }
         let offset = PullRequest::read(request).ok()?.queue_offset;

@@ -323,6 +323,14 @@ pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
     }
     alarms.extend(node.own::<DeletedUnread>().alarms());
     alarms.extend(node.registrar.alarms(node.monotonic()));
+    if let Some(address) = &node.live().network.group_address {
+        alarms.extend(node.registrar.ignoring_address().iter().map(|namesrv| {
+            format!(
+                "groupAddress={address} has no effect at name server {namesrv}, which is RocketMQ's or an older Trireme: \
+                 replace it, or clear groupAddress and use trireme proxy"
+            )
+        }));
+    }
     alarms.extend(members_differ(node, view));
     alarms
 }

@@ -1,5 +1,5 @@
 //! A stop that no client notices: this node gives the lead away, goes on forwarding for those that still take it for the leader,
-//! and ends when every client has looked at the route.
+//! and ends when every client has looked at the route. Behind a `groupAddress` it waits only for the load balancer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub fn set(node: &Arc<Node>, drains: bool) {
     node.own::<Routes>().drain(drains, node.monotonic());
     // At once: a drain of another node may be about to ask.
     fitness::publish(node);
-    if drains && node.config.failover.pull_from_followers {
+    if drains && node.pulls_from_followers() {
         pull::end_all(node);
     }
 }

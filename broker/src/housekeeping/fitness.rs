@@ -49,6 +49,7 @@ pub async fn keep(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
         let why = publish(&node);
         let view = node.group.raft.view();
         node.own::<Routes>().note(node.group.node_id(), &view, node.monotonic());
+        node.own::<Routes>().note_address(node.is_behind_group_address(), node.monotonic());
         if !view.is_caught_up() {
             pull::end_all(&node);
         }

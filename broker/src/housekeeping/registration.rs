@@ -193,6 +193,8 @@ pub async fn register(
             .collect();
         (data_version(tables.topic_version(), name.state as u64), topics)
     };
+    let group_address = node.live().network.group_address.clone().filter(|_| !name.is_second);
+    let group_address = group_address.as_deref().unwrap_or(RegisterBroker::NO_GROUP_ADDRESS);
     let connection = client.connection(addr).await?;
     let slices = slices(topics, SLICE_BYTES);
     // A part tells nothing of what is not in it.
@@ -219,8 +221,10 @@ pub async fn register(
             body_crc32: Some(crc),
             zone_name: None,
         };
-        let request =
-            Command::request_of_broker(RequestCode::REGISTER_BROKER).with_header(&header).with_body(body);
+        let request = Command::request_of_broker(RequestCode::REGISTER_BROKER)
+            .with_header(&header)
+            .with(RegisterBroker::GROUP_ADDRESS, group_address)
+            .with_body(body);
         let request =
             if is_complete { request.with(RegisterBroker::TOPICS_ARE_COMPLETE, true) } else { request };
         let reply = call(node, &connection, request).await?;
@@ -228,6 +232,7 @@ pub async fn register(
             let remark = reply.remark.unwrap_or_default();
             return Err(RegisterError::Refused { code: reply.code, remark });
         }
+        node.registrar.note_address_support(addr, reply.ext.contains(RegisterBroker::GROUP_ADDRESS));
     }
     debug!(namesrv = addr, name = name.group, id = name.id, state = name.state, "registration answered");
     Ok(connection)

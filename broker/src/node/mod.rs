@@ -149,6 +149,16 @@ impl Node {
         Some(about.remoting)
     }
 
+    /// Whether topic routes show `groupAddress` instead of the nodes, at every name server that has answered.
+    pub fn is_behind_group_address(&self) -> bool {
+        self.live().network.group_address.is_some() && self.registrar.ignoring_address().is_empty()
+    }
+
+    /// Whether consumers are sent to followers, which they can only find if routes show the nodes.
+    pub fn pulls_from_followers(&self) -> bool {
+        self.config.failover.pull_from_followers && !self.is_behind_group_address()
+    }
+
     /// Requests that read what may not be in memory, or wait for their turn.
     pub fn cold_reads(&self) -> usize {
         self.readers.waiting() + self.lookups.waiting()

@@ -1,6 +1,6 @@
 //! Asks for registrations, and tells when name servers know.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -25,6 +25,8 @@ pub struct Registrar {
     challenges: Mutex<HashMap<u64, String>>,
     /// Name servers that do not know this node.
     missing: Mutex<BTreeMap<String, Missing>>,
+    /// Name servers that do not support `groupAddress`.
+    ignoring_address: Mutex<BTreeSet<String>>,
 }
 
 /// Since when a name server does not know this node.
@@ -44,6 +46,7 @@ impl Registrar {
             done: (0..name_servers).map(|_| watch::Sender::new(0)).collect(),
             challenges: Mutex::default(),
             missing: Mutex::default(),
+            ignoring_address: Mutex::default(),
         }
     }
 
@@ -83,6 +86,21 @@ impl Registrar {
             format!("name server {addr} does not know this node since {since}: {}", missing.reason)
         };
         long.map(sentence).collect()
+    }
+
+    /// Records whether the name server at `addr` supports `groupAddress`.
+    pub fn note_address_support(&self, addr: &str, is_supported: bool) {
+        let mut ignoring = self.ignoring_address.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_supported {
+            ignoring.remove(addr);
+        } else {
+            ignoring.insert(addr.to_owned());
+        }
+    }
+
+    /// The name servers that put the nodes into topic routes even if the group has a `groupAddress`.
+    pub fn ignoring_address(&self) -> Vec<String> {
+        self.ignoring_address.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
     }
 
     /// Registers everywhere now.

@@ -14,6 +14,8 @@ use raft::{NodeId, PeerHealth, PeerView, View};
 pub const LOOKED_WITHIN: Duration = Duration::from_secs(35);
 /// A node that drains is named to consumers for no longer than this: by then the leader has asked it whether it serves.
 pub const ASKED_WITHIN: Duration = Duration::from_secs(12);
+/// Behind a `groupAddress`: time for the load balancer to stop sending new connections to a former leader.
+const BALANCER_DELAY: Duration = Duration::from_secs(2);
 /// A follower that serves a queue in another one's place sends its consumer to the leader at this interval, which spreads them anew.
 const SPREAD_ANEW_S: u64 = 60;
 /// The broker id of the leader in every route.
@@ -31,6 +33,10 @@ struct State {
     followers: Vec<NodeId>,
     /// When this node last led, or had the group's second name.
     led: Option<Duration>,
+    /// When topic routes last showed the nodes rather than a `groupAddress`.
+    listed_at: Option<Duration>,
+    /// Whether they show a `groupAddress` now.
+    is_behind_address: bool,
     /// Since when this node prepares to be stopped.
     drains: Option<Duration>,
     /// Peers that clients can be sent to, in ascending order.
@@ -59,6 +65,15 @@ impl Routes {
         let is_available = |peer: &&PeerView| peer.health.as_ref().is_some_and(PeerHealth::is_available);
         state.available = voters().filter(is_available).map(|peer| peer.id).collect();
         state.reachable = voters().filter(|peer| peer.health.is_some()).map(|peer| peer.id).collect();
+    }
+
+    /// Records whether topic routes show a `groupAddress` at `now`.
+    pub fn note_address(&self, is_behind_address: bool, now: Duration) {
+        let mut state = self.lock();
+        state.is_behind_address = is_behind_address;
+        if !is_behind_address {
+            state.listed_at = Some(now);
+        }
     }
 
     /// Peers that are caught up, have room and are not draining.
@@ -106,7 +121,14 @@ impl Routes {
         let begun = state.drains?;
         let left = |since: Duration, within: Duration| within.saturating_sub(now.saturating_sub(since));
         let by_route = state.led.map_or(Duration::ZERO, |led| left(led, LOOKED_WITHIN));
-        Some(if has_readers { by_route.max(left(begun, ASKED_WITHIN)) } else { by_route })
+        let direct = if has_readers { by_route.max(left(begun, ASKED_WITHIN)) } else { by_route };
+        if !state.is_behind_address {
+            return Some(direct);
+        }
+        // Only clients whose route predates the address still connect directly.
+        let by_old_route = state.listed_at.map_or(Duration::ZERO, |at| left(at, LOOKED_WITHIN));
+        let by_balancer = state.led.map_or(Duration::ZERO, |led| left(led, BALANCER_DELAY));
+        Some(direct.min(by_old_route).max(by_balancer))
     }
 
     /// The broker id under which a consumer finds the node to pull from next. `me` is this node, which is caught up.
@@ -204,6 +226,20 @@ mod tests {
         assert_eq!(follower.needed_for(true, 102 * SECOND), Some(10 * SECOND));
         follower.drain(false, 103 * SECOND);
         assert!(!follower.drains());
+    }
+
+    #[test]
+    fn behind_a_group_address_a_drain_waits_only_for_the_balancer_and_for_older_routes() {
+        for (address_set_at, needed_for) in [(None, 2), (Some(10), 2), (Some(90), 25)] {
+            let routes = Routes::default();
+            if let Some(at) = address_set_at {
+                routes.note_address(false, at * SECOND);
+            }
+            routes.note_address(true, 100 * SECOND);
+            routes.note(1, &view(1, Vec::new()), 100 * SECOND);
+            routes.drain(true, 100 * SECOND);
+            assert_eq!(routes.needed_for(true, 100 * SECOND), Some(needed_for * SECOND));
+        }
     }
 
     #[test]

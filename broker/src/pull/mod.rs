@@ -206,7 +206,7 @@ fn catch_up(node: &Arc<Node>, pull: HeldPull, pass: Pass) {
 
 /// Whether consumers are to pull elsewhere from now on, since this node is about to be stopped.
 fn sends_away(node: &Node) -> bool {
-    node.config.failover.pull_from_followers && node.own::<Routes>().drains()
+    node.pulls_from_followers() && node.own::<Routes>().drains()
 }
 
 fn hold(node: &Arc<Node>, mut pull: HeldPull) {
@@ -298,7 +298,7 @@ fn next_node(node: &Node, header: &PullRequest, filter: &Filter, of_group: i64) 
     if of_group != 0 && of_group != me as i64 && node.group.is_unavailable(of_group as u64) {
         return 0;
     }
-    if of_group != 0 || !node.config.failover.pull_from_followers || matches!(filter, Filter::Sql(_)) {
+    if of_group != 0 || !node.pulls_from_followers() || matches!(filter, Filter::Sql(_)) {
         return of_group;
     }
     routes.next_for(me, (header.consumer_group.as_str(), header.queue_id), node.monotonic())

@@ -20,8 +20,8 @@ async fn properties_may_be_set_while_the_node_runs_and_stay_set() {
     };
     assert!(listing(&peer).await.contains("autoCreateTopicEnable=false\n"));
     for (text, code, why) in [
-        ("listenPort=1\n", ResponseCode::SYSTEM_ERROR, "cannot be changed while the broker runs"),
-        ("traceOn=true\nlistenPort=1\n", ResponseCode::SYSTEM_ERROR, "listenPort"),
+        ("httpPort=1\n", ResponseCode::SYSTEM_ERROR, "cannot be changed while the broker runs"),
+        ("traceOn=true\nhttpPort=1\n", ResponseCode::SYSTEM_ERROR, "httpPort"),
         ("autoCreatTopicEnable=true\n", ResponseCode::SYSTEM_ERROR, "did you mean autoCreateTopicEnable?"),
         ("brokerPermission=7\n", ResponseCode::SYSTEM_ERROR, "allowed is 2 or 4 or 6"),
         ("rocketmqHome=/\n", ResponseCode::NO_PERMISSION, "black list"),

@@ -21,14 +21,19 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> A
     let mut header: RegisterBroker = read(command)?;
     check_name("brokerName", &header.broker_name)?;
     check_name("clusterName", &header.cluster_name)?;
-    check_addr(&header.broker_addr)?;
+    check_addr("brokerAddr", &header.broker_addr)?;
+    let address_field = command.ext.get(RegisterBroker::GROUP_ADDRESS);
+    let group_address = address_field.filter(|address| *address != RegisterBroker::NO_GROUP_ADDRESS);
+    if let Some(address) = group_address {
+        check_addr(RegisterBroker::GROUP_ADDRESS, address)?;
+    }
     // The 5.3.3 broker deflates the body where configured, and always says that it did not.
     header.compressed |= command.body.first() == Some(&ZLIB);
     let body = RegisterBrokerBody::decode(&command.body, &header).map_err(|error| match error {
         RegisterBodyError::Crc { .. } => Failure::system(format!("crc32 not match: {error}")),
         _ => Failure::system(format!("register broker failed: {error}")),
     })?;
-    let registration = registration(header, body, connection);
+    let registration = registration(header, body, group_address, connection);
     let (group, addr, broker_id) = (registration.group.clone(), registration.addr.clone(), registration.id);
     let switches = shared.live.switches();
     let is_complete = switches.delete_topic_with_broker_registration
@@ -43,6 +48,9 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> A
     log(&registered, &group, broker_id, &addr);
     let (master_addr, ha_server_addr) = registered.master.map(|master| (master.addr, master.ha_addr)).unzip();
     let mut answer = success(command).with_header(&RegisterBrokerResponse { ha_server_addr, master_addr });
+    if let Some(address) = address_field {
+        answer = answer.with(RegisterBroker::GROUP_ADDRESS, address);
+    }
     if switches.return_order_topic_config_to_broker
         && let Some(table) = shared.kv.list(ORDER_TOPIC_CONFIG)
     {
@@ -51,7 +59,12 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> A
     Ok(answer)
 }
 
-fn registration(header: RegisterBroker, body: RegisterBrokerBody, connection: u64) -> Registration {
+fn registration(
+    header: RegisterBroker,
+    body: RegisterBrokerBody,
+    group_address: Option<&str>,
+    connection: u64,
+) -> Registration {
     let wrapper = body.topic_config_serialize_wrapper;
     let silence_ms = header.heartbeat_timeout_ms.and_then(|ms| u64::try_from(ms).ok()).filter(|ms| *ms > 0);
     Registration {
@@ -59,6 +72,7 @@ fn registration(header: RegisterBroker, body: RegisterBrokerBody, connection: u6
         group: header.broker_name,
         id: header.broker_id,
         addr: header.broker_addr,
+        group_address: group_address.map(str::to_owned),
         ha_addr: header.ha_server_addr,
         zone: header.zone_name,
         acting_master: header.enable_acting_master,
@@ -120,7 +134,7 @@ fn check_name(field: &str, name: &str) -> Result<(), Failure> {
 }
 
 /// The Go client cuts addresses out of the JSON text at commas, colons and quotes.
-fn check_addr(addr: &str) -> Result<(), Failure> {
+fn check_addr(field: &str, addr: &str) -> Result<(), Failure> {
     let is_sound = addr.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty()
             && port.parse::<u16>().is_ok()
@@ -129,7 +143,7 @@ fn check_addr(addr: &str) -> Result<(), Failure> {
     if is_sound {
         Ok(())
     } else {
-        Err(Failure::system(format!("register broker failed: brokerAddr {addr:?} is not a host:port")))
+        Err(Failure::system(format!("register broker failed: {field} {addr:?} is not a host:port")))
     }
 }
 
@@ -168,12 +182,12 @@ mod tests {
     #[test]
     fn addresses_that_would_break_a_client_are_refused() {
         for addr in ["10.0.0.1:10911", "broker-a.example:1", "[::1]:10911", "::1:10911"] {
-            assert!(check_addr(addr).is_ok(), "{addr}");
+            assert!(check_addr("brokerAddr", addr).is_ok(), "{addr}");
         }
         for addr in
             ["", ":1", "host", "host:", "host:x", "host:70000", "a,b:1", "a b:1", "a\":1", "a\\:1", "a\n:1"]
         {
-            assert!(check_addr(addr).is_err(), "{addr:?}");
+            assert!(check_addr("brokerAddr", addr).is_err(), "{addr:?}");
         }
     }
 }

@@ -10,7 +10,7 @@ use protocol::{Command, names};
 use super::answer::{Answer, Failure, read, success};
 use super::shared::Shared;
 use crate::kv_config::ORDER_TOPIC_CONFIG;
-use crate::route_table::{Group, RouteTable};
+use crate::route_table::{Group, LEADER_ID, RouteTable};
 
 /// The JSON is always compact, with quoted keys: every client reads that, and the Go client nothing looser.
 pub(super) fn by_topic(shared: &Shared, command: &Command) -> Answer {
@@ -32,7 +32,11 @@ pub(super) fn by_topic(shared: &Shared, command: &Command) -> Answer {
 fn route(table: &RouteTable, topic: &str) -> Option<TopicRouteData> {
     let mut route = TopicRouteData::default();
     for (group, queues) in table.route(topic)? {
-        route.broker_datas.push(broker_data(group));
+        let mut broker = broker_data(group);
+        if let Some(address) = &group.address {
+            broker.broker_addrs = BTreeMap::from([(LEADER_ID, address.clone())]);
+        }
+        route.broker_datas.push(broker);
         route.queue_datas.push(QueueData {
             broker_name: group.name.clone(),
             perm: queues.perm,

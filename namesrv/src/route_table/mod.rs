@@ -200,16 +200,20 @@ impl RouteTable {
     /// The queues of a topic by broker name, with their groups; `None` if nobody serves it.
     ///
     /// Second names appear only if every group that takes sends has one. A producer's list of queues is then doubled as a whole or
-    /// not at all, and a key keeps its queue.
+    /// not at all, and a key keeps its queue. A group with a `groupAddress` counts as having no second name.
     pub fn route(&self, topic: &str) -> Option<Vec<(&Group, Queues)>> {
         let queues = self.topics.get(topic)?;
-        let is_second = |name: &str| names::first_name(name).is_some_and(|first| queues.contains_key(first));
+        let first_of = |name| names::first_name(name).filter(|first| queues.contains_key(*first));
+        let is_direct = |name: &str| self.group_of(name).address.is_none();
         let is_doubled = queues.iter().all(|(name, of)| {
-            is_second(name) || of.perm & perm::WRITE == 0 || queues.contains_key(&names::second_name(name))
+            first_of(name).is_some()
+                || of.perm & perm::WRITE == 0
+                || (is_direct(name) && queues.contains_key(&names::second_name(name)))
         });
         // RocketMQ's brokers may have any name; nothing is read under a second one.
-        let shown =
-            queues.iter().filter(|(name, of)| is_doubled || !is_second(name) || of.perm & perm::READ != 0);
+        let shown = queues.iter().filter(|&(name, of)| {
+            first_of(name).is_none_or(|first| is_doubled && is_direct(first)) || of.perm & perm::READ != 0
+        });
         Some(shown.map(|(name, queues)| (self.group_of(name), *queues)).collect())
     }
 

@@ -22,6 +22,7 @@ fn broker(id: i64, port: u16, version: DataVersion) -> Registration {
         group: "g".into(),
         id,
         addr: format!("h:{port}"),
+        group_address: None,
         ha_addr: format!("h:{}", port + 1),
         zone: None,
         acting_master: Some(false),
@@ -332,6 +333,43 @@ fn a_route_has_the_second_names_of_all_its_groups_or_of_none() {
         story.register(with_topics(registration, &[("t1", perm), ("t2", perm)]));
         assert_eq!(story.0.route("t1").unwrap().len(), names, "with {group}");
     }
+}
+
+fn behind(address: &str, registration: Registration) -> Registration {
+    Registration { group_address: Some(address.into()), ..registration }
+}
+
+#[test]
+fn the_leader_sets_the_group_address_and_it_survives_an_election() {
+    let mut story = Story::default();
+    let address = |story: &Story| story.0.route("t1").unwrap()[0].0.address.clone();
+    story.register(behind("early:1", broker(2, 2, version(1, 1))));
+    assert_eq!(address(&story).as_deref(), Some("early:1"), "no leader is on record");
+    story.register(behind("lb:1", broker(0, 1, version(2, 1))));
+    story.register(behind("stale:1", broker(2, 2, version(2, 1))));
+    story.register(broker(3, 3, version(2, 1)));
+    story.register(behind("deposed:1", broker(0, 4, version(1, 1))));
+    story.0.connection_closed(1);
+    assert_eq!(address(&story).as_deref(), Some("lb:1"));
+    story.register(broker(0, 3, version(3, 1)));
+    story.register(behind("stale:1", broker(2, 2, version(3, 1))));
+    assert_eq!(address(&story), None, "the new leader has none");
+}
+
+#[test]
+fn a_group_address_hides_the_second_names_of_a_route() {
+    let mut story = Story::default();
+    for (node, group, perm) in
+        [(1, "g", READ_WRITE), (2, "zz-g", WRITE), (3, "h", READ_WRITE), (4, "zz-h", WRITE)]
+    {
+        let registration = Registration { group: group.into(), ..broker(0, node, version(1, 1)) };
+        story.register(with_topics(registration, &[("t1", perm), ("t2", perm)]));
+    }
+    story.register(behind("lb:1", broker(0, 1, version(1, 1))));
+    let names: Vec<_> = story.0.route("t1").unwrap().iter().map(|(group, _)| group.name.clone()).collect();
+    assert_eq!(names, ["g", "h"]);
+    story.register(broker(0, 1, version(1, 1)));
+    assert_eq!(story.0.route("t1").unwrap().len(), 4);
 }
 
 /// A group's second name is for writing alone, and what an operator switches off is off under both names.

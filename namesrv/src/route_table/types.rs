@@ -39,6 +39,8 @@ pub(crate) struct Registration {
     pub id: i64,
     /// Where clients reach it, `host:port`.
     pub addr: String,
+    /// Its `groupAddress`.
+    pub group_address: Option<String>,
     pub ha_addr: String,
     pub zone: Option<String>,
     /// `None` from brokers before 5.0, whose followers never speak for topics.
@@ -124,6 +126,8 @@ pub(crate) struct Group {
     pub cluster: String,
     pub zone: Option<String>,
     pub acting_master: bool,
+    /// `groupAddress`: topic routes show it instead of the members. The leader sets it, and it outlives the leader's entry.
+    pub address: Option<String>,
     /// By broker id. An address has one id.
     pub members: BTreeMap<i64, Member>,
     /// That of the last leader's registration; stays when the leader goes. `None` if nobody led yet.
@@ -154,6 +158,7 @@ impl Group {
             cluster: registration.cluster.clone(),
             zone: None,
             acting_master: false,
+            address: None,
             members: BTreeMap::new(),
             leader_version: None,
             led_at: Duration::ZERO,
@@ -245,6 +250,10 @@ impl Group {
     pub(super) fn enter(&mut self, new: &Registration, now: Duration) {
         self.zone.clone_from(&new.zone);
         self.acting_master = new.acting_master == Some(true);
+        // A follower's configuration may be stale, so it counts only while no leader is on record.
+        if new.id == LEADER_ID || (self.leader_version.is_none() && self.address.is_none()) {
+            self.address.clone_from(&new.group_address);
+        }
         if new.id == LEADER_ID {
             self.led_at = now;
             assert!(self.term() <= new.version.state_version, "the term of {} goes back", self.name);

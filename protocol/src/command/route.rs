@@ -197,6 +197,11 @@ impl RegisterBroker {
     /// Ours, beside the header: "true" says that the body has all of the broker's topics, so that others of its group
     /// are gone. RocketMQ's name servers look at their own `deleteTopicWithBrokerRegistration` instead.
     pub const TOPICS_ARE_COMPLETE: &str = "topicsAreComplete";
+    /// Trireme extension: the `host:port` that topic routes show instead of the group's nodes, or
+    /// [`NO_GROUP_ADDRESS`](Self::NO_GROUP_ADDRESS). A name server that supports the field echoes it in its response.
+    pub const GROUP_ADDRESS: &str = "groupAddress";
+    /// The value of [`GROUP_ADDRESS`](Self::GROUP_ADDRESS) for a group that has none.
+    pub const NO_GROUP_ADDRESS: &str = "none";
 }
 
 json_body! {

@@ -1,4 +1,4 @@
-//! Whether the node is fit: `/healthz`, `/readyz`.
+//! Whether the node is fit: `/healthz`, `/readyz`, `/is-leader`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +19,13 @@ pub async fn healthz(State(node): State<Arc<Node>>) -> Response {
         None => web::json(StatusCode::OK, &json!({"ok": true})),
         Some(reason) => web::json(StatusCode::INTERNAL_SERVER_ERROR, &json!({"ok": false, "reason": reason})),
     }
+}
+
+/// For load balancers. Answered from the leader's lease, without a round trip to the peers.
+pub async fn is_leader(State(node): State<Arc<Node>>) -> Response {
+    let is_leader = node.group.is_ready();
+    let code = if is_leader { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    web::json(code, &json!({"isLeader": is_leader}))
 }
 
 /// A node of a group that exists has heard its leader after this time, if there is one.

@@ -48,6 +48,7 @@ pub async fn serve(
         .route("/status", get(status::status))
         .route("/healthz", get(health::healthz))
         .route("/readyz", get(health::readyz))
+        .route("/is-leader", get(health::is_leader))
         .route("/events", get(history::events))
         .route("/metrics", get(history::metrics))
         .route("/debug/digest", get(history::debug_digest))

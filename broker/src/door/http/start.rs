@@ -16,6 +16,7 @@ const VIEWS: &str = "\
 /metrics          for Prometheus
 /healthz          200 while the process is alive
 /readyz           200 while the node does its part
+/is-leader        200 on the leader, 503 elsewhere: for load balancers
 ";
 
 pub async fn views(State(node): State<Arc<Node>>) -> Response {
