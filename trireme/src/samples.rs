@@ -11,12 +11,18 @@ use platform::Sink;
 use crate::cli::Cli;
 
 /// Name, what it is, text.
-const SAMPLES: [(&str, &str, &str); 10] = [
+const SAMPLES: [(&str, &str, &str); 12] = [
     ("broker.conf", "one node by itself, for development", include_str!("../conf/broker.conf")),
     ("broker-a-n0.conf", "a group on three machines", include_str!("../conf/broker-a-n0.conf")),
     ("broker-a-n1.conf", "its second node", include_str!("../conf/broker-a-n1.conf")),
     ("broker-a-n2.conf", "its third node", include_str!("../conf/broker-a-n2.conf")),
     ("namesrv.conf", "a name server", include_str!("../conf/namesrv.conf")),
+    ("haproxy.cfg", "HAProxy in front of a group", include_str!("../conf/haproxy.cfg")),
+    (
+        "keepalived.conf",
+        "a floating IP address that follows the leader",
+        include_str!("../conf/keepalived.conf"),
+    ),
     (
         "dledger/broker-n0.conf",
         "the group of RocketMQ's fast-try, on one machine",

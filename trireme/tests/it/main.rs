@@ -65,7 +65,9 @@ fn samples_come_with_the_program() {
         assert!(sample.status.success() && !sample.stdout.is_empty(), "{name}");
         let program = if name.contains("namesrv") { "namesrv" } else { "broker" };
         let kind = Path::new(name).extension().and_then(std::ffi::OsStr::to_str);
-        if kind == Some("conf") {
+        if ["haproxy.cfg", "keepalived.conf"].contains(&name) {
+            assert!(String::from_utf8(sample.stdout).unwrap().contains("/is-leader"), "{name}");
+        } else if kind == Some("conf") {
             let file = dir.path().join("sample.conf");
             std::fs::write(&file, &sample.stdout).unwrap();
             check(&[program, "-c", file.to_str().unwrap(), "-p"], 0, "listenPort=", "");
