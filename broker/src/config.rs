@@ -5,7 +5,6 @@
 //! once. Where RocketMQ's default would lose acknowledged messages, ours is the safe one (`flushDiskType`).
 
 pub(crate) mod access;
-mod endpoint;
 pub(crate) mod failover;
 pub(crate) mod identity;
 pub(crate) mod live;

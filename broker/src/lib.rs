@@ -28,6 +28,7 @@ mod request;
 mod route;
 mod run;
 mod send;
+mod session;
 #[cfg(test)]
 mod sim;
 mod state;

@@ -43,6 +43,7 @@ use crate::pull::held::{HeldPull, HeldPulls};
 use crate::pull::pace::Paces;
 use crate::send::gate::Gate;
 use crate::send::under_way::UnderWay;
+use crate::session::Sessions;
 use crate::state::apply::{BrokerApply, Listener, OwnTaken, Signals};
 use crate::state::lock_clock::LockClock;
 use crate::state::{Leased, Tables};
@@ -264,6 +265,8 @@ fn open_store(
     let own = Own::default()
         .with(Gate::new(taken.sends))
         .with(taken.changes)
+        .with(taken.sessions)
+        .with(Sessions::default())
         .with(Standstill::default())
         .with(Others::default())
         .with(KeepsLeadership::default())

@@ -37,17 +37,35 @@ macro_rules! later {
 
 /// Any node answers, from what it holds itself.
 const fn any(needs: Needs, function: Function) -> Route {
-    Route { answers: Answers::Any, needs, reads: false, names_client: false, lost: Lost::Once, function }
+    Route {
+        answers: Answers::Any,
+        needs,
+        reads: false,
+        names_client: false,
+        lost: Lost::Once,
+        is_replayable: true,
+        function,
+    }
 }
 
 /// Only the leader answers.
 const fn leader(lost: Lost, needs: Needs, function: Function) -> Route {
-    Route { answers: Answers::Leader, lost, ..any(needs, function) }
+    Route { answers: Answers::Leader, lost, is_replayable: false, ..any(needs, function) }
 }
 
 /// It may have to read a cold file.
 const fn reading(route: Route) -> Route {
     Route { reads: true, ..route }
+}
+
+/// Doing it twice is harmless as long as the order is kept.
+const fn replayable(route: Route) -> Route {
+    Route { is_replayable: true, ..route }
+}
+
+/// It reaches another client, which would notice a second attempt.
+const fn at_most_once(route: Route) -> Route {
+    Route { is_replayable: false, ..route }
 }
 
 /// One change, of which its client hears no more than that it is made.
@@ -79,8 +97,10 @@ pub fn route(request_code: i32) -> Option<Route> {
             &[Need(Group, &[Sub])],
             later!(send::requests::send_back),
         ),
-        code::SEND_REPLY_MESSAGE | code::SEND_REPLY_MESSAGE_V2 => any(SENDS, later!(reply::requests::reply)),
-        code::PUSH_REPLY_MESSAGE_TO_CLIENT => any(NOTHING, later!(reply::requests::push)),
+        code::SEND_REPLY_MESSAGE | code::SEND_REPLY_MESSAGE_V2 => {
+            at_most_once(any(SENDS, later!(reply::requests::reply)))
+        }
+        code::PUSH_REPLY_MESSAGE_TO_CLIENT => at_most_once(any(NOTHING, later!(reply::requests::push))),
         // Asked twice, it gives the same answer.
         code::RECALL_MESSAGE => leader(Again, SENDS, later!(timer::requests::recall)),
         // Told again, the same end changes nothing.
@@ -117,7 +137,10 @@ pub fn route(request_code: i32) -> Option<Route> {
         // One that comes late could undo a newer one.
         code::UPDATE_CONSUMER_OFFSET => {
             let needs = &[Need(Topic, &[Sub, Update]), Need(Group, &[Sub, Update])];
-            Route { names_client: true, ..leader(Once, needs, later!(consumer::requests::update_offset)) }
+            Route {
+                names_client: true,
+                ..replayable(leader(Once, needs, later!(consumer::requests::update_offset)))
+            }
         }
         // Unlike in RocketMQ, `Pub` is enough: Java producers probe brokers with it, and every send result shows the offset anyway.
         code::GET_MAX_OFFSET => {
@@ -141,8 +164,8 @@ pub fn route(request_code: i32) -> Option<Route> {
         }
         code::QUERY_CONSUME_QUEUE => reading(any(GETS_BOTH, now!(lookup::requests::consume_queue))),
         // A late unlock would give away a newer lock.
-        code::LOCK_BATCH_MQ => leader(Once, CONSUMES, later!(locks::requests::lock)),
-        code::UNLOCK_BATCH_MQ => leader(Once, CONSUMES, later!(locks::requests::unlock)),
+        code::LOCK_BATCH_MQ => replayable(leader(Once, CONSUMES, later!(locks::requests::lock))),
+        code::UNLOCK_BATCH_MQ => replayable(leader(Once, CONSUMES, later!(locks::requests::unlock))),
         code::UPDATE_AND_CREATE_TOPIC => {
             leader(CHANGE, &[Need(Topic, &[Create])], later!(topics::requests::update_topic))
         }
@@ -190,7 +213,9 @@ pub fn route(request_code: i32) -> Option<Route> {
         code::QUERY_CORRECTION_OFFSET => leader(Again, GETS_BOTH, now!(consumer::requests::corrections)),
         code::CLONE_GROUP_OFFSET => leader(Once, UPDATES_BOTH, later!(consumer::requests::clone_offsets)),
         code::GET_CONSUMER_RUNNING_INFO => any(GETS_GROUP, later!(clients::requests::running_info)),
-        code::CONSUME_MESSAGE_DIRECTLY => reading(any(CONSUMES, later!(clients::requests::consume_directly))),
+        code::CONSUME_MESSAGE_DIRECTLY => {
+            at_most_once(reading(any(CONSUMES, later!(clients::requests::consume_directly))))
+        }
         code::INVOKE_BROKER_TO_GET_CONSUMER_STATUS => {
             any(GETS_BOTH, later!(clients::requests::consumer_status))
         }

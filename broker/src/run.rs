@@ -6,7 +6,7 @@ use std::time::Duration;
 use platform::Platform;
 use platform::watch;
 use raft::{BoxFuture, node_name};
-use remoting::{Server, ServerConfig};
+use remoting::{Handler, Server, ServerConfig};
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
@@ -17,6 +17,7 @@ use crate::door::admission::Admission;
 use crate::door::http;
 use crate::door::remoting::ClientDoor;
 use crate::door::second::SecondDoor;
+use crate::door::session::SessionFrontend;
 use crate::events::follow;
 use crate::housekeeping::watchdog::{Watchdog, is_there, successor};
 use crate::housekeeping::{
@@ -196,12 +197,18 @@ async fn serve(
         [(network.listen, "clients, listenPort"), (network.vip_listen, "old clients, listenPort - 2")];
     let second = network.second_listen.into_iter().flatten();
     let second = second.zip(["second name, listenPort + 1", "second name, listenPort - 1"]);
-    let first = first.map(|(addr, what)| (addr, what, Admission::new(node, route::route, door())));
-    let second =
-        second.map(|(addr, what)| (addr, what, Admission::new(node, route::route, SecondDoor(door()))));
+    let first = first.map(|(addr, what)| {
+        let direct = Admission::new(node, route::route, door());
+        (addr, what, Arc::new(SessionFrontend { door: door(), direct }) as Arc<dyn Handler>)
+    });
+    let second = second.map(|(addr, what)| {
+        (addr, what, Arc::new(Admission::new(node, route::route, SecondDoor(door()))) as Arc<dyn Handler>)
+    });
+    let net =
+        tls.over(tls::proxy_protocol::over(Arc::clone(&node.platform.net), network.trusted_proxies.clone()));
     let mut servers = Vec::new();
     for (addr, what, door) in first.into_iter().chain(second) {
-        let server = Server::start(&*net, addr, Arc::new(door), config.clone()).await;
+        let server = Server::start(&*net, addr, door, config.clone()).await;
         servers.push(server.map_err(|source| RunError::Listen { addr, what, source })?);
     }
     Ok(servers)

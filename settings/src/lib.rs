@@ -7,6 +7,7 @@
 //! secret.
 
 mod encoding;
+mod endpoint;
 mod nearest;
 mod notice;
 mod path;
@@ -17,6 +18,7 @@ mod secret;
 mod summary;
 mod syntax;
 
+pub use endpoint::{Endpoint, HOST_AND_PORT};
 pub use notice::{Notice, Refusal, Refusals};
 pub use place::Place;
 pub use properties::{Entry, NotAPair, Properties};

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use protocol::proof::RegisterSecret;
-use settings::Reader;
+use settings::{Endpoint, HOST_AND_PORT, Reader};
 use tls::TrustedProxies;
 
-use super::endpoint::{Endpoint, HOST_AND_PORT};
 use super::{Failover, Machine, Quorum};
 
 /// Old clients send to this many ports below `listenPort` (RocketMQ's VIP channel).

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use raft::PeerSecret;
-use settings::Reader;
-
-use super::endpoint::{Endpoint, HOST_AND_PORT};
+use settings::{Endpoint, HOST_AND_PORT, Reader};
 
 /// Longest time that may be asked for between two heartbeats or elections, in milliseconds.
 const TIMING_MS_MAX: u64 = 60_000;

@@ -5,3 +5,4 @@ pub mod http;
 pub mod peer;
 pub mod remoting;
 pub mod second;
+pub mod session;

@@ -13,14 +13,14 @@ use crate::node::Node;
 use crate::reply;
 use crate::request::place::carry_out;
 use crate::request::{Answer, Origin, Refusal, Request, Table, refuse};
-use crate::send::ClientSend;
 use crate::send::pass;
 use crate::send::unnumbered;
+use crate::send::{ClientSend, is_send};
 
 /// Sends of one read go together up to so many bytes, which leaves others a part of the entry.
-const BUNDLE_BYTES_MAX: usize = 128 << 10;
+pub(super) const BUNDLE_BYTES_MAX: usize = 128 << 10;
 /// And up to so many.
-const BUNDLE_SENDS_MAX: usize = 1_024;
+pub(super) const BUNDLE_SENDS_MAX: usize = 1_024;
 
 /// Takes requests from a remoting server into the node.
 pub struct ClientDoor {
@@ -95,12 +95,6 @@ impl Handler for ClientDoor {
         self.node.lock_connections().remove(&connection.id());
         clients::heartbeat::closed(&self.node, connection.id());
     }
-}
-
-/// Whether a request sends messages of its own.
-fn is_send(request_code: i32) -> bool {
-    use protocol::RequestCode as code;
-    matches!(request_code, code::SEND_MESSAGE | code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE)
 }
 
 /// Consecutive sends of one read, which go into one entry of the log.

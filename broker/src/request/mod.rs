@@ -43,12 +43,14 @@ pub struct Request {
     pub since: Duration,
     /// The number of the change that it asks for, if that is one.
     pub change: Option<Arc<OpenChange>>,
+    /// It belongs to a proxy session, so it is never forwarded or repeated: if this node cannot finish it, the connection is closed.
+    pub is_pinned: bool,
 }
 
 impl Request {
     /// One that has just come.
     pub fn new(command: Command, origin: Origin, since: Duration) -> Self {
-        Self { command, origin, term: None, since, change: None }
+        Self { command, origin, term: None, since, change: None, is_pinned: false }
     }
 
     /// How what it changes may go into the log.

@@ -31,6 +31,9 @@ const LOOK_AGAIN: Duration = Duration::from_millis(5);
 pub fn carry_out(node: &Arc<Node>, route: Route, request: Request, answer: Answer) {
     let (route, request) = numbered(node, route, request);
     let is_here = route.answers == Answers::Any || node.group.is_ready();
+    if !is_here && request.is_pinned {
+        return tell_refused(route, &request, Refused::HangUp, answer);
+    }
     if !is_here {
         platform::spawn(elsewhere(Arc::clone(node), route, request, answer));
         return;
@@ -111,6 +114,7 @@ fn end(
     let is_forwarded = matches!(request.origin, Origin::Peer(_));
     let refused = match answered {
         Ok(told) => return answer.tell(told),
+        Err(Refused::NotLeader | Refused::Unknown(_)) if request.is_pinned => Refused::HangUp,
         // Whoever forwarded it goes on: two nodes that each take the other for the leader could loop.
         Err(refused) if is_forwarded => refused,
         Err(Refused::NotLeader)

@@ -89,5 +89,7 @@ pub struct Route {
     /// A leader that does not know the client's connection is told which member of the group asks.
     pub names_client: bool,
     pub lost: Lost,
+    /// A proxy may repeat it whatever `lost` says. Unlike a forwarding node, a proxy fences the first attempt and keeps the order.
+    pub is_replayable: bool,
     pub function: Function,
 }

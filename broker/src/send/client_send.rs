@@ -11,6 +11,12 @@ use crate::send::outcome::{SendError, Sent, no_leader};
 use crate::send::told;
 use crate::send::unit::Send;
 
+/// Whether a request sends messages of its own.
+pub fn is_send(request_code: i32) -> bool {
+    use protocol::RequestCode as code;
+    matches!(request_code, code::SEND_MESSAGE | code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE)
+}
+
 /// One send of a client of this node, until it is answered.
 pub struct ClientSend {
     pub send: Send,

@@ -24,6 +24,7 @@ pub const ROUTE: Route = Route {
     needs: &[Need(Resource::Topic, &[Action::Pub])],
     reads: false,
     names_client: false,
+    is_replayable: false,
     lost: Lost::FindOut(fate::find_out),
     function: Function::Later(|node, request| Box::pin(send(node, request))),
 };

@@ -25,7 +25,8 @@ use crate::state::halves::source_of;
 use crate::state::lock_clock::LockClock;
 use crate::state::old_form;
 use crate::state::{
-    Change, Effect, Leased, LevelDelivered, Numbered, Outcome, OwnChanges, OwnSends, Tables, Taken, leased_by,
+    Change, Effect, Leased, LevelDelivered, Numbered, Outcome, OwnChanges, OwnSends, SESSION_BIT,
+    SessionJournal, Tables, Taken, leased_by,
 };
 
 /// Who is told of every committed message, when it is in its queue. Called on the raft thread: must not wait.
@@ -54,12 +55,19 @@ pub struct Signals {
 pub struct OwnTaken {
     pub sends: Arc<OwnSends>,
     pub changes: Arc<OwnChanges>,
+    /// The same for proxy sessions, at whichever node they are.
+    pub sessions: Arc<SessionJournal>,
 }
 
 impl OwnTaken {
     /// Nothing yet, of the run with this number.
     pub fn new(run: u64) -> Self {
-        Self { sends: Arc::new(OwnSends::new(run)), changes: Arc::new(OwnChanges::new(run)) }
+        let run = run & !SESSION_BIT;
+        Self {
+            sends: Arc::new(OwnSends::new(run)),
+            changes: Arc::new(OwnChanges::new(run)),
+            sessions: Arc::default(),
+        }
     }
 }
 
@@ -140,19 +148,27 @@ impl BrokerApply {
         let point = entry.head.point();
         for (first, taken) in own {
             let places = units.get(first..first + taken.unit_count()).unwrap_or_default().to_vec();
-            self.own.sends.note(taken, (point.term, point.log_index), places);
+            if taken.run & SESSION_BIT == 0 {
+                self.own.sends.note(taken, (point.term, point.log_index), places);
+            } else {
+                self.own.sessions.record_sends(taken, (point.term, point.log_index), places);
+            }
         }
         for (end, Numbered { of, effects }) in numbered {
             let values = end.checked_sub(effects as usize).and_then(|first| values.get(first..end));
-            self.own.changes.note(of, values.unwrap_or_default());
+            if of.run & SESSION_BIT == 0 {
+                self.own.changes.note(of, values.unwrap_or_default());
+            } else {
+                self.own.sessions.record_change(of, point.log_index, values.unwrap_or_default());
+            }
         }
         Ok(Reply { units, values })
     }
 
-    /// Which sends of an entry this process took from its clients, and the first unit of each proposal of them.
+    /// Which sends of an entry this process took from its clients, or any node from a proxy session, and the first unit of each proposal of them.
     fn own_sends_of(&self, effects: &[(u32, Effect)]) -> Vec<(usize, Taken)> {
         let own = effects.iter().filter_map(|(first_unit, effect)| match effect {
-            Effect::Taken(taken) if taken.run == self.own.sends.run() => {
+            Effect::Taken(taken) if taken.run == self.own.sends.run() || taken.run & SESSION_BIT != 0 => {
                 Some((*first_unit as usize, taken.clone()))
             }
             _ => None,
@@ -452,6 +468,7 @@ impl Apply for BrokerApply {
     }
 
     fn restore(&mut self, checkpoint: Option<&Checkpoint>, log: &LogReader) -> Result<(), ApplyError> {
+        self.own.sessions.restart_after(checkpoint.map_or(0, |checkpoint| checkpoint.last.log_index));
         let Some(checkpoint) = checkpoint else {
             self.clear()?;
             self.set_tables(Tables::default());
@@ -479,6 +496,7 @@ impl Apply for BrokerApply {
         let tables = Tables::read(&checkpoint.sections).map_err(ApplyError::new)?;
         self.own.sends.skip();
         self.own.changes.skip();
+        self.own.sessions.restart_after(checkpoint.last.log_index);
         self.clear()?;
         for (topic, queue_id, next) in &checkpoint.seal.queue_ends {
             self.queues.reset_queue(topic, *queue_id, QueueOffset(*next)).map_err(ApplyError::new)?;

@@ -37,6 +37,7 @@ const BROKER_FLOORS: &[&[&str]] = &[
         "pull",
         "reply",
         "send",
+        "session",
         "timer",
         "topics",
         "transaction",

@@ -3,18 +3,20 @@
 use std::fmt;
 
 /// What a value of this form is called in errors.
-pub(super) const HOST_AND_PORT: &str = "host:port";
+pub const HOST_AND_PORT: &str = "host:port";
 
 /// `host:port`; an IPv6 host stands in brackets when written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Endpoint {
+pub struct Endpoint {
+    /// A name or an address, without brackets.
     pub host: String,
+    /// Never 0.
     pub port: u16,
 }
 
 impl Endpoint {
     /// Reads `host:port`; `None` if it is something else.
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let (host, port) = text.trim().rsplit_once(':')?;
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let is_sound = match bare {

@@ -1,0 +1,156 @@
+//! Proxy sessions: the node's side of `protocol::command::session`.
+//!
+//! A session takes effect at this node and in one term, or not at all: its requests are never forwarded. So once a later leader serves,
+//! the log shows the final outcome of each of them (`resolve.rs`). A successor in the same term fences the session first.
+
+pub mod resolve;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use protocol::Command;
+use protocol::ResponseCode as code;
+use protocol::command::session::{OpenRequest, OpenResponse, WATCH_HOLD_MS, WatchRequest, WatchResponse};
+use rand::Rng;
+use remoting::Connection;
+use tokio::time::{sleep, timeout};
+
+use crate::node::Node;
+use crate::request::{Refusal, done};
+use crate::send::session_sends::SessionSends;
+use crate::state::SESSION_BIT;
+
+/// How long a successor waits for the changes that a session has begun.
+const FENCE_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// This node's sessions, until they are closed and can no longer propose anything.
+#[derive(Default)]
+pub struct Sessions(Mutex<BTreeMap<u64, Arc<Session>>>);
+
+/// One session. Its connection holds it as an attachment.
+pub struct Session {
+    pub id: u64,
+    pub term: u64,
+    pub sends: Arc<SessionSends>,
+    /// The proxy reported that its client disconnected.
+    pub has_client_left: AtomicBool,
+    connection: Weak<Connection>,
+    /// Cloned for every request that may still propose something; `None` once the session is fenced.
+    token: Mutex<Option<Arc<()>>>,
+    /// Counts the clones of the token.
+    in_flight: Weak<()>,
+}
+
+impl Sessions {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Session>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Session {
+    /// The session that `connection` is, if any.
+    pub fn of(connection: &Connection) -> Option<&Arc<Self>> {
+        connection.attachment()
+    }
+
+    /// A token to hold while a request may still propose something; `None` if the session is fenced.
+    pub fn enter(&self) -> Option<Arc<()>> {
+        self.token.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Admits no further request, and returns once those in flight will propose nothing more.
+    async fn fence(&self) {
+        self.token.lock().unwrap_or_else(PoisonError::into_inner).take();
+        while self.in_flight.strong_count() > 0 {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Forgets the session after its connection has closed.
+    pub async fn retire(self: Arc<Self>, node: Arc<Node>) {
+        self.fence().await;
+        node.own::<Sessions>().lock().remove(&self.id);
+    }
+}
+
+/// Reports this node's leadership, as soon as it differs from what the proxy knows.
+///
+/// # Errors
+/// If the request cannot be read, or the group is too old for sessions.
+pub async fn watch(node: &Node, connection: &Connection, request: &Command) -> Result<Command, Refusal> {
+    check_level(node)?;
+    let known = WatchRequest::read(request).map_err(unreadable)?.serving_term;
+    let serving_term = |view: &raft::View| view.serving_term().unwrap_or(0) as i64;
+    let mut views = node.group.raft.views();
+    let changed = async { views.wait_for(|view| Some(serving_term(view)) != known).await.is_ok() };
+    let is_running = timeout(Duration::from_millis(WATCH_HOLD_MS), changed).await.unwrap_or(true);
+    let view = views.borrow();
+    Ok(done(request).with_header(&WatchResponse {
+        broker_name: node.group.name().to_owned(),
+        serving_term: if is_running { serving_term(&view) } else { 0 },
+        applied_index: view.applied_index as i64,
+        is_trusted: node.config.network.trusted_proxies.contains(connection.peer().ip()),
+    }))
+}
+
+/// Makes `connection` a session.
+///
+/// # Errors
+/// If this node does not lead, or the previous session cannot be fenced in time.
+pub async fn open(
+    node: &Arc<Node>,
+    connection: &Arc<Connection>,
+    request: &Command,
+) -> Result<Command, Refusal> {
+    check_level(node)?;
+    let sessions = node.own::<Sessions>();
+    let previous = OpenRequest::read(request).map_err(unreadable)?.previous;
+    let previous = previous.and_then(|id| sessions.lock().get(&(id as u64)).cloned());
+    if let Some(previous) = previous {
+        if let Some(connection) = previous.connection.upgrade() {
+            connection.displace();
+        }
+        let busy = |_| Refusal::new(code::SYSTEM_BUSY, "the previous session still has requests in flight");
+        timeout(FENCE_TIMEOUT, previous.fence()).await.map_err(busy)?;
+    }
+    let term = node.group.serving_term().ok_or_else(not_leader)?;
+    let id = node.platform.rng.rng("session").random::<u64>() | SESSION_BIT;
+    let token = Arc::new(());
+    let session = Arc::new(Session {
+        id,
+        term,
+        sends: Arc::new(SessionSends::new(id, term, connection)),
+        has_client_left: AtomicBool::new(false),
+        connection: Arc::downgrade(connection),
+        in_flight: Arc::downgrade(&token),
+        token: Mutex::new(Some(token)),
+    });
+    if !connection.attach(Arc::clone(&session)) {
+        return Err(Refusal::new(code::SYSTEM_ERROR, "this connection already is a session"));
+    }
+    sessions.lock().insert(id, Arc::clone(&session));
+    // The connection may have closed before it had a session to retire.
+    if connection.is_closed() {
+        platform::spawn(session.retire(Arc::clone(node)));
+    }
+    Ok(done(request).with_header(&OpenResponse { session: id as i64, term: term as i64 }))
+}
+
+fn check_level(node: &Node) -> Result<(), Refusal> {
+    let remark = "the group's feature level is too low for proxy sessions";
+    node.group
+        .has_numbers()
+        .then_some(())
+        .ok_or_else(|| Refusal::new(code::REQUEST_CODE_NOT_SUPPORTED, remark))
+}
+
+fn not_leader() -> Refusal {
+    Refusal::new(code::SERVICE_NOT_AVAILABLE, "this node is not the leader")
+}
+
+fn unreadable(error: impl std::fmt::Display) -> Refusal {
+    Refusal::new(code::SYSTEM_ERROR, format!("invalid session request: {error}"))
+}

@@ -1,0 +1,168 @@
+//! The session journal: what recently applied entries stored on behalf of proxy sessions.
+//!
+//! Every node keeps it in memory, so that whichever leads next can report the outcome of a session's open requests without reading the
+//! log. A session numbers its requests the way a node numbers those of its own clients, with the session id in place of the run.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use raft::{Receipt, Reply};
+
+use super::own_changes::ChangeNumber;
+use super::taken::Taken;
+
+/// Set in session ids and clear in the runs of nodes.
+pub const SESSION_BIT: u64 = 1 << 63;
+/// The oldest records are dropped beyond this size, which holds about 400,000 messages or 50,000 single sends.
+const BYTES_MAX: usize = 8 << 20;
+
+/// See the module.
+#[derive(Default)]
+pub struct SessionJournal(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// In log order.
+    records: VecDeque<Record>,
+    bytes: usize,
+    /// Nothing is missing above this log index.
+    complete_above: u64,
+}
+
+struct Record {
+    session: u64,
+    log_index: u64,
+    stored: Stored,
+}
+
+enum Stored {
+    /// With the queue offset and commitlog offset of each unit.
+    Sends {
+        taken: Taken,
+        term: u64,
+        places: Vec<(u64, u64)>,
+    },
+    Change {
+        sequence: u64,
+        values: Vec<Bytes>,
+    },
+}
+
+/// What one session stored above some log index, by sequence number.
+#[derive(Default)]
+pub struct SessionWrites {
+    pub sends: BTreeMap<u64, Receipt>,
+    /// The result of each effect of a change.
+    pub changes: BTreeMap<u64, Vec<Bytes>>,
+    /// Whether a request that is absent was certainly not applied.
+    pub is_complete: bool,
+}
+
+impl Record {
+    fn bytes(&self) -> usize {
+        size_of::<Self>()
+            + match &self.stored {
+                Stored::Sends { taken, places, .. } => {
+                    size_of_val(&taken.units[..]) + size_of_val(&places[..])
+                }
+                Stored::Change { values, .. } => {
+                    values.iter().map(|value| size_of::<Bytes>() + value.len()).sum()
+                }
+            }
+    }
+}
+
+impl SessionJournal {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn record_sends(&self, taken: Taken, (term, log_index): (u64, u64), places: Vec<(u64, u64)>) {
+        self.push(Record { session: taken.run, log_index, stored: Stored::Sends { taken, term, places } });
+    }
+
+    pub(super) fn record_change(&self, of: ChangeNumber, log_index: u64, values: &[Bytes]) {
+        let stored = Stored::Change { sequence: of.number, values: values.to_vec() };
+        self.push(Record { session: of.run, log_index, stored });
+    }
+
+    fn push(&self, record: Record) {
+        let mut state = self.lock();
+        state.bytes += record.bytes();
+        state.records.push_back(record);
+        while state.bytes > BYTES_MAX
+            && let Some(oldest) = state.records.pop_front()
+        {
+            state.bytes -= oldest.bytes();
+            state.complete_above = oldest.log_index;
+        }
+    }
+
+    /// Starts over after a checkpoint, whose entries are not applied one by one.
+    pub(super) fn restart_after(&self, log_index: u64) {
+        *self.lock() = State { complete_above: log_index, ..State::default() };
+    }
+
+    /// What `session` stored in the applied entries above the log index `above`.
+    pub fn writes(&self, session: u64, above: u64) -> SessionWrites {
+        let state = self.lock();
+        let mut writes =
+            SessionWrites { is_complete: state.complete_above <= above, ..SessionWrites::default() };
+        let first = state.records.partition_point(|record| record.log_index <= above);
+        for record in state.records.range(first..).filter(|record| record.session == session) {
+            match &record.stored {
+                Stored::Sends { taken, term, places } => {
+                    let mut places = places.iter().copied();
+                    for at in 0..taken.count as usize {
+                        let count = taken.units.get(at).map_or(1, |count| *count as usize);
+                        let units: Vec<_> = places.by_ref().take(count).collect();
+                        if !units.is_empty() {
+                            let reply = Reply { units, ..Reply::default() };
+                            let receipt = Receipt { term: *term, log_index: record.log_index, reply };
+                            writes.sends.insert(taken.first + at as u64, receipt);
+                        }
+                    }
+                }
+                Stored::Change { sequence, values } => drop(writes.changes.insert(*sequence, values.clone())),
+            }
+        }
+        writes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_the_units_of_each_send_of_one_session() {
+        let journal = SessionJournal::default();
+        journal.record_sends(Taken::new(7, 1, vec![1]), (1, 4), vec![(0, 0)]);
+        journal.record_sends(Taken::new(8, 2, vec![1]), (1, 5), vec![(9, 9)]);
+        journal.record_sends(Taken::new(7, 2, vec![2, 0, 1]), (1, 5), vec![(1, 10), (2, 20), (3, 30)]);
+        journal.record_change(ChangeNumber { run: 7, number: 5 }, 6, &[Bytes::from_static(b"done")]);
+        let writes = journal.writes(7, 4);
+        let sends: Vec<_> =
+            writes.sends.into_iter().map(|(sequence, sent)| (sequence, sent.reply.units)).collect();
+        assert_eq!(sends, [(2, vec![(1, 10), (2, 20)]), (4, vec![(3, 30)])]);
+        assert_eq!(writes.changes[&5], [Bytes::from_static(b"done")]);
+        assert!(writes.is_complete);
+    }
+
+    #[test]
+    fn is_incomplete_below_a_checkpoint_or_a_dropped_record() {
+        let journal = SessionJournal::default();
+        journal.restart_after(10);
+        assert!(!journal.writes(7, 9).is_complete && journal.writes(7, 10).is_complete);
+        let units = BYTES_MAX / 16 / 2;
+        for log_index in [11, 12] {
+            journal.record_sends(
+                Taken::new(8, log_index, vec![units as u32]),
+                (1, log_index),
+                vec![(0, 0); units],
+            );
+        }
+        assert!(!journal.writes(7, 10).is_complete && journal.writes(7, 11).is_complete);
+    }
+}
