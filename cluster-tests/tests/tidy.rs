@@ -35,6 +35,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("web", &["platform"]),
     ("namesrv", &["platform", "protocol", "remoting", "settings", "tls", "web"]),
     ("broker", &["platform", "protocol", "raft", "remoting", "settings", "sql92", "store", "tls", "web"]),
+    ("proxy", &["platform", "protocol", "remoting", "settings", "tls", "web"]),
     ("client", &["platform", "protocol", "remoting", "tls"]),
     ("client/alias", &["protocol"]),
     ("admin", &["client", "platform", "protocol", "web"]),
@@ -45,8 +46,8 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "trireme",
         &[
-            "admin", "bench", "broker", "client", "jepsen", "namesrv", "platform", "settings", "store",
-            "tls", "web",
+            "admin", "bench", "broker", "client", "jepsen", "namesrv", "platform", "proxy", "settings",
+            "store", "tls", "web",
         ],
     ),
 ];

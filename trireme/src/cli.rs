@@ -34,6 +34,8 @@ pub(crate) enum Command {
     Namesrv(NamesrvArgs),
     /// Run one broker node (mqbroker)
     Broker(BrokerArgs),
+    /// Run a proxy that hides failovers from clients; they use it as their name server
+    Proxy(ProxyArgs),
     /// Ask and set what operators need, with RocketMQ's verbs (mqadmin)
     #[command(disable_help_flag = true)]
     Admin(Forwarded),
@@ -141,6 +143,48 @@ pub(crate) struct NamesrvArgs {
     /// What RocketMQ overlooks too
     #[arg(hide = true, value_name = "ARGS")]
     pub rest: Vec<String>,
+}
+
+/// `trireme proxy`.
+#[derive(Debug, Args)]
+#[command(help_template = with_examples("\
+Examples:
+  # beside an application, which then uses 127.0.0.1:9876 as its name server
+  trireme proxy -n 10.0.0.1:9876
+  # at the edge of a cluster, with a fixed port for the group
+  trireme proxy -n 10.0.0.1:9876 --bind 0.0.0.0 \\
+    --advertise mq.example.com --group broker-a=10911"))]
+#[command(after_help = "\
+Each option sets the property named in parentheses. SIGTERM and Ctrl-C shut down cleanly.")]
+pub(crate) struct ProxyArgs {
+    /// Property file
+    #[arg(short = 'c', long = "configFile", value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// The real name servers, separated by semicolons; default $NAMESRV_ADDR (namesrvAddr)
+    #[arg(short = 'n', long = "namesrvAddr", value_name = "ADDRS")]
+    #[expect(clippy::doc_markdown, reason = "this is the help text")]
+    pub namesrv_addrs: Option<String>,
+    /// The address to listen on; default 127.0.0.1 (bindAddress)
+    #[arg(long, value_name = "IP")]
+    pub bind: Option<String>,
+    /// The port that applications use as their name server; default 9876, 0 for none (listenPort)
+    #[arg(long, value_name = "PORT")]
+    pub port: Option<String>,
+    /// The port for /readyz and /metrics; default 9878, 0 for none (httpPort)
+    #[arg(long, value_name = "PORT")]
+    pub http_port: Option<String>,
+    /// The host to put into routes; default the address that the client connected to (advertiseHost)
+    #[arg(long, value_name = "HOST")]
+    pub advertise: Option<String>,
+    /// A fixed port for a broker group, which also takes PORT - 2; repeatable. Other groups get a port from 20000 to 20999 (groupPorts)
+    #[arg(long, value_name = "NAME=PORT")]
+    pub group: Vec<String>,
+    /// Override a property; repeatable
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub set: Vec<String>,
+    /// Print the effective configuration as a property file, and exit
+    #[arg(short = 'p', long = "printConfigItem")]
+    pub print_all: bool,
 }
 
 /// `trireme broker`.

@@ -29,6 +29,7 @@ fn main() -> ExitCode {
         Command::Up(args) => up::run(args),
         Command::Namesrv(args) => serve::namesrv(args),
         Command::Broker(args) => serve::broker(args),
+        Command::Proxy(args) => serve::proxy(args),
         Command::Admin(forwarded) => {
             let program = std::env::var_os(samples::CALLED_AS).or_else(|| std::env::args_os().next());
             let name = std::iter::once(cli::admin_name(program.as_deref()).into());

@@ -1,4 +1,4 @@
-//! Runs a name server or a broker in this process until it is told to stop.
+//! Runs a name server, a broker or a proxy in this process until it is told to stop.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -10,7 +10,7 @@ use platform::watch;
 use settings::{Notice, Place, Properties};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::cli::{BrokerArgs, NamesrvArgs};
+use crate::cli::{BrokerArgs, NamesrvArgs, ProxyArgs};
 use crate::{java_options, log, machine, property_file, tied};
 
 /// A server that has not stopped by then is ended the hard way. Longer than its own deadlines.
@@ -86,6 +86,47 @@ pub(crate) fn namesrv(args: &NamesrvArgs) -> anyhow::Result<ExitCode> {
         };
         Ok(namesrv::run(config, platform, stop).await?)
     })
+}
+
+/// `trireme proxy`.
+pub(crate) fn proxy(args: &ProxyArgs) -> anyhow::Result<ExitCode> {
+    let platform = Platform::os();
+    let mut properties = property_file::read(&*platform.disk, args.config.as_deref())?;
+    let groups = (!args.group.is_empty()).then(|| args.group.join(";"));
+    let options = [
+        ("namesrvAddr", &args.namesrv_addrs),
+        ("bindAddress", &args.bind),
+        ("listenPort", &args.port),
+        ("httpPort", &args.http_port),
+        ("advertiseHost", &args.advertise),
+        ("groupPorts", &groups),
+    ];
+    for (key, value) in options {
+        if let Some(value) = value {
+            properties.set(key, value, Place::CommandLine);
+        }
+    }
+    override_with(&mut properties, &args.set)?;
+    if let Ok(addrs) = std::env::var("NAMESRV_ADDR") {
+        properties.set_fallback("namesrvAddr", &addrs, Place::Environment("NAMESRV_ADDR"));
+    }
+    let (config, notices) = proxy::Config::read(properties, &machine::home())?;
+    let notices = settings::summarize(&notices);
+    if args.print_all {
+        warn_on_terminal(&notices);
+        config.in_force.iter().for_each(|one| println!("{one}"));
+        tls::Server::new(config.tls, &platform).context("cannot set up TLS")?;
+        let upstream = config.upstream_tls.map(|settings| tls::Client::new(settings, &platform));
+        upstream.transpose().context("cannot set up TLS")?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    log::start()?;
+    tell(&notices);
+    serve(
+        platform,
+        STOPS_WITHIN,
+        async |platform, shutdown| Ok(proxy::run(config, platform, shutdown).await?),
+    )
 }
 
 /// Loads every certificate that the node would load at its start.

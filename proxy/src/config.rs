@@ -1,0 +1,221 @@
+//! The proxy's properties.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::time::Duration;
+
+use settings::{Endpoint, HOST_AND_PORT, InForce, Notice, Properties, Reader, Refusals, Vocabulary};
+use tls::{ClientSettings, ServerSettings};
+
+/// Clients with the VIP channel enabled connect this many ports below the address in the route.
+pub(crate) const VIP_PORT_OFFSET: u16 = 2;
+
+const VOCABULARY: Vocabulary = Vocabulary { aliases: &[], without_effect: &[], security: &["tls.*"] };
+
+/// Everything that a proxy is configured with.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// `namesrvAddr`: the real name servers.
+    pub namesrv_addrs: Vec<String>,
+    /// `bindAddress`, for all ports. Default `127.0.0.1`.
+    pub bind: IpAddr,
+    /// `listenPort`: where the proxy acts as a name server. Default 9876; `None` for 0.
+    pub namesrv_port: Option<u16>,
+    /// `httpPort`: `/readyz` and `/metrics`. Default 9878; `None` for 0.
+    pub http_port: Option<u16>,
+    /// `advertiseHost`: the host in routes. Default: the address at which the client reached the proxy.
+    pub advertise_host: Option<String>,
+    /// `groupPorts`: the port of each listed broker group.
+    pub group_ports: BTreeMap<String, u16>,
+    /// `groupPortRange`: where other groups get their ports; `None` if they are not served.
+    pub group_port_range: Option<RangeInclusive<u16>>,
+    /// `maxBufferedBytes`: the limit for unanswered requests of all clients, and again for their unwritten responses.
+    pub buffered_bytes_max: usize,
+    /// `serverChannelMaxIdleTimeSeconds`: a client connection without traffic for this long is closed. Default 120 s.
+    pub idle_close: Duration,
+    /// TLS towards clients.
+    pub tls: ServerSettings,
+    /// TLS towards nodes and name servers; `None` for plain text.
+    pub upstream_tls: Option<ClientSettings>,
+    /// Every property with its value, sorted by name.
+    pub in_force: Vec<InForce>,
+}
+
+impl Config {
+    /// Reads the properties; `home` is what `$HOME` stands for. Also returns the warnings.
+    ///
+    /// # Errors
+    /// Every invalid value, with its place.
+    pub fn read(properties: Properties, home: &Path) -> Result<(Self, Vec<Notice>), Refusals> {
+        let mut reader = Reader::new(properties, VOCABULARY, home);
+        let allowed = format!("{HOST_AND_PORT};{HOST_AND_PORT}");
+        let namesrv_addrs =
+            reader.parsed("namesrvAddr", Vec::new(), &allowed, parse_addrs, |addrs| addrs.join(";"));
+        if reader.written("namesrvAddr").is_none_or(|addrs| items(addrs).next().is_none()) {
+            reader.refuse(&["namesrvAddr"], "the proxy needs a name server: pass -n host:port");
+        }
+        let mut port = |name, default| {
+            Some(reader.integer(name, default, 0..=65_535, "") as u16).filter(|port| *port > 0)
+        };
+        let (namesrv_port, http_port) = (port("listenPort", 9_876), port("httpPort", 9_878));
+        let mut config = Self {
+            namesrv_addrs,
+            bind: reader.ip("bindAddress", Ipv4Addr::LOCALHOST.into()),
+            namesrv_port,
+            http_port,
+            advertise_host: reader.parsed(
+                "advertiseHost",
+                None,
+                "a host name or IP address that clients can reach, without a port",
+                |text| if text.is_empty() { Some(None) } else { parse_host(text).map(Some) },
+                |host| host.clone().unwrap_or_default(),
+            ),
+            group_ports: reader.parsed(
+                "groupPorts",
+                BTreeMap::new(),
+                "brokerName=port;brokerName=port, each name once",
+                parse_group_ports,
+                |ports| {
+                    ports.iter().map(|(name, port)| format!("{name}={port}")).collect::<Vec<_>>().join(";")
+                },
+            ),
+            group_port_range: reader.parsed(
+                "groupPortRange",
+                Some(20_000..=20_999),
+                "first-last with at least four ports, or none",
+                |text| if text == "none" { Some(None) } else { parse_range(text).map(Some) },
+                |range| {
+                    range.as_ref().map_or("none".into(), |range| format!("{}-{}", range.start(), range.end()))
+                },
+            ),
+            buffered_bytes_max: reader.integer("maxBufferedBytes", 256 << 20, 32 << 20..=1 << 40, "bytes")
+                as usize,
+            idle_close: Duration::from_secs(reader.integer(
+                "serverChannelMaxIdleTimeSeconds",
+                120,
+                1..=86_400,
+                "s",
+            )),
+            tls: ServerSettings::read(&mut reader),
+            upstream_tls: ClientSettings::read(&mut reader),
+            in_force: Vec::new(),
+        };
+        config.check(&mut reader);
+        let values = reader.finish()?;
+        config.in_force = values.in_force;
+        config.in_force.sort_by_key(|property| property.name);
+        Ok((config, values.notices))
+    }
+
+    /// The ports that are configured explicitly.
+    pub(crate) fn fixed_ports(&self) -> impl Iterator<Item = u16> {
+        let of_groups = self.group_ports.values().flat_map(|port| [*port, port - VIP_PORT_OFFSET]);
+        self.namesrv_port.into_iter().chain(self.http_port).chain(of_groups)
+    }
+
+    fn check(&self, reader: &mut Reader) {
+        let mut seen = BTreeSet::new();
+        if let Some(port) = self.fixed_ports().find(|port| !seen.insert(*port)) {
+            let why = format!(
+                "port {port} is used twice; a group also takes the port {VIP_PORT_OFFSET} below its own"
+            );
+            reader.refuse(&["listenPort", "httpPort", "groupPorts"], why);
+        }
+        if self.group_ports.is_empty()
+            && self.group_port_range.is_none()
+            && reader.written("groupPorts").is_none_or(str::is_empty)
+        {
+            reader.refuse(&["groupPortRange"], "no broker group would be served: list some in groupPorts");
+        }
+        let is_own = |addr: &String| {
+            let Some(Endpoint { host, port }) = Endpoint::parse(addr) else { return false };
+            let ip = if host == "localhost" {
+                Some(Ipv4Addr::LOCALHOST.into())
+            } else {
+                host.parse::<IpAddr>().ok()
+            };
+            Some(port) == self.namesrv_port
+                && ip.is_some_and(|ip| ip == self.bind || (ip.is_loopback() && self.bind.is_unspecified()))
+        };
+        if let Some(addr) = self.namesrv_addrs.iter().find(|addr| is_own(addr)) {
+            let why = format!(
+                "the proxy cannot listen on {addr}, the address of its name server: choose another port with --port"
+            );
+            reader.refuse(&["namesrvAddr", "listenPort"], why);
+        }
+    }
+}
+
+fn items(text: &str) -> impl Iterator<Item = &str> {
+    text.split(';').map(str::trim).filter(|item| !item.is_empty())
+}
+
+fn parse_addrs(text: &str) -> Option<Vec<String>> {
+    items(text).map(|item| Endpoint::parse(item).map(|addr| addr.to_string())).collect()
+}
+
+fn parse_host(text: &str) -> Option<String> {
+    let host = match text.parse::<IpAddr>() {
+        Ok(_) => text.to_owned(),
+        Err(_) => Endpoint::parse(&format!("{text}:1"))?.host,
+    };
+    (!host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())).then_some(host)
+}
+
+fn parse_group_ports(text: &str) -> Option<BTreeMap<String, u16>> {
+    let mut ports = BTreeMap::new();
+    for item in items(text) {
+        let (name, port) = item.rsplit_once('=')?;
+        let port = port.trim().parse().ok().filter(|port| *port > VIP_PORT_OFFSET)?;
+        if name.trim().is_empty() || ports.insert(name.trim().to_owned(), port).is_some() {
+            return None;
+        }
+    }
+    Some(ports)
+}
+
+fn parse_range(text: &str) -> Option<RangeInclusive<u16>> {
+    let (first, last) = text.split_once('-')?;
+    let range = first.trim().parse().ok()?..=last.trim().parse().ok()?;
+    (*range.start() > 0 && range.len() >= 4).then_some(range)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    pub(crate) fn read(text: &str) -> Result<Config, String> {
+        let properties = Properties::parse(text.as_bytes(), "proxy.conf").unwrap();
+        Config::read(properties, Path::new("/")).map(|(config, _)| config).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn reads_groups_and_disabled_ports() {
+        let config =
+            read("namesrvAddr=a:1; b:2\nlistenPort=0\ngroupPorts=x=10911; y = 10921\ngroupPortRange=none")
+                .unwrap();
+        assert_eq!(config.namesrv_addrs, ["a:1", "b:2"]);
+        assert_eq!(config.fixed_ports().collect::<Vec<_>>(), [9_878, 10_911, 10_909, 10_921, 10_919]);
+        assert_eq!(config.group_port_range, None);
+    }
+
+    #[test]
+    fn names_the_cause_of_each_mistake() {
+        for (text, cause) in [
+            ("", "needs a name server"),
+            ("namesrvAddr=127.0.0.1:9876", "the address of its name server"),
+            ("namesrvAddr=a:1\ngroupPorts=x=10911;y=10913", "port 10911 is used twice"),
+            ("namesrvAddr=a:1\ngroupPorts=x=10911;x=10921", "each name once"),
+            ("namesrvAddr=a:1\ngroupPorts=x=1", "brokerName=port"),
+            ("namesrvAddr=a:1\ngroupPortRange=none", "no broker group would be served"),
+            ("namesrvAddr=a:1\ngroupPortRange=9-1", "first-last"),
+            ("namesrvAddr=a:1\nadvertiseHost=h:1", "without a port"),
+            ("namesrvAddr=a:1\nadvertiseHost=0.0.0.0", "that clients can reach"),
+        ] {
+            let error = read(text).unwrap_err();
+            assert!(error.contains(cause), "{text}: {error}");
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! One broker group as the proxy sees it: its nodes, and which of them leads.
+//!
+//! The proxy long-polls every node. A new leader announces itself with a higher term, so a silent predecessor causes no extra delay.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use platform::watch;
+use protocol::command::session::{WATCH_HOLD_MS, WATCH_LEADER, WatchRequest, WatchResponse};
+use protocol::route::BrokerData;
+use protocol::{Command, ResponseCode};
+use remoting::{Connection, Handler, Responder};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+use tracing::{debug, info, warn};
+
+use crate::upstream::Upstream;
+
+/// A node that leaves a poll unanswered for this long counts as down.
+const WATCH_TIMEOUT: Duration = Duration::from_millis(WATCH_HOLD_MS + 2_000);
+/// How often a node without sessions is checked for being alive.
+const LEGACY_INTERVAL: Duration = Duration::from_secs(2);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Where a group's requests go.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Leader {
+    pub addr: String,
+    /// `None` for a broker without sessions: an older build, or RocketMQ's.
+    pub term: Option<i64>,
+    /// Whether it accepts a PROXY protocol header from this proxy.
+    pub trusts_proxy: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum NodeState {
+    Down(String),
+    /// It answers, but does not support sessions. Only the name server knows whether it leads.
+    Legacy,
+    Following,
+    Leading {
+        term: i64,
+        trusts_proxy: bool,
+    },
+}
+
+#[derive(Default)]
+struct Nodes {
+    /// By address. Each has a task that polls it.
+    states: BTreeMap<String, NodeState>,
+    /// What the name servers listed last.
+    listed: BrokerData,
+}
+
+/// Counters for `/metrics`.
+#[derive(Default)]
+pub(crate) struct Counters {
+    pub requests: AtomicU64,
+    /// Requests that were sent again after a failover.
+    pub repeated: AtomicU64,
+    /// Requests whose lost response the next leader supplied.
+    pub recovered: AtomicU64,
+    /// Requests that failed across a failover, without effect.
+    pub refused: AtomicU64,
+    /// The same with an unknown outcome.
+    pub unknown: AtomicU64,
+}
+
+/// See the module.
+pub(crate) struct Group {
+    pub name: String,
+    pub leader: watch::Sender<Option<Leader>>,
+    /// A log index that the leader has applied.
+    pub applied_index: AtomicI64,
+    pub counters: Counters,
+    nodes: Mutex<Nodes>,
+}
+
+impl Group {
+    pub fn new(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            leader: watch::Sender::new(None),
+            applied_index: AtomicI64::new(0),
+            counters: Counters::default(),
+            nodes: Mutex::default(),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Nodes> {
+        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes the name servers' list of nodes, and starts polling the new ones.
+    pub fn set_nodes(self: &Arc<Self>, listed: BrokerData, upstream: &Arc<Upstream>) {
+        let mut nodes = self.lock();
+        for addr in listed.broker_addrs.values() {
+            if !nodes.states.contains_key(addr) {
+                nodes.states.insert(addr.clone(), NodeState::Down("connecting".to_owned()));
+                platform::spawn(Arc::clone(self).poll_node(addr.clone(), Arc::clone(upstream)));
+            }
+        }
+        nodes.listed = listed;
+        self.choose_leader(&nodes);
+    }
+
+    /// Why there is no leader, for people.
+    pub fn describe_nodes(&self) -> String {
+        let describe = |(addr, state): (&String, &NodeState)| match state {
+            NodeState::Down(reason) => format!("{addr}: {reason}"),
+            _ => format!("{addr} is not the leader"),
+        };
+        let nodes: Vec<_> = self.lock().states.iter().map(describe).collect();
+        if nodes.is_empty() { "no name server lists this group".to_owned() } else { nodes.join("; ") }
+    }
+
+    /// Whether the proxy depends on the name servers to learn of the next leader.
+    pub fn has_legacy_nodes(&self) -> bool {
+        self.lock().states.values().any(|state| *state == NodeState::Legacy)
+    }
+
+    fn set_state(&self, addr: &str, state: NodeState) {
+        let mut nodes = self.lock();
+        if let Some(old) = nodes.states.get_mut(addr).filter(|old| **old != state) {
+            debug!(group = self.name, addr, ?state, "node state changed");
+            *old = state;
+            self.choose_leader(&nodes);
+        }
+    }
+
+    fn choose_leader(&self, nodes: &Nodes) {
+        let leading = nodes.states.iter().filter_map(|(addr, state)| match *state {
+            NodeState::Leading { term, trusts_proxy } => {
+                Some(Leader { addr: addr.clone(), term: Some(term), trusts_proxy })
+            }
+            _ => None,
+        });
+        let legacy =
+            nodes.listed.leader_addr().filter(|addr| nodes.states.get(*addr) == Some(&NodeState::Legacy));
+        let legacy = legacy.map(|addr| Leader { addr: addr.to_owned(), term: None, trusts_proxy: false });
+        let leader = leading.max_by_key(|leader| leader.term).or(legacy);
+        if *self.leader.borrow() == leader {
+            return;
+        }
+        match &leader {
+            None => info!(group = self.name, "lost the leader; holding requests"),
+            Some(Leader { addr, term: None, .. }) => warn!(
+                group = self.name,
+                addr, "the leader does not support proxy sessions; sends in flight will fail if it dies"
+            ),
+            Some(Leader { addr, term, trusts_proxy }) => {
+                info!(
+                    group = self.name,
+                    addr,
+                    term,
+                    passes_client_address = trusts_proxy,
+                    "relaying to the leader"
+                );
+            }
+        }
+        self.leader.send_replace(leader);
+    }
+
+    /// Polls one node, until it is down and the name servers list only others.
+    async fn poll_node(self: Arc<Self>, addr: String, upstream: Arc<Upstream>) {
+        loop {
+            let Err(reason) = self.poll_connection(&addr, &upstream).await;
+            self.set_state(&addr, NodeState::Down(reason));
+            sleep(RECONNECT_PAUSE).await;
+            let mut nodes = self.lock();
+            let listed = &nodes.listed.broker_addrs;
+            // A node that restarts must still be found while the name servers are down, so a full list is required.
+            if listed.len() >= nodes.states.len().min(3) && !listed.values().any(|listed| *listed == addr) {
+                nodes.states.remove(&addr);
+                return;
+            }
+        }
+    }
+
+    async fn poll_connection(
+        &self,
+        addr: &str,
+        upstream: &Upstream,
+    ) -> Result<std::convert::Infallible, String> {
+        let closed = Arc::new(CloseSignal::default());
+        let connection =
+            upstream.connect(addr, None, closed.clone()).await.map_err(|error| error.to_string())?;
+        let mut known = WatchRequest::default();
+        loop {
+            let request = Command::request_of_broker(WATCH_LEADER).with_header(&known);
+            let response =
+                connection.0.call(request, WATCH_TIMEOUT).await.map_err(|error| error.to_string())?;
+            if response.code != ResponseCode::SUCCESS {
+                self.set_state(addr, NodeState::Legacy);
+                let _ = timeout(LEGACY_INTERVAL, closed.0.notified()).await; // the next call finds out which
+                continue;
+            }
+            let status = WatchResponse::read(&response).map_err(|error| error.to_string())?;
+            if status.broker_name != self.name {
+                return Err(format!("it belongs to the group {:?}", status.broker_name));
+            }
+            known.serving_term = Some(status.serving_term);
+            if status.serving_term == 0 {
+                self.set_state(addr, NodeState::Following);
+                continue;
+            }
+            self.applied_index.store(status.applied_index, Ordering::Relaxed);
+            self.set_state(
+                addr,
+                NodeState::Leading { term: status.serving_term, trusts_proxy: status.is_trusted },
+            );
+        }
+    }
+}
+
+/// The handler of a connection on which only its end matters.
+#[derive(Default)]
+struct CloseSignal(Notify);
+
+impl Handler for CloseSignal {
+    fn on_request(&self, _: &Arc<Connection>, _: Command, _: Responder) {}
+
+    fn on_close(&self, _: &Arc<Connection>) {
+        self.0.notify_one();
+    }
+}

@@ -1,0 +1,90 @@
+//! The proxy's HTTP endpoints: `/healthz`, `/readyz` and `/metrics`.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
+use axum::routing::get;
+use platform::watch;
+use web::metrics::{Families, Format};
+
+use crate::directory::Directory;
+use crate::group::{Counters, Group};
+
+#[derive(Clone)]
+struct Context {
+    directory: Arc<Directory>,
+    is_stopping: watch::Receiver<bool>,
+}
+
+pub(crate) fn router(directory: Arc<Directory>, is_stopping: watch::Receiver<bool>) -> Router {
+    Router::new()
+        .route("/healthz", get(|| async { "ok\n" }))
+        .route("/readyz", get(ready))
+        .route("/metrics", get(metrics))
+        .fallback(|| async {
+            (StatusCode::NOT_FOUND, "no such page; there are /healthz, /readyz and /metrics\n")
+        })
+        .with_state(Context { directory, is_stopping })
+}
+
+/// Ready means that every group in `groupPorts` has a leader or, without such groups, that any group has one.
+async fn ready(State(Context { directory, is_stopping }): State<Context>) -> (StatusCode, String) {
+    let (frontends, listed) = (directory.frontends(), &directory.config.group_ports);
+    let groups = frontends.iter().map(|frontend| &frontend.group);
+    let (led, leaderless): (Vec<_>, Vec<_>) = groups.partition(|group| group.leader.borrow().is_some());
+    let missing = leaderless.iter().find(|group| led.is_empty() || listed.contains_key(&group.name));
+    let reason = match missing {
+        _ if *is_stopping.borrow() => "shutting down".to_owned(),
+        Some(group) => format!("no leader of {}: {}", group.name, group.describe_nodes()),
+        None if led.is_empty() => "no name server has listed a broker group yet".to_owned(),
+        None => return (StatusCode::OK, "ok\n".to_owned()),
+    };
+    (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {reason}\n"))
+}
+
+async fn metrics(State(Context { directory, .. }): State<Context>, headers: HeaderMap) -> Response {
+    let format = Format::asked(&headers);
+    let common = vec![("node_type", "proxy".to_owned())];
+    format.answer(format.write(common, move |out| write_metrics(&directory, out)))
+}
+
+/// `node_id` is the broker group, as in the brokers' own metrics.
+fn write_metrics(directory: &Directory, out: &mut Families<'_>) -> fmt::Result {
+    fn labels(group: &Group) -> [(&'static str, &str); 1] {
+        [("node_id", &group.name)]
+    }
+    let frontends = directory.frontends();
+    let groups = || frontends.iter().map(|frontend| &*frontend.group);
+    let rows = frontends.iter().map(|frontend| (labels(&frontend.group), frontend.relays().len() as i64));
+    out.gauges("rocketmq_proxy_connections", "Client connections.", rows)?;
+    let rows = groups().map(|group| (labels(group), i64::from(group.leader.borrow().is_some())));
+    out.gauges("rocketmq_proxy_leader", "1 if the proxy knows the group's leader.", rows)?;
+    let rows = groups().map(|group| (labels(group), group.counters.requests.load(Ordering::Relaxed)));
+    out.counters("rocketmq_proxy_requests", "Requests from clients.", rows)?;
+    let rows = groups().flat_map(|group| {
+        let Counters { repeated, recovered, refused, unknown, .. } = &group.counters;
+        let row = |(result, count): (&'static str, &AtomicU64)| {
+            ([("node_id", group.name.as_str()), ("result", result)], count.load(Ordering::Relaxed))
+        };
+        [("repeated", repeated), ("recovered", recovered), ("refused", refused), ("unknown", unknown)]
+            .map(row)
+    });
+    out.counters(
+        "rocketmq_proxy_interrupted_requests",
+        "Requests that met a failover or an outage, by result.",
+        rows,
+    )?;
+    let memory = &directory.memory;
+    out.gauge(
+        "rocketmq_proxy_response_bytes",
+        "Response bodies that clients have not read yet.",
+        memory.bytes() as i64,
+    )?;
+    let help = "Clients disconnected because unread responses exceeded maxBufferedBytes.";
+    out.counter("rocketmq_proxy_evicted_clients", help, memory.evictions.load(Ordering::Relaxed))
+}

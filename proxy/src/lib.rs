@@ -1,0 +1,128 @@
+//! `trireme proxy`: a stateless relay that keeps a client's connection open while its broker group changes leaders.
+//!
+//! | file | role |
+//! |---|---|
+//! | `namesrv.rs` | answers route requests with the proxy's own address |
+//! | `directory.rs`, `ports.rs` | discovers broker groups, and opens a port for each |
+//! | `group.rs` | tracks the leader of one group |
+//! | `frontend.rs`, `relay.rs`, `open_request.rs`, `memory.rs` | relays one client connection, and keeps its open requests |
+//! | `link.rs`, `upstream.rs` | connects it to the leader, and moves it to the next one |
+//!
+//! The protocol between proxy and node is `protocol::command::session`.
+
+mod config;
+mod directory;
+mod frontend;
+mod group;
+mod http;
+mod link;
+mod memory;
+mod namesrv;
+mod open_request;
+mod ports;
+mod relay;
+mod upstream;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use platform::{Platform, ResettingNet, watch};
+use remoting::Server;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+use tracing::{error, info};
+
+pub use config::Config;
+
+use directory::Directory;
+use namesrv::NamesrvFrontend;
+use upstream::Upstream;
+
+/// How long a shutdown waits for the responses to open requests.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// A reset discards what is still in transit, so the last responses get this long to arrive.
+const LINGER: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Why a proxy does not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// A port cannot be opened. The text names the address.
+    #[error(transparent)]
+    Listen(#[from] io::Error),
+    /// The TLS settings cannot be used.
+    #[error("cannot set up TLS")]
+    Tls(#[from] tls::TlsError),
+}
+
+/// Runs a proxy until `shutdown` turns true. Its remaining tasks end with the runtime.
+///
+/// # Errors
+/// If it does not start.
+pub async fn run(
+    config: Config,
+    platform: Platform,
+    mut shutdown: watch::Receiver<bool>,
+) -> Result<(), StartError> {
+    let tls = tls::Server::new(config.tls.clone(), &platform)?;
+    let upstream = Upstream::new(&config, &platform)?;
+    let (bind, namesrv_port, http_port) = (config.bind, config.namesrv_port, config.http_port);
+    let directory = Directory::start(config, upstream, tls.over(Arc::new(ResettingNet))).await?;
+    let mut servers = Vec::new();
+    if let Some(port) = namesrv_port {
+        let (addr, handler) =
+            (SocketAddr::new(bind, port), Arc::new(NamesrvFrontend(Arc::clone(&directory))));
+        servers.push(Server::start(&*directory.net, addr, handler, directory.server_config.clone()).await?);
+    }
+    let mut tasks = JoinSet::new();
+    // HTTP keeps answering during the shutdown, so that probes see it.
+    let (_keep_serving, http_shutdown) = watch::channel(false);
+    if let Some(port) = http_port {
+        let addr = SocketAddr::new(bind, port);
+        let listener = tls.over(Arc::clone(&platform.net)).listen(addr).await.map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot listen on {addr} for HTTP (--http-port): {error}"))
+        })?;
+        let router = http::router(Arc::clone(&directory), shutdown.clone());
+        tasks.spawn(async move {
+            if let Err(error) = web::serve(listener, router, http_shutdown).await {
+                error!(%error, "the HTTP server failed");
+            }
+        });
+    }
+    tasks.spawn(tls.follow_files());
+    tasks.spawn(Arc::clone(&directory).follow());
+    info!(%bind, namesrv_port, http_port, "proxy started");
+
+    let _ = shutdown.wait_for(|stop| *stop).await; // a dropped sender means the same
+    drain(&directory).await;
+    servers.extend(directory.take_servers());
+    join_all(servers.into_iter().map(Server::shutdown)).await;
+    tasks.shutdown().await;
+    directory.upstream.shutdown().await;
+    Ok(())
+}
+
+/// Answers every open request, with the leader's response if it comes in time.
+async fn drain(directory: &Directory) {
+    let relays = || directory.frontends().iter().flat_map(|frontend| frontend.relays()).collect::<Vec<_>>();
+    let deadline = Instant::now() + DRAIN_TIMEOUT;
+    loop {
+        // Clients still connect meanwhile.
+        let relays = relays();
+        for relay in &relays {
+            relay.begin_shutdown();
+        }
+        if relays.iter().all(|relay| relay.is_idle()) || Instant::now() >= deadline {
+            break;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    sleep(LINGER).await;
+    for relay in relays() {
+        relay.begin_shutdown();
+        relay.end_shutdown();
+    }
+}

@@ -1,0 +1,118 @@
+//! The port at which the proxy acts as a name server: passes requests on, and puts its own address into topic routes.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use protocol::command::route::LEADER_BROKER_ID;
+use protocol::{Command, JsonError, RequestCode as code, ResponseCode, json, names};
+use remoting::{Connection, Handler, Responder};
+use serde_json::{Value, json};
+use settings::Endpoint;
+
+use crate::directory::Directory;
+use crate::upstream::NamesrvError;
+
+#[derive(Debug, thiserror::Error)]
+enum RelayError {
+    #[error("the proxy got no response from a name server: {0}")]
+    Namesrv(#[from] NamesrvError),
+    #[error("the proxy cannot read the name server's route: {0}")]
+    Route(#[from] JsonError),
+    #[error("the proxy has no port for the broker group {0} yet")]
+    NoPort(String),
+    #[error("brokers must register at the name server itself, not at a proxy")]
+    Registration,
+}
+
+/// The handler of that port.
+pub(crate) struct NamesrvFrontend(pub Arc<Directory>);
+
+impl Handler for NamesrvFrontend {
+    fn on_request(&self, connection: &Arc<Connection>, request: Command, responder: Responder) {
+        let directory = Arc::clone(&self.0);
+        let host =
+            directory.config.advertise_host.clone().unwrap_or_else(|| connection.local().ip().to_string());
+        platform::spawn(async move {
+            let failure = |error: RelayError| {
+                Command::response_to(&request, ResponseCode::SYSTEM_ERROR).with_remark(error.to_string())
+            };
+            responder.send(answer(&directory, &request, &host).await.unwrap_or_else(failure));
+        });
+    }
+}
+
+async fn answer(directory: &Directory, request: &Command, host: &str) -> Result<Command, RelayError> {
+    let upstream = &directory.upstream;
+    match request.code {
+        // A name server ties a registration to its connection, which all clients of the proxy share.
+        code::REGISTER_BROKER
+        | code::UNREGISTER_BROKER
+        | code::BROKER_HEARTBEAT
+        | code::QUERY_DATA_VERSION => Err(RelayError::Registration),
+        // Tools send these to every name server they know, and they know only the proxy. The first failure is reported.
+        code::PUT_KV_CONFIG
+        | code::DELETE_KV_CONFIG
+        | code::WIPE_WRITE_PERM_OF_BROKER
+        | code::ADD_WRITE_PERM_OF_BROKER
+        | code::DELETE_TOPIC_IN_NAMESRV
+        | code::REGISTER_TOPIC_IN_NAMESRV
+        | code::UPDATE_NAMESRV_CONFIG => {
+            let responses = upstream.ask_all(request).await.into_iter().map(|(_, response)| response);
+            let worst = responses.min_by_key(|response| {
+                response.as_ref().is_ok_and(|response| response.code == ResponseCode::SUCCESS)
+            });
+            Ok(worst.ok_or(NamesrvError::NotConfigured)??)
+        }
+        _ => {
+            let mut response = upstream.ask_any(request).await?;
+            if (request.code, response.code) == (code::GET_ROUTEINFO_BY_TOPIC, ResponseCode::SUCCESS) {
+                response.body = rewrite_route(directory, &response.body, host).await?;
+            }
+            Ok(response)
+        }
+    }
+}
+
+/// Makes the proxy the only address of each group that it serves. Works on the JSON tree, to keep members that we do not know.
+async fn rewrite_route(directory: &Directory, body: &[u8], host: &str) -> Result<Bytes, RelayError> {
+    let mut route = json::parse(body)?;
+    let groups: Vec<String> = entries(&mut route, "brokerDatas")
+        .into_iter()
+        .flatten()
+        .map(|entry| name_of(entry).to_owned())
+        .collect();
+    // Behind the proxy a second name is of no use, and it would double every queue.
+    let is_second_name = |name: &str| {
+        names::first_name(name).is_some_and(|first| {
+            groups.iter().any(|group| group == first) && directory.port_of(first).is_some()
+        })
+    };
+    let unserved =
+        || groups.iter().find(|group| directory.port_of(group).is_none() && !is_second_name(group));
+    if directory.config.group_port_range.is_some() && unserved().is_some() {
+        directory.refresh().await;
+        if let Some(group) = unserved() {
+            return Err(RelayError::NoPort(group.clone()));
+        }
+    }
+    for member in ["brokerDatas", "queueDatas"] {
+        if let Some(entries) = entries(&mut route, member) {
+            entries.retain(|entry| !is_second_name(name_of(entry)));
+        }
+    }
+    for entry in entries(&mut route, "brokerDatas").into_iter().flatten() {
+        if let (Some(port), Some(addrs)) = (directory.port_of(name_of(entry)), entry.get_mut("brokerAddrs")) {
+            *addrs =
+                json!({ LEADER_BROKER_ID.to_string(): Endpoint { host: host.to_owned(), port }.to_string() });
+        }
+    }
+    Ok(json::to_bytes(&route))
+}
+
+fn entries<'a>(route: &'a mut Value, member: &str) -> Option<&'a mut Vec<Value>> {
+    route.get_mut(member)?.as_array_mut()
+}
+
+fn name_of(entry: &Value) -> &str {
+    entry["brokerName"].as_str().unwrap_or_default()
+}

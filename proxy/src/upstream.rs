@@ -1,0 +1,165 @@
+//! Connections from the proxy to nodes and name servers.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use platform::{Listener, Net, Platform};
+use protocol::{Command, RequestCode, ResponseCode};
+use remoting::{CallError, Client, ClientConfig, Connection, Handler};
+use tokio::io::AsyncWriteExt;
+use tokio::time::timeout;
+
+use crate::config::Config;
+
+type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Leaves a client with the default timeout of 3 s time for a second name server.
+const NAMESRV_TIMEOUT: Duration = Duration::from_millis(1_200);
+
+/// Dials nodes, and calls name servers.
+pub(crate) struct Upstream {
+    net: Arc<dyn Net>,
+    tls: Option<Arc<tls::Client>>,
+    client: Client,
+    namesrv_addrs: Vec<String>,
+    /// Index of the name server that answered last.
+    preferred: AtomicUsize,
+}
+
+/// Why no name server answered.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NamesrvError {
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error("the name server {addr} failed: {remark}")]
+    Failed { addr: String, remark: String },
+    #[error("no name server is configured")]
+    NotConfigured,
+}
+
+impl Upstream {
+    pub fn new(config: &Config, platform: &Platform) -> Result<Self, tls::TlsError> {
+        let tls =
+            config.upstream_tls.clone().map(|settings| tls::Client::new(settings, platform)).transpose()?;
+        let net = Arc::clone(&platform.net);
+        let secured = tls.as_ref().map_or_else(|| Arc::clone(&net), |tls| tls.over(Arc::clone(&net)));
+        let client =
+            Client::new(Platform { net: secured, ..platform.clone() }, ClientConfig::default(), None);
+        Ok(Self {
+            net,
+            tls,
+            client,
+            namesrv_addrs: config.namesrv_addrs.clone(),
+            preferred: AtomicUsize::new(0),
+        })
+    }
+
+    /// Opens a connection to a node. With `on_behalf_of`, it begins with a PROXY protocol header for that client connection.
+    pub async fn connect(
+        &self,
+        addr: &str,
+        on_behalf_of: Option<&Connection>,
+        handler: Arc<dyn Handler>,
+    ) -> io::Result<Owned> {
+        let mut net = Arc::clone(&self.net);
+        if let Some(client) = on_behalf_of {
+            net = Arc::new(WithHeader {
+                net,
+                header: tls::proxy_protocol::v2_header(client.peer(), client.local()),
+            });
+        }
+        if let Some(tls) = &self.tls {
+            net = tls.over(net);
+        }
+        let socket = timeout(CONNECT_TIMEOUT, net.connect(addr)).await??;
+        Ok(Owned(self.client.adopt(socket, handler)))
+    }
+
+    /// Asks the name servers in turn, until one answers.
+    pub async fn ask_any(&self, request: &Command) -> Result<Command, NamesrvError> {
+        let (first, count) = (self.preferred.load(Ordering::Relaxed), self.namesrv_addrs.len());
+        let mut result = Err(NamesrvError::NotConfigured);
+        for index in (first..first + count).map(|index| index % count) {
+            match self.ask(&self.namesrv_addrs[index], request).await {
+                // A name server that has just restarted knows no topics yet, but another may.
+                Ok(response) if is_missing_route(request, &response) => result = Ok(response),
+                Ok(response) => {
+                    self.preferred.store(index, Ordering::Relaxed);
+                    return Ok(response);
+                }
+                Err(error) => {
+                    if result.is_err() {
+                        result = Err(error);
+                    }
+                    if index == first {
+                        self.preferred.store((first + 1) % count, Ordering::Relaxed);
+                    }
+                }
+            }
+        }
+        result
+    }
+
+    /// Asks all name servers at once. Returns each one's address and response.
+    pub async fn ask_all(&self, request: &Command) -> Vec<(&String, Result<Command, NamesrvError>)> {
+        join_all(self.namesrv_addrs.iter().map(|addr| async move { (addr, self.ask(addr, request).await) }))
+            .await
+    }
+
+    async fn ask(&self, addr: &str, request: &Command) -> Result<Command, NamesrvError> {
+        Ok(self
+            .client
+            .call(addr, Command { flag: 0, ..request.clone() }, NAMESRV_TIMEOUT)
+            .await
+            .inspect_err(|error| {
+                // Its machine may be gone, which an idle connection never shows.
+                if matches!(error, CallError::Unknown { .. }) {
+                    self.client.close_addr(addr);
+                }
+            })?)
+    }
+
+    /// Closes all connections.
+    pub async fn shutdown(&self) {
+        self.client.shutdown().await;
+    }
+}
+
+fn is_missing_route(request: &Command, response: &Command) -> bool {
+    (request.code, response.code) == (RequestCode::GET_ROUTEINFO_BY_TOPIC, ResponseCode::TOPIC_NOT_EXIST)
+}
+
+/// A connection that is closed when this is dropped.
+pub(crate) struct Owned(pub Arc<Connection>);
+
+impl Drop for Owned {
+    fn drop(&mut self) {
+        self.0.close();
+    }
+}
+
+/// Writes a header on each new connection, before any TLS handshake.
+struct WithHeader {
+    net: Arc<dyn Net>,
+    header: Vec<u8>,
+}
+
+impl Net for WithHeader {
+    fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
+        self.net.listen(addr)
+    }
+
+    fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<platform::Connection>> {
+        Box::pin(async move {
+            let mut socket = self.net.connect(addr).await?;
+            socket.writer.write_all(&self.header).await?;
+            Ok(socket)
+        })
+    }
+}
