@@ -1,6 +1,8 @@
 //! The conformance program of the Rust client. Command line and output lines are described in
 //! `conformance/README.md`.
 
+mod drill;
+
 use std::collections::HashMap;
 use std::error::Error;
 use std::fmt::Display;
@@ -44,7 +46,8 @@ struct Options(HashMap<String, String>);
 impl Options {
     fn parse(words: impl Iterator<Item = String>) -> Result<Self, String> {
         let defaults = [("tag", "*"), ("poll-ms", "30000"), ("give-up-s", "60")];
-        let mut options: HashMap<_, _> = defaults.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let mut options: HashMap<_, _> =
+            defaults.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let mut words = words;
         while let Some(name) = words.next() {
             let name = name.strip_prefix("--").ok_or(format!("odd word {name}"))?.to_owned();
@@ -94,7 +97,8 @@ fn message_of(topic: &str, number: u64) -> Message {
 
 /// Prints what arrived: RECV, and BAD beside it when the content is not what was sent.
 fn report(message: &MessageExt) {
-    let property = |name: &str| message.property(&name.into()).map(|value| value.to_string()).unwrap_or_default();
+    let property =
+        |name: &str| message.property(&name.into()).map(|value| value.to_string()).unwrap_or_default();
     let (tag, key) = (property("TAGS"), property("KEYS"));
     let body = message.body().map(|body| String::from_utf8_lossy(&body).into_owned()).unwrap_or_default();
     let number = key.strip_prefix("key-").and_then(|digits| digits.parse::<u64>().ok());
@@ -103,7 +107,9 @@ fn report(message: &MessageExt) {
     match number {
         Some(number) if body != body_of(number) => say(format!("BAD {shown} body {body}")),
         Some(number) if tag != tag_of(number) => say(format!("BAD {shown} tag {tag}")),
-        Some(_) if property(PROPERTY) != PROPERTY_VALUE => say(format!("BAD {shown} property {}", property(PROPERTY))),
+        Some(_) if property(PROPERTY) != PROPERTY_VALUE => {
+            say(format!("BAD {shown} property {}", property(PROPERTY)))
+        }
         Some(_) => {}
         None => say(format!("BAD {shown} key {key}")),
     }
@@ -123,8 +129,10 @@ async fn stopped() {
 fn told(number: u64, result: Option<&SendResult>, error: Option<&ClientError>) -> bool {
     match (result, error) {
         (Some(result), _) if result.send_status == SendStatus::SendOk => {
-            let queue =
-                result.message_queue.as_ref().map_or_else(|| "-".to_owned(), |queue| queue.queue_id().to_string());
+            let queue = result
+                .message_queue
+                .as_ref()
+                .map_or_else(|| "-".to_owned(), |queue| queue.queue_id().to_string());
             let id = result.msg_id.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string);
             say(format!("ACK {number} {id} {queue} {}", result.queue_offset));
             true
@@ -264,10 +272,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut words = std::env::args().skip(1);
     let role = words.next().unwrap_or_default();
     let options = match Options::parse(words) {
-        Ok(options) if ["send", "push", "pull"].contains(&role.as_str()) => options,
+        Ok(options) if ["send", "push", "pull", "drill"].contains(&role.as_str()) => options,
         wrong => {
             let why = wrong.err().unwrap_or_else(|| format!("unknown role {role:?}"));
-            eprintln!("{why}\nusage: conformance-client send|push|pull --namesrv A --topic T --group G …");
+            eprintln!(
+                "{why}\nusage: conformance-client send|push|pull|drill --namesrv A --topic T --group G …"
+            );
             std::process::exit(2);
         }
     };
@@ -282,6 +292,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         match role.as_str() {
             "send" => send(client.clone(), &options).await?,
             "push" => push(client.clone(), &options).await?,
+            "drill" => drill::run(client.clone(), &options).await?,
             _ => pull(client.clone(), &options).await?,
         }
         client.shutdown().await;
