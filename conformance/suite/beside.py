@@ -16,7 +16,7 @@ class GroupBesideJava(Group):
     """Laid out by `trireme up`; then each process is started alone, with both name servers."""
 
     def __init__(self, trireme, directory, port_offset):
-        super().__init__(trireme, directory, port_offset)
+        super().__init__(trireme, directory, port_offset, direct=True)
         self.java_port = JAVA_NAMESRV_PORT + port_offset
         self.other_namesrv = f"127.0.0.1:{self.java_port}"
         self.children = []

@@ -15,21 +15,22 @@ UP_WITHIN_S = 60
 DOWN_WITHIN_S = 30
 ANSWER_WITHIN_S = 2
 PORT_TAKEN = "is in use"
-# Between two of a group's own ports there are up to 24.
+# Between two of a group's own ports there are up to 36.
 OFFSETS_APART = 40
 
 
 class Group:
-    """A name server and three broker nodes under one directory."""
+    """A name server, three broker nodes and, unless `direct`, a proxy under one directory."""
 
-    def __init__(self, trireme, directory, port_offset, restart=True, settings=()):
+    def __init__(self, trireme, directory, port_offset, restart=True, settings=(), direct=False):
         self.trireme = str(trireme)
         self.directory = pathlib.Path(directory)
         self.port_offset = port_offset
         self.switches = [] if restart else ["--no-restart"]
+        self.switches += ["--direct"] if direct else []
         for setting in settings:
             self.switches += ["--set", setting]
-        self.names = 2  # RocketMQ's own group, in its place, has one
+        self.names = 2 if "secondName=true" in settings else 1
         self.process = None
 
     def start(self):
@@ -60,8 +61,21 @@ class Group:
             raise ValueError(said[-200:])
         leader = self.leader()
         names = masters(self.namesrv())
+        if not self.is_proxy_ready():
+            return None
         # A client that asks before the second name is there does not ask again for half a minute.
         return leader if leader and leader["remoting"] in names and len(names) >= self.names else None
+
+    def is_proxy_ready(self):
+        """Whether the proxy, if the group has one, knows a leader."""
+        proxy = self.state().get("proxy")
+        if not proxy:
+            return True
+        try:
+            with urllib.request.urlopen(f"http://{proxy['http']}/readyz", timeout=ANSWER_WITHIN_S):
+                return True
+        except OSError:
+            return False
 
     def state(self):
         """`up.json` as it stands."""

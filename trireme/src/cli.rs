@@ -13,7 +13,7 @@ pub(crate) const VERSION: &str = env!("TRIREME_VERSION");
 #[command(name = "trireme", version = VERSION, disable_help_subcommand = true, arg_required_else_help = true)]
 #[command(help_template = with_examples("\
 Begin with:
-  # a name server and three nodes on this machine
+  # a name server, a proxy and three nodes on this machine
   trireme up
 Then point any RocketMQ client at 127.0.0.1:9876."))]
 #[command(after_help = "\
@@ -28,7 +28,7 @@ pub(crate) struct Cli {
 /// One subcommand each.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Start a name server and a group of three nodes on this machine, and keep them running
+    /// Start a name server, a proxy and a group of three nodes on this machine, and keep them running
     Up(UpArgs),
     /// Run a name server (mqnamesrv)
     Namesrv(NamesrvArgs),
@@ -87,9 +87,12 @@ pub(crate) struct Forwarded {
 #[command(after_help = "\
 Ports, each moved by --port-offset:
   name server 9876 (HTTP 9879)
-  n0   clients 30909 to 30912   HTTP 30913   peers 30915
-  n1   clients 30919 to 30922   HTTP 30923   peers 30925
-  n2   clients 30929 to 30932   HTTP 30933   peers 30935
+  proxy  clients 30899, 30901   HTTP 30903
+  n0     clients 30909, 30911   HTTP 30913   peers 30915
+  n1     clients 30919, 30921   HTTP 30923   peers 30925
+  n2     clients 30929, 30931   HTTP 30933   peers 30935
+
+Applications use the name server. Topic routes point to the proxy, which keeps clients connected when a node dies.
 
 Below the directory: conf/ (written at each start), logs/, n0/ to n2/ (the data), and up.json, which always says
 what runs where. A second start finds the data again. Ctrl-C stops everything. A node that died comes back after
@@ -115,9 +118,12 @@ pub(crate) struct UpArgs {
     /// A property for every broker, over all others; repeatable
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Leave a node that died dead
+    /// Do not restart a node, the name server or the proxy when it dies
     #[arg(long)]
     pub no_restart: bool,
+    /// Run no proxy, and put the nodes themselves into topic routes; implied by setting secondName, pullFromFollowers or groupAddress
+    #[arg(long)]
+    pub direct: bool,
 }
 
 /// `trireme namesrv`.

@@ -1,6 +1,7 @@
 //! Facts about this machine and process that stand in where a property file is silent. Asked for once, at start.
 
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::path::PathBuf;
 
 use broker::config::Machine;
@@ -19,6 +20,21 @@ pub(crate) fn look() -> Machine {
 pub(crate) fn home() -> PathBuf {
     let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
     home.map_or_else(|| PathBuf::from("."), PathBuf::from)
+}
+
+/// The source address of local connections to `local`, an address of this machine. It is not always `local` itself: Linux
+/// reaches 127.0.0.2 from 127.0.0.1, and a secondary address from the primary one.
+pub(crate) fn source_address(local: IpAddr) -> IpAddr {
+    let ask = || -> io::Result<IpAddr> {
+        let target = UdpSocket::bind((local, 0))?;
+        let any =
+            if local.is_ipv4() { IpAddr::V4(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
+        let socket = UdpSocket::bind((any, 0))?;
+        socket.connect(target.local_addr()?)?;
+        Ok(socket.local_addr()?.ip())
+    };
+    // An address that cannot be bound is reported when the ports are checked.
+    ask().unwrap_or(local)
 }
 
 /// The address by which others reach this machine: the one it would send from, else any that is not the loopback,
@@ -50,6 +66,14 @@ fn routed_here(fib_trie: &str) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_source_address_is_the_one_that_a_listener_sees() {
+        let listener = std::net::TcpListener::bind("127.0.0.2:0").unwrap();
+        let addr = listener.local_addr().unwrap();
+        let _client = std::net::TcpStream::connect(addr).unwrap();
+        assert_eq!(source_address(addr.ip()), listener.accept().unwrap().1.ip());
+    }
 
     #[test]
     fn the_routing_trie_names_local_addresses() {

@@ -11,12 +11,13 @@ use platform::Sink;
 use crate::cli::Cli;
 
 /// Name, what it is, text.
-const SAMPLES: [(&str, &str, &str); 12] = [
+const SAMPLES: [(&str, &str, &str); 14] = [
     ("broker.conf", "one node by itself, for development", include_str!("../conf/broker.conf")),
     ("broker-a-n0.conf", "a group on three machines", include_str!("../conf/broker-a-n0.conf")),
     ("broker-a-n1.conf", "its second node", include_str!("../conf/broker-a-n1.conf")),
     ("broker-a-n2.conf", "its third node", include_str!("../conf/broker-a-n2.conf")),
     ("namesrv.conf", "a name server", include_str!("../conf/namesrv.conf")),
+    ("proxy.conf", "a proxy beside an application", include_str!("../conf/proxy.conf")),
     ("haproxy.cfg", "HAProxy in front of a group", include_str!("../conf/haproxy.cfg")),
     (
         "keepalived.conf",
@@ -40,6 +41,7 @@ const SAMPLES: [(&str, &str, &str); 12] = [
         "systemd unit of a name server",
         include_str!("../conf/trireme-namesrv.service"),
     ),
+    ("trireme-proxy.service", "systemd unit of a proxy", include_str!("../conf/trireme-proxy.service")),
 ];
 
 /// Scripts that stand in for RocketMQ's, with the subcommand that each runs. Unlike links, they work with `sh mqbroker`.

@@ -53,8 +53,8 @@ pub(crate) struct Death {
 }
 
 impl Child {
-    /// A name server comes back at once: nobody takes over from it.
-    pub(crate) fn namesrv(process: Process) -> Self {
+    /// The name server and the proxy come back at once: nobody takes over from them.
+    pub(crate) fn singleton(process: Process) -> Self {
         Self::new(process, Duration::ZERO)
     }
 

@@ -5,8 +5,9 @@ use std::path::Path;
 use anyhow::bail;
 use platform::Disk;
 
+use super::conf::HEADER;
 use super::members;
-use super::plan::HEADER;
+use super::plan::PROXY_CONF;
 
 /// Checks `dir` and the stores in it. Writes nothing.
 ///
@@ -25,8 +26,7 @@ pub(crate) fn check(disk: &dyn Disk, dir: &Path) -> anyhow::Result<()> {
     let confs =
         nodes().map(|node| format!("conf/broker-{node}.conf")).chain(["conf/namesrv.conf".to_owned()]);
     let confs = confs.map(|name| dir.join(name)).filter(|path| disk.exists(path));
-    let (ours, mut foreign): (Vec<_>, Vec<_>) =
-        confs.partition(|path| members::read(disk, path).is_ok_and(|text| text.starts_with(HEADER)));
+    let (ours, mut foreign): (Vec<_>, Vec<_>) = confs.partition(|path| has_header(disk, path));
     if ours.is_empty() && !disk.exists(&dir.join("up.lock")) {
         broker::check_not_rocketmq(disk, dir)?;
         let others = ["up.json", "logs/namesrv.log", "namesrv/kvConfig.json"].map(|name| dir.join(name));
@@ -40,4 +40,23 @@ pub(crate) fn check(disk: &dyn Disk, dir: &Path) -> anyhow::Result<()> {
         );
     }
     Ok(())
+}
+
+/// Checks the proxy's property file. Earlier releases did not write it, so even a directory of ours may hold the user's own.
+///
+/// # Errors
+/// If the file exists and `up` did not write it.
+pub(crate) fn check_proxy_conf(disk: &dyn Disk, dir: &Path) -> anyhow::Result<()> {
+    let path = broker::resolve_dir(disk, dir).join(PROXY_CONF);
+    if disk.exists(&path) && !has_header(disk, &path) {
+        bail!(
+            "{} was not created by trireme up, which would write to it; nothing was changed. Move it away, or use --direct",
+            path.display()
+        );
+    }
+    Ok(())
+}
+
+fn has_header(disk: &dyn Disk, path: &Path) -> bool {
+    members::read(disk, path).is_ok_and(|text| text.starts_with(HEADER))
 }

@@ -1,10 +1,11 @@
-//! `trireme up`: a name server and a broker group as child processes under one directory.
+//! `trireme up`: a name server, a broker group and a proxy as child processes under one directory.
 //!
 //! What runs is planned first ([`plan`]), then checked ([`ports`]), then started, watched and restarted by one
 //! [`Supervisor`], the only owner of the children. All of it runs on the main thread: the kernel's tie between
 //! parent and child is one to the thread that started it.
 
 mod child;
+mod conf;
 mod files;
 mod foreign;
 mod members;
@@ -37,6 +38,9 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
     runtime.block_on(async {
         let disk = &*platform.disk;
         foreign::check(disk, &dir)?;
+        if !args.direct {
+            foreign::check_proxy_conf(disk, &dir)?;
+        }
         disk.create_dir_all(&dir).with_context(|| format!("cannot make the directory {}", dir.display()))?;
         let _lock = lock(disk, &dir)?;
         let node_count = members::count(disk, &dir, args.nodes.as_deref())?;

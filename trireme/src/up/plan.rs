@@ -1,6 +1,5 @@
 //! What `trireme up` starts, decided before anything is: addresses, files, property files, command lines.
 
-use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -9,6 +8,7 @@ use broker::BrokerConfig;
 use broker::config::Machine;
 use settings::{Notice, Properties};
 
+use super::conf;
 use crate::cli::UpArgs;
 use crate::{java_options, machine};
 
@@ -16,21 +16,20 @@ use crate::{java_options, machine};
 /// outgoing connections begin, any of which could be taken at any moment.
 const NAMESRV_PORT: u16 = 9876;
 const NAMESRV_HTTP_PORT: u16 = 9879;
+const PROXY_PORT: u16 = 30901;
 const CLIENT_PORT: u16 = 30911;
 const CLIENT_PORTS_APART: u16 = 10;
 /// Above the port for clients; 2 below it is the port for old clients.
 const HTTP_PORTS_ABOVE: u16 = 2;
 const PEER_PORTS_ABOVE: u16 = 4;
-/// Smaller than RocketMQ's 1 GiB: each node allocates two of them in full, and this is often a laptop.
-const SEGMENT_BYTES: u64 = 256 << 20;
 
-/// How the property files that `up` writes begin.
-pub(crate) const HEADER: &str = "# Written by trireme up at each start";
+/// The proxy's property file, below the directory.
+pub(crate) const PROXY_CONF: &str = "conf/proxy.conf";
 
 /// A process to be started.
 #[derive(Clone, Debug)]
 pub(crate) struct Process {
-    /// `namesrv` or the node's id.
+    /// `namesrv`, `proxy` or the node's id.
     pub name: String,
     /// The command line that starts it, alone as well.
     pub command: Vec<String>,
@@ -59,6 +58,17 @@ pub(crate) struct Node {
     pub store: PathBuf,
 }
 
+/// The proxy in front of the nodes.
+#[derive(Clone, Debug)]
+pub(crate) struct Proxy {
+    /// How to start it.
+    pub process: Process,
+    /// The group's address in topic routes.
+    pub remoting: SocketAddr,
+    /// Its readiness and metrics.
+    pub http: SocketAddr,
+}
+
 /// Everything that will run.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
@@ -80,6 +90,8 @@ pub(crate) struct Plan {
     pub tls: Option<tls::ClientSettings>,
     /// In the order of their ids.
     pub nodes: Vec<Node>,
+    /// `None` if clients connect to the nodes directly.
+    pub proxy: Option<Proxy>,
 }
 
 impl Plan {
@@ -104,7 +116,7 @@ impl Plan {
             name: "namesrv".to_owned(),
             command: command(exe, "namesrv", &dir.join("conf/namesrv.conf")),
             conf: dir.join("conf/namesrv.conf"),
-            conf_text: namesrv_conf(bound(namesrv_addr), bound(namesrv_http), &dir.join("namesrv")),
+            conf_text: conf::namesrv(bound(namesrv_addr), bound(namesrv_http), &dir.join("namesrv")),
             log: dir.join("logs/namesrv.log"),
             listens: vec![("name server", bound(namesrv_addr)), ("name server, HTTP", bound(namesrv_http))],
         };
@@ -113,15 +125,23 @@ impl Plan {
         let peer_list: Vec<_> = peers.iter().map(|(k, addr)| format!("n{k}-{addr}")).collect();
         let mut nodes = Vec::new();
         let mut in_force = None;
+        let mut direct_reason = None;
+        let (proxy_addr, proxy_source) = (at(PROXY_PORT), machine::source_address(told));
         for (k, raft) in peers {
             let remoting = at(CLIENT_PORT + CLIENT_PORTS_APART * k);
             let http = SocketAddr::new(told, remoting.port() + HTTP_PORTS_ABOVE);
             let vip = SocketAddr::new(told, remoting.port() - HTTP_PORTS_ABOVE);
             let (id, store) = (format!("n{k}"), dir.join(format!("n{k}")));
             let conf = dir.join(format!("conf/broker-{id}.conf"));
-            let ours =
-                broker_conf(&id, args.host, remoting, http, &store, namesrv_addr, &peer_list.join(";"));
-            let config = check(&ours, &args.set, told)?;
+            let mut ours =
+                conf::broker(&id, args.host, remoting, http, &store, namesrv_addr, &peer_list.join(";"));
+            let mut config = check(&ours, &args.set, told)?;
+            direct_reason = rules_out_proxy(&config, &args.set);
+            if !args.direct && direct_reason.is_none() {
+                ours.push_str(&conf::behind_proxy(proxy_addr, proxy_source));
+                config = check(&ours, &args.set, told)?;
+                check_trusts(&config, proxy_source)?;
+            }
             let mut listens = vec![("clients", bound(remoting)), ("old clients", bound(vip))];
             let second = config.network.second_listen.into_iter().flatten();
             listens.extend(["second name", "second name, old clients"].into_iter().zip(second));
@@ -129,7 +149,7 @@ impl Plan {
             let process = Process {
                 command: command(exe, "broker", &conf),
                 conf,
-                conf_text: with_set(ours, &args.set),
+                conf_text: conf::with_set(ours, &args.set),
                 log: dir.join(format!("logs/{id}.log")),
                 listens,
                 name: id,
@@ -144,11 +164,38 @@ impl Plan {
             nodes.push(node);
             in_force = Some(config);
         }
-        let config = in_force.expect("a group has at least one node");
+        let mut config = in_force.expect("a group has at least one node");
+        let tls = client_tls(&config);
+        let proxy = (!args.direct && direct_reason.is_none()).then(|| {
+            let http = at(PROXY_PORT + HTTP_PORTS_ABOVE);
+            let vip = at(PROXY_PORT - HTTP_PORTS_ABOVE);
+            let conf = dir.join(PROXY_CONF);
+            let process = Process {
+                name: "proxy".to_owned(),
+                command: command(exe, "proxy", &conf),
+                conf,
+                conf_text: conf::proxy(
+                    args.host,
+                    proxy_addr,
+                    http,
+                    namesrv_addr,
+                    &config.identity.broker_name,
+                ) + &conf::proxy_tls(&config.tls, tls.as_ref()),
+                log: dir.join("logs/proxy.log"),
+                listens: vec![
+                    ("clients", bound(proxy_addr)),
+                    ("old clients", bound(vip)),
+                    ("HTTP", bound(http)),
+                ],
+            };
+            Proxy { process, remoting: proxy_addr, http }
+        });
+        if let Some(reason) = direct_reason.filter(|_| !args.direct) {
+            config.notices.push(Notice::Note(format!("{reason} implies --direct: no proxy is started")));
+        }
         let plan = Self {
             dir: dir.to_owned(),
-            tls: (config.tls.mode == tls::Mode::Enforcing)
-                .then(|| tls::ClientSettings { trust: None, identity: config.tls.identity.clone() }),
+            tls,
             namesrv,
             namesrv_addr,
             namesrv_http,
@@ -156,14 +203,48 @@ impl Plan {
             group: config.identity.broker_name,
             segment_bytes: config.storage.segment_bytes,
             nodes,
+            proxy,
         };
         Ok((plan, config.notices))
     }
 
-    /// The name server first, then the nodes.
+    /// The name server first, then the nodes, then the proxy.
     pub(crate) fn processes(&self) -> impl Iterator<Item = &Process> {
-        std::iter::once(&self.namesrv).chain(self.nodes.iter().map(|node| &node.process))
+        let nodes = self.nodes.iter().map(|node| &node.process);
+        std::iter::once(&self.namesrv).chain(nodes).chain(self.proxy.iter().map(|proxy| &proxy.process))
     }
+}
+
+/// The setting, if any, with which the group cannot run behind the proxy.
+fn rules_out_proxy(config: &BrokerConfig, set: &[String]) -> Option<&'static str> {
+    let mut keys = set.iter().filter_map(|pair| pair.split_once('=')).map(|(key, _)| key.trim());
+    [
+        ("secondName=true", config.failover.second_name),
+        ("pullFromFollowers=true", config.failover.pull_from_followers),
+        ("setting groupAddress", keys.any(|key| key == "groupAddress")),
+        // The proxy's `groupPorts` cannot express such a name.
+        ("a brokerName with a semicolon", config.identity.broker_name.contains(';')),
+    ]
+    .into_iter()
+    .find_map(|(reason, applies)| applies.then_some(reason))
+}
+
+/// Nodes that distrust the proxy would take every client for a local one, also in their address rules.
+fn check_trusts(config: &BrokerConfig, proxy_source: IpAddr) -> anyhow::Result<()> {
+    if !config.network.trusted_proxies.contains(proxy_source) {
+        bail!(
+            "--set trustedProxies leaves out {proxy_source}, which the proxy of trireme up connects from; add it to \
+             the list, or use --direct"
+        );
+    }
+    Ok(())
+}
+
+/// How the supervisor and the proxy connect to nodes that refuse plain text. These connections stay on this machine.
+fn client_tls(config: &BrokerConfig) -> Option<tls::ClientSettings> {
+    let own = config.tls_client.as_ref().and_then(|client| client.identity.clone());
+    (config.tls.mode == tls::Mode::Enforcing)
+        .then(|| tls::ClientSettings { trust: None, identity: own.or_else(|| config.tls.identity.clone()) })
 }
 
 /// What clients are told to connect to: the address to listen on or, where that is every one, one of this machine.
@@ -183,54 +264,6 @@ fn told_host(host: IpAddr, local: impl FnOnce() -> IpAddr) -> anyhow::Result<IpA
 
 fn command(exe: &Path, role: &str, conf: &Path) -> Vec<String> {
     vec![exe.display().to_string(), role.to_owned(), "-c".to_owned(), conf.display().to_string()]
-}
-
-fn namesrv_conf(addr: SocketAddr, http: SocketAddr, store: &Path) -> String {
-    format!(
-        "{HEADER}.\n\
-         bindAddress = {}\n\
-         listenPort = {}\n\
-         httpAddress = {}\n\
-         httpPort = {}\n\
-         kvConfigPath = {}\n",
-        addr.ip(),
-        addr.port(),
-        http.ip(),
-        http.port(),
-        escape(&store.join("kvConfig.json").display().to_string()),
-    )
-}
-
-fn broker_conf(
-    id: &str,
-    bind: IpAddr,
-    remoting: SocketAddr,
-    http: SocketAddr,
-    store: &Path,
-    namesrv: SocketAddr,
-    peers: &str,
-) -> String {
-    format!(
-        "{HEADER}; change it with --set key=value.\n\
-         brokerClusterName = RaftCluster\n\
-         brokerName = RaftNode00\n\
-         namesrvAddr = {namesrv}\n\
-         bindAddress = {bind}\n\
-         brokerIP1 = {ip}\n\
-         listenPort = {port}\n\
-         httpAddress = {bind}\n\
-         httpPort = {http_port}\n\
-         storePathRootDir = {store}\n\
-         mappedFileSizeCommitLog = {SEGMENT_BYTES}\n\
-         enableDLegerCommitLog = true\n\
-         dLegerPeers = {peers}\n\
-         dLegerSelfId = {id}\n\
-         secondName = true\n",
-        ip = remoting.ip(),
-        port = remoting.port(),
-        http_port = http.port(),
-        store = escape(&store.display().to_string()),
-    )
 }
 
 /// What a broker would make of `ours` and `--set`, with the places in messages that the user knows.
@@ -259,26 +292,6 @@ fn agrees(config: &BrokerConfig, node: &Node, host: IpAddr, namesrv: SocketAddr,
         && config.storage.commitlog.starts_with(&node.store)
 }
 
-fn with_set(mut conf: String, set: &[String]) -> String {
-    for pair in set {
-        let (key, value) = pair.split_once('=').expect("pairs were checked before");
-        let key: String = key.trim().chars().fold(String::new(), |mut key, c| {
-            if " :=#!\t".contains(c) {
-                key.push('\\');
-            }
-            key.push_str(&escape(c.encode_utf8(&mut [0; 4])));
-            key
-        });
-        writeln!(conf, "{key} = {}", escape(value.trim())).expect("a String takes all");
-    }
-    conf
-}
-
-/// As a property file must have it, so that it stays one line and reads back the same.
-fn escape(value: &str) -> String {
-    value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -302,13 +315,15 @@ mod tests {
             assert_eq!(ports(|node| node.remoting), [30911 + add, 30921 + add, 30931 + add]);
             assert_eq!(ports(|node| node.raft), [30915 + add, 30925 + add, 30935 + add]);
             assert_eq!(ports(|node| node.http), [30913 + add, 30923 + add, 30933 + add]);
+            let proxy = plan.proxy.as_ref().unwrap();
+            assert_eq!([proxy.remoting.port(), proxy.http.port()], [30901 + add, 30903 + add]);
             let mut all: Vec<_> =
                 plan.processes().flat_map(|process| &process.listens).map(|(_, addr)| addr).collect();
-            assert_eq!(all.len(), 2 + 3 * 6);
+            assert_eq!(all.len(), 2 + 3 * 4 + 3);
             assert!(all.iter().all(|addr| addr.port() < 32_768), "S30: outgoing connections take the others");
             all.sort();
             all.dedup();
-            assert_eq!(all.len(), 2 + 3 * 6, "two listeners share a port");
+            assert_eq!(all.len(), 2 + 3 * 4 + 3, "two listeners share a port");
             assert_eq!((plan.cluster.as_str(), plan.group.as_str()), ("RaftCluster", "RaftNode00"));
         }
     }
@@ -344,6 +359,7 @@ mod tests {
             ("dLedgerSelfId=n2", "must not change"),
             ("storePathRootDir=/elsewhere", "must not change"),
             ("enableDLegerCommitLog=false", "must not change"),
+            ("trustedProxies=10.0.0.0/8", "leaves out 127.0.0.1"),
             ("nonsense", "expected key=value"),
         ] {
             let error = plan(&["--set", set], 3).unwrap_err().to_string();
@@ -373,6 +389,9 @@ mod tests {
         }
         let (plan, notices) = planned.unwrap();
         assert_eq!(notices, []);
+        let proxy = plan.proxy.as_ref().unwrap();
+        assert_eq!(proxy.remoting.ip(), plan.nodes[0].remoting.ip());
+        assert!(proxy.process.conf_text.contains("bindAddress = 0.0.0.0\n"));
         for node in &plan.nodes {
             let properties = Properties::parse(node.process.conf_text.as_bytes(), "f").unwrap();
             let config = BrokerConfig::read(properties, &Machine::loopback("/")).unwrap();
@@ -383,16 +402,67 @@ mod tests {
     }
 
     #[test]
-    fn groups_without_the_second_name_fit_at_adjacent_offsets() {
-        let ports = |offset| {
-            let (plan, _) = plan(&["--port-offset", offset, "--set", "secondName=false"], 3).unwrap();
+    fn groups_at_adjacent_offsets_or_multiples_of_100_share_no_port() {
+        let ports = |offset: u16| {
+            let (plan, _) = plan(&["--port-offset", &offset.to_string()], 3).unwrap();
             plan.processes()
                 .flat_map(|process| &process.listens)
                 .map(|(_, addr)| addr.port())
                 .collect::<Vec<_>>()
         };
-        let (first, second) = (ports("0"), ports("1"));
-        assert!(first.iter().all(|port| !second.contains(port)), "{first:?} and {second:?}");
+        let first = ports(0);
+        for offset in (100..=24_000).step_by(100).chain([1, 40]) {
+            let second = ports(offset);
+            assert!(first.iter().all(|port| !second.contains(port)), "{first:?} and {second:?}");
+        }
+    }
+
+    #[test]
+    fn the_nodes_route_clients_to_the_proxy_and_trust_it() {
+        let (plan, _) = plan(&["--set", "brokerName=orders", "--set", "secondName=false"], 3).unwrap();
+        for node in &plan.nodes {
+            let text = &node.process.conf_text;
+            assert!(text.contains("groupAddress = 127.0.0.1:30901\ntrustedProxies = 127.0.0.1\n"), "{text}");
+        }
+        assert!(plan.proxy.unwrap().process.conf_text.contains("groupPorts = orders=30901\n"));
+    }
+
+    #[test]
+    fn settings_that_need_direct_access_start_no_proxy_and_say_so() {
+        for set in ["secondName=true", "pullFromFollowers=true", "groupAddress=lb:10911", "brokerName=a;b"] {
+            for (args, notes) in [(&["--set", set][..], 1), (&["--set", set, "--direct"], 0)] {
+                let (plan, notices) = plan(args, 3).unwrap();
+                let text = &plan.nodes[0].process.conf_text;
+                assert!(plan.proxy.is_none() && !text.contains("30901"), "{args:?}: {text}");
+                let said = notices.iter().filter(|notice| notice.to_string().contains("implies --direct"));
+                assert_eq!(said.count(), notes, "{args:?}: {notices:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_proxy_demands_of_clients_what_the_nodes_do() {
+        let own = ["tls.server.certPath=/k/node.pem", "tls.server.keyPath=/k/node.key"];
+        let checked = ["tls.server.authClient=true", "tls.server.trustCertPath=/k/ca.pem"];
+        for set in [
+            vec![],
+            vec!["tls.test.mode.enable=false"],
+            vec!["tls.server.mode=enforcing"],
+            [&own[..], &checked, &["tls.server.need.client.auth=optional"]].concat(),
+            [&own[..], &checked, &["tls.server.need.client.auth=require", "tls.server.mode=enforcing"]]
+                .concat(),
+        ] {
+            let args: Vec<_> = set.iter().flat_map(|pair| ["--set", pair]).collect();
+            let (plan, _) = plan(&args, 1).unwrap();
+            let read = |process: &Process| {
+                let properties = Properties::parse(process.conf_text.as_bytes(), "f").unwrap();
+                let mut reader =
+                    settings::Reader::new(properties, settings::Vocabulary::default(), Path::new("/"));
+                (tls::ServerSettings::read(&mut reader), tls::ClientSettings::read(&mut reader))
+            };
+            let (of_node, _) = read(&plan.nodes[0].process);
+            assert_eq!(read(&plan.proxy.unwrap().process), (of_node, plan.tls), "{set:?}");
+        }
     }
 
     #[test]

@@ -16,6 +16,19 @@ struct Up<'a> {
     cluster: &'a str,
     group: &'a str,
     nodes: Vec<UpNode<'a>>,
+    /// `null` with `--direct`.
+    proxy: Option<UpProxy<'a>>,
+}
+
+#[derive(Serialize)]
+struct UpProxy<'a> {
+    /// `null` while the proxy is down.
+    pid: Option<u32>,
+    remoting: String,
+    http: String,
+    log: &'a Path,
+    /// Starts the proxy alone.
+    command: &'a [String],
 }
 
 #[derive(Serialize)]
@@ -36,11 +49,16 @@ struct UpNode<'a> {
 ///
 /// # Errors
 /// As the disk says; the old file stands then.
-pub(crate) fn write(disk: &dyn Disk, plan: &Plan, pids: &[Option<u32>]) -> std::io::Result<()> {
-    files::replace(disk, &plan.dir.join("up.json"), &text(plan, pids))
+pub(crate) fn write(
+    disk: &dyn Disk,
+    plan: &Plan,
+    pids: &[Option<u32>],
+    proxy_pid: Option<u32>,
+) -> std::io::Result<()> {
+    files::replace(disk, &plan.dir.join("up.json"), &text(plan, pids, proxy_pid))
 }
 
-fn text(plan: &Plan, pids: &[Option<u32>]) -> String {
+fn text(plan: &Plan, pids: &[Option<u32>], proxy_pid: Option<u32>) -> String {
     assert_eq!(plan.nodes.len(), pids.len(), "one process id a node");
     let nodes = plan.nodes.iter().zip(pids).map(|(node, pid)| UpNode {
         id: &node.process.name,
@@ -58,6 +76,13 @@ fn text(plan: &Plan, pids: &[Option<u32>]) -> String {
         cluster: &plan.cluster,
         group: &plan.group,
         nodes: nodes.collect(),
+        proxy: plan.proxy.as_ref().map(|proxy| UpProxy {
+            pid: proxy_pid,
+            remoting: proxy.remoting.to_string(),
+            http: proxy.http.to_string(),
+            log: &proxy.process.log,
+            command: &proxy.process.command,
+        }),
     };
     let mut text = serde_json::to_string_pretty(&up).expect("plain text and numbers always serialize");
     text.push('\n');
@@ -75,7 +100,7 @@ mod tests {
             panic!()
         };
         let (plan, _) = Plan::new(&args, Path::new("/d"), Path::new("/bin/trireme"), 1).unwrap();
-        let text = text(&plan, &[Some(77)]);
+        let text = text(&plan, &[Some(77)], Some(76));
         let value: serde_json::Value = serde_json::from_str(&text).unwrap();
         let expected = serde_json::json!({
             "namesrv": "127.0.0.1:9876",
@@ -92,6 +117,13 @@ mod tests {
                 "log": "/d/logs/n0.log",
                 "command": ["/bin/trireme", "broker", "-c", "/d/conf/broker-n0.conf"],
             }],
+            "proxy": {
+                "pid": 76,
+                "remoting": "127.0.0.1:30901",
+                "http": "127.0.0.1:30903",
+                "log": "/d/logs/proxy.log",
+                "command": ["/bin/trireme", "proxy", "-c", "/d/conf/proxy.conf"],
+            },
         });
         assert_eq!(value, expected);
     }

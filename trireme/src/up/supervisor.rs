@@ -1,6 +1,7 @@
 //! Starts the children, keeps them running, tells who leads, and stops them in order.
 
 use std::io;
+use std::ops::Range;
 use std::process::{ExitCode, ExitStatus};
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ const START_AGAIN: Duration = Duration::from_secs(1);
 /// Lines of a dead child's log that are shown.
 const LOG_LINES: usize = 5;
 
-/// The place of the name server among the children; node `k` stands at `k + 1`.
+/// The place of the name server among the children; node `k` stands at `k + 1`, and the proxy last.
 const NAMESRV: usize = 0;
 
 type Ended = (usize, io::Result<ExitStatus>);
@@ -36,7 +37,7 @@ pub(crate) struct Supervisor {
     platform: Platform,
     plan: Plan,
     restarts: bool,
-    /// The name server, then the nodes.
+    /// The name server, then the nodes, then the proxy.
     children: Vec<Child>,
     ends: JoinSet<Ended>,
     /// The last leader there was.
@@ -52,7 +53,9 @@ impl Supervisor {
     /// Nothing runs yet.
     pub(crate) fn new(platform: Platform, plan: Plan, restarts: bool) -> Self {
         let nodes = plan.nodes.iter().map(|node| Child::node(node.process.clone()));
-        let children = std::iter::once(Child::namesrv(plan.namesrv.clone())).chain(nodes).collect();
+        let proxy = plan.proxy.iter().map(|proxy| Child::singleton(proxy.process.clone()));
+        let children =
+            std::iter::once(Child::singleton(plan.namesrv.clone())).chain(nodes).chain(proxy).collect();
         let started = platform.clock.monotonic();
         Self {
             platform,
@@ -85,13 +88,15 @@ impl Supervisor {
     async fn live(&mut self, stop: &mut Stop) -> anyhow::Result<()> {
         let count = self.plan.nodes.len();
         let nodes = if count == 1 { "one node".to_owned() } else { format!("{count} nodes") };
-        tell::line(&format!("starting a name server and {nodes} in {} ...", self.plan.dir.display()));
+        let proxy = if self.plan.proxy.is_some() { ", a proxy" } else { "" };
+        tell::line(&format!("starting a name server{proxy} and {nodes} in {} ...", self.plan.dir.display()));
         self.start(NAMESRV)?;
         tokio::select! {
             up = self.namesrv_is_up() => up?,
             () = stop.asked() => return Ok(()),
         }
-        for at in NAMESRV + 1..self.children.len() {
+        // The proxy first: its address is in the routes as soon as a node registers.
+        for at in self.proxy().into_iter().chain(self.nodes()) {
             self.start(at)?;
             self.write_state()?;
         }
@@ -131,12 +136,26 @@ impl Supervisor {
         &self.children[at].process().name
     }
 
+    /// The positions of the nodes among the children.
+    fn nodes(&self) -> Range<usize> {
+        NAMESRV + 1..NAMESRV + 1 + self.plan.nodes.len()
+    }
+
+    /// The position of the proxy among the children.
+    fn proxy(&self) -> Option<usize> {
+        self.plan.proxy.as_ref().map(|_| self.nodes().end)
+    }
+
     fn pids(&self) -> Vec<Option<u32>> {
-        self.children[NAMESRV + 1..].iter().map(Child::pid).collect()
+        self.children[self.nodes()].iter().map(Child::pid).collect()
+    }
+
+    fn proxy_pid(&self) -> Option<u32> {
+        self.children[self.proxy()?].pid()
     }
 
     fn write_state(&self) -> anyhow::Result<()> {
-        let wrote = state::write(&*self.platform.disk, &self.plan, &self.pids());
+        let wrote = state::write(&*self.platform.disk, &self.plan, &self.pids(), self.proxy_pid());
         wrote.with_context(|| format!("cannot write {}", self.plan.dir.join("up.json").display()))
     }
 
@@ -241,7 +260,7 @@ impl Supervisor {
         match self.leader.replace(leader) {
             None => {
                 let took = now.saturating_sub(self.started);
-                tell::line(&tell::welcome(&self.plan, &self.pids(), leader, took));
+                tell::line(&tell::welcome(&self.plan, &self.pids(), self.proxy_pid(), leader, took));
             }
             Some(last) if last != leader => {
                 let gap = since.map_or_else(String::new, |since| {
@@ -282,15 +301,21 @@ impl Supervisor {
             let why =
                 if down.is_empty() { "all nodes run".into() } else { format!("down: {}", down.join(", ")) };
             let (since, logs) = (now.saturating_sub(since).as_secs_f64(), self.plan.dir.join("logs"));
-            self.say(&format!("no leader for {since:.0} s ({why}); see {}", logs.display()));
+            // The first leader counts only once the proxy has found it.
+            let behind =
+                if self.leader.is_none() && self.proxy().is_some() { " behind the proxy" } else { "" };
+            self.say(&format!("no leader{behind} for {since:.0} s ({why}); see {}", logs.display()));
         }
     }
 
-    /// Followers first, so that nobody stands for election on the way down; then the leader, then the name server.
+    /// The proxy first, while the group can still answer its open requests. Followers before the leader, so that nobody stands for
+    /// election on the way down. The name server last.
     async fn stop_all(&mut self, stop: &mut Stop) {
         let leader = self.leader.map(|leader| leader.node + 1);
-        let followers: Vec<_> = (NAMESRV + 1..self.children.len()).filter(|at| Some(*at) != leader).collect();
-        for group in [followers, leader.into_iter().collect(), vec![NAMESRV]] {
+        let followers: Vec<_> = self.nodes().filter(|at| Some(*at) != leader).collect();
+        for group in
+            [self.proxy().into_iter().collect(), followers, leader.into_iter().collect(), vec![NAMESRV]]
+        {
             let group: Vec<_> = group.into_iter().filter(|at| self.children[*at].pid().is_some()).collect();
             if group.is_empty() {
                 continue;

@@ -33,7 +33,13 @@ pub(crate) fn how(status: &std::io::Result<ExitStatus>) -> String {
 }
 
 /// Everything there is to know, once somebody leads; in 80 columns, where no path is longer.
-pub(crate) fn welcome(plan: &Plan, pids: &[Option<u32>], leader: Leader, took: Duration) -> String {
+pub(crate) fn welcome(
+    plan: &Plan,
+    pids: &[Option<u32>],
+    proxy_pid: Option<u32>,
+    leader: Leader,
+    took: Duration,
+) -> String {
     let leads = &plan.nodes[leader.node].process.name;
     let mut lines = vec![
         String::new(),
@@ -47,9 +53,19 @@ pub(crate) fn welcome(plan: &Plan, pids: &[Option<u32>], leader: Leader, took: D
         String::new(),
         format!("  {:<12} {:<18} HTTP {}", "name server", plan.namesrv_addr, plan.namesrv_http),
     ];
+    let state = |pid: Option<u32>| pid.map_or_else(|| "down".to_owned(), |pid| format!("pid {pid}"));
+    if let Some(proxy) = &plan.proxy {
+        lines.push(format!(
+            "  {:<12} {:<18} HTTP {:<18} {}",
+            "proxy",
+            proxy.remoting,
+            proxy.http,
+            state(proxy_pid)
+        ));
+    }
     for (at, node) in plan.nodes.iter().enumerate() {
         let name = format!("{}{}", node.process.name, if at == leader.node { " (leader)" } else { "" });
-        let pid = pids[at].map_or_else(|| "down".to_owned(), |pid| format!("pid {pid}"));
+        let pid = state(pids[at]);
         lines.push(format!("  {name:<12} {:<18} HTTP {:<18} {pid}", node.remoting, node.http));
     }
     let here = std::env::current_dir().unwrap_or_default();
@@ -77,7 +93,8 @@ fn next_steps(plan: &Plan, pids: &[Option<u32>], leader: Leader, here: &Path) ->
         format!("  curl http://{http}/leader"),
     ];
     if let Some(pid) = pids[leader.node] {
-        lines.push("  # kill the leader: another node leads at once, and clients go on".to_owned());
+        let clients = if plan.proxy.is_some() { ", and clients go on" } else { "" };
+        lines.push(format!("  # kill the leader: another node leads at once{clients}"));
         lines.push(format!("  kill -9 {pid}"));
     }
     lines.push("\nCtrl-C stops everything; the next start finds the data again.\n".to_owned());
@@ -98,11 +115,23 @@ mod tests {
         let (plan, _) =
             Plan::new(&args, Path::new("/home/me/trireme-data"), Path::new("/home/me/trireme"), 3).unwrap();
         let pids = [Some(4_194_303), None, Some(4_194_304)];
-        let text = welcome(&plan, &pids, Leader { node: 2, term: 12 }, Duration::from_millis(1_234));
+        let text = welcome(
+            &plan,
+            &pids,
+            Some(4_194_302),
+            Leader { node: 2, term: 12 },
+            Duration::from_millis(1_234),
+        );
         for line in text.lines() {
             assert!(line.chars().count() <= 80, "{} columns: {line}", line.chars().count());
         }
-        for part in ["led by n2 (term 12), ready after 1.23 s", "pid 4194304", "down", "kill -9 4194304"] {
+        for part in [
+            "led by n2 (term 12), ready after 1.23 s",
+            "pid 4194302",
+            "pid 4194304",
+            "down",
+            "kill -9 4194304",
+        ] {
             assert!(text.contains(part), "{part} is missing in {text}");
         }
         let steps = next_steps(&plan, &pids, Leader { node: 0, term: 1 }, Path::new("/home/me"));

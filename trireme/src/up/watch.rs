@@ -28,7 +28,7 @@ pub(crate) struct Leader {
 }
 
 /// Keeps `leader` up to date until nobody listens to it any more. The first one counts only once the name server
-/// sends clients to it; after that, whoever leads.
+/// sends clients to it and the proxy is ready; after that, whoever leads.
 pub(crate) async fn follow(net: Arc<dyn Net>, plan: Plan, leader: watch::Sender<Option<Leader>>) {
     let nodes: Vec<_> = plan.nodes.iter().map(|node| (node.process.name.clone(), node.http)).collect();
     let mut is_routed = false;
@@ -56,7 +56,9 @@ pub(crate) async fn follow(net: Arc<dyn Net>, plan: Plan, leader: watch::Sender<
                 views.len() == nodes.len() && views.iter().all(|(_, view)| view.fenced != Some(true));
             let is_patient = rounds < ROUNDS_FOR_ALL;
             rounds += 1;
-            is_routed = (all_vote || !is_patient) && routes_to(&*net, &plan, leader).await;
+            is_routed = (all_vote || !is_patient)
+                && routes_to(&*net, &plan, leader).await
+                && is_proxy_ready(&*net, &plan).await;
             found = found.filter(|_| is_routed);
         }
         leader.send_if_modified(|known| std::mem::replace(known, found) != found);
@@ -69,6 +71,13 @@ async fn routes_to(net: &dyn Net, plan: &Plan, leader: Leader) -> bool {
     let addr = plan.nodes[leader.node].remoting.to_string();
     let routed = RoutedLeader::ask(net, &plan.namesrv_http.to_string(), &plan.group, PATIENCE).await;
     routed.is_ok_and(|routed| routed.leader == Some(addr))
+}
+
+/// Whether the proxy, if there is one, listens and knows a leader.
+async fn is_proxy_ready(net: &dyn Net, plan: &Plan) -> bool {
+    let Some(proxy) = &plan.proxy else { return true };
+    let answer = web::client::get(net, &proxy.http.to_string(), "/readyz", PATIENCE).await;
+    answer.is_ok_and(|answer| answer.is_ok())
 }
 
 /// The node that takes itself for the leader in the highest term that anybody knows of. A deposed leader that has

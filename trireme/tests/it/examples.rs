@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use crate::TRIREME;
@@ -15,7 +15,7 @@ const WITHIN: Duration = Duration::from_secs(60);
 
 /// What is added to the ports of a group; n2's last one is 30935.
 const OFFSETS: Range<u16> = 1_040..1_820;
-/// Between two of a group's own ports there are up to 26.
+/// Between two of a group's own ports there are up to 36.
 const OFFSETS_APART: u16 = 40;
 
 /// Name, what follows the address of the name server, and what it says when all went well.
@@ -35,24 +35,51 @@ const EXAMPLES: &[(&str, &[&str], &str)] = &[
 pub(crate) struct Group {
     up: Child,
     pub(crate) namesrv: String,
-    _dir: tempfile::TempDir,
+    pub(crate) port_offset: u16,
+    dir: Arc<tempfile::TempDir>,
+    /// What `up` prints after the leader's line.
+    lines: mpsc::Receiver<String>,
 }
 
 impl Group {
+    /// With the defaults.
+    pub(crate) fn start() -> Self {
+        Self::start_with(Path::new(TRIREME), &Arc::new(tempfile::tempdir().unwrap()), &[])
+    }
+
     /// Tries other ports where some are taken, and no ports twice: a group that is about to start on the same ones
     /// would be taken for this one. They lie below what outgoing connections are given.
-    pub(crate) fn start() -> Self {
+    pub(crate) fn start_with(program: &Path, dir: &Arc<tempfile::TempDir>, args: &[&str]) -> Self {
         static NEXT: AtomicU16 = AtomicU16::new(OFFSETS.start);
         let offsets = std::iter::repeat_with(|| NEXT.fetch_add(OFFSETS_APART, Ordering::Relaxed));
-        offsets.take_while(|offset| OFFSETS.contains(offset)).find_map(Self::start_at).expect("free ports")
+        let mut offsets = offsets.take_while(|offset| OFFSETS.contains(offset));
+        offsets.find_map(|offset| Self::start_at(program, dir, args, offset)).expect("free ports")
+    }
+
+    /// The contents of `up.json`.
+    pub(crate) fn state(&self) -> serde_json::Value {
+        serde_json::from_slice(&std::fs::read(self.dir.path().join("data/up.json")).unwrap()).unwrap()
+    }
+
+    /// Stops the group as Ctrl-C would, and returns the rest of its output.
+    pub(crate) fn stop(mut self) -> Vec<String> {
+        stop(&self.up);
+        let lines = std::iter::from_fn(|| self.lines.recv_timeout(WITHIN).ok()).collect();
+        assert!(self.up.wait().unwrap().success(), "{lines:?}");
+        lines
     }
 
     /// `None` if it did not come up, because a port is taken.
-    fn start_at(offset: u16) -> Option<Self> {
-        let dir = tempfile::tempdir().unwrap();
-        let mut up = Command::new(TRIREME)
+    pub(crate) fn start_at(
+        program: &Path,
+        dir: &Arc<tempfile::TempDir>,
+        args: &[&str],
+        offset: u16,
+    ) -> Option<Self> {
+        let mut up = Command::new(program)
             .args(["up", "--port-offset", &offset.to_string(), "--dir"])
             .arg(dir.path().join("data"))
+            .args(args)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -66,9 +93,15 @@ impl Group {
                 let _ = told.send(line); // nobody waits any more once it is up
             }
         });
-        let group = Self { up, namesrv: format!("127.0.0.1:{}", 9_876 + offset), _dir: dir };
+        let group = Self {
+            up,
+            namesrv: format!("127.0.0.1:{}", 9_876 + offset),
+            port_offset: offset,
+            dir: Arc::clone(dir),
+            lines,
+        };
         loop {
-            match lines.recv_timeout(WITHIN) {
+            match group.lines.recv_timeout(WITHIN) {
                 Ok(line) if line.contains("(leader)") => return Some(group),
                 Ok(_) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => return None,
@@ -80,8 +113,11 @@ impl Group {
 
 impl Drop for Group {
     fn drop(&mut self) {
-        stop(&self.up);
-        let _ = self.up.wait(); // it has ended by itself then
+        // The pid of a child that was waited for may belong to another process by now.
+        if matches!(self.up.try_wait(), Ok(None)) {
+            stop(&self.up);
+            let _ = self.up.wait(); // it has ended by itself then
+        }
     }
 }
 

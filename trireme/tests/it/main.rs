@@ -14,6 +14,7 @@ mod foreign;
 mod help;
 mod settings;
 mod unread;
+mod up;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -63,7 +64,7 @@ fn samples_come_with_the_program() {
     for name in names {
         let sample = run(Path::new(TRIREME), &["conf", name]);
         assert!(sample.status.success() && !sample.stdout.is_empty(), "{name}");
-        let program = if name.contains("namesrv") { "namesrv" } else { "broker" };
+        let program = ["namesrv", "proxy"].into_iter().find(|role| name.contains(role)).unwrap_or("broker");
         let kind = Path::new(name).extension().and_then(std::ffi::OsStr::to_str);
         if ["haproxy.cfg", "keepalived.conf"].contains(&name) {
             assert!(String::from_utf8(sample.stdout).unwrap().contains("/is-leader"), "{name}");
@@ -160,6 +161,7 @@ fn every_sample_is_accepted() {
     let conf = Path::new(env!("CARGO_MANIFEST_DIR")).join("../conf");
     for (command, name, line) in [
         ("namesrv", "namesrv.conf", "listenPort=9876\n"),
+        ("proxy", "proxy.conf", "listenPort=9876\n"),
         ("broker", "broker.conf", "brokerName=broker-a\n"),
         ("broker", "broker-a-n0.conf", "dLegerSelfId=n0\n"),
         ("broker", "broker-a-n1.conf", "dLegerSelfId=n1\n"),

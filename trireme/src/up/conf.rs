@@ -1,0 +1,140 @@
+//! The property files that `trireme up` writes for its children.
+
+use std::fmt::Write as _;
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+
+use tls::{ClientAuth, ClientSettings, Identity, Mode, ServerSettings};
+
+/// Smaller than RocketMQ's 1 GiB: each node allocates two of them in full, and this is often a laptop.
+const SEGMENT_BYTES: u64 = 256 << 20;
+
+/// How the property files that `up` writes begin.
+pub(crate) const HEADER: &str = "# Written by trireme up at each start";
+
+/// The name server's file.
+pub(crate) fn namesrv(addr: SocketAddr, http: SocketAddr, store: &Path) -> String {
+    format!(
+        "{HEADER}.\n\
+         bindAddress = {}\n\
+         listenPort = {}\n\
+         httpAddress = {}\n\
+         httpPort = {}\n\
+         kvConfigPath = {}\n",
+        addr.ip(),
+        addr.port(),
+        http.ip(),
+        http.port(),
+        escape(&store.join("kvConfig.json").display().to_string()),
+    )
+}
+
+/// A node's file, before [`behind_proxy`] and [`with_set`].
+pub(crate) fn broker(
+    id: &str,
+    bind: IpAddr,
+    remoting: SocketAddr,
+    http: SocketAddr,
+    store: &Path,
+    namesrv: SocketAddr,
+    peers: &str,
+) -> String {
+    format!(
+        "{HEADER}; change it with --set key=value.\n\
+         brokerClusterName = RaftCluster\n\
+         brokerName = RaftNode00\n\
+         namesrvAddr = {namesrv}\n\
+         bindAddress = {bind}\n\
+         brokerIP1 = {ip}\n\
+         listenPort = {port}\n\
+         httpAddress = {bind}\n\
+         httpPort = {http_port}\n\
+         storePathRootDir = {store}\n\
+         mappedFileSizeCommitLog = {SEGMENT_BYTES}\n\
+         enableDLegerCommitLog = true\n\
+         dLegerPeers = {peers}\n\
+         dLegerSelfId = {id}\n",
+        ip = remoting.ip(),
+        port = remoting.port(),
+        http_port = http.port(),
+        store = escape(&store.display().to_string()),
+    )
+}
+
+/// The lines that put the proxy at `address` into a node's routes. Its connections come from `source`.
+pub(crate) fn behind_proxy(address: SocketAddr, source: IpAddr) -> String {
+    format!("groupAddress = {address}\ntrustedProxies = {source}\n")
+}
+
+/// The proxy's file, without its TLS settings. It serves one group and does not stand in for the name server.
+pub(crate) fn proxy(
+    bind: IpAddr,
+    remoting: SocketAddr,
+    http: SocketAddr,
+    namesrv: SocketAddr,
+    group: &str,
+) -> String {
+    format!(
+        "{HEADER}.\n\
+         namesrvAddr = {namesrv}\n\
+         bindAddress = {bind}\n\
+         advertiseHost = {ip}\n\
+         listenPort = 0\n\
+         httpPort = {http_port}\n\
+         groupPorts = {group}={port}\n\
+         groupPortRange = none\n",
+        ip = remoting.ip(),
+        port = remoting.port(),
+        http_port = http.port(),
+        group = escape(group),
+    )
+}
+
+/// The proxy's TLS settings. It terminates TLS for the nodes, so it must demand of clients exactly what they do (`server`).
+/// `upstream` is how it connects to nodes that refuse plain text.
+pub(crate) fn proxy_tls(server: &ServerSettings, upstream: Option<&ClientSettings>) -> String {
+    let path_line = |name: &str, path: &Path| format!("{name} = {}\n", escape(&path.display().to_string()));
+    let identity_lines = |side: &str, identity: &Identity| {
+        path_line(&format!("tls.{side}.certPath"), &identity.certificate)
+            + &path_line(&format!("tls.{side}.keyPath"), &identity.key)
+    };
+    let mode = match server.mode {
+        Mode::Disabled => "disabled",
+        Mode::Permissive => "permissive",
+        Mode::Enforcing => "enforcing",
+    };
+    let client_auth = match server.client_auth {
+        ClientAuth::None => "none",
+        ClientAuth::Optional => "optional\ntls.server.authClient = true",
+        ClientAuth::Require => "require\ntls.server.authClient = true",
+    };
+    let mut text = format!("tls.server.mode = {mode}\ntls.server.need.client.auth = {client_auth}\n");
+    text.extend(server.identity.as_ref().map(|identity| identity_lines("server", identity)));
+    text.extend(server.trust.as_ref().map(|trust| path_line("tls.server.trustCertPath", trust)));
+    if let Some(upstream) = upstream {
+        text.push_str("tls.enable = true\n");
+        text.extend(upstream.identity.as_ref().map(|identity| identity_lines("client", identity)));
+    }
+    text
+}
+
+/// Appends the pairs of `--set`, which the caller has validated.
+pub(crate) fn with_set(mut conf: String, set: &[String]) -> String {
+    for pair in set {
+        let (key, value) = pair.split_once('=').expect("pairs were checked before");
+        let key: String = key.trim().chars().fold(String::new(), |mut key, c| {
+            if " :=#!\t".contains(c) {
+                key.push('\\');
+            }
+            key.push_str(&escape(c.encode_utf8(&mut [0; 4])));
+            key
+        });
+        writeln!(conf, "{key} = {}", escape(value.trim())).expect("a String takes all");
+    }
+    conf
+}
+
+/// As a property file must have it, so that it stays one line and reads back the same.
+fn escape(value: &str) -> String {
+    value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r")
+}

@@ -1,0 +1,179 @@
+//! `trireme up` with and without its proxy: routes, restarts, TLS, and directories of the last release.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::{ClientConfig, Message, Producer, Tls, TlsIdentity};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+
+use crate::examples::Group;
+use crate::{TRIREME, check, run};
+
+const TOPIC: &str = "UpTest";
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+fn start(args: &[&str]) -> Group {
+    Group::start_with(Path::new(TRIREME), &Arc::new(tempfile::tempdir().unwrap()), args)
+}
+
+/// The JSON output of an admin verb, retried until it succeeds.
+async fn admin(group: &Group, line: &str) -> Value {
+    let line = format!("admin {line} --json -n {}", group.namesrv);
+    let args: Vec<_> = line.split(' ').collect();
+    eventually(&line, || {
+        let output = run(Path::new(TRIREME), &args);
+        output.status.success().then(|| serde_json::from_slice(&output.stdout).unwrap())
+    })
+    .await
+}
+
+async fn eventually<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let mut ticks = tokio::time::interval(Duration::from_millis(50));
+    loop {
+        if let Some(found) = probe() {
+            return found;
+        }
+        assert!(tokio::time::Instant::now() < deadline, "timed out waiting for {what}");
+        ticks.tick().await;
+    }
+}
+
+/// Every broker name in the topic's route, with the address that producers send to.
+async fn route(producer: &Producer) -> Value {
+    json!(producer.leaders(TOPIC).await.unwrap())
+}
+
+/// The entry of `up.json` for the node that leads.
+async fn leader(group: &Group) -> Value {
+    let id = admin(group, "leader").await[0]["leader"].clone();
+    group.state()["nodes"].as_array().unwrap().iter().find(|node| node["id"] == id).unwrap().clone()
+}
+
+async fn create_topic(group: &Group) {
+    admin(group, &format!("updateTopic -c RaftCluster -t {TOPIC} -r 1 -w 1")).await;
+    admin(group, &format!("topicRoute -t {TOPIC}")).await;
+}
+
+async fn producer(group: &Group, retries: u32) -> Producer {
+    let builder = Producer::builder("up_test", group.namesrv.as_str());
+    builder.retries(retries).send_timeout(TIMEOUT).start().await.unwrap()
+}
+
+/// Sends one message and returns its queue offset.
+async fn send(producer: &Producer) -> i64 {
+    producer.send(Message::new(TOPIC, "oars")).await.unwrap().queue_offset
+}
+
+fn kill(process: &Value) {
+    let pid = Pid::from_raw(process["pid"].as_i64().unwrap().try_into().unwrap()).unwrap();
+    kill_process(pid, Signal::KILL).unwrap();
+}
+
+#[tokio::test]
+async fn the_proxy_hides_a_dead_leader_is_restarted_and_stops_first() {
+    let group = start(&[]);
+    create_topic(&group).await;
+    let proxy = group.state()["proxy"].clone();
+    let without_retries = producer(&group, 0).await;
+    assert_eq!(route(&without_retries).await, json!([["RaftNode00", proxy["remoting"]]]));
+    assert_eq!(send(&without_retries).await, 0);
+
+    kill(&leader(&group).await);
+    assert_eq!(send(&without_retries).await, 1);
+
+    kill(&proxy);
+    let restarted = || group.state()["proxy"]["pid"].as_u64().filter(|pid| proxy["pid"] != *pid);
+    eventually("a new proxy", restarted).await;
+    assert_eq!(send(&producer(&group, 100).await).await, 2);
+
+    let output = group.stop();
+    let stopped: Vec<_> = output.iter().filter_map(|line| Some(line.split_once("] stopping ")?.1)).collect();
+    assert_eq!((stopped.first(), stopped.last()), (Some(&"proxy"), Some(&"namesrv")), "{output:?}");
+}
+
+#[tokio::test]
+async fn direct_puts_the_leader_into_routes() {
+    let group = start(&["--direct", "--nodes", "1"]);
+    create_topic(&group).await;
+    assert_eq!(group.state()["proxy"], Value::Null);
+    let producer = producer(&group, 0).await;
+    assert_eq!(route(&producer).await, json!([["RaftNode00", leader(&group).await["remoting"]]]));
+    assert_eq!(send(&producer).await, 0);
+}
+
+#[tokio::test]
+async fn the_proxy_requires_tls_and_a_client_certificate_if_the_nodes_do() {
+    let dir = tempfile::tempdir().unwrap();
+    let [ours, other] = ["ours", "other"].map(|name| self_signed(dir.path(), name));
+    let (certificate, key) = (ours.certificate.display(), ours.key.display());
+    let set = [
+        "tls.server.mode=enforcing".to_owned(),
+        format!("tls.server.certPath={certificate}"),
+        format!("tls.server.keyPath={key}"),
+        "tls.server.need.client.auth=require".to_owned(),
+        "tls.server.authClient=true".to_owned(),
+        format!("tls.server.trustCertPath={certificate}"),
+    ];
+    let args: Vec<_> = set.iter().flat_map(|pair| ["--set", pair]).chain(["--nodes", "1"]).collect();
+    let group = start(&args);
+    let tls = |identity| Some(Tls { identity, trust: None });
+    for (tls, is_accepted) in
+        [(tls(Some(ours)), true), (tls(Some(other)), false), (tls(None), false), (None, false)]
+    {
+        let mut config = ClientConfig::new(&group.namesrv);
+        if let Some(tls) = &tls {
+            config = config.with_tls(tls).unwrap();
+        }
+        let producer = Producer::builder("up_test", config).retries(1).start().await.unwrap();
+        let sent = producer.send(Message::new(TOPIC, "oars")).await;
+        assert_eq!(sent.is_ok(), is_accepted, "{tls:?}: {sent:?}");
+        if let Ok(sent) = sent {
+            assert_eq!(group.state()["proxy"]["remoting"], sent.node);
+        }
+    }
+}
+
+/// A certificate that is its own trust anchor.
+fn self_signed(dir: &Path, name: &str) -> TlsIdentity {
+    let (certificate, key) = (dir.join(format!("{name}.pem")), dir.join(format!("{name}.key")));
+    let request = format!(
+        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name} \
+         -addext basicConstraints=critical,CA:FALSE -keyout {name}.key -out {name}.pem"
+    );
+    let output = Command::new("openssl").args(request.split(' ')).current_dir(dir).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    TlsIdentity { certificate, key }
+}
+
+#[tokio::test]
+#[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]
+async fn a_directory_of_the_last_release_continues_behind_the_proxy() {
+    let released = PathBuf::from(std::env::var_os("TRIREME_RELEASED").expect("TRIREME_RELEASED"));
+    let dir = Arc::new(tempfile::tempdir().unwrap());
+    let old = Group::start_with(&released, &dir, &[]);
+    create_topic(&old).await;
+    assert_eq!(send(&producer(&old, 0).await).await, 0);
+    let offset = old.port_offset;
+    old.stop();
+
+    let new = Group::start_at(Path::new(TRIREME), &dir, &[], offset).expect("the same ports");
+    let producer = producer(&new, 0).await;
+    assert_eq!(send(&producer).await, 1);
+    assert_eq!(route(&producer).await, json!([["RaftNode00", new.state()["proxy"]["remoting"]]]));
+}
+
+#[test]
+fn a_proxy_file_of_the_user_is_not_overwritten() {
+    let dir = tempfile::tempdir().unwrap();
+    let conf = dir.path().join("conf/proxy.conf");
+    std::fs::create_dir(dir.path().join("conf")).unwrap();
+    std::fs::write(&conf, "listenPort = 1\n").unwrap();
+    // The bad value keeps `up` from starting if the file goes unnoticed.
+    let args = ["up", "--dir", dir.path().to_str().unwrap(), "--set", "flushDiskType=x"];
+    check(&args, 1, "", "proxy.conf was not created by trireme up");
+    assert_eq!(std::fs::read_to_string(&conf).unwrap(), "listenPort = 1\n");
+}
