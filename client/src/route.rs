@@ -76,7 +76,7 @@ impl TopicRoute {
             .collect()
     }
 
-    /// The leader of a broker group, if the name server knows one.
+    /// The leader of a broker group, if the name server knows one. For a group with a `groupAddress`, that address.
     pub fn leader(&self, broker_name: &str) -> Option<&str> {
         self.groups.get(broker_name)?.addrs.get(&LEADER_BROKER_ID).map(String::as_str)
     }

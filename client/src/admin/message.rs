@@ -56,7 +56,8 @@ impl Admin {
 
     /// The message of an offset message id, which names a node and a commitlog offset. If that node does not
     /// answer, or knows nothing of it, every other node of the cluster is asked: a broker group has the same
-    /// message at the same offset on every node.
+    /// message at the same offset on every node. The last resort is the group's `groupAddress`, for callers that cannot
+    /// reach the nodes.
     ///
     /// # Errors
     /// [`ClientError::Id`] if `msg_id` is not such an id.
@@ -68,10 +69,17 @@ impl Admin {
             Ok(message) => return Ok(message),
             Err(error) => error,
         };
-        let group = self.group_of_node(&addr).await?;
-        for other in
-            group.iter().flat_map(|group| group.broker_addrs.values()).filter(|other| **other != addr)
+        let Some(group) = self.group_of_node(&addr).await? else { return Err(error) };
+        let mut others: Vec<_> = group.broker_addrs.values().cloned().collect();
+        // Every group has a topic with its own name.
+        let route = self.topic_route(&group.broker_name).await.unwrap_or_default();
+        let in_route = route.broker_datas.iter().find(|data| data.broker_name == group.broker_name);
+        if let Some(address) = in_route.and_then(BrokerData::leader_addr).map(str::to_owned)
+            && !others.contains(&address)
         {
+            others.push(address);
+        }
+        for other in others.iter().filter(|other| **other != addr) {
             if let Ok(message) = self.view_message_at(other, offset).await {
                 return Ok(message);
             }

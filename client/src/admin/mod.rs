@@ -135,6 +135,7 @@ impl Admin {
     }
 
     /// The leader of each broker group that has the topic, by name. Waits for a group that has none at the moment.
+    /// A group with a `groupAddress` is listed with that address; [`Admin::leaders_of_cluster`] returns the node's own.
     ///
     /// # Errors
     /// If the topic has no route, or a group has no leader in time.

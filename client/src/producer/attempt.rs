@@ -324,6 +324,8 @@ impl Sender {
             };
             match route.leader(&queue.broker_name) {
                 Some(leader) if leader != node => return,
+                // A `groupAddress`, or a standalone node: a new leader would not show in the route.
+                Some(_) if route.nodes(&queue.broker_name).len() == 1 => return,
                 Some(_) if was_gone => {
                     *failed = None; // it has come back
                     return;

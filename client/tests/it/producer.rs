@@ -103,6 +103,21 @@ async fn an_unanswered_send_has_an_unknown_outcome() {
     cluster.stop().await;
 }
 
+/// Behind a `groupAddress` the route never changes, so waiting for another leader would only use up the deadline.
+#[tokio::test]
+async fn the_only_address_of_a_group_is_retried_without_waiting_for_an_election() {
+    let cluster = Cluster::start(1, 1).await;
+    let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
+    producer.send(message()).await.unwrap();
+    cluster.on_send(0, OnSend::Silent);
+    let (deadline, attempt_timeout) = (Duration::from_millis(1_200), Duration::from_millis(50));
+    let retry = RetryPolicy { deadline, attempt_timeout, retries_max: Some(2) };
+    let options = SendOptions { retry: Some(retry), ..SendOptions::default() };
+    assert_eq!(producer.send_with(message(), options).await.unwrap_err().attempts, 3);
+    producer.shutdown().await;
+    cluster.stop().await;
+}
+
 #[tokio::test]
 async fn a_refusal_for_good_is_not_tried_again() {
     let cluster = Cluster::start(1, 1).await;
