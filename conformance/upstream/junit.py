@@ -1,0 +1,109 @@
+"""RocketMQ's JUnit suites, unmodified, against Trireme.
+
+A launcher takes the path of its result file, the excluded tests (comma-separated), and the tests to run: `Class` or
+`Class#method`. It writes one line per test, with outcome, name and detail separated by tabs, and a last line `end`.
+"""
+
+import collections
+import dataclasses
+import os
+import pathlib
+import subprocess
+import time
+
+from cluster import NAME, Cluster, class_path_of
+from exclusions import REASONS
+from suite.clients import tool
+
+HERE = pathlib.Path(__file__).resolve().parent
+# The other packages of the `test` module test RocketMQ's own replication, containers, gRPC proxy and static topics.
+TEST_PACKAGES = ("client", "delay", "offset", "recall", "retry", "smoke")
+RUN_WITHIN_S = 3600
+
+
+@dataclasses.dataclass(frozen=True)
+class Result:
+    """The outcome of one test: passed, failed, disabled (by its authors) or excluded (by us)."""
+
+    outcome: str
+    name: str
+    detail: str
+
+
+class Suite:
+    """One compiled upstream module: `e2e` or `test`."""
+
+    def __init__(self, kind: str, module: pathlib.Path, cluster: Cluster) -> None:
+        self.kind = kind
+        self.module = module
+        self.cluster = cluster
+        self.launches = 0
+        launcher = cluster.directory / "launcher"
+        self.class_path = f"{launcher}:{class_path_of(module)}"
+        subprocess.run([tool("javac"), "-proc:none", "-cp", self.class_path, "-d", launcher, *(HERE / kind).glob("*.java")], check=True)
+
+    def classes(self) -> list[str]:
+        """The names of the test classes."""
+        root = self.module / "target" / "test-classes"
+        patterns = ["**/*Test.class"] if self.kind == "e2e" else [f"**/test/{package}/**/*IT.class" for package in TEST_PACKAGES]
+        return sorted(".".join(path.relative_to(root).with_suffix("").parts) for pattern in patterns for path in root.glob(pattern))
+
+    def run(self, tests: list[str], jobs: int) -> list[Result]:
+        """Runs `jobs` tests at a time: threads for `e2e`, and processes for `test`, whose classes share static state."""
+        shares = [tests] if self.kind == "e2e" else [tests[job::jobs] for job in range(min(jobs, len(tests)))]
+        launched = [self.launch(share, jobs) for share in shares]
+        deadline = time.monotonic() + RUN_WITHIN_S
+        results = []
+        for process, path in launched:
+            try:
+                process.wait(max(0, deadline - time.monotonic()))
+            except subprocess.TimeoutExpired:
+                process.kill()
+            lines = path.read_text(encoding="utf-8").splitlines()
+            results += [Result(*line.split("\t")) for line in lines if not line.startswith("end\t")]
+            if not lines or not lines[-1].startswith("end\t"):
+                results.append(Result("failed", path.stem, "the JVM did not finish its tests"))
+        return results
+
+    def launch(self, tests: list[str], threads: int) -> tuple[subprocess.Popen[bytes], pathlib.Path]:
+        """Starts one JVM; returns it and its result file."""
+        self.launches += 1
+        name, namesrv = f"junit-{self.launches}", self.cluster.group.namesrv()
+        path = self.cluster.directory / f"{name}.results"
+        path.touch()
+        groups = ",".join(f"{group}={address}" for group, address in self.cluster.route_addresses().items())
+        properties = {
+            "e2e": {"namesrvAddr": namesrv, "junit.jupiter.execution.parallel.config.strategy": "fixed",
+                    "junit.jupiter.execution.parallel.config.fixed.parallelism": str(threads)},
+            "test": {"trireme.namesrvPort": namesrv.rpartition(":")[2], "trireme.cluster": NAME, "trireme.groups": groups},
+        }[self.kind]
+        command = [*self.cluster.java(self.class_path), *(f"-D{key}={value}" for key, value in properties.items()),
+                   "Launcher", path, ",".join(REASONS), *tests]
+        # With these variables set, the clients would use another cluster.
+        env = {key: value for key, value in os.environ.items() if key not in ("ALL_IP", "NAMESRV_ADDR")}
+        return self.cluster.spawn(name, command, self.module, env | {"cluster": NAME}), path
+
+
+def run(kind: str, module: pathlib.Path, cluster: Cluster, only: list[str], jobs: int) -> tuple[int, int]:
+    """Runs a suite, and each failed test once more on its own; returns how many passed and failed."""
+    suite = Suite(kind, module, cluster)
+    classes = [name for name in suite.classes() if not only or any(part in name for part in only)]
+    if not classes:
+        raise SystemExit(f"{module}/target/test-classes has no matching test class")
+    cluster.group.start()
+    # `test` expects three brokers. The order checks of `e2e` tell queues apart by id alone, so it needs a single one.
+    cluster.add_groups(2 if kind == "test" else 0)
+    print(f"{len(classes)} classes; routes name {', '.join(cluster.route_addresses().values())}", flush=True)
+    counts: collections.Counter[str] = collections.Counter()
+    # A test fails twice if its teardown fails too.
+    for result in sorted({(result.name, result.outcome): result for result in suite.run(classes, jobs)}.values(), key=lambda r: r.name):
+        detail = REASONS.get(result.name, result.detail)[:300]
+        outcome = result.outcome
+        if outcome == "failed" and "#" in result.name:
+            repeated = [again.outcome for again in suite.run([result.name], 1) if again.outcome != "excluded"]
+            if repeated == ["passed"]:
+                outcome = "passed, 2nd"
+        counts[outcome] += 1
+        print(f"{outcome:12}{result.name.removeprefix('org.apache.rocketmq.')}  {detail}".rstrip(), flush=True)
+    print(f"\n{counts['excluded']} excluded, {counts['disabled']} disabled upstream, {counts['passed, 2nd']} needed a second attempt")
+    return counts["passed"] + counts["passed, 2nd"], counts["failed"]
