@@ -37,5 +37,6 @@ pub mod unnumbered;
 pub mod wire;
 
 pub use client_send::{ClientSend, is_send};
+pub use once::stored_original;
 pub use outcome::{SendError, Sent, late};
 pub use unit::Send;

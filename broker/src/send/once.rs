@@ -64,6 +64,15 @@ pub fn is_key_known(tables: &Tables, send: &Send) -> bool {
         && unique_key_of(send).is_some_and(|key| keys.find(sent_key_hash(topic, &key)).is_some())
 }
 
+/// The committed message of which this send is a duplicate, if there is one and it can be read. May read cold files.
+pub fn stored_original(node: &Node, send: &Send) -> Option<Sent> {
+    let (tables, topic) = (node.group.tables(), &send.header.topic);
+    let window_ms = i64::from(tables.sent_keys().window_s(topic)?) * 1_000;
+    let at = tables.sent_keys().find(sent_key_hash(topic, &unique_key_of(send)?))?;
+    drop(tables);
+    stored(node, send, at, window_ms).ok()?
+}
+
 /// The unique key of a send's first message. Half messages are known by their transactions.
 fn unique_key_of(send: &Send) -> Option<String> {
     let is_half = properties::get(&send.header.properties, properties::TRANSACTION_PREPARED).is_some();

@@ -18,7 +18,7 @@ use super::{Session, not_leader, unreadable};
 use crate::node::Node;
 use crate::request::{Lost, Origin, Refusal, Request, Table, done, refuse, unknown};
 use crate::send::stored::sent_at;
-use crate::send::{Send, is_send, late, told};
+use crate::send::{Send, is_send, late, stored_original, told};
 use crate::state::{SessionJournal, SessionWrites, Taken};
 
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -114,8 +114,8 @@ fn response_to_send(
     command: &Command,
 ) -> Option<Command> {
     let (sequence, header) = (sequence_of(command), SendRequest::read(command).ok()?);
+    let send = Send { header, body: command.body.clone(), client: origin.client(), is_late: false };
     if let Some(receipt) = writes.sends.get(&sequence) {
-        let send = Send { header, body: command.body.clone(), client: origin.client(), is_late: false };
         return Some(match sent_at(node, &send, receipt.clone()) {
             Some(sent) => told::stored(node, command, &sent),
             None => unknown(command, "it is stored, but cannot be read now"),
@@ -126,8 +126,12 @@ fn response_to_send(
     }
     // Repeating it now would store it behind a later send of the same connection.
     writes.sends.range(sequence..).next()?;
-    if node.group.tables().sent_keys().window_s(&header.topic).is_some() {
-        return Some(unknown(command, "the previous leader may have recognized it as a duplicate"));
+    if node.group.tables().sent_keys().window_s(&send.header.topic).is_some() {
+        // The log has no record of a send that was answered as a duplicate.
+        return Some(match stored_original(node, &send) {
+            Some(sent) => told::stored(node, command, &sent),
+            None => unknown(command, "the previous leader may have recognized it as a duplicate"),
+        });
     }
     let Refusal { code, remark } = late();
     Some(refuse(command, code, remark).with("outcome", "none"))
