@@ -195,12 +195,14 @@ pub fn route(request_code: i32) -> Option<Route> {
             any(&[Need(Groups, &[List])], always!(topics::requests::all_groups))
         }
         code::GET_SUBSCRIPTIONGROUP_CONFIG => any(GETS_GROUP, later!(topics::requests::group)),
-        code::GET_CONSUMER_CONNECTION_LIST => any(GETS_GROUP, now!(clients::requests::consumer_connections)),
-        code::GET_PRODUCER_CONNECTION_LIST => {
-            any(GETS_CLUSTER, now!(clients::requests::producer_connections))
+        code::GET_CONSUMER_CONNECTION_LIST => {
+            any(GETS_GROUP, later!(clients::requests::consumer_connections))
         }
-        code::GET_ALL_PRODUCER_INFO => any(GETS_CLUSTER, always!(clients::requests::all_producers)),
-        code::QUERY_SUBSCRIPTION_BY_CONSUMER => any(GETS_BOTH, now!(clients::requests::subscription)),
+        code::GET_PRODUCER_CONNECTION_LIST => {
+            any(GETS_CLUSTER, later!(clients::requests::producer_connections))
+        }
+        code::GET_ALL_PRODUCER_INFO => any(GETS_CLUSTER, later!(clients::requests::all_producers)),
+        code::QUERY_SUBSCRIPTION_BY_CONSUMER => any(GETS_BOTH, later!(clients::requests::subscription)),
         code::UPDATE_AND_GET_GROUP_FORBIDDEN => leader(Once, UPDATES_BOTH, later!(topics::requests::forbid)),
         code::GET_CONSUME_STATS => reading(leader(Again, GETS_BOTH, later!(consumer::requests::group_stats))),
         code::GET_BROKER_CONSUME_STATS => {

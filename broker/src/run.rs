@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
 use crate::access::named_user;
+use crate::clients;
 use crate::config::BrokerConfig;
 use crate::delay;
 use crate::door::admission::Admission;
@@ -96,6 +97,7 @@ async fn live<Held>(
     tasks.spawn(platform::of_group(log_start::follow(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(rounds::keep(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(standstill::watch(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::of_group(clients::sync::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(disk::watch(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(fitness::keep(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::of_group(repair::mend(Arc::clone(&node), stopping.clone())));
@@ -148,6 +150,7 @@ async fn live<Held>(
         }
         hand_over(&node).await;
     }
+    node.clients().is_stopping = true;
     stop.send_replace(true);
     // First out of the routes, then no more requests, then the log.
     if let Err(error) = registration.await {

@@ -8,13 +8,19 @@ use protocol::command::admin::{Assignment, Assignments, QueryAssignment, SetMess
 use serde_json::{Map, Value, json};
 
 use crate::assignment::{self, POP, PULL, SetModeError};
+use crate::clients::view;
 use crate::node::Node;
 use crate::request::{Answered, Refused, Request, Told, done};
 use crate::state::RequestMode;
 
 /// Code 400: which queues of a topic a client has.
 pub async fn query_assignment(node: Arc<Node>, request: Arc<Request>) -> Answered {
-    let assigned = assignment::assigned(&node, &QueryAssignment::read(&request.body)?).await;
+    let query = QueryAssignment::read(&request.body)?;
+    let assigned = match view::defer_to_leader(&node, &request).await {
+        Ok(None) => assignment::assigned(&node, &query).await,
+        Ok(Some(response)) => return Ok(response.into()),
+        Err(_) => None,
+    };
     // The client keeps what it has.
     let Some((queues, mode)) = assigned else { return Ok(done(&request).with_body("{}").into()) };
     let assigned = |message_queue| Assignment { message_queue, mode: mode.into() };

@@ -5,11 +5,15 @@ use std::collections::BTreeSet;
 use protocol::command::heartbeat::{ConsumerData, HeartbeatData, MessageModel};
 use protocol::subscription::SubscriptionData;
 use protocol::{Command, RequestCode, names};
+use remoting::Connection;
 use tracing::{debug, info};
 
+use crate::access::judge::authenticate;
 use crate::access::push::may_be_member;
+use crate::clients::notify::notify;
+use crate::clients::sync;
 use crate::node::Node;
-use crate::node::clients::{ClientInfo, ConnectionId, ConsumerBeat};
+use crate::node::clients::{ClientInfo, ConnectionId, ConsumerBeat, Departure, Endpoint, Role};
 use crate::state::{GroupConfig, TopicConfig};
 use crate::topics::create;
 use crate::topics::unmade;
@@ -57,18 +61,36 @@ pub async fn make(node: &Node, missing: Missing, client: &ClientInfo) {
     }
 }
 
-/// Takes in what a client says of itself, and tells the groups that it changes. Returns whether the client is to tell its
-/// subscriptions in full next time.
-pub fn take_in(node: &Node, beat: &HeartbeatData, info: &ClientInfo) -> bool {
-    let now_ms = node.monotonic().as_millis() as u64;
+/// The client behind a request.
+pub fn client_info(node: &Node, connection: &Connection, client_id: String, request: &Command) -> ClientInfo {
+    ClientInfo {
+        endpoint: Endpoint::Local(connection.id()),
+        client_id,
+        addr: connection.peer(),
+        language: request.language.name().to_owned(),
+        version: request.version,
+        // In every mode, so that pushes continue when the group starts to enforce.
+        signer: authenticate(node, request).ok(),
+    }
+}
+
+/// Registers a client and notifies the groups that it changes. If it changes one, this returns only once the other nodes know,
+/// because the client may ask any of them next. Returns whether the client is to send its subscriptions in full next time.
+pub async fn take_in(node: &Node, connection: &Connection, beat: &HeartbeatData, info: &ClientInfo) -> bool {
+    let now_ms = sync::now_ms(node);
     let mut to_notify = BTreeSet::new();
+    let mut affects_consumers = false;
     let mut is_sub_change = beat.heartbeat_fingerprint == 0;
     {
         let mut clients = node.clients();
-        clients.addresses.heard(info.connection, &info.client_id);
-        clients.addresses.signed(info.connection, info.signer.clone(), None);
+        // Checked under the lock: nothing would remove a registration made after its connection was cleaned up.
+        if connection.is_closed() {
+            return true;
+        }
+        clients.addresses.heard(connection.id(), &info.client_id);
+        clients.addresses.signed(connection.id(), info.signer.clone(), None);
         for producer in &beat.producer_data_set {
-            clients.producers.heartbeat(&producer.group_name, info, now_ms);
+            clients.register_producer(&producer.group_name, info, now_ms);
         }
         for consumer in &beat.consumer_data_set {
             let group = &consumer.group_name;
@@ -79,7 +101,7 @@ pub fn take_in(node: &Node, beat: &HeartbeatData, info: &ClientInfo) -> bool {
                 is_sub_change |= beat.without_sub && !clients.consumers.has_subscriptions(group);
             }
             let subscriptions: Vec<_> = subscriptions_of(consumer);
-            let is_new = clients.consumers.heartbeat(
+            let change = clients.register_consumer(
                 &ConsumerBeat {
                     group,
                     consume_type: consumer.consume_type,
@@ -90,7 +112,8 @@ pub fn take_in(node: &Node, beat: &HeartbeatData, info: &ClientInfo) -> bool {
                 info,
                 now_ms,
             );
-            if is_new && consumer.message_model != Some(MessageModel::Broadcasting) {
+            affects_consumers |= change.affects_consumers();
+            if change.needs_rebalance() && consumer.message_model != Some(MessageModel::Broadcasting) {
                 to_notify.insert(group.clone());
             }
         }
@@ -99,30 +122,40 @@ pub fn take_in(node: &Node, beat: &HeartbeatData, info: &ClientInfo) -> bool {
         info!(group, client = info.client_id, addr = %info.addr, "consumer group changed");
         notify(node, &group);
     }
+    if affects_consumers {
+        sync::wait_for_peers(node).await;
+    }
     is_sub_change
+}
+
+/// Notes a connection that works for a consumer group without having sent a heartbeat for it. A stock client does that for up to
+/// 30 s after it reconnects, and this is what keeps it a member meanwhile. The request must have been authorized.
+pub fn note_activity(node: &Node, connection: &Connection, request: &Command) {
+    let is_consumer_request = matches!(
+        request.code,
+        RequestCode::PULL_MESSAGE
+            | RequestCode::LITE_PULL_MESSAGE
+            | RequestCode::POP_MESSAGE
+            | RequestCode::UPDATE_CONSUMER_OFFSET
+            | RequestCode::GET_CONSUMER_LIST_BY_GROUP
+    );
+    if !is_consumer_request {
+        return;
+    }
+    let Some(group) = request.ext.get("consumerGroup") else { return };
+    if !node.clients().is_stranger(group, connection.id()) {
+        return;
+    }
+    let info = client_info(node, connection, String::new(), request);
+    let mut clients = node.clients();
+    if !connection.is_closed() && clients.is_stranger(group, connection.id()) {
+        clients.register_unidentified(group, &info, sync::now_ms(node));
+    }
 }
 
 /// The tag codes are computed here: the C++ client sends zeros.
 fn subscriptions_of(consumer: &ConsumerData) -> Vec<SubscriptionData> {
     consumer.subscription_data_set.iter().map(|data| data.clone().with_tag_codes()).collect()
-}
-
-/// Tells every client of a group that its members or subscriptions changed.
-fn notify(node: &Node, group: &str) {
-    let notifies =
-        node.group.tables().group(group).is_none_or(|group| group.notify_consumer_ids_changed_enable);
-    if !notifies {
-        return;
-    }
-    let members = node.clients().consumers.members(group);
-    let members = members.iter().filter(|member| may_be_member(node, member, group));
-    for connection in members.filter_map(|member| node.connection(member.connection)) {
-        let notice =
-            Command::request_of_broker(RequestCode::NOTIFY_CONSUMER_IDS_CHANGED).with("consumerGroup", group);
-        if let Err(error) = connection.oneway(notice) {
-            debug!(group, peer = %connection.peer(), %error, "notice not sent");
-        }
-    }
 }
 
 /// The client on `connection` leaves a group of producers, a group of consumers, or both.
@@ -133,12 +166,16 @@ pub fn unregister(
     producer_group: Option<&str>,
     consumer_group: Option<&str>,
 ) {
+    let now_ms = sync::now_ms(node);
     let left = {
         let mut clients = node.clients();
         if let Some(group) = producer_group {
-            clients.producers.unregister(group, connection);
+            clients.unregister(Role::Producer, group, connection, now_ms);
         }
-        consumer_group.filter(|group| clients.consumers.unregister(group, connection))
+        consumer_group.filter(|group| {
+            clients.unregister(Role::Unidentified, group, connection, now_ms);
+            clients.unregister(Role::Consumer, group, connection, now_ms)
+        })
     };
     if let Some(group) = left {
         info!(group, client = client_id, "consumer left");
@@ -152,25 +189,29 @@ pub fn unregister(
 pub fn evict_revoked(node: &Node) {
     let groups: Vec<_> = node.clients().consumers.names().map(str::to_owned).collect();
     for group in &groups {
-        let members = node.clients().consumers.members(group);
+        let members: Vec<_> = node.clients().consumers.local_members(group).cloned().collect();
         for member in members {
-            if member.signer.is_some() && !may_be_member(node, &member, group) {
-                unregister(node, member.connection, Some(&member.client_id), None, Some(group));
+            if let Endpoint::Local(connection) = member.endpoint
+                && member.signer.is_some()
+                && !may_be_member(node, &member, group)
+            {
+                unregister(node, connection, Some(&member.client_id), None, Some(group));
             }
         }
     }
 }
 
-/// A connection is gone, and its clients with it.
-pub fn closed(node: &Node, connection: ConnectionId) {
+/// Removes the clients of a connection that has ended. If it was displaced, its consumers stay members for a grace period.
+pub fn closed(node: &Node, connection: &Connection) {
+    let is_shared = sync::is_shared(node);
     let left = {
         let mut clients = node.clients();
-        clients.addresses.closed(connection);
-        clients.producers.closed(connection);
-        clients.consumers.closed(connection)
+        let is_displaced = is_shared && (connection.is_displaced() || clients.is_stopping);
+        let departure = if is_displaced { Departure::Displaced } else { Departure::Left };
+        clients.disconnect(connection.id(), departure, sync::now_ms(node))
     };
     for group in left {
-        info!(group, connection, "consumer gone with its connection");
+        info!(group, connection = connection.id(), "consumer gone with its connection");
         notify(node, &group);
     }
 }

@@ -1,6 +1,10 @@
-//! What clients say of themselves, and what they are asked on behalf of others.
+//! Clients: their heartbeats, the registry that the nodes share, and the requests that the broker sends to them.
 
 pub mod heartbeat;
 mod limits;
+mod notify;
+pub mod push;
 pub mod relay;
 pub mod requests;
+pub mod sync;
+pub mod view;

@@ -2,35 +2,33 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::command::offset::{ConsumerStatus, ConsumerStatusBody};
 use protocol::message::id::{IdError, parse_offset_message_id};
 use protocol::route::MessageQueue;
 use protocol::{Command, RequestCode, ResponseCode as code};
-use remoting::{CallError, Connection};
 use tokio::task::JoinSet;
 use tracing::debug;
 
-use crate::access::{self, push};
+use crate::access;
+use crate::clients::push;
 use crate::lookup;
 use crate::node::Node;
-use crate::node::clients::ClientInfo;
+use crate::node::clients::wire::{Push, PushError};
 
 /// How long one client may take to answer. Source: RocketMQ `AdminBrokerProcessor.callConsumer`.
-const CLIENT_WITHIN: Duration = Duration::from_secs(10);
+const CLIENT_TIMEOUT_MS: u32 = 10_000;
 /// How long each of a group's clients may take. Source: RocketMQ `Broker2Client.getConsumeStatus`.
-const EACH_CLIENT_WITHIN: Duration = Duration::from_secs(5);
+const EACH_CLIENT_TIMEOUT_MS: u32 = 5_000;
 
 /// Why a client was not asked, or did not answer.
 #[derive(Debug, thiserror::Error)]
 pub enum RelayError {
-    /// Not at this node.
     #[error("The Consumer <{group}> <{client_id}> not online")]
     NotOnline { group: String, client_id: String },
-    #[error("consumer <{group}> <{client_id}> Timeout: {source}")]
-    NoAnswer { group: String, client_id: String, source: CallError },
+    #[error("consumer <{group}> <{client_id}> Timeout: {reason}")]
+    NoAnswer { group: String, client_id: String, reason: String },
     #[error("the user of consumer <{client_id}> has no permission to consume from topic {topic}")]
     NotAllowed { client_id: String, topic: String },
     #[error("msgId is missing")]
@@ -41,48 +39,59 @@ pub enum RelayError {
     NoMessage,
 }
 
-/// Asks one client of a group, and returns what it answers as it came.
+/// Asks one client of a group, and returns what it answers as it came. `topic` is that of the message in the request, if it has one.
 ///
 /// # Errors
-/// `NotOnline`, `NoAnswer`.
-pub async fn ask(node: &Node, group: &str, client_id: &str, asked: Command) -> Result<Command, RelayError> {
-    let (_, connection) = client_of(node, group, client_id)?;
-    connection.call(asked, CLIENT_WITHIN).await.map_err(|source| RelayError::NoAnswer {
-        group: group.to_owned(),
-        client_id: client_id.to_owned(),
-        source,
+/// `NotOnline`, `NotAllowed`, `NoAnswer`.
+pub async fn ask(
+    node: &Node,
+    group: &str,
+    client_id: &str,
+    topic: Option<String>,
+    asked: Command,
+) -> Result<Command, RelayError> {
+    let push = Push::Admin { group: group.to_owned(), topic, timeout_ms: CLIENT_TIMEOUT_MS };
+    call_member(node, group, client_id, &push, &asked).await.map_err(|error| {
+        let (group, client_id) = (group.to_owned(), client_id.to_owned());
+        match error {
+            PushError::Offline => RelayError::NotOnline { group, client_id },
+            PushError::NotAllowed(topic) => RelayError::NotAllowed { client_id, topic },
+            PushError::NoResponse(reason) => RelayError::NoAnswer { group, client_id, reason },
+        }
     })
 }
 
-/// The member of `group` with that id. One whose user has lost the right to the group counts as offline.
-fn client_of(node: &Node, group: &str, client_id: &str) -> Result<(ClientInfo, Arc<Connection>), RelayError> {
-    let members = node.clients().consumers.members(group);
-    members
-        .into_iter()
-        .filter(|client| client.client_id == client_id && push::may_be_member(node, client, group))
-        .find_map(|client| node.connection(client.connection).map(|connection| (client, connection)))
-        .ok_or_else(|| RelayError::NotOnline { group: group.to_owned(), client_id: client_id.to_owned() })
-}
-
-/// Checks that the client may read the stored message `unit`, which an operator wants it to consume.
-///
-/// # Errors
-/// `NotOnline`, `NoMessage`, `NotAllowed`.
-pub fn check_recipient(node: &Node, group: &str, client_id: &str, unit: &[u8]) -> Result<(), RelayError> {
-    let (client, _) = client_of(node, group, client_id)?;
-    let view = protocol::message::parse(unit).map_err(|_| RelayError::NoMessage)?;
-    let topic = access::real_topic(&view);
-    if push::may_consume(node, &client, topic) {
-        Ok(())
-    } else {
-        Err(RelayError::NotAllowed { client_id: client.client_id, topic: topic.to_owned() })
+/// Calls a member over the first of its connections that is still there.
+async fn call_member(
+    node: &Node,
+    group: &str,
+    client_id: &str,
+    push: &Push,
+    request: &Command,
+) -> Result<Command, PushError> {
+    let connections: Vec<_> = node
+        .clients()
+        .consumers
+        .members(group)
+        .filter(|client| client.client_id == client_id)
+        .cloned()
+        .collect();
+    for client in &connections {
+        match push::send(node, client, push, request.clone()).await {
+            Ok(Some(response)) => return Ok(response),
+            Ok(None) | Err(PushError::Offline) => {}
+            Err(error) => return Err(error),
+        }
     }
+    Err(PushError::Offline)
 }
 
 /// A message that a client is to consume now.
 pub struct ToConsume {
     /// As it is stored.
     pub unit: Bytes,
+    /// The topic that it was sent to.
+    pub topic: String,
     /// 0 for a topic that is gone.
     pub topic_sys_flag: i32,
     /// 0 for a group that is not known.
@@ -92,47 +101,51 @@ pub struct ToConsume {
 /// The message of that offset id, for a client that is online. Reads what may be cold.
 ///
 /// # Errors
-/// As [`RelayError`] says; never `NoAnswer`.
+/// As [`RelayError`] says; never `NoAnswer` or `NotAllowed`.
 pub fn to_consume(
     node: &Node,
     group: &str,
     client_id: &str,
     message_id: Option<&str>,
 ) -> Result<ToConsume, RelayError> {
-    client_of(node, group, client_id)?;
+    if !node.clients().consumers.members(group).any(|client| client.client_id == client_id) {
+        return Err(RelayError::NotOnline { group: group.to_owned(), client_id: client_id.to_owned() });
+    }
     let (_, offset) = parse_offset_message_id(message_id.ok_or(RelayError::NoMessageId)?)?;
     let unit = lookup::named_unit(node, offset).ok_or(RelayError::NoMessage)?;
-    let (topic_sys_flag, group_sys_flag) = {
-        let view = protocol::message::parse(&unit).ok();
-        let tables = node.group.tables();
-        let topic = view.and_then(|view| tables.topic(view.topic));
-        (topic.map_or(0, |topic| topic.sys_flag), tables.group(group).map_or(0, |group| group.sys_flag))
-    };
-    Ok(ToConsume { unit, topic_sys_flag, group_sys_flag })
+    let view = protocol::message::parse(&unit).map_err(|_| RelayError::NoMessage)?;
+    let tables = node.group.tables();
+    Ok(ToConsume {
+        unit: unit.clone(),
+        topic: access::real_topic(&view).to_owned(),
+        topic_sys_flag: tables.topic(view.topic).map_or(0, |topic| topic.sys_flag),
+        group_sys_flag: tables.group(group).map_or(0, |group| group.sys_flag),
+    })
 }
 
 /// How far each client of a group says it is, or the one that is asked for; those that do not tell are left out. `None`
-/// if the group has no client here.
+/// if the group has no member.
 pub async fn statuses(
-    node: &Node,
+    node: &Arc<Node>,
     asked: &ConsumerStatus,
 ) -> Option<BTreeMap<String, BTreeMap<MessageQueue, i64>>> {
-    let view = node.clients().consumers.view(&asked.group)?;
-    let wanted = asked.client_addr.as_deref().filter(|client| !client.is_empty());
+    let mut client_ids = node.clients().consumers.client_ids(&asked.group);
+    if client_ids.is_empty() {
+        return None;
+    }
+    if let Some(wanted) = asked.client_addr.as_deref().filter(|client| !client.is_empty()) {
+        client_ids.retain(|client_id| client_id == wanted);
+    }
     let mut calls = JoinSet::new();
-    for client in view.clients {
-        if wanted.is_some_and(|wanted| wanted != client.client_id)
-            || !push::may_be_member(node, &client, &asked.group)
-        {
-            continue;
-        }
-        let Some(connection) = node.connection(client.connection) else { continue };
+    for client_id in client_ids {
         let question = Command::request_of_broker(RequestCode::GET_CONSUMER_STATUS_FROM_CLIENT)
             .with("topic", &asked.topic)
             .with("group", &asked.group);
+        let (node, group) = (Arc::clone(node), asked.group.clone());
         calls.spawn(platform::of_group(async move {
-            let told = connection.call(question, EACH_CLIENT_WITHIN).await;
-            (client.client_id, told)
+            let push = Push::Admin { group: group.clone(), topic: None, timeout_ms: EACH_CLIENT_TIMEOUT_MS };
+            let told = call_member(&node, &group, &client_id, &push, &question).await;
+            (client_id, told)
         }));
     }
     let mut statuses = BTreeMap::new();

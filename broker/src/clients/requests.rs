@@ -1,6 +1,7 @@
 //! The requests of clients about themselves (codes 34, 35, 38 and 46), of tools about them (203, 204, 328 and 345), and of
 //! tools to them (307, 309 and 223).
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use protocol::command::admin::{
@@ -17,7 +18,7 @@ use protocol::{Command, ResponseCode as code};
 
 use crate::access;
 use crate::clients::relay::{self, RelayError};
-use crate::clients::{heartbeat, limits};
+use crate::clients::{heartbeat, limits, sync, view};
 use crate::filter::is_sql;
 use crate::filter::{self, FilterError, kept};
 use crate::node::Node;
@@ -27,7 +28,7 @@ use crate::request::place::{Heard, ask_leader};
 use crate::request::{Answered, Origin, Refused, Request, Told, done};
 use crate::state::Action;
 
-/// Code 34. Every node keeps its own table of clients; what a heartbeat brings into being (a group, its retry
+/// Code 34. What a heartbeat brings into being (a group, its retry
 /// topic) is committed and known to the name servers before the answer, because the client asks for it next.
 pub async fn heartbeat(node: Arc<Node>, request: Arc<Request>) -> Answered {
     let beat = HeartbeatData::read(&request.body)?;
@@ -35,21 +36,13 @@ pub async fn heartbeat(node: Arc<Node>, request: Arc<Request>) -> Answered {
     let Origin::Client(connection) = &request.origin else {
         return Err(Refused::no(code::SYSTEM_ERROR, "a heartbeat is not forwarded"));
     };
-    let info = ClientInfo {
-        connection: connection.id(),
-        client_id: beat.client_id.clone(),
-        addr: connection.peer(),
-        language: request.language.name().to_owned(),
-        version: request.version,
-        // In every mode, so that pushes continue when the group starts to enforce.
-        signer: access::judge::authenticate(&node, &request).ok(),
-    };
+    let info = heartbeat::client_info(&node, connection, beat.client_id.clone(), &request);
     // At once, if it can be: what the client says next may be that it leaves.
     let missing = heartbeat::missing(&node, &beat);
     if !missing.is_nothing() {
         heartbeat::make(&node, missing, &info).await;
     }
-    let is_sub_change = heartbeat::take_in(&node, &beat, &info);
+    let is_sub_change = heartbeat::take_in(&node, connection, &beat, &info).await;
     if kept::concerns(&node, &beat) {
         kept::keep(&node, &beat).await;
     }
@@ -66,18 +59,22 @@ pub fn unregister(node: &Arc<Node>, request: &Request) -> Told {
     done(request).into()
 }
 
-/// Code 38. Consumers send their heartbeats to every node, but not at the same moment: the leader's table counts, so
-/// that all clients of a group divide the same queues. Another node's own table is better than none.
+/// Code 38. All clients of a group must get the same list, so that they divide the same queues.
 pub async fn consumer_list(node: Arc<Node>, request: Arc<Request>) -> Answered {
     let group = GetConsumerList::read(&request)?.consumer_group;
-    if !node.group.is_ready()
+    // The Go client takes an error for "no consumers" and gives up its queues. It keeps them if the connection ends.
+    if let Some(response) = view::defer_to_leader(&node, &request).await.map_err(|_| Refused::HangUp)? {
+        return Ok(response.into());
+    }
+    // Without a shared registry the leader's table counts. This node's own is better than none.
+    if !sync::is_shared(&node)
+        && !node.group.is_ready()
         && let Heard::Leader(reply) =
             ask_leader(&node, &request.origin, &request, LEADER_WITHIN, |_| true).await
         && reply.code == code::SUCCESS
     {
         return Ok(reply.into());
     }
-    // The Go client takes an error for "no consumers" and lets go of its queues.
     let consumer_id_list = node.clients().consumers.client_ids(&group);
     if consumer_id_list.is_empty() {
         return Err(Refused::no(code::SYSTEM_ERROR, format!("no consumer for this group, {group}")));
@@ -107,9 +104,12 @@ impl From<FilterError> for Refused {
     }
 }
 
-/// Code 203, from this node's own table of clients.
-pub fn consumer_connections(node: &Arc<Node>, request: &Request) -> Answered {
-    let group = GetConsumerConnections::read(request)?.consumer_group;
+/// Code 203.
+pub async fn consumer_connections(node: Arc<Node>, request: Arc<Request>) -> Answered {
+    if let Some(response) = view::defer_to_leader(&node, &request).await? {
+        return Ok(response.into());
+    }
+    let group = GetConsumerConnections::read(&request)?.consumer_group;
     let view = node.clients().consumers.view(&group);
     let not_online =
         || Refused::no(code::CONSUMER_NOT_ONLINE, format!("the consumer group[{group}] not online"));
@@ -121,7 +121,7 @@ pub fn consumer_connections(node: &Arc<Node>, request: &Request) -> Answered {
         message_model: view.message_model.unwrap_or_default(),
         subscription_table: view.subscriptions,
     };
-    Ok(done(request).with_body(body.to_bytes()).into())
+    Ok(done(&request).with_body(body.to_bytes()).into())
 }
 
 fn connection_json(client: &ClientInfo) -> ConnectionJson {
@@ -133,28 +133,41 @@ fn connection_json(client: &ClientInfo) -> ConnectionJson {
     }
 }
 
+/// Each client once: one may be connected to several nodes.
+fn distinct<'a>(clients: impl Iterator<Item = &'a ClientInfo>) -> impl Iterator<Item = &'a ClientInfo> {
+    let mut seen = HashSet::new();
+    clients.filter(move |client| seen.insert(&client.client_id))
+}
+
 /// Code 204.
-pub fn producer_connections(node: &Arc<Node>, request: &Request) -> Answered {
-    let group = GetProducerConnections::read(request)?.producer_group;
-    let clients = node.clients().producers.clients(&group);
-    if clients.is_empty() {
+pub async fn producer_connections(node: Arc<Node>, request: Arc<Request>) -> Answered {
+    if let Some(response) = view::defer_to_leader(&node, &request).await? {
+        return Ok(response.into());
+    }
+    let group = GetProducerConnections::read(&request)?.producer_group;
+    let connection_set: Vec<_> =
+        distinct(node.clients().producers.clients(&group)).map(connection_json).collect();
+    if connection_set.is_empty() {
         return Err(Refused::no(code::SYSTEM_ERROR, format!("the producer group[{group}] not exist")));
     }
-    let body = ProducerConnection { connection_set: clients.iter().map(connection_json).collect() };
-    Ok(done(request).with_body(body.to_bytes()).into())
+    let body = ProducerConnection { connection_set };
+    Ok(done(&request).with_body(body.to_bytes()).into())
 }
 
 /// Code 328.
-pub fn all_producers(node: &Arc<Node>, request: &Request) -> Told {
+pub async fn all_producers(node: Arc<Node>, request: Arc<Request>) -> Answered {
+    if let Some(response) = view::defer_to_leader(&node, &request).await? {
+        return Ok(response.into());
+    }
     let now_ms = node.now_ms() as i64;
     let clients = node.clients();
     let data = clients
         .producers
-        .all()
-        .map(|(group, clients)| {
-            let infos = clients.into_iter().map(|client| ProducerInfo {
-                client_id: client.client_id,
-                language: client.language,
+        .names()
+        .map(|group| {
+            let infos = distinct(clients.producers.clients(group)).map(|client| ProducerInfo {
+                client_id: client.client_id.clone(),
+                language: client.language.clone(),
                 last_update_timestamp: now_ms,
                 remote_ip: client.addr.to_string(),
                 version: client.version,
@@ -162,21 +175,27 @@ pub fn all_producers(node: &Arc<Node>, request: &Request) -> Told {
             (group.to_owned(), infos.collect())
         })
         .collect();
-    done(request).with_body(ProducerTable { data }.to_bytes()).into()
+    Ok(done(&request).with_body(ProducerTable { data }.to_bytes()).into())
 }
 
 /// Code 345: what a group wants of a topic.
-pub fn subscription(node: &Arc<Node>, request: &Request) -> Answered {
-    let header = TopicGroupRequest::read(request)?;
+pub async fn subscription(node: Arc<Node>, request: Arc<Request>) -> Answered {
+    if let Some(response) = view::defer_to_leader(&node, &request).await? {
+        return Ok(response.into());
+    }
+    let header = TopicGroupRequest::read(&request)?;
     let subscription_data = node.clients().consumers.subscription(&header.group, &header.topic).cloned();
     let body = CheckedGroup { group: header.group, subscription_data, topic: header.topic };
-    Ok(done(request).with_body(body.to_bytes()).into())
+    Ok(done(&request).with_body(body.to_bytes()).into())
 }
 
 /// Code 307: what a client is doing, by its own word.
 pub async fn running_info(node: Arc<Node>, request: Arc<Request>) -> Answered {
     let header = GetConsumerRunningInfo::read(&request)?;
-    ask_client(&node, &header.consumer_group, &header.client_id, relayed(&request), &request).await
+    if let Some(response) = view::defer_to_leader(&node, &request).await? {
+        return Ok(response.into());
+    }
+    ask_client(&node, &header.consumer_group, &header.client_id, None, relayed(&request), &request).await
 }
 
 /// Code 309: a client consumes one message now.
@@ -185,13 +204,12 @@ pub async fn consume_directly(node: Arc<Node>, request: Arc<Request>) -> Answere
     let (group, client_id) = (header.consumer_group, header.client_id.unwrap_or_default());
     let consumed = relay::to_consume(&node, &group, &client_id, header.msg_id.as_deref())?;
     access::permit_message(&node, &request, &[Action::Sub], &consumed.unit)?;
-    relay::check_recipient(&node, &group, &client_id, &consumed.unit)?;
     let asked = relayed(&request)
         .with_body(consumed.unit)
         .with("brokerName", node.group.name())
         .with("topicSysFlag", consumed.topic_sys_flag)
         .with("groupSysFlag", consumed.group_sys_flag);
-    ask_client(&node, &group, &client_id, asked, &request).await
+    ask_client(&node, &group, &client_id, Some(consumed.topic), asked, &request).await
 }
 
 /// What the client gets: the request's own fields, also those that are not known here. The operator's signature is removed: it does not
@@ -209,10 +227,11 @@ async fn ask_client(
     node: &Node,
     group: &str,
     client_id: &str,
+    topic: Option<String>,
     asked: Command,
     request: &Command,
 ) -> Answered {
-    let told = relay::ask(node, group, client_id, asked).await?;
+    let told = relay::ask(node, group, client_id, topic, asked).await?;
     let mut reply = Command::response_to(request, told.code).with_body(told.body);
     reply.remark = told.remark;
     reply.ext = told.ext;
@@ -236,6 +255,9 @@ impl From<RelayError> for Refused {
 /// Code 223: how far the clients of a group say they are.
 pub async fn consumer_status(node: Arc<Node>, request: Arc<Request>) -> Answered {
     let header = ConsumerStatus::read(&request)?;
+    if let Some(response) = view::defer_to_leader(&node, &request).await? {
+        return Ok(response.into());
+    }
     let statuses = relay::statuses(&node, &header).await;
     let nobody = || {
         let remark = format!("No Any Consumer online in the consumer group: [{}]", header.group);

@@ -10,7 +10,9 @@ use store::codec::{self, Record};
 use tokio::sync::oneshot;
 use tracing::warn;
 
+use crate::clients::{push, sync};
 use crate::door::remoting;
+use crate::housekeeping::standstill::Standstill;
 use crate::housekeeping::{repair, retention, second_name};
 use crate::node::Node;
 use crate::node::confirm::confirm_here;
@@ -94,6 +96,14 @@ async fn answer(node: Arc<Node>, table: Table, from: NodeId, request: Bytes) -> 
         }
         Ok(PeerRequest::TakeSecondName { version }) => take_second_name(&node, version),
         Ok(PeerRequest::DeleteSegments(request)) => retention::answer_peer(&node, from, request).await,
+        // The registry is stale until it has been reset.
+        Ok(PeerRequest::SyncClients(_) | PeerRequest::PushToClient(_))
+            if node.own::<Standstill>().is_long(node.monotonic()) =>
+        {
+            PeerResponse::Refused("the node has been paused".into())
+        }
+        Ok(PeerRequest::SyncClients(request)) => sync::answer_peer(&node, from, request).await,
+        Ok(PeerRequest::PushToClient(request)) => push::answer_peer(&node, request).await,
         Ok(PeerRequest::Facts) => {
             let running = node.own::<Others>().uncorrected(node.monotonic());
             PeerResponse::Facts {

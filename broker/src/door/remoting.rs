@@ -93,7 +93,7 @@ impl Handler for ClientDoor {
 
     fn on_close(&self, connection: &Arc<Connection>) {
         self.node.lock_connections().remove(&connection.id());
-        clients::heartbeat::closed(&self.node, connection.id());
+        clients::heartbeat::closed(&self.node, connection);
     }
 }
 
@@ -131,6 +131,9 @@ pub fn dispatch(node: &Arc<Node>, table: Table, request: Request, answer: Answer
     match access::permit(node, route.needs, &request) {
         Ok(guard) => {
             access::log_change(node, route.needs, &request);
+            if let Some(connection) = request.origin.connection() {
+                clients::heartbeat::note_activity(node, connection, &request);
+            }
             carry_out(node, route, request, answer.with_guard(guard));
         }
         Err(refusal) => answer.send(refuse(&request, refusal.code, refusal.remark)),

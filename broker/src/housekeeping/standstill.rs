@@ -43,6 +43,7 @@ pub async fn watch(node: Arc<Node>, stopping: watch::Receiver<bool>) {
             for connection in connections {
                 connection.close();
             }
+            node.clients().reset();
         }
         // Only now: a task that reads meanwhile still sees the standstill.
         standstill.moves(now);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 
 use protocol::command::heartbeat::ConsumeType;
@@ -32,13 +32,18 @@ fn connections(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     let mut consumers: BTreeMap<_, u64> = BTreeMap::new();
     {
         let clients = node.clients();
-        for client in clients.producers.all().flat_map(|(_, clients)| clients) {
+        // Only this node's own, so that the nodes' values can be added up.
+        let all_producers = clients.producers.names().flat_map(|group| clients.producers.clients(group));
+        for client in all_producers.filter(|client| client.endpoint.local().is_some()) {
             *producers.entry(client.metric_labels()).or_default() += 1;
         }
         for group in clients.consumers.names() {
-            let Some(view) = clients.consumers.view(group) else { continue };
-            for client in view.clients {
-                let key = (group.to_owned(), client.metric_labels(), consume_mode(view.consume_type));
+            let mode = consume_mode(clients.consumers.consume_type(group));
+            let mut seen = HashSet::new();
+            for client in
+                clients.consumers.local_members(group).filter(|client| seen.insert(&client.client_id))
+            {
+                let key = (group.to_owned(), client.metric_labels(), mode);
                 *consumers.entry(key).or_default() += 1;
             }
         }

@@ -21,9 +21,10 @@ pub mod ticks;
 pub mod verified;
 pub mod who_answers;
 
+pub use clients::Clients;
 pub use own::Own;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -37,7 +38,7 @@ use sql92::Cache;
 use store::codec;
 
 use crate::config::{BrokerConfig, LiveConfig};
-use crate::node::clients::{Addresses, ConnectionId, ConsumerGroups, ProducerGroups, PullOffsets};
+use crate::node::clients::ConnectionId;
 use crate::node::events::Events;
 use crate::node::group::Group;
 use crate::node::peer_call::About;
@@ -89,21 +90,6 @@ pub struct Node {
     pub(crate) connections: Mutex<BTreeMap<ConnectionId, Arc<Connection>>>,
 }
 
-/// Soft state about clients.
-#[derive(Default)]
-pub struct Clients {
-    /// Who consumes.
-    pub consumers: ConsumerGroups,
-    /// Who produces.
-    pub producers: ProducerGroups,
-    /// How they are reached by their ids.
-    pub addresses: Addresses,
-    /// From where they pulled last.
-    pub pulled: PullOffsets,
-    /// Consumer group -> fingerprint of its last heartbeat of the second kind.
-    pub fingerprints: HashMap<String, i32>,
-}
-
 impl Node {
     /// By how many bytes a second the log grows, if sends keep this node busy (`busyBytesPerCore`).
     pub fn busy_rate(&self) -> Option<std::num::NonZero<u64>> {
@@ -115,7 +101,7 @@ impl Node {
         self.own.get()
     }
 
-    /// The clients of this node. Never held over an await.
+    /// The client registry. Never held over an await.
     pub fn clients(&self) -> MutexGuard<'_, Clients> {
         self.clients.lock().expect("nothing panics while it holds this lock")
     }

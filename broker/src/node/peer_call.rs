@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use store::Stretch;
 use store::codec::{self, Record};
 
+use crate::node::clients::wire::{PushError, PushRequest, SyncRequest, SyncResponse};
 use crate::state::{Change, ChangeNumber, Outcome};
 
 /// A call from one node's broker to another's.
@@ -55,6 +56,10 @@ pub enum PeerRequest {
     TakeSecondName { version: i64 },
     /// Asks the leader to advance the log start. From feature level 9.
     DeleteSegments(DeletionRequest),
+    /// Polls for changes to the called node's clients. From feature level 9.
+    SyncClients(SyncRequest),
+    /// A request for a client of the called node. From feature level 9.
+    PushToClient(PushRequest),
 }
 
 /// A node's request to advance the log start.
@@ -121,6 +126,10 @@ pub enum PeerResponse {
     },
     /// The response to [`PeerRequest::DeleteSegments`].
     SegmentsDeleted(DeletionResponse),
+    /// The response to [`PeerRequest::SyncClients`].
+    Clients(SyncResponse),
+    /// A [`PeerRequest::PushToClient`] failed. Otherwise the response is `Frame` or `Taken`.
+    PushFailed(PushError),
 }
 
 impl Record for PeerResponse {
@@ -164,7 +173,92 @@ impl About {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::clients::{Departure, Role, wire};
     use crate::state::golden;
+
+    fn body(record: &impl Record) -> Vec<u8> {
+        let mut body = Vec::new();
+        codec::write_body(record, &mut body).unwrap();
+        body
+    }
+
+    /// Bytes from words: `'text` is a string with its length, `#7` a `u64`, `v7` a `u32` or a variant, and the rest is hexadecimal.
+    fn bytes(words: &str) -> Vec<u8> {
+        let word = |word: &str| match word.split_at(1) {
+            ("'", text) => [&(text.len() as u64).to_be_bytes(), text.as_bytes()].concat(),
+            ("#", number) => number.parse::<u64>().unwrap().to_be_bytes().to_vec(),
+            ("v", number) => number.parse::<u32>().unwrap().to_be_bytes().to_vec(),
+            _ => vec![u8::from_str_radix(word, 16).unwrap()],
+        };
+        words.split_whitespace().flat_map(word).collect()
+    }
+
+    #[test]
+    fn the_encoding_of_the_client_registry_is_stable() {
+        let cursor = wire::Cursor { epoch: 1, snapshot_version: 2, version: 3 };
+        let request = SyncRequest { cursor: Some(cursor), wants_orphans: true };
+        assert_eq!(body(&PeerRequest::SyncClients(request)), bytes("v10 01 #1 #2 #3 01"));
+
+        let addr = "10.0.0.1:80".parse().unwrap();
+        let client =
+            || wire::Client { connection: 4, id: "c".into(), addr, language: "GO".into(), version: 5 };
+        let subscription = protocol::subscription::SubscriptionData::parse("T", "a").unwrap();
+        let state = wire::GroupState {
+            message_model: Some("CLUSTERING".into()),
+            subscriptions: Some(vec![wire::Subscription::of(&subscription)]),
+            ..wire::GroupState::default()
+        };
+        let (role, group) = (Role::Consumer, "G".into());
+        let put = wire::Change::Put {
+            id: 6,
+            role,
+            group,
+            client: client(),
+            state: Some(state),
+            replaces_topics: true,
+        };
+        let orphans = vec![wire::OrphanedClient { client: client(), grace_ms: 8, extended_grace_ms: 9 }];
+        let page = SyncResponse {
+            cursor,
+            is_snapshot: true,
+            is_last: false,
+            changes: vec![put, wire::Change::Remove { id: 7, departure: Departure::Displaced }],
+            orphans: vec![wire::OrphanedGroup {
+                group: "H".into(),
+                state: wire::GroupState::default(),
+                orphans,
+            }],
+            reachable: vec![2],
+        };
+        let client = "#4 'c v0 0a 00 00 01 00 50 'GO v5";
+        let state = "00 01 'CLUSTERING 00 01 #1 'T 'TAG 01 'a #0 #1 'a #1 v97 00";
+        let changes = format!("#2 v0 #6 v1 'G {client} 01 {state} 01 v1 #7 v1");
+        let orphans = format!("#1 'H 00 00 00 00 #1 {client} #8 #9");
+        assert_eq!(
+            body(&PeerResponse::Clients(page)),
+            bytes(&format!("v11 #1 #2 #3 01 00 {changes} {orphans} #1 #2"))
+        );
+    }
+
+    #[test]
+    fn the_encoding_of_a_push_is_stable() {
+        let request = |push| {
+            body(&PeerRequest::PushToClient(PushRequest {
+                connection: 4,
+                client_id: "c".into(),
+                push,
+                frame: vec![9],
+            }))
+        };
+        let check_back = wire::Push::CheckBack { group: "G".into(), topic: "T".into() };
+        assert_eq!(request(check_back), bytes("v11 #4 'c v0 'G 'T #1 09"));
+        let admin = wire::Push::Admin { group: "G".into(), topic: None, timeout_ms: 5 };
+        assert_eq!(request(admin), bytes("v11 #4 'c v1 'G 00 v5 #1 09"));
+        let errors =
+            [PushError::Offline, PushError::NotAllowed("T".into()), PushError::NoResponse("why".into())];
+        let encoded = errors.map(|error| body(&PeerResponse::PushFailed(error)));
+        assert_eq!(encoded, ["v12 v0", "v12 v1 'T", "v12 v2 'why"].map(bytes));
+    }
 
     #[test]
     fn the_bytes_of_what_brokers_say_stay_what_they_are() {
@@ -196,11 +290,6 @@ mod tests {
 
     #[test]
     fn the_encoding_of_a_deletion_is_stable() {
-        fn body(record: &impl Record) -> Vec<u8> {
-            let mut body = Vec::new();
-            codec::write_body(record, &mut body).unwrap();
-            body
-        }
         let request = DeletionRequest { before: 7, cause: DeletionCause::DiskPressure };
         assert_eq!(
             body(&PeerRequest::DeleteSegments(request)),

@@ -7,6 +7,7 @@ use protocol::command::pull::{PullRequest, PullResponse, sys_flag};
 use protocol::{Command, Language, ResponseCode as code};
 use remoting::Reply;
 
+use crate::clients::{sync, view};
 use crate::locks;
 use crate::node::Node;
 use crate::pull;
@@ -87,13 +88,20 @@ fn delay_of(node: &Node, request: &Request, pulled: &Pulled) -> Option<Duration>
     node.own::<Paces>().delay(client, group, found.bytes, node.busy_rate()?, node.monotonic())
 }
 
-/// Whether the pull goes to the leader. That one sends consumers to a follower that has just started, which learns their
-/// subscriptions only with their next heartbeat.
+/// Whether the pull goes to the leader, which may know a subscription that this node lacks. With a shared registry that happens
+/// only while this node's copy is incomplete. Without one, the leader may send a consumer to a follower before its first heartbeat there.
 fn leader_knows_better(node: &Node, request: &Request, error: &PullError) -> bool {
     match error {
         PullError::Unfit(Unfit::Refused(refusal)) => {
+            let may_lack_clients = || {
+                if sync::is_shared(node) {
+                    !view::is_complete(node)
+                } else {
+                    node.config.failover.pull_from_followers
+                }
+            };
             refusal.code == code::SUBSCRIPTION_NOT_EXIST
-                && node.config.failover.pull_from_followers
+                && may_lack_clients()
                 && request.origin.connection().is_some()
                 && !node.group.views.borrow().is_leader()
         }
@@ -120,7 +128,7 @@ async fn ask_client(node: Arc<Node>, request: Request, answer: Answer, detours: 
 
 /// A node that does not lead would have to move or refuse the consumer: the leader decides.
 async fn judge(node: Arc<Node>, request: Request, flags: i32, answer: Answer, detours: Detours) {
-    // Held at this node, not over there: the leader knows the group by its own clients.
+    // Not held at the leader: a forwarded request has to be answered sooner than a long poll.
     let there = request.command.clone().with("sysFlag", flags & !sys_flag::SUSPEND);
     match ask_leader(&node, &request.origin, &there, LEADER_WITHIN, |_| true).await {
         Heard::Here => parse_and_serve(&node, request, answer, Detours { leader: false, ..detours }),

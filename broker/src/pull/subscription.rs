@@ -29,7 +29,7 @@ pub async fn ask(node: &Node, connection: &Connection, group: &str) {
         Ok((code::SUCCESS, Ok(told))) => {
             let told: Vec<_> =
                 told.subscription_set.into_iter().map(SubscriptionData::with_tag_codes).collect();
-            node.clients().consumers.catch_up(group, connection.id(), &told);
+            node.clients().catch_up(group, connection.id(), &told);
         }
         Ok((code, _)) => {
             debug!(group, peer = %connection.peer(), code, "client does not tell its subscriptions");

@@ -164,7 +164,7 @@ fn tell_refused(route: Route, request: &Request, refused: Refused, answer: Answe
         Refused::HangUp => {
             drop(answer);
             if let Origin::Client(connection) = &request.origin {
-                connection.close();
+                connection.displace();
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The leader asks producers about half messages that nobody ended, and gives up those of which nobody ever says anything.
 //!
-//! Producers are known by their heartbeats, which go to the leader alone: after a change of the lead it takes up to a minute until
-//! they are there. A question that finds nobody is none, and uses up no try.
+//! The producer may be connected to any node. Below feature level 9 the leader knows only its own, which after a failover can take a
+//! minute to appear. A check-back that reaches no producer does not count as an attempt.
 
 use std::io;
 use std::sync::Arc;
@@ -20,8 +20,10 @@ use super::question::question;
 use super::record::{self, RecordError};
 use super::schedule::{Patience, Schedule};
 use crate::access::push::may_check_back;
+use crate::clients::push;
 use crate::node::Node;
-use crate::node::clients::ClientInfo;
+use crate::node::clients::wire::Push;
+use crate::node::clients::{ClientInfo, Endpoint};
 use crate::state::{End, HalfEnded, HalfState, HalvesAsked, Source, TopicConfig};
 use crate::topics::create;
 use crate::transaction::Claims;
@@ -169,7 +171,7 @@ impl Term {
         for ((half, next), (_, record)) in due.into_iter().zip(records) {
             match (next, record) {
                 (Next::Ask { source, checks }, Ok(record)) => {
-                    let was_asked = self.ask(node, &source, &record, checks + 1);
+                    let was_asked = self.ask(node, &source, &record, checks + 1).await;
                     let left = if was_asked { patience(node).again } else { AGAIN };
                     self.schedule.put(half, now, left);
                     if was_asked {
@@ -207,7 +209,7 @@ impl Term {
     }
 
     /// Asks one client of the group, whose turn it is. Says whether one was reached.
-    fn ask(&mut self, node: &Node, source: &Source, record: &Bytes, checks: u32) -> bool {
+    async fn ask(&mut self, node: &Node, source: &Source, record: &Bytes, checks: u32) -> bool {
         let group = &source.group;
         let question = match question(record, node.group.name(), checks) {
             Ok(question) => question,
@@ -217,12 +219,12 @@ impl Term {
             }
         };
         let clients = producers(node, source);
+        let check_back = Push::CheckBack { group: group.clone(), topic: source.topic.clone() };
         self.turn = self.turn.wrapping_add(1);
         for at in 0..clients.len() {
             let client = &clients[(self.turn + at) % clients.len()];
-            let Some(connection) = node.connection(client.connection) else { continue };
-            match connection.oneway(question.clone()) {
-                Ok(()) => return true,
+            match push::send(node, client, &check_back, question.clone()).await {
+                Ok(_) => return true,
                 Err(error) => debug!(group, client = client.client_id, %error, "producer not asked"),
             }
         }
@@ -341,10 +343,12 @@ fn next(node: &Node, half: i64) -> Option<Next> {
     Some(if producers(node, &source).is_empty() { Next::Wait } else { Next::Ask { source, checks } })
 }
 
-/// The producers of a half message's group that may be asked about it.
+/// The producers of a half message's group that may be asked about it. For those at other nodes, that node decides.
 fn producers(node: &Node, source: &Source) -> Vec<ClientInfo> {
-    let mut clients = node.clients().producers.clients(&source.group);
-    clients.retain(|client| may_check_back(node, client, &source.topic));
+    let mut clients: Vec<_> = node.clients().producers.clients(&source.group).cloned().collect();
+    clients.retain(|client| {
+        matches!(client.endpoint, Endpoint::Remote(..)) || may_check_back(node, client, &source.topic)
+    });
     clients
 }
 

@@ -8,6 +8,7 @@
 
 mod access;
 mod catch_up;
+mod client_registry;
 mod compatibility;
 mod damage;
 mod delay;
@@ -30,6 +31,7 @@ mod partition;
 mod pause;
 mod proxy_failover;
 mod purge;
+mod raw_peer;
 mod restart;
 mod second_name;
 mod story;

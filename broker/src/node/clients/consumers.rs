@@ -1,11 +1,23 @@
 //! Consumer groups: members, and the subscriptions that the group holds in common.
+//!
+//! A member whose last connection was displaced becomes an *orphan*. It stays in the member list for a grace period, so that
+//! nobody rebalances if it comes back in time.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::net::IpAddr;
 
 use protocol::command::heartbeat::{ConsumeFromWhere, ConsumeType, MessageModel};
 use protocol::subscription::SubscriptionData;
 
-use super::{ClientInfo, ConnectionId, Member};
+use super::{ClientInfo, ConnectionId, Departure, Endpoint, Member};
+
+/// How long an orphan stays a member. An idle Java client reconnects with its next offset commit, which it sends every 5 s.
+pub(super) const GRACE_MS: u64 = 8_000;
+/// How long it stays while an unidentified connection from its address uses the group. Heartbeats are 30 s apart.
+pub(super) const EXTENDED_GRACE_MS: u64 = 40_000;
+/// A client that left over one connection gets no grace if another one is displaced within this time: the node that held the
+/// other one had already gone silent.
+const DEPARTURE_MEMORY_MS: u64 = 2_000;
 
 /// What one heartbeat says of one group.
 #[derive(Clone, Debug)]
@@ -36,98 +48,230 @@ pub struct GroupView {
     pub clients: Vec<ClientInfo>,
 }
 
+/// The effect of one heartbeat on a group.
+#[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct GroupChange {
+    /// The client was no member before.
+    pub has_joined: bool,
+    /// The group gained or lost a topic.
+    pub has_new_topics: bool,
+    /// A subscription was replaced by a newer version.
+    pub has_new_version: bool,
+    /// The connection, the client's details or the group's settings changed.
+    pub has_new_details: bool,
+}
+
+impl GroupChange {
+    /// Whether the members have to divide the queues again.
+    pub fn needs_rebalance(self) -> bool {
+        self.has_joined || self.has_new_topics
+    }
+
+    /// Whether a node that missed it would return a wrong member list or refuse a pull.
+    pub fn affects_consumers(self) -> bool {
+        self.needs_rebalance() || self.has_new_version
+    }
+}
+
+/// What a heartbeat does to the topics that it leaves out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OtherTopics {
+    Drop,
+    /// For subscriptions from a peer that may be older than those known here.
+    Keep,
+}
+
+/// A member without a connection. Times are monotonic milliseconds.
+#[derive(Clone, Debug)]
+pub(super) struct Orphan {
+    /// As it was when it last had one.
+    pub info: ClientInfo,
+    pub grace_end_ms: u64,
+    pub extended_grace_end_ms: u64,
+}
+
 #[derive(Default)]
 struct Group {
     consume_type: Option<ConsumeType>,
     message_model: Option<MessageModel>,
     consume_from_where: Option<ConsumeFromWhere>,
     subscriptions: BTreeMap<String, SubscriptionData>,
-    members: BTreeMap<ConnectionId, Member>,
+    members: BTreeMap<Endpoint, Member>,
+    /// By client id. No orphan is in `members`.
+    orphans: BTreeMap<String, Orphan>,
+    /// For entries of `members`: when the same client last left over another connection.
+    left_elsewhere_ms: BTreeMap<Endpoint, u64>,
 }
 
-/// Every consumer group with a client on this node.
+/// Every consumer group that has a member.
 #[derive(Default)]
 pub struct ConsumerGroups {
     groups: BTreeMap<String, Group>,
+    /// The groups that may have orphans.
+    orphaned: BTreeSet<String>,
 }
 
 impl ConsumerGroups {
-    /// Takes in one heartbeat, and says whether the group's members or subscriptions changed: then all of its
-    /// clients are to be told, unless they consume in broadcast mode.
+    /// Applies one heartbeat.
     ///
-    /// The subscription table belongs to the group, not to the client: the newest heartbeat wins, as on
-    /// RocketMQ. A newer version of a known subscription replaces it without counting as a change.
-    pub fn heartbeat(&mut self, beat: &ConsumerBeat<'_>, info: &ClientInfo, now_ms: u64) -> bool {
-        if !self.groups.contains_key(beat.group) {
-            self.groups.insert(beat.group.to_owned(), Group::default());
-        }
-        let group = self.groups.get_mut(beat.group).expect("inserted above");
-        group.consume_type = beat.consume_type.or(group.consume_type);
-        group.message_model = beat.message_model.or(group.message_model);
-        group.consume_from_where = beat.consume_from_where.or(group.consume_from_where);
-        let member = Member { info: info.clone(), heard_ms: now_ms };
-        let joined = group.members.insert(info.connection, member).is_none()
-            && !group.has_client(&info.client_id, Some(info.connection));
-        let resubscribed = beat.subscriptions.is_some_and(|subscriptions| group.subscribe(subscriptions));
-        joined || resubscribed
+    /// The subscription table belongs to the group, not to the client: the newest heartbeat wins, as on RocketMQ.
+    pub(super) fn heartbeat(
+        &mut self,
+        beat: &ConsumerBeat<'_>,
+        other_topics: OtherTopics,
+        info: &ClientInfo,
+        now_ms: u64,
+    ) -> GroupChange {
+        let group = self.groups.entry(beat.group.to_owned()).or_default();
+        let mut change = group.update(beat, other_topics);
+        let before = group.members.insert(info.endpoint, Member { info: info.clone(), heard_ms: now_ms });
+        let was_orphan = group.orphans.remove(&info.client_id).is_some();
+        change.has_joined =
+            before.is_none() && !was_orphan && group.endpoints_of(&info.client_id).count() == 1;
+        change.has_new_details |= before.is_none_or(|before| before.info.differs_from(info));
+        change
     }
 
-    /// The client on `connection` tells what it subscribes to now: newer versions of what its group has are taken.
-    pub fn catch_up(&mut self, group: &str, connection: ConnectionId, told: &[SubscriptionData]) {
-        let Some(group) = self.groups.get_mut(group) else { return };
-        if !group.members.contains_key(&connection) {
-            return; // it left meanwhile
+    /// Applies the subscriptions that the client on `connection` reports when asked: only newer versions of those that its group
+    /// has. Returns whether there was one.
+    pub(super) fn catch_up(
+        &mut self,
+        group: &str,
+        connection: ConnectionId,
+        told: &[SubscriptionData],
+    ) -> bool {
+        let Some(group) = self.groups.get_mut(group) else { return false };
+        if !group.members.contains_key(&Endpoint::Local(connection)) {
+            return false; // it left meanwhile
         }
+        let mut is_changed = false;
         for new in told {
             if let Some(known) = group.subscriptions.get_mut(&new.topic)
                 && known.sub_version < new.sub_version
             {
                 *known = new.clone();
+                is_changed = true;
             }
         }
+        is_changed
     }
 
-    /// The client on `connection` leaves `group`. Says whether it was there, and is on no other connection.
-    pub fn unregister(&mut self, group: &str, connection: ConnectionId) -> bool {
-        let Some(members) = self.groups.get_mut(group).map(|group| &mut group.members) else { return false };
-        let left = members.remove(&connection);
-        if members.is_empty() {
-            self.groups.remove(group);
+    /// Removes the connection at `endpoint` from a group. Returns whether its client is no longer a member as a result.
+    pub(super) fn remove(
+        &mut self,
+        name: &str,
+        endpoint: Endpoint,
+        departure: Departure,
+        now_ms: u64,
+    ) -> bool {
+        let Some(group) = self.groups.get_mut(name) else { return false };
+        let Some(Member { info, .. }) = group.members.remove(&endpoint) else { return false };
+        let left_ms = group.left_elsewhere_ms.remove(&endpoint);
+        let others: Vec<_> = group.endpoints_of(&info.client_id).collect();
+        if !others.is_empty() {
+            if departure == Departure::Left {
+                group.left_elsewhere_ms.extend(others.into_iter().map(|other| (other, now_ms)));
+            }
+            return false;
         }
-        left.is_some_and(|left| {
-            self.groups.get(group).is_none_or(|group| !group.has_client(&left.info.client_id, None))
+        if departure == Departure::Displaced && left_ms.is_none_or(|ms| ms + DEPARTURE_MEMORY_MS < now_ms) {
+            let orphan = Orphan {
+                info,
+                grace_end_ms: now_ms + GRACE_MS,
+                extended_grace_end_ms: now_ms + EXTENDED_GRACE_MS,
+            };
+            group.orphans.insert(orphan.info.client_id.clone(), orphan);
+            self.orphaned.insert(name.to_owned());
+            return false;
+        }
+        if group.is_empty() {
+            self.groups.remove(name);
+        }
+        true
+    }
+
+    /// Adds an orphan that a peer knows, unless the client is a member already. Returns whether it was added.
+    pub(super) fn adopt(&mut self, beat: &ConsumerBeat<'_>, orphan: Orphan) -> bool {
+        let group = self.groups.entry(beat.group.to_owned()).or_default();
+        group.update(beat, OtherTopics::Keep);
+        let client_id = &orphan.info.client_id;
+        if group.orphans.contains_key(client_id) || group.endpoints_of(client_id).next().is_some() {
+            return false;
+        }
+        group.orphans.insert(client_id.clone(), orphan);
+        self.orphaned.insert(beat.group.to_owned());
+        true
+    }
+
+    /// Drops the orphans whose time is up, and returns their groups. `active_addrs` gives the addresses from which unidentified
+    /// connections use a group.
+    pub(super) fn expire(
+        &mut self,
+        now_ms: u64,
+        active_addrs: impl Fn(&str) -> BTreeSet<IpAddr>,
+    ) -> BTreeSet<String> {
+        let mut changed = BTreeSet::new();
+        self.orphaned.retain(|name| {
+            let Some(group) = self.groups.get_mut(name) else { return false };
+            let (before, active) = (group.orphans.len(), active_addrs(name));
+            group.orphans.retain(|_, orphan| {
+                let is_active = active.contains(&orphan.info.addr.ip());
+                now_ms < if is_active { orphan.extended_grace_end_ms } else { orphan.grace_end_ms }
+            });
+            let after = group.orphans.len();
+            if after < before {
+                changed.insert(name.clone());
+            }
+            if group.is_empty() {
+                self.groups.remove(name);
+            }
+            after > 0
+        });
+        changed
+    }
+
+    /// The orphans of a group.
+    pub(super) fn orphans(&self, group: &str) -> impl Iterator<Item = &Orphan> {
+        self.groups.get(group).into_iter().flat_map(|group| group.orphans.values())
+    }
+
+    /// The groups that may have orphans.
+    pub(super) fn orphaned(&self) -> impl Iterator<Item = &str> {
+        self.orphaned.iter().map(String::as_str)
+    }
+
+    /// The group's settings, as a heartbeat without subscriptions.
+    pub(super) fn settings<'a>(&self, name: &'a str) -> Option<ConsumerBeat<'a>> {
+        let Group { consume_type, message_model, consume_from_where, .. } = *self.groups.get(name)?;
+        Some(ConsumerBeat {
+            group: name,
+            consume_type,
+            message_model,
+            consume_from_where,
+            subscriptions: None,
         })
     }
 
-    /// A connection is gone: its client leaves every group. Returns the groups it left that live on.
-    pub fn closed(&mut self, connection: ConnectionId) -> Vec<String> {
-        let mut left = Vec::new();
-        self.groups.retain(|name, group| {
-            if let Some(gone) = group.members.remove(&connection)
-                && !group.members.is_empty()
-                && !group.has_client(&gone.info.client_id, None)
-            {
-                left.push(name.clone());
-            }
-            !group.members.is_empty()
-        });
-        left
-    }
-
-    /// Connections not heard of since `before_ms`; they are to be closed.
+    /// Local connections without a heartbeat since `before_ms`; they are to be closed.
     pub fn silent(&self, before_ms: u64) -> Vec<ConnectionId> {
         let members = self.groups.values().flat_map(|group| group.members.values());
-        members.filter(|member| member.heard_ms < before_ms).map(|member| member.info.connection).collect()
+        members.filter_map(|member| member.silent(before_ms)).collect()
     }
 
-    /// Whether the group has a client here.
+    /// Whether the group has a member.
     pub fn is_online(&self, group: &str) -> bool {
         self.groups.contains_key(group)
     }
 
-    /// Whether the group has told its subscriptions here.
+    /// Whether the group's subscriptions are known.
     pub fn has_subscriptions(&self, group: &str) -> bool {
         self.groups.get(group).is_some_and(|group| !group.subscriptions.is_empty())
+    }
+
+    /// Whether the group pulls, pops or has messages pushed.
+    pub fn consume_type(&self, group: &str) -> Option<ConsumeType> {
+        self.groups.get(group)?.consume_type
     }
 
     /// The group's message model.
@@ -145,27 +289,36 @@ impl ConsumerGroups {
         self.groups.get(group).into_iter().flat_map(|group| group.subscriptions.values())
     }
 
-    /// The ids of the group's clients, sorted: each once, also of one that knows this node under two names.
+    /// The ids of the group's members, orphans included: sorted, and each once however many connections it has.
     pub fn client_ids(&self, group: &str) -> Vec<String> {
-        let members = self.groups.get(group).into_iter().flat_map(|group| group.members.values());
-        let mut ids: Vec<_> = members.map(|member| member.info.client_id.clone()).collect();
+        let clients = self.groups.get(group).into_iter().flat_map(Group::clients);
+        let mut ids: Vec<_> = clients.map(|client| client.client_id.clone()).collect();
         ids.sort();
-        ids.dedup();
         ids
     }
 
-    /// The id of the client of the group on `connection`.
+    /// The id of the client of the group on the local `connection`.
     pub fn client_id(&self, group: &str, connection: ConnectionId) -> Option<String> {
-        Some(self.groups.get(group)?.members.get(&connection)?.info.client_id.clone())
+        Some(self.get(group, Endpoint::Local(connection))?.client_id.clone())
     }
 
-    /// The members of the group, one for each connection.
-    pub fn members(&self, group: &str) -> Vec<ClientInfo> {
+    /// The member of `group` at `endpoint`.
+    pub fn get(&self, group: &str, endpoint: Endpoint) -> Option<&ClientInfo> {
+        Some(&self.groups.get(group)?.members.get(&endpoint)?.info)
+    }
+
+    /// The connected members of the group, one per connection, local ones first.
+    pub fn members(&self, group: &str) -> impl Iterator<Item = &ClientInfo> {
         let members = self.groups.get(group).into_iter().flat_map(|group| group.members.values());
-        members.map(|member| member.info.clone()).collect()
+        members.map(|member| &member.info)
     }
 
-    /// What tools are told of the group; `None` if it has no client here.
+    /// The members that are connected to this node, one per connection.
+    pub fn local_members(&self, group: &str) -> impl Iterator<Item = &ClientInfo> {
+        self.members(group).take_while(|member| member.endpoint.local().is_some())
+    }
+
+    /// What tools are told of the group; `None` if it has no member.
     pub fn view(&self, group: &str) -> Option<GroupView> {
         let group = self.groups.get(group)?;
         Some(GroupView {
@@ -173,7 +326,7 @@ impl ConsumerGroups {
             message_model: group.message_model,
             consume_from_where: group.consume_from_where,
             subscriptions: group.subscriptions.clone(),
-            clients: group.clients(),
+            clients: group.clients().cloned().collect(),
         })
     }
 
@@ -185,42 +338,59 @@ impl ConsumerGroups {
             .map(|(name, _)| name.as_str())
     }
 
-    /// The names of all groups with a client here.
+    /// The names of all groups.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.groups.keys().map(String::as_str)
     }
 }
 
 impl Group {
-    /// Whether the client has a connection, other than `but`.
-    fn has_client(&self, client_id: &str, but: Option<ConnectionId>) -> bool {
-        let others = self.members.iter().filter(|(connection, _)| Some(**connection) != but);
-        others.into_iter().any(|(_, member)| member.info.client_id == client_id)
+    fn is_empty(&self) -> bool {
+        self.members.is_empty() && self.orphans.is_empty()
+    }
+
+    fn endpoints_of(&self, client_id: &str) -> impl Iterator<Item = Endpoint> {
+        let members = self.members.iter().filter(move |(_, member)| member.info.client_id == client_id);
+        members.map(|(endpoint, _)| *endpoint)
     }
 
     /// Each client once.
-    fn clients(&self) -> Vec<ClientInfo> {
+    fn clients(&self) -> impl Iterator<Item = &ClientInfo> {
         let mut seen = HashSet::new();
-        let firsts = self.members.values().filter(|member| seen.insert(member.info.client_id.as_str()));
-        firsts.map(|member| member.info.clone()).collect()
+        let connected = self.members.values().map(|member| &member.info);
+        let all = connected.chain(self.orphans.values().map(|orphan| &orphan.info));
+        all.filter(move |client| seen.insert(client.client_id.as_str()))
     }
 
-    fn subscribe(&mut self, subscriptions: &[SubscriptionData]) -> bool {
-        let mut changed = false;
+    /// Applies the settings and subscriptions of a heartbeat.
+    fn update(&mut self, beat: &ConsumerBeat<'_>, other_topics: OtherTopics) -> GroupChange {
+        let before = (self.consume_type, self.message_model, self.consume_from_where);
+        self.consume_type = beat.consume_type.or(self.consume_type);
+        self.message_model = beat.message_model.or(self.message_model);
+        self.consume_from_where = beat.consume_from_where.or(self.consume_from_where);
+        let has_new_details = before != (self.consume_type, self.message_model, self.consume_from_where);
+        let mut change = GroupChange { has_new_details, ..GroupChange::default() };
+        let Some(subscriptions) = beat.subscriptions else { return change };
         for new in subscriptions {
             match self.subscriptions.get_mut(&new.topic) {
                 None => {
                     self.subscriptions.insert(new.topic.clone(), new.clone());
-                    changed = true;
+                    change.has_new_topics = true;
                 }
-                Some(known) if known.sub_version < new.sub_version => *known = new.clone(),
+                Some(known) if known.sub_version < new.sub_version => {
+                    *known = new.clone();
+                    change.has_new_version = true;
+                }
                 Some(_) => {}
             }
         }
-        let before = self.subscriptions.len();
-        let topics: HashSet<&str> = subscriptions.iter().map(|new| new.topic.as_str()).collect();
-        self.subscriptions.retain(|topic, _| topics.contains(topic.as_str()));
-        changed || self.subscriptions.len() != before
+        if other_topics == OtherTopics::Drop {
+            let before = self.subscriptions.len();
+            let topics: HashSet<&str> = subscriptions.iter().map(|new| new.topic.as_str()).collect();
+            self.subscriptions.retain(|topic, _| topics.contains(topic.as_str()));
+            change.has_new_topics |= self.subscriptions.len() != before;
+        }
+        change
     }
 }
 
@@ -228,9 +398,19 @@ impl Group {
 mod tests {
     use super::*;
 
+    impl ConsumerGroups {
+        fn beat(&mut self, beat: &ConsumerBeat<'_>, info: &ClientInfo, now_ms: u64) -> bool {
+            self.heartbeat(beat, OtherTopics::Drop, info, now_ms).needs_rebalance()
+        }
+
+        fn leave(&mut self, connection: ConnectionId) -> bool {
+            self.remove("CG", Endpoint::Local(connection), Departure::Left, 0)
+        }
+    }
+
     fn info(connection: ConnectionId) -> ClientInfo {
         ClientInfo {
-            connection,
+            endpoint: Endpoint::Local(connection),
             client_id: format!("c{connection}"),
             addr: "10.0.0.1:1".parse().unwrap(),
             language: "JAVA".into(),
@@ -257,31 +437,31 @@ mod tests {
     fn a_new_member_a_new_topic_and_a_dropped_topic_are_changes_and_a_newer_version_is_none() {
         let mut consumers = ConsumerGroups::default();
         let one = [subscribed("T", "TagA", 1)];
-        assert!(consumers.heartbeat(&beat(&one), &info(1), 0), "joined");
-        assert!(!consumers.heartbeat(&beat(&one), &info(1), 0), "the same again");
-        assert!(consumers.heartbeat(&beat(&one), &info(2), 0), "another joined");
-        assert!(!consumers.heartbeat(&beat(&[subscribed("T", "TagB", 2)]), &info(1), 0), "newer version");
+        assert!(consumers.beat(&beat(&one), &info(1), 0), "joined");
+        assert!(!consumers.beat(&beat(&one), &info(1), 0), "the same again");
+        assert!(consumers.beat(&beat(&one), &info(2), 0), "another joined");
+        assert!(!consumers.beat(&beat(&[subscribed("T", "TagB", 2)]), &info(1), 0), "newer version");
         assert_eq!(consumers.subscription("CG", "T").unwrap().expression(), "TagB");
         let two = [subscribed("T", "TagB", 2), subscribed("U", "*", 2)];
-        assert!(consumers.heartbeat(&beat(&two), &info(1), 0), "one more topic");
-        assert!(consumers.heartbeat(&beat(&two[..1]), &info(1), 0), "one topic less");
+        assert!(consumers.beat(&beat(&two), &info(1), 0), "one more topic");
+        assert!(consumers.beat(&beat(&two[..1]), &info(1), 0), "one topic less");
         assert!(consumers.subscription("CG", "U").is_none());
     }
 
     #[test]
     fn an_older_version_does_not_replace_a_newer_one() {
         let mut consumers = ConsumerGroups::default();
-        consumers.heartbeat(&beat(&[subscribed("T", "new", 5)]), &info(1), 0);
-        consumers.heartbeat(&beat(&[subscribed("T", "old", 4)]), &info(2), 0);
+        consumers.beat(&beat(&[subscribed("T", "new", 5)]), &info(1), 0);
+        consumers.beat(&beat(&[subscribed("T", "old", 4)]), &info(2), 0);
         assert_eq!(consumers.subscription("CG", "T").unwrap().expression(), "new");
     }
 
     #[test]
     fn a_short_heartbeat_leaves_the_subscriptions_as_they_are() {
         let mut consumers = ConsumerGroups::default();
-        consumers.heartbeat(&beat(&[subscribed("T", "*", 1)]), &info(1), 0);
+        consumers.beat(&beat(&[subscribed("T", "*", 1)]), &info(1), 0);
         let short = ConsumerBeat { subscriptions: None, ..beat(&[]) };
-        assert!(!consumers.heartbeat(&short, &info(1), 5));
+        assert!(!consumers.beat(&short, &info(1), 5));
         assert!(consumers.subscription("CG", "T").is_some());
         assert_eq!(consumers.silent(5), [0; 0]);
     }
@@ -292,24 +472,24 @@ mod tests {
         let mut consumers = ConsumerGroups::default();
         let topics = [subscribed("T", "*", 1)];
         let second = ClientInfo { client_id: "c1".into(), ..info(3) };
-        assert!(consumers.heartbeat(&beat(&topics), &info(1), 0));
-        assert!(!consumers.heartbeat(&beat(&topics), &second, 0), "nothing to tell anybody");
-        consumers.heartbeat(&beat(&topics), &info(2), 0);
+        assert!(consumers.beat(&beat(&topics), &info(1), 0));
+        assert!(!consumers.beat(&beat(&topics), &second, 0), "nothing to tell anybody");
+        consumers.beat(&beat(&topics), &info(2), 0);
         assert_eq!(consumers.client_ids("CG"), ["c1", "c2"]);
         assert_eq!(consumers.view("CG").unwrap().clients.len(), 2);
-        assert!(consumers.closed(1).is_empty(), "it is still there");
-        assert_eq!(consumers.closed(3), ["CG"]);
+        assert!(!consumers.leave(1), "it is still there");
+        assert!(consumers.leave(3));
     }
 
     #[test]
     fn a_group_ends_with_its_last_connection() {
         let mut consumers = ConsumerGroups::default();
-        consumers.heartbeat(&beat(&[subscribed("T", "*", 1)]), &info(1), 0);
-        consumers.heartbeat(&beat(&[subscribed("T", "*", 1)]), &info(2), 0);
+        consumers.beat(&beat(&[subscribed("T", "*", 1)]), &info(1), 0);
+        consumers.beat(&beat(&[subscribed("T", "*", 1)]), &info(2), 0);
         assert_eq!(consumers.client_ids("CG"), ["c1", "c2"]);
-        assert_eq!(consumers.closed(1), ["CG"]);
-        assert!(consumers.unregister("CG", 2));
+        assert!(consumers.leave(1));
+        assert!(consumers.leave(2));
         assert!(!consumers.is_online("CG"));
-        assert!(consumers.closed(2).is_empty());
+        assert!(!consumers.leave(2));
     }
 }

@@ -1,31 +1,78 @@
-//! The clients of this node: who produces and consumes for which group over which connection.
+//! The client registry: the consumers and producers of the whole broker group, and the node that holds each connection.
 //!
-//! Soft state, learnt from heartbeats and lost at a restart; every client that consumes sends its heartbeats
-//! to every node, so that a new leader knows them already. Pure: time is passed in, connections are numbers,
-//! and who has to be told of a change is returned rather than told.
+//! This is soft state, learned from heartbeats and kept out of the log. Each node records the changes to its own clients in a
+//! journal (`journal.rs`) and mirrors the journals of its peers (`mirror.rs`). Below feature level 9 it knows only its own clients.
+//!
+//! Nothing here does I/O: time is passed in, and the groups to notify are returned. `crate::clients` drives it.
 
 mod addresses;
 mod consumers;
-mod producers;
+mod journal;
+mod mirror;
 mod pulled;
+mod registry;
+mod roster;
+pub mod wire;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use raft::NodeId;
+use serde::{Deserialize, Serialize};
+
 use crate::state::User;
 
-pub use addresses::{Addresses, Requester};
-pub use consumers::{ConsumerBeat, ConsumerGroups};
-pub use producers::ProducerGroups;
-pub use pulled::{Place, PullOffsets};
+pub use addresses::Requester;
+pub use consumers::ConsumerBeat;
+pub use mirror::Leadership;
+pub use pulled::Place;
+pub use registry::Clients;
 
-/// Number of a connection on this node.
+/// Number of a connection on one node.
 pub type ConnectionId = u64;
+
+/// Where a client is connected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Endpoint {
+    /// To this node. These sort first.
+    Local(ConnectionId),
+    /// To a peer.
+    Remote(NodeId, ConnectionId),
+}
+
+impl Endpoint {
+    /// The connection, if this node holds it.
+    pub fn local(self) -> Option<ConnectionId> {
+        match self {
+            Self::Local(connection) => Some(connection),
+            Self::Remote(..) => None,
+        }
+    }
+}
+
+/// The part that a connection plays in a producer or consumer group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Role {
+    Producer,
+    Consumer,
+    /// It makes requests for a consumer group, but has sent no heartbeat for it yet, so its client id is unknown. A stock client
+    /// stays in this state for up to 30 s after it reconnects.
+    Unidentified,
+}
+
+/// Why a registration ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Departure {
+    /// The client unregistered or disconnected.
+    Left,
+    /// Its node closed the connection or became unreachable. The client is expected back, probably at another node.
+    Displaced,
+}
 
 /// One client over one connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientInfo {
-    pub connection: ConnectionId,
+    pub endpoint: Endpoint,
     /// What the client calls itself; free text.
     pub client_id: String,
     pub addr: SocketAddr,
@@ -33,7 +80,7 @@ pub struct ClientInfo {
     pub language: String,
     /// Its version as RocketMQ numbers them.
     pub version: i32,
-    /// The user that signed its last heartbeat, as that user was then.
+    /// The user that signed its last heartbeat, as that user was then. Only the node that holds the connection knows it.
     pub signer: Option<Arc<User>>,
 }
 
@@ -43,6 +90,12 @@ impl ClientInfo {
         let version = protocol::version::name(self.version);
         (self.language.to_lowercase(), version.map_or_else(|| self.version.to_string(), str::to_lowercase))
     }
+
+    /// Whether peers would see a difference between the two.
+    fn differs_from(&self, other: &Self) -> bool {
+        (&self.client_id, self.addr, &self.language, self.version)
+            != (&other.client_id, other.addr, &other.language, other.version)
+    }
 }
 
 /// A client and when it was heard last (monotonic milliseconds).
@@ -50,4 +103,11 @@ impl ClientInfo {
 struct Member {
     info: ClientInfo,
     heard_ms: u64,
+}
+
+impl Member {
+    /// Its connection, if that is local and has sent no heartbeat since `before_ms`.
+    fn silent(&self, before_ms: u64) -> Option<ConnectionId> {
+        self.info.endpoint.local().filter(|_| self.heard_ms < before_ms)
+    }
 }

@@ -1,84 +1,12 @@
 //! Authorization of what the broker sends unasked: replies, check-backs, notifications and relayed admin requests.
 
-use bytes::BytesMut;
 use protocol::signature::SIGNATURE;
 
 use super::*;
+use crate::raw_peer::Peer;
 
 const REPLY_TOPIC: &str = "RaftCluster_REPLY_TOPIC";
 const REPLY_TO_APP: &str = "CORRELATION_ID\u{1}c\u{2}REPLY_TO_CLIENT\u{1}app@1\u{2}";
-
-/// One connection that signs as `user` and records the broker's requests.
-struct Peer {
-    socket: platform::Connection,
-    input: BytesMut,
-    user: Option<Credentials>,
-    pushes: Vec<Command>,
-}
-
-impl Peer {
-    async fn connect(addr: &str, user: Option<&str>) -> Self {
-        let socket = TokioNet.connect(addr).await.unwrap();
-        let user = user.map(|name| Credentials::new(name, "pw"));
-        Self { socket, input: BytesMut::new(), user, pushes: Vec::new() }
-    }
-
-    async fn write(&mut self, command: &Command) {
-        let mut frame = Vec::new();
-        command.encode_to(&mut frame).unwrap();
-        self.socket.writer.write_all(&frame).await.unwrap();
-    }
-
-    async fn read(&mut self) -> Command {
-        loop {
-            if let Some(command) = protocol::frame::decode(&mut self.input).unwrap() {
-                return command;
-            }
-            let read = tokio::time::timeout(CALL_WITHIN, self.socket.reader.read_buf(&mut self.input)).await;
-            assert!(read.unwrap().unwrap() > 0, "the broker closed the connection");
-        }
-    }
-
-    async fn call(&mut self, request: Command) -> Command {
-        let request = match &self.user {
-            Some(user) => user.sign(request),
-            None => request,
-        };
-        self.write(&request).await;
-        loop {
-            let command = self.read().await;
-            if command.is_response() {
-                return command;
-            }
-            self.pushes.push(command);
-        }
-    }
-
-    /// Waits for a request with this code, and answers it with success.
-    async fn accept(&mut self, request_code: i32) -> Command {
-        loop {
-            let push = if self.pushes.is_empty() { self.read().await } else { self.pushes.remove(0) };
-            if push.code == request_code {
-                if !push.is_oneway() {
-                    self.write(&Command::response_to(&push, code::SUCCESS)).await;
-                }
-                return push;
-            }
-        }
-    }
-
-    /// The codes of the requests that the broker has sent so far and that were not accepted.
-    async fn received(&mut self) -> Vec<i32> {
-        self.call(Command::request(RequestCode::GET_BROKER_HA_STATUS)).await;
-        self.pushes.drain(..).map(|push| push.code).collect()
-    }
-
-    async fn heartbeat(&mut self, client_id: &str, groups: &str) {
-        let body = format!(r#"{{"clientID":"{client_id}",{groups}}}"#);
-        let answer = self.call(Command::request(RequestCode::HEART_BEAT).with_body(body)).await;
-        assert_eq!(answer.code, code::SUCCESS, "{answer:?}");
-    }
-}
 
 const PRODUCER: &str = r#""producerDataSet":[{"groupName":"shop"}]"#;
 const CONSUMER: &str = r#""consumerDataSet":[{"groupName":"app","consumeType":"CONSUME_PASSIVELY",
@@ -165,6 +93,39 @@ async fn check_backs_go_only_to_producers_of_the_topic_and_their_answer_counts()
     // Java's client copies the topic of the check-back, which is the half topic.
     let answer = shop.call(commit.with("topic", check.ext.get("topic").unwrap())).await;
     assert_eq!(answer.code, code::SUCCESS, "{answer:?}");
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_node_that_holds_a_connection_authorizes_what_other_nodes_push() {
+    let options = ClusterOptions::new("access-remote-pushes")
+        .with("transactionTimeOut", 200)
+        .with("transactionCheckInterval", 200)
+        .with("transactionCheckMax", 1_000);
+    let (story, root, _) = guarded(options, "enforce").await;
+    let leader = story.whole().await;
+    let [at, follower] = [leader, (leader + 1) % 3].map(|node| story.cluster.broker_addr(node));
+    create_producer(&root, &at, "shop").await;
+    story.cluster.wait_for_rest().await;
+    let mut shop = Peer::connect(&follower, Some("shop")).await;
+    shop.heartbeat("shop", PRODUCER).await;
+    let mut app = Peer::connect(&follower, Some("app")).await;
+    app.heartbeat("c", &format!("{PRODUCER},{CONSUMER}")).await;
+    app.received().await;
+
+    let half = shop.call(send(TOPIC, "TRAN_MSG\u{1}true\u{2}PGROUP\u{1}shop\u{2}", b"half")).await;
+    assert_eq!(half.code, code::SUCCESS);
+    shop.accept(RequestCode::CHECK_TRANSACTION_STATE).await;
+    shop.accept(RequestCode::CHECK_TRANSACTION_STATE).await;
+    let consume = async |topic| {
+        let id = id::offset_message_id(at.parse().unwrap(), stored(&root, &at, topic, "", b"oars").await);
+        let request = Command::request(RequestCode::CONSUME_MESSAGE_DIRECTLY).with("consumerGroup", "app");
+        root.ask_at(&at, request.with("clientId", "c").with("msgId", id)).await.unwrap().code
+    };
+    assert_eq!(consume("payroll").await, code::NO_PERMISSION);
+    assert_eq!(app.received().await, [0; 0]);
+    let (answered, push) = tokio::join!(consume(TOPIC), app.accept(RequestCode::CONSUME_MESSAGE_DIRECTLY));
+    assert_eq!((answered, push.ext.get(SIGNATURE)), (code::SUCCESS, None));
     story.cluster.finish().await.unwrap();
 }
 

@@ -1,0 +1,148 @@
+//! Registry replication. Every node long-polls each of its peers for the changes to that peer's clients.
+//!
+//! A poll acknowledges the previous page, and its response shows that the peer is alive. An idle group exchanges only empty pages.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use platform::watch;
+use raft::{NodeId, node_name};
+use rand::Rng;
+use store::codec::{self, CodecError};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tracing::{debug, info};
+
+use crate::clients::notify::notify;
+use crate::node::Node;
+use crate::node::clients::wire::{REGISTRY_SINCE, SyncRequest, SyncResponse};
+use crate::node::peer_call::{PeerRequest, PeerResponse};
+use crate::node::ticks::Ticks;
+
+/// How long a poll is held while nothing changes. Two of these must fit well within a mirror's lease.
+const POLL_HOLD: Duration = Duration::from_millis(400);
+/// A peer that takes longer to answer counts as down.
+const POLL_TIMEOUT: Duration = Duration::from_millis(1_500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// How often orphans are expired and new peers are picked up.
+const TICK: Duration = Duration::from_millis(200);
+
+#[derive(Debug, thiserror::Error)]
+enum PollError {
+    #[error(transparent)]
+    Call(#[from] raft::CallError),
+    #[error(transparent)]
+    Codec(#[from] CodecError),
+    #[error("the peer is starting or has been paused")]
+    NotReady,
+}
+
+/// Whether the nodes of the group share their registries.
+pub fn is_shared(node: &Node) -> bool {
+    node.group.views.borrow().group_feature_level >= REGISTRY_SINCE
+}
+
+/// The other nodes of the group.
+pub fn peers(node: &Node) -> Vec<NodeId> {
+    node.group.views.borrow().peers.iter().map(|peer| peer.id).collect()
+}
+
+/// Monotonic time, as the registry takes it.
+pub fn now_ms(node: &Node) -> u64 {
+    node.monotonic().as_millis() as u64
+}
+
+/// Mirrors all peers, including those added later, and expires orphans, until shutdown.
+pub async fn run(node: Arc<Node>, stopping: watch::Receiver<bool>) {
+    let epoch = node.platform.rng.rng("client-registry").random();
+    node.clients().open_journal(epoch);
+    let (mut mirrored, mut tasks) = (BTreeSet::new(), JoinSet::new());
+    let mut ticks = Ticks::new(TICK, stopping);
+    while ticks.next().await {
+        for peer in peers(&node).into_iter().filter(|peer| mirrored.insert(*peer)) {
+            tasks.spawn(platform::of_group(mirror(Arc::clone(&node), peer)));
+        }
+        let changed = node.clients().expire(now_ms(&node));
+        for group in changed {
+            info!(group, "dropped consumers that did not reconnect in time");
+            notify(&node, &group);
+        }
+    }
+    tasks.shutdown().await;
+}
+
+async fn mirror(node: Arc<Node>, peer: NodeId) {
+    let mut views = node.group.raft.views();
+    if views.wait_for(|view| view.group_feature_level >= REGISTRY_SINCE).await.is_err() {
+        return;
+    }
+    loop {
+        let (epoch, request) = {
+            let mut clients = node.clients();
+            (clients.epoch(), clients.next_poll(peer))
+        };
+        let sent_ms = now_ms(&node);
+        let polled = poll(&node, peer, request).await;
+        let has_failed = polled.is_err();
+        let changed = {
+            let mut clients = node.clients();
+            match polled {
+                // The registry was reset meanwhile.
+                _ if clients.epoch() != epoch => continue,
+                Ok(page) => clients.apply_page(peer, page, sent_ms, now_ms(&node)),
+                Err(error) => {
+                    if request.cursor.is_some() {
+                        debug!(peer = node_name(peer), %error, "failed to poll a peer's clients; retrying");
+                    }
+                    clients.poll_failed(peer, now_ms(&node))
+                }
+            }
+        };
+        for group in changed {
+            notify(&node, &group);
+        }
+        if has_failed {
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+}
+
+async fn poll(node: &Node, peer: NodeId, request: SyncRequest) -> Result<SyncResponse, PollError> {
+    let request = Bytes::from(codec::encode(&PeerRequest::SyncClients(request))?);
+    match codec::decode(&node.group.raft.call_peer(peer, request, POLL_TIMEOUT).await?)? {
+        PeerResponse::Clients(page) => Ok(page),
+        _ => Err(PollError::NotReady),
+    }
+}
+
+/// Answers a peer's poll.
+pub async fn answer_peer(node: &Node, peer: NodeId, request: SyncRequest) -> PeerResponse {
+    let (acked, mut versions) = {
+        let mut clients = node.clients();
+        (clients.acknowledge(peer, request), clients.versions())
+    };
+    if let Some(acked) = acked {
+        // Without a change the page is empty.
+        let _ = timeout(POLL_HOLD, versions.wait_for(|version| *version != acked)).await;
+    }
+    let page = node.clients().read_page(request, now_ms(node));
+    page.map_or_else(|| PeerResponse::Refused("the node is starting".into()), PeerResponse::Clients)
+}
+
+/// Waits until every peer that is up has applied the local changes made so far. A peer that stays silent for the whole wait has
+/// lost its lease on this node's clients by then, and knows that its registry may be incomplete.
+pub async fn wait_for_peers(node: &Node) {
+    if !is_shared(node) {
+        return;
+    }
+    let peers = peers(node);
+    let (version, mut acks) = {
+        let clients = node.clients();
+        (clients.version(), clients.acks())
+    };
+    let replicated =
+        async { while !node.clients().is_replicated(&peers, version) && acks.changed().await.is_ok() {} };
+    let _ = timeout(POLL_TIMEOUT, replicated).await;
+}

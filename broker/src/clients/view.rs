@@ -1,0 +1,61 @@
+//! Guards the requests that are answered from the registry, so that none gets an answer known to be partial. A consumer that is
+//! told it is alone takes all queues.
+
+use std::time::Duration;
+
+use protocol::{Command, ResponseCode as code};
+use tokio::time::sleep;
+
+use crate::clients::sync;
+use crate::node::Node;
+use crate::node::clients::Leadership;
+use crate::node::who_answers::LEADER_WITHIN;
+use crate::request::forward::FORWARD_WITHIN;
+use crate::request::place::{Heard, ask_leader};
+use crate::request::{Refused, Request};
+
+/// How long a node waits for its own registry before it asks the leader.
+const LOCAL_WAIT: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Whether this node's registry covers the whole group. It never does below feature level 9.
+pub fn is_complete(node: &Node) -> bool {
+    let leadership = {
+        let view = node.group.views.borrow();
+        match view.leader {
+            _ if view.is_ready() => Leadership::Local,
+            Some(leader) if leader != node.group.node_id() => Leadership::Remote(leader),
+            _ => Leadership::Unknown,
+        }
+    };
+    let peers = sync::peers(node);
+    sync::is_shared(node) && node.clients().is_complete(&peers, leadership, sync::now_ms(node))
+}
+
+/// Returns the leader's response to `request` if this node's registry is incomplete, and `None` if this node is to answer. Below
+/// feature level 9 it always is.
+///
+/// # Errors
+/// If no complete registry is available in time.
+pub async fn defer_to_leader(node: &Node, request: &Request) -> Result<Option<Command>, Refused> {
+    if !sync::is_shared(node) {
+        return Ok(None);
+    }
+    while !is_complete(node) {
+        let waited = node.monotonic().saturating_sub(request.since);
+        if waited >= FORWARD_WITHIN {
+            let remark = "this node cannot reach the nodes that hold the group's other clients; try again";
+            return Err(Refused::no(code::SERVICE_NOT_AVAILABLE, remark));
+        }
+        if waited >= LOCAL_WAIT {
+            let is_answer = |response: &Command| response.code != code::SERVICE_NOT_AVAILABLE;
+            if let Heard::Leader(response) =
+                ask_leader(node, &request.origin, request, LEADER_WITHIN, is_answer).await
+            {
+                return Ok(Some(response));
+            }
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(None)
+}

@@ -1,0 +1,323 @@
+//! The shared client registry: any node serves a client for the whole group, and a client that moves causes no rebalance.
+
+use std::time::Duration;
+
+use harness::{ClientProxyOptions, ClusterOptions, WAIT, eventually};
+use protocol::command::pull::PullRequest;
+use protocol::{Command, RequestCode, ResponseCode as code};
+use serde_json::{Value, json};
+
+use crate::raw_peer::Peer;
+use crate::story::{ASK_WITHIN, Story, TOPIC};
+
+const NOTICE: i32 = RequestCode::NOTIFY_CONSUMER_IDS_CHANGED;
+
+/// Starts a group. Returns its leader and the two followers.
+async fn start(options: ClusterOptions) -> (Story, [usize; 3]) {
+    let story = Story::begin_with(options).await;
+    let leader = story.whole().await;
+    (story, [leader, (leader + 1) % 3, (leader + 2) % 3])
+}
+
+async fn connect(story: &Story, node: usize) -> Peer {
+    Peer::connect(&story.cluster.broker_addr(node), None).await
+}
+
+fn subscription(group: &str, kind: &str, expression: &str) -> String {
+    let groups = json!([{
+        "groupName": group, "consumeType": "CONSUME_PASSIVELY", "messageModel": "CLUSTERING",
+        "subscriptionDataSet": [{"topic": TOPIC, "expressionType": kind, "subString": expression}],
+    }]);
+    format!(r#""consumerDataSet":{groups}"#)
+}
+
+/// Connects to `node` and joins `group`.
+async fn consumer(story: &Story, node: usize, group: &str, client_id: &str) -> Peer {
+    let mut peer = connect(story, node).await;
+    peer.heartbeat(client_id, &subscription(group, "TAG", "*")).await;
+    peer
+}
+
+async fn ask(story: &Story, node: usize, request: Command) -> Command {
+    story.client.call(&story.cluster.broker_addr(node), request, ASK_WITHIN).await.unwrap()
+}
+
+fn about(request_code: i32, group: &str) -> Command {
+    Command::request(request_code).with("consumerGroup", group)
+}
+
+fn json_of(response: &Command) -> Value {
+    assert_eq!(response.code, code::SUCCESS, "{response:?}");
+    serde_json::from_slice(&response.body).unwrap()
+}
+
+/// The member list, as a client gets it.
+async fn members(peer: &mut Peer, group: &str) -> Value {
+    json_of(&peer.call(about(RequestCode::GET_CONSUMER_LIST_BY_GROUP, group)).await)["consumerIdList"].take()
+}
+
+/// The members as a tool sees them, once `node` serves. This does not count as activity of a consumer.
+async fn listed(story: &Story, node: usize, group: &str) -> Vec<String> {
+    let response = eventually("the node to serve", WAIT, async || {
+        let request = about(RequestCode::GET_CONSUMER_CONNECTION_LIST, group);
+        let response = story.client.call(&story.cluster.broker_addr(node), request, ASK_WITHIN).await.ok()?;
+        (response.code != code::SERVICE_NOT_AVAILABLE).then_some(response)
+    })
+    .await;
+    let body = json_of(&response);
+    let connections = body["connectionSet"].as_array().unwrap().iter();
+    let mut ids: Vec<_> = connections.map(|client| client["clientId"].as_str().unwrap().to_owned()).collect();
+    ids.sort();
+    ids
+}
+
+/// A pull that relies on the group's subscription.
+fn pull(group: &str) -> Command {
+    Command::request(RequestCode::PULL_MESSAGE).with_header(&PullRequest {
+        consumer_group: group.to_owned(),
+        topic: TOPIC.to_owned(),
+        max_msg_nums: 32,
+        ..PullRequest::default()
+    })
+}
+
+fn contains(response: &Command, text: &str) -> bool {
+    response.body.windows(text.len()).any(|window| window == text.as_bytes())
+}
+
+async fn send(story: &Story, node: usize, body: &str, properties: &str) {
+    let request = story.client.send_request(&Story::queues()[0], body.into(), properties);
+    assert_eq!(ask(story, node, request).await.code, code::SUCCESS);
+}
+
+#[tokio::test]
+async fn consumers_at_different_nodes_form_one_group() {
+    let (story, nodes @ [leader, one, two]) =
+        start(ClusterOptions::new("registry-members").with("enablePropertyFilter", true)).await;
+    let mut a = consumer(&story, one, "G", "a").await;
+    a.accept(NOTICE).await;
+    // The link is slow, so a heartbeat that did not wait for the other nodes would be overtaken.
+    story.cluster.delay_links(&[(two, one)], Duration::from_millis(100)).unwrap();
+    let mut b = consumer(&story, two, "G", "b").await;
+    assert_eq!(members(&mut a, "G").await, json!(["a", "b"]));
+    assert_eq!(members(&mut b, "G").await, json!(["a", "b"]));
+    a.accept(NOTICE).await;
+    story.cluster.delay_links(&[(two, one)], Duration::ZERO).unwrap();
+
+    let mut assigned = Vec::new();
+    for (node, client_id) in [(one, "a"), (leader, "b")] {
+        let query = json!({
+            "topic": TOPIC, "consumerGroup": "G", "clientId": client_id, "strategyName": "AVG", "messageModel": "CLUSTERING",
+        });
+        let request = Command::request(RequestCode::QUERY_ASSIGNMENT).with_body(query.to_string());
+        let body = json_of(&ask(&story, node, request).await);
+        let queues = body["messageQueueAssignments"].as_array().unwrap().iter();
+        assigned.push(queues.map(|queue| queue["messageQueue"]["queueId"].clone()).collect::<Vec<_>>());
+    }
+    assert_eq!(json!(assigned), json!([[0, 1], [2]]));
+
+    let mut counted = 0;
+    for node in nodes {
+        assert_eq!(listed(&story, node, "G").await, ["a", "b"]);
+        let metrics =
+            web::client::get(&platform::TokioNet, &story.cluster.http_addr(node), "/metrics", ASK_WITHIN)
+                .await;
+        let metrics = String::from_utf8(metrics.unwrap().body.to_vec()).unwrap();
+        let rows = metrics.lines().filter(|line| line.starts_with("rocketmq_consumer_connections{"));
+        counted += rows.map(|row| row.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum::<u64>();
+    }
+    assert_eq!(counted, 2, "each node counts its own");
+
+    send(&story, leader, "wanted", "TAGS\u{1}red\u{2}size\u{1}9\u{2}").await;
+    send(&story, leader, "filtered", "TAGS\u{1}blue\u{2}size\u{1}1\u{2}").await;
+    let mut filtering = connect(&story, one).await;
+    for (group, kind, expression) in [("tags", "TAG", "red"), ("sql", "SQL92", "size > 5")] {
+        filtering.heartbeat("f", &subscription(group, kind, expression)).await;
+        story.cluster.wait_for_rest().await;
+        for node in [leader, two] {
+            let pulled = ask(&story, node, pull(group)).await;
+            assert!(contains(&pulled, "wanted") && !contains(&pulled, "filtered"), "{pulled:?}");
+        }
+    }
+    let reset =
+        Command::request(RequestCode::INVOKE_BROKER_TO_RESET_OFFSET).with("topic", TOPIC).with("group", "G");
+    assert_eq!(ask(&story, two, reset.with("timestamp", -1).with("isForce", true)).await.code, code::SUCCESS);
+    story.cluster.wait_for_rest().await;
+    assert_eq!(a.call(pull("G")).await.ext.get("nextBeginOffset"), Some("2"));
+
+    let left = tokio::time::Instant::now();
+    drop(b);
+    a.accept(NOTICE).await;
+    assert_eq!(members(&mut a, "G").await, json!(["a"]));
+    assert!(left.elapsed() < Duration::from_secs(6), "a client that leaves gets no grace");
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn requests_reach_a_client_at_another_node() {
+    let options = ClusterOptions::new("registry-pushes").with("transactionTimeOut", 200);
+    let (story, [leader, one, two]) = start(options).await;
+    let mut client = connect(&story, one).await;
+    let groups = format!(r#""producerDataSet":[{{"groupName":"P"}}],{}"#, subscription("G", "TAG", "*"));
+    client.heartbeat("c", &groups).await;
+
+    let producers = Command::request(RequestCode::GET_PRODUCER_CONNECTION_LIST).with("producerGroup", "P");
+    assert_eq!(json_of(&ask(&story, two, producers).await)["connectionSet"][0]["clientId"], "c");
+    let all = json_of(&ask(&story, leader, Command::request(RequestCode::GET_ALL_PRODUCER_INFO)).await);
+    assert_eq!(all["data"]["P"][0]["clientId"], "c");
+
+    let running_info = about(RequestCode::GET_CONSUMER_RUNNING_INFO, "G").with("clientId", "c");
+    let answer = client.answer(RequestCode::GET_CONSUMER_RUNNING_INFO, r#"{"jstack":"idle"}"#);
+    assert_eq!(json_of(&tokio::join!(ask(&story, two, running_info), answer).0)["jstack"], "idle");
+    let status = Command::request(RequestCode::INVOKE_BROKER_TO_GET_CONSUMER_STATUS).with("topic", TOPIC);
+    let answer = client.answer(RequestCode::GET_CONSUMER_STATUS_FROM_CLIENT, r#"{"messageQueueTable":{}}"#);
+    let (status, _) = tokio::join!(ask(&story, leader, status.with("group", "G")), answer);
+    assert!(json_of(&status)["consumerTable"]["c"].is_object(), "{status:?}");
+
+    let reply = story.client.send_request(&Story::queues()[0], "42".into(), "REPLY_TO_CLIENT\u{1}c\u{2}");
+    let reply = ask(&story, two, Command { code: RequestCode::SEND_REPLY_MESSAGE_V2, ..reply });
+    let (replied, push) = tokio::join!(reply, client.accept(RequestCode::PUSH_REPLY_MESSAGE_TO_CLIENT));
+    assert_eq!((replied.code, &push.body[..]), (code::SUCCESS, &b"42"[..]));
+
+    send(&story, two, "half", "TRAN_MSG\u{1}true\u{2}PGROUP\u{1}P\u{2}").await;
+    assert!(contains(&client.accept(RequestCode::CHECK_TRANSACTION_STATE).await, "half"));
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn consumers_that_reconnect_after_a_kill_cause_no_rebalance() {
+    let (story, [leader, one, two]) = start(ClusterOptions::new("registry-kill")).await;
+    let mut old = Vec::new();
+    for (group, client_id) in [("G", "heartbeats"), ("G", "pulls"), ("H", "gone")] {
+        old.push(consumer(&story, leader, group, client_id).await);
+    }
+    let mut stays = consumer(&story, two, "G", "stays").await;
+    let mut witness = consumer(&story, two, "H", "witness").await;
+    stays.received().await;
+    witness.received().await;
+    let all = ["heartbeats", "pulls", "stays"];
+
+    story.cluster.kill(leader).await.unwrap();
+    story.another_leader(leader).await;
+    assert_eq!(listed(&story, one, "G").await, all);
+    let mut moved = consumer(&story, one, "G", "heartbeats").await;
+    let mut silent = connect(&story, one).await;
+    assert_eq!(silent.call(pull("G")).await.code, code::PULL_NOT_FOUND);
+    story.cluster.start_node(leader).await.unwrap();
+    assert_eq!(listed(&story, leader, "G").await, all, "its first answer");
+
+    witness.accept(NOTICE).await;
+    assert_eq!(members(&mut witness, "H").await, json!(["witness"]));
+    for node in [leader, one, two] {
+        assert_eq!(listed(&story, node, "G").await, all, "after the grace");
+    }
+    silent.heartbeat("pulls", &subscription("G", "TAG", "*")).await;
+    for peer in [&mut stays, &mut moved, &mut silent] {
+        assert_eq!(peer.received().await, [0; 0]);
+    }
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_paused_node_does_not_bring_its_old_consumers_back() {
+    let (story, [leader, one, two]) = start(ClusterOptions::new("registry-pause")).await;
+    let _old = [consumer(&story, leader, "G", "moves").await, consumer(&story, leader, "G", "stale").await];
+    let mut stays = consumer(&story, two, "G", "stays").await;
+    stays.received().await;
+
+    story.cluster.pause(leader).await.unwrap();
+    story.another_leader(leader).await;
+    let _moved = consumer(&story, one, "G", "moves").await;
+    assert_eq!(listed(&story, two, "G").await, ["moves", "stale", "stays"]);
+    assert_eq!(stays.received().await, [0; 0]);
+    stays.accept(NOTICE).await;
+    assert_eq!(members(&mut stays, "G").await, json!(["moves", "stays"]));
+
+    story.cluster.resume(leader).await.unwrap();
+    assert_eq!(listed(&story, leader, "G").await, ["moves", "stays"], "its first answer");
+    // Once this has reached the others, so has everything that the node knew before.
+    let _probe = consumer(&story, leader, "H", "probe").await;
+    assert_eq!(listed(&story, two, "H").await, ["probe"]);
+    assert_eq!(members(&mut stays, "G").await, json!(["moves", "stays"]));
+    assert_eq!(stays.received().await, [0; 0]);
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn consumers_behind_the_proxy_notice_no_change_of_leader() {
+    let (story, [first, second, _]) = start(ClusterOptions::new("registry-proxy")).await;
+    let proxy = story.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+    let mut consumers = Vec::new();
+    for client_id in ["a", "b"] {
+        let mut peer = Peer::connect(&proxy.broker_addr(), None).await;
+        peer.heartbeat(client_id, &subscription("G", "TAG", "*")).await;
+        consumers.push(peer);
+    }
+    for peer in &mut consumers {
+        peer.received().await;
+    }
+    for fault in ["transfer", "pause", "stop", "kill"] {
+        let leader = if fault == "transfer" { first } else { story.whole().await };
+        match fault {
+            "transfer" => story.cluster.transfer_leader(leader, second).await,
+            "pause" => story.cluster.pause(leader).await,
+            "stop" => story.cluster.stop(leader).await,
+            _ => story.cluster.kill(leader).await,
+        }
+        .unwrap();
+        story.another_leader(leader).await;
+        for peer in &mut consumers {
+            assert_eq!(members(peer, "G").await, json!(["a", "b"]), "{fault}");
+            assert_eq!(peer.call(pull("G")).await.code, code::PULL_NOT_FOUND, "{fault}");
+        }
+        story.cluster.heal().await.unwrap();
+        story.whole().await;
+        for peer in &mut consumers {
+            assert_eq!(peer.received().await, [0; 0], "{fault}");
+        }
+    }
+    let left = tokio::time::Instant::now();
+    consumers.pop();
+    consumers[0].accept(NOTICE).await;
+    assert_eq!(members(&mut consumers[0], "G").await, json!(["a"]));
+    assert!(left.elapsed() < Duration::from_secs(6), "a client that leaves gets no grace");
+    drop(proxy);
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn followers_that_cannot_reach_each_other_ask_the_leader() {
+    let (story, [_, one, two]) = start(ClusterOptions::new("registry-cut")).await;
+    story.cluster.cut_links(&[(one, two), (two, one)]).await.unwrap();
+    let mut a = consumer(&story, one, "G", "a").await;
+    story.cluster.wait_for_rest().await;
+    assert_eq!(ask(&story, two, pull("G")).await.code, code::PULL_NOT_FOUND);
+    let mut b = consumer(&story, two, "G", "b").await;
+    assert_eq!(members(&mut a, "G").await, json!(["a", "b"]));
+    assert_eq!(members(&mut b, "G").await, json!(["a", "b"]));
+    story.cluster.heal().await.unwrap();
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn nodes_share_their_clients_once_the_last_one_is_upgraded() {
+    let (story, _) =
+        start(ClusterOptions { old: vec![(2, 8)], ..ClusterOptions::new("registry-upgrade") }).await;
+    let _a = consumer(&story, 0, "G", "a").await;
+    let _b = consumer(&story, 1, "G", "b").await;
+    assert_eq!(listed(&story, 0, "G").await, ["a"]);
+
+    story.cluster.stop(2).await.unwrap();
+    story.cluster.set_feature_level_max(2, None);
+    story.cluster.start_node(2).await.unwrap();
+    for node in 0..3 {
+        eventually("the node to know both consumers", WAIT, async || {
+            let request = about(RequestCode::GET_CONSUMER_CONNECTION_LIST, "G");
+            let response =
+                story.client.call(&story.cluster.broker_addr(node), request, ASK_WITHIN).await.ok()?;
+            (response.code == code::SUCCESS && listed(&story, node, "G").await == ["a", "b"]).then_some(())
+        })
+        .await;
+    }
+    story.cluster.finish().await.unwrap();
+}
