@@ -29,6 +29,7 @@ mod offsets;
 mod old_stores;
 mod partition;
 mod pause;
+mod proxy;
 mod proxy_failover;
 mod purge;
 mod raw_peer;

@@ -1,0 +1,1 @@
+//! `trireme proxy` without failovers.
