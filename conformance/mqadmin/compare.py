@@ -35,6 +35,8 @@ def comparable(verb, output, story):
         return [f"status {output.status}"]
     for node in story.group.state()["nodes"]:
         text = text.replace(node["remoting"], "<node>")
+    if proxy := story.group.state().get("proxy"):
+        text = text.replace(proxy["remoting"], "<node>")
     text = text.replace(story.group.namesrv(), "<namesrv>").replace(str(story.directory), "<directory>")
     lines = []
     if verb.shape == "json" and "{" in text:

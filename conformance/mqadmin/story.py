@@ -30,7 +30,6 @@ class Story:
         # Tools of RocketMQ 5 always sign, and the brokers refuse unsigned requests.
         is_signed = (signs or version.startswith("5")) and not self.is_reference
         self.group = Group(trireme, self.directory / "group", port_offset, settings=ENFORCED if is_signed else ())
-        self.group.names = 1 if self.is_reference else 2
         self.tool = Tool(version, self.directory / "tool")
         self.tool.user = ADMIN if is_signed else None
         self.ids = []
@@ -94,12 +93,14 @@ class Story:
             if not self.is_reference:
                 raise
             wait_for("RocketMQ's leader", self.group.leader_or_early_end, REFERENCE_WITHIN_S)
-        wait_for("every node in the routes", self.is_whole, REFERENCE_WITHIN_S)
+        wait_for("every node at the name server", self.is_whole, REFERENCE_WITHIN_S)
 
     def is_whole(self):
-        """Whether the name server shows all nodes, and every name that the group has."""
-        names = [len(broker["brokerAddrs"]) for broker in remoting.route(self.group.namesrv(), "TBW102")["brokerDatas"]]
-        return len(names) == self.group.names and max(names) == len(self.group.state()["nodes"])
+        """Whether the name server has a route to the group, and shows all of its nodes."""
+        remoting.route(self.group.namesrv(), "TBW102")
+        cluster = remoting.read_lenient(remoting.call(self.group.namesrv(), remoting.GET_BROKER_CLUSTER_INFO))
+        nodes = [len(broker["brokerAddrs"]) for broker in cluster["brokerAddrTable"].values()]
+        return nodes == [len(self.group.state()["nodes"])]
 
     def run(self, verb):
         """The complaint about one verb, or None, and its last output."""

@@ -80,10 +80,10 @@ def rows(matching, count):
 
 
 def nodes(output, story):
-    """`clusterList` shows three nodes, the leader as number 0, and a follower under the group's second name."""
+    """`clusterList` shows three nodes under one name, the leader as number 0."""
     rows = [line for line in output.rows() if len(line) > 4 and line[0] == CLUSTER]
-    if [line[2] for line in rows if line[1] == f"zz-{BROKER}"] != ["0"]:
-        return f"no second name: {output.tail()}"
+    if any(line[1] != BROKER for line in rows):
+        return f"another name than {BROKER}: {output.tail()}"
     shown = {line[2]: line[3] for line in rows if line[1] == BROKER}
     if len(shown) != 3:
         return f"{len(shown)} nodes: {output.tail()}"

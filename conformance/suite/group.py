@@ -15,6 +15,7 @@ UP_WITHIN_S = 60
 DOWN_WITHIN_S = 30
 ANSWER_WITHIN_S = 2
 PORT_TAKEN = "is in use"
+READY = "ready after"
 # Between two of a group's own ports there are up to 36.
 OFFSETS_APART = 40
 
@@ -67,15 +68,8 @@ class Group:
         return leader if leader and leader["remoting"] in names and len(names) >= self.names else None
 
     def is_proxy_ready(self):
-        """Whether the proxy, if the group has one, knows a leader."""
-        proxy = self.state().get("proxy")
-        if not proxy:
-            return True
-        try:
-            with urllib.request.urlopen(f"http://{proxy['http']}/readyz", timeout=ANSWER_WITHIN_S):
-                return True
-        except OSError:
-            return False
+        """Whether `up` has reported the group as ready behind its proxy, if it has one."""
+        return not self.state().get("proxy") or READY in (self.directory / "up.log").read_text(errors="replace")
 
     def state(self):
         """`up.json` as it stands."""

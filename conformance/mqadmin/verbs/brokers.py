@@ -1,12 +1,10 @@
 """Brokers, name servers and exports."""
 
-from verb import BROKER, CLUSTER, GROUP, TOPIC, Verb, both, counted, on_leader, rows, says, sent
+from verb import BROKER, CLUSTER, GROUP, TOPIC, Verb, both, on_leader, rows, says, sent
 
 from .words import ABSENT_TOPIC, FIVE, NOWHERE, exports
 
 BROKER_VERBS = [
-    # What was counted shows at the next of the broker's samples.
-    Verb("statsAll", ["statsAll", "-t", TOPIC], counted, within_s=25, shape="words"),
     Verb("statsAll -a", ["statsAll", "-a"], says(TOPIC)),
     Verb("statsAll, all", ["statsAll"], says(TOPIC), shape="words"),
     Verb("statsAll, absent", ["statsAll", "-t", ABSENT_TOPIC]),
@@ -18,12 +16,12 @@ BROKER_VERBS = [
     Verb("brokerStatus, absent cluster", ["brokerStatus", "-c", "NoCluster"]),
     Verb("getBrokerConfig", on_leader("getBrokerConfig"), says("brokerClusterName", "maxMessageSize")),
     Verb("getBrokerConfig -c", ["getBrokerConfig", "-c", CLUSTER],
-         both(rows("^brokerName", 4), both(rows(r"^brokerRole\s+=\s+SYNC_MASTER$", 1), rows(r"^brokerId\s+=\s+0$", 1))),
+         both(rows("^brokerName", 3), both(rows(r"^brokerRole\s+=\s+SYNC_MASTER$", 1), rows(r"^brokerId\s+=\s+0$", 1))),
          shape="keys"),
     Verb("getBrokerConfig, absent", ["getBrokerConfig", "-b", NOWHERE], refused="RemotingConnectException: connect to"),
     Verb("updateBrokerConfig", ["updateBrokerConfig", "-c", CLUSTER, "-k", "fileReservedTime", "-v", "48"],
          says("success")),
-    Verb("getBrokerConfig after it", ["getBrokerConfig", "-c", CLUSTER], rows(r"^fileReservedTime\s+=\s+48", 4),
+    Verb("getBrokerConfig after it", ["getBrokerConfig", "-c", CLUSTER], rows(r"^fileReservedTime\s+=\s+48", 3),
          shape="keys"),
     Verb("updateBrokerConfig, no writes", on_leader("updateBrokerConfig", "-k", "brokerPermission", "-v", 4),
          says("success")),
@@ -33,9 +31,9 @@ BROKER_VERBS = [
     Verb("updateBrokerConfig, writes again", on_leader("updateBrokerConfig", "-k", "brokerPermission", "-v", 6),
          says("success")),
     Verb("topicRoute with writes again", ["topicRoute", "-t", TOPIC], says('"perm":6'), within_s=3),
-    # RocketMQ takes it, and registers with the wrong address from then on.
-    Verb("updateBrokerConfig, not while it runs", on_leader("updateBrokerConfig", "-k", "listenPort", "-v", "1"),
-         refused="listenPort cannot be changed while the broker runs", shape="nothing"),
+    # RocketMQ takes it, though it goes on listening on the old port.
+    Verb("updateBrokerConfig, not while it runs", on_leader("updateBrokerConfig", "-k", "haListenPort", "-v", "1"),
+         refused="haListenPort cannot be changed while the broker runs", shape="nothing"),
     Verb("updateBrokerConfig, unknown", on_leader("updateBrokerConfig", "-k", "noSuchName", "-v", "1"),
          refused="CODE: 1  DESC: noSuchName is no known property"),
     Verb("updateBrokerConfig, bad value", on_leader("updateBrokerConfig", "-k", "fileReservedTime", "-v", "long"),

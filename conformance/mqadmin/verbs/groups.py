@@ -1,7 +1,7 @@
 """Consumer groups, their clients and their offsets."""
 
-from verb import (BROKER, CLUSTER, GROUP, QUEUES, SENT, TOPIC, Verb, both, in_an_hour, lag, on_leader, remember_client,
-                  rows, says)
+from verb import (BROKER, CLUSTER, GROUP, QUEUES, SENT, TOPIC, Verb, both, counted, in_an_hour, lag, on_leader,
+                  remember_client, rows, says)
 
 from .words import ABSENT_GROUP, ABSENT_TOPIC, FIVE, FIXED_DELAYS, FOUR, GROWING_DELAYS, groups_file
 
@@ -105,6 +105,8 @@ GROUP_VERBS = [
     Verb("producer", on_leader("producer"), says("producer group")),
     Verb("producerConnection", ["producerConnection", "-g", "CLIENT_INNER_PRODUCER", "-t", TOPIC], says("127.0.0.1:"),
          within_s=40),
+    # What was counted shows at the next of the broker's samples. After the resets the consumer may get messages again.
+    Verb("statsAll", ["statsAll", "-t", TOPIC], counted, within_s=25, shape="words"),
     Verb("resetOffsetByTime", ["resetOffsetByTime", "-g", GROUP, "-t", TOPIC, "-s", "-1"], says(BROKER)),
     Verb("resetOffsetByTime, now", ["resetOffsetByTime", "-g", GROUP, "-t", TOPIC, "-s", "now"], says(BROKER)),
     Verb("resetOffsetByTime, ms", ["resetOffsetByTime", "-g", GROUP, "-t", TOPIC, "-s", "1500000000000", "-f", "true"],
