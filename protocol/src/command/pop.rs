@@ -235,7 +235,7 @@ impl FromJson for BatchAck {
             of.optional(short)?.map_or_else(|| of.read(long), Ok)
         }
         let of = Members::of(value)?;
-        let bits: String = either(of, "b", "bitSet")?;
+        let bits: Value = either(of, "b", "bitSet")?;
         Ok(Self {
             consumer_group: either(of, "c", "consumerGroup")?,
             topic: either(of, "t", "topic")?,
@@ -245,8 +245,16 @@ impl FromJson for BatchAck {
             revive_queue_id: either(of, "rq", "reviveQueueId")?,
             pop_ms: either(of, "pt", "popTime")?,
             invisible_ms: either(of, "it", "invisibleTime")?,
-            bits: from_base64(&bits).ok_or_else(|| JsonError::member("b", "Base64"))?,
+            bits: read_bits(&bits).ok_or_else(|| JsonError::member("b", "Base64 or an array of bytes"))?,
         })
+    }
+}
+
+/// Reads a bit set: Base64 as Java writes it, or an array of bytes as `rocketmq-client-rust` does.
+fn read_bits(value: &Value) -> Option<Vec<u8>> {
+    match value {
+        Value::Array(bytes) => bytes.iter().map(|byte| u8::try_from(byte.as_u64()?).ok()).collect(),
+        other => from_base64(&String::from_json(other).ok()?),
     }
 }
 
@@ -271,5 +279,13 @@ mod tests {
         }
         assert_eq!(&marked, ack);
         assert!(BatchAckRequest::read(br#"{"acks":[{"b":"C!"}]}"#).is_err());
+    }
+
+    #[test]
+    fn a_batch_ack_accepts_its_bits_as_an_array_of_bytes() {
+        let read = BatchAckRequest::read(br#"{"acks":[{"b":[11,1,0,0,0,0,0,0],"so":120}]}"#).unwrap();
+        assert_eq!(read.acks[0].offsets().collect::<Vec<_>>(), [120, 121, 123, 128]);
+        assert!(BatchAckRequest::read(br#"{"acks":[{"b":[256]}]}"#).is_err());
+        assert!(BatchAckRequest::read(br#"{"acks":[{"b":["1"]}]}"#).is_err());
     }
 }
