@@ -135,7 +135,8 @@ class History:
         recent = [number for number in range(newest - 2 * KEYS, newest) if self.is_due_at_once(number)]
         if not all(number in self.first_delivery and self.tried[number] >= since for number in recent):
             return False
-        return len({self.first_delivery[number].member for number in recent}) >= members
+        # Pop consumers own no queues, so one of them may get every message for a long time.
+        return self.workload == "pop" or len({self.first_delivery[number].member for number in recent}) >= members
 
     def evaluate(self, window: Window) -> Result:
         """The figures for the messages that were first tried in the window."""
