@@ -12,7 +12,7 @@ use super::plan::Plan;
 
 /// How often the nodes are asked while there is no leader, and while there is.
 const ASK_WITHOUT_LEADER: Duration = Duration::from_millis(50);
-/// This many looks the first leader waits for all members to have a vote: about five seconds.
+/// This many looks the first leader waits for all members to have a vote, and for the feature level to rise: about five seconds.
 const ROUNDS_FOR_ALL: u32 = 100;
 const ASK_WITH_LEADER: Duration = Duration::from_millis(250);
 /// A node that needs longer is stopped or drowned; it is not asked twice at once.
@@ -56,7 +56,7 @@ pub(crate) async fn follow(net: Arc<dyn Net>, plan: Plan, leader: watch::Sender<
                 views.len() == nodes.len() && views.iter().all(|(_, view)| view.fenced != Some(true));
             let is_patient = rounds < ROUNDS_FOR_ALL;
             rounds += 1;
-            is_routed = (all_vote || !is_patient)
+            is_routed = (!is_patient || (all_vote && has_newest_level(&*net, &plan, leader).await))
                 && routes_to(&*net, &plan, leader).await
                 && is_proxy_ready(&*net, &plan).await;
             found = found.filter(|_| is_routed);
@@ -71,6 +71,12 @@ async fn routes_to(net: &dyn Net, plan: &Plan, leader: Leader) -> bool {
     let addr = plan.nodes[leader.node].remoting.to_string();
     let routed = RoutedLeader::ask(net, &plan.namesrv_http.to_string(), &plan.group, PATIENCE).await;
     routed.is_ok_and(|routed| routed.leader == Some(addr))
+}
+
+/// Whether the group has raised its feature level to that of this build. A new group starts too low for proxy sessions.
+async fn has_newest_level(net: &dyn Net, plan: &Plan, leader: Leader) -> bool {
+    let status = views::Status::ask(net, &plan.nodes[leader.node].http.to_string(), PATIENCE).await;
+    status.is_ok_and(|status| status.feature_level.group >= status.feature_level.build)
 }
 
 /// Whether the proxy, if there is one, listens and knows a leader.
