@@ -1,5 +1,7 @@
 //! The group's second name: producers that know both have one that works whichever node dies.
 
+mod migration;
+
 use std::time::Duration;
 
 use harness::{ClusterOptions, WAIT, eventually};
