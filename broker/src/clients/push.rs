@@ -29,10 +29,10 @@ pub async fn send(
 ) -> Result<Option<Command>, PushError> {
     match client.endpoint {
         Endpoint::Local(connection) => send_local(node, connection, &client.client_id, push, request).await,
-        Endpoint::Remote(peer, connection) => {
+        Endpoint::Remote(peer, registration) => {
             let frame = request.encode().map_err(no_response)?.to_vec();
             let request =
-                PushRequest { connection, client_id: client.client_id.clone(), push: push.clone(), frame };
+                PushRequest { registration, client_id: client.client_id.clone(), push: push.clone(), frame };
             send_remote(node, peer, request).await
         }
     }
@@ -45,9 +45,9 @@ pub async fn answer_peer(node: &Node, request: PushRequest) -> PeerResponse {
         if !node.group.is_caught_up() {
             return Err(PushError::Offline);
         }
+        let connection = node.clients().connection_of(request.registration).ok_or(PushError::Offline)?;
         let command = decode(&request.frame)?;
-        let response =
-            send_local(node, request.connection, &request.client_id, &request.push, command).await?;
+        let response = send_local(node, connection, &request.client_id, &request.push, command).await?;
         response.map(|response| response.encode().map_err(no_response)).transpose()
     };
     match pushed.await {

@@ -147,7 +147,7 @@ impl Inner {
     fn reject(&self, request: &Command, responder: Responder, reason: &str) {
         // Some clients take any error for "no offset stored", and skip messages.
         if request.code == RequestCode::QUERY_CONSUMER_OFFSET {
-            return responder.connection().close();
+            return responder.connection().displace();
         }
         let remark =
             format!("{} is not caught up with its group: {reason}", node_name(self.node.group.node_id()));

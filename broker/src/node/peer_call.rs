@@ -200,8 +200,7 @@ mod tests {
         assert_eq!(body(&PeerRequest::SyncClients(request)), bytes("v10 01 #1 #2 #3 01"));
 
         let addr = "10.0.0.1:80".parse().unwrap();
-        let client =
-            || wire::Client { connection: 4, id: "c".into(), addr, language: "GO".into(), version: 5 };
+        let client = || wire::Client { id: "c".into(), addr, language: "GO".into(), version: 5 };
         let subscription = protocol::subscription::SubscriptionData::parse("T", "a").unwrap();
         let state = wire::GroupState {
             message_model: Some("CLUSTERING".into()),
@@ -230,7 +229,7 @@ mod tests {
             }],
             reachable: vec![2],
         };
-        let client = "#4 'c v0 0a 00 00 01 00 50 'GO v5";
+        let client = "'c v0 0a 00 00 01 00 50 'GO v5";
         let state = "00 01 'CLUSTERING 00 01 #1 'T 'TAG 01 'a #0 #1 'a #1 v97 00";
         let changes = format!("#2 v0 #6 v1 'G {client} 01 {state} 01 v1 #7 v1");
         let orphans = format!("#1 'H 00 00 00 00 #1 {client} #8 #9");
@@ -244,7 +243,7 @@ mod tests {
     fn the_encoding_of_a_push_is_stable() {
         let request = |push| {
             body(&PeerRequest::PushToClient(PushRequest {
-                connection: 4,
+                registration: 4,
                 client_id: "c".into(),
                 push,
                 frame: vec![9],

@@ -35,7 +35,7 @@ pub async fn group() -> ([Node; 3], PortBlock) {
 
 /// S33: a follower answered with the clients that it had met itself, and consumers shared the queues out wrongly.
 #[tokio::test]
-async fn a_follower_answers_with_the_leaders_members_of_a_group() {
+async fn every_node_lists_all_members_of_a_group() {
     let (nodes, _ports) = group().await;
     let leader = nodes[0].connect().await;
     let follower = nodes[1].connect().await;
@@ -48,8 +48,13 @@ async fn a_follower_answers_with_the_leaders_members_of_a_group() {
     follower.heartbeat(&consumer_heartbeat("only-here", "CG", "T", "*", 1)).await;
     let ask = || Command::request(code::GET_CONSUMER_LIST_BY_GROUP).with("consumerGroup", "CG");
     let members = |told: &Command| json(&told.body)["consumerIdList"].to_string();
-    assert_eq!(members(&leader.ok(ask()).await), r#"["c1","c2"]"#);
-    assert_eq!(members(&follower.ok(ask()).await), r#"["c1","c2"]"#);
+    for connection in [leader, follower] {
+        // A new group shares its registry only once its feature level has risen.
+        within("all members", async {
+            while members(&connection.ok(ask()).await) != r#"["c1","c2","only-here"]"# {}
+        })
+        .await;
+    }
     for node in nodes {
         node.stop().await;
     }

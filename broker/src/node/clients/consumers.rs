@@ -52,7 +52,7 @@ pub struct GroupView {
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct GroupChange {
-    /// The client was no member before.
+    /// The client was not a member before.
     pub has_joined: bool,
     /// The group gained or lost a topic.
     pub has_new_topics: bool,

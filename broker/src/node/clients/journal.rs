@@ -46,6 +46,8 @@ pub(super) struct Journal {
     entries: BTreeMap<u64, Entry>,
     /// The version of each live entry.
     live: BTreeMap<Registration, u64>,
+    /// The connection of each live entry, by its id.
+    connections: BTreeMap<u64, ConnectionId>,
     /// The versions of the tombstones, oldest first.
     tombstones: VecDeque<u64>,
     /// The version of the latest tombstone that was discarded.
@@ -61,6 +63,7 @@ impl Journal {
             Some(Entry::Live { id, topics_version, .. }) => (id, topics_version),
             _ => (version, 0),
         };
+        self.connections.insert(id, registration.connection);
         let topics_version = if has_new_topics { version } else { topics_version };
         self.entries.insert(version, Entry::Live { id, registration, topics_version });
     }
@@ -69,6 +72,7 @@ impl Journal {
     pub fn remove(&mut self, registration: &Registration, departure: Departure) {
         let before = self.live.remove(registration).and_then(|before| self.entries.remove(&before));
         let Some(Entry::Live { id, .. }) = before else { return };
+        self.connections.remove(&id);
         let version = self.next_version();
         self.entries.insert(version, Entry::Removed { id, departure });
         self.tombstones.push_back(version);
@@ -85,6 +89,10 @@ impl Journal {
         let epoch = self.epoch.map(|epoch| epoch.wrapping_add(1));
         *self = Self { epoch, version: self.version.clone(), ..Self::default() };
         self.next_version();
+    }
+
+    pub fn connection_of(&self, id: u64) -> Option<ConnectionId> {
+        self.connections.get(&id).copied()
     }
 
     pub fn registrations_of(&self, connection: ConnectionId) -> Vec<Registration> {

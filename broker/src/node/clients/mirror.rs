@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use raft::NodeId;
 
+use super::Role;
 use super::wire::Cursor;
-use super::{Endpoint, Role};
 
 /// A mirror is current for this long after the request that last brought it up to date. The time counts from the request, because
 /// the response may have waited in a socket.
@@ -25,7 +25,7 @@ pub(super) struct Mirror {
     /// `None` while a snapshot is needed.
     pub cursor: Option<Cursor>,
     /// The peer's registrations, by their ids.
-    pub registrations: BTreeMap<u64, (Role, String, Endpoint)>,
+    pub registrations: BTreeMap<u64, (Role, String)>,
     /// Monotonic time at which the lease ends.
     pub lease_end_ms: u64,
     /// The peers that this peer mirrors.

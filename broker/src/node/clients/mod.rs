@@ -36,8 +36,8 @@ pub type ConnectionId = u64;
 pub enum Endpoint {
     /// To this node. These sort first.
     Local(ConnectionId),
-    /// To a peer.
-    Remote(NodeId, ConnectionId),
+    /// To a peer, which knows the registration by this id.
+    Remote(NodeId, u64),
 }
 
 impl Endpoint {

@@ -187,6 +187,11 @@ impl Clients {
         self.journal.epoch
     }
 
+    /// The connection of the local registration that peers know by `id`.
+    pub fn connection_of(&self, id: u64) -> Option<ConnectionId> {
+        self.journal.connection_of(id)
+    }
+
     /// The version of the latest local change.
     pub fn version(&self) -> u64 {
         *self.journal.version.borrow()
@@ -326,7 +331,8 @@ impl Clients {
             state.with_beat(&group, |mut beat| {
                 for OrphanedClient { client, grace_ms, extended_grace_ms } in orphans {
                     let orphan = Orphan {
-                        info: client.into_info(peer),
+                        // No registration has the id 0.
+                        info: client.into_info(Endpoint::Remote(peer, 0)),
                         grace_end_ms: now_ms + grace_ms.clamp(ADOPTED_GRACE_MS_MIN, GRACE_MS),
                         extended_grace_end_ms: now_ms + extended_grace_ms.min(EXTENDED_GRACE_MS),
                     };
@@ -354,9 +360,8 @@ impl Clients {
 
     fn displace_clients_of(&mut self, peer: NodeId, now_ms: u64) -> BTreeSet<String> {
         let mut changed = BTreeSet::new();
-        for (role, group, endpoint) in std::mem::take(&mut self.mirrors.of(peer).registrations).into_values()
-        {
-            if self.remove(role, &group, endpoint, Departure::Displaced, now_ms) {
+        for (id, (role, group)) in std::mem::take(&mut self.mirrors.of(peer).registrations) {
+            if self.remove(role, &group, Endpoint::Remote(peer, id), Departure::Displaced, now_ms) {
                 changed.insert(group);
             }
         }
@@ -367,12 +372,12 @@ impl Clients {
     fn apply_change(&mut self, peer: NodeId, change: Change, now_ms: u64) -> Option<String> {
         match change {
             Change::Remove { id, departure } => {
-                let (role, group, endpoint) = self.mirrors.of(peer).registrations.remove(&id)?;
-                self.remove(role, &group, endpoint, departure, now_ms).then_some(group)
+                let (role, group) = self.mirrors.of(peer).registrations.remove(&id)?;
+                self.remove(role, &group, Endpoint::Remote(peer, id), departure, now_ms).then_some(group)
             }
             Change::Put { id, role, group, client, state, replaces_topics } => {
-                let info = client.into_info(peer);
-                self.mirrors.of(peer).registrations.insert(id, (role, group.clone(), info.endpoint));
+                let info = client.into_info(Endpoint::Remote(peer, id));
+                self.mirrors.of(peer).registrations.insert(id, (role, group.clone()));
                 let roster = match role {
                     Role::Producer => &mut self.producers,
                     Role::Unidentified => &mut self.unidentified,

@@ -8,7 +8,7 @@ use raft::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::consumers::ConsumerBeat;
-use super::{ClientInfo, ConnectionId, Departure, Endpoint, Role};
+use super::{ClientInfo, Departure, Endpoint, Role};
 
 /// The feature level from which nodes share their registries.
 pub const REGISTRY_SINCE: u16 = 9;
@@ -75,7 +75,6 @@ pub enum Change {
 /// A client as its peers see it. Its credentials stay with the node that holds the connection.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub struct Client {
-    pub connection: ConnectionId,
     pub id: String,
     pub addr: SocketAddr,
     pub language: String,
@@ -84,14 +83,12 @@ pub struct Client {
 
 impl Client {
     pub(super) fn of(info: &ClientInfo) -> Self {
-        let (Endpoint::Local(connection) | Endpoint::Remote(_, connection)) = info.endpoint;
         let (id, language) = (info.client_id.clone(), info.language.clone());
-        Self { connection, id, addr: info.addr, language, version: info.version }
+        Self { id, addr: info.addr, language, version: info.version }
     }
 
-    pub(super) fn into_info(self, node: NodeId) -> ClientInfo {
-        let Self { connection, id: client_id, addr, language, version } = self;
-        let endpoint = Endpoint::Remote(node, connection);
+    pub(super) fn into_info(self, endpoint: Endpoint) -> ClientInfo {
+        let Self { id: client_id, addr, language, version } = self;
         ClientInfo { endpoint, client_id, addr, language, version, signer: None }
     }
 
@@ -202,8 +199,9 @@ pub struct OrphanedClient {
 /// Asks the node that holds a connection to authorize a request and send it to the client.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub struct PushRequest {
-    pub connection: ConnectionId,
-    /// Guards against a connection number that was reused after a restart.
+    /// The id of the client's registration.
+    pub registration: u64,
+    /// Guards against a registration id that was reused after a restart.
     pub client_id: String,
     pub push: Push,
     /// The whole request frame.
