@@ -90,7 +90,7 @@ fn every_verb_tells_what_is() {
     let group = Group::start();
     let admin = Admin { namesrv: &group.namesrv };
     let leader = nodes(&admin);
-    let ids = topics_and_messages(&admin, &leader);
+    let ids = topics_and_messages(&admin, &leader, &group.state()["proxy"]["remoting"]);
     looked_up(&admin, &leader, &ids);
     groups_and_offsets(&admin, &leader);
     with_a_member_online(&admin, &leader, &ids);
@@ -137,7 +137,7 @@ fn nodes(admin: &Admin<'_>) -> String {
 }
 
 /// Makes a topic with five messages and returns the unique key and the offset message id of the first.
-fn topics_and_messages(admin: &Admin<'_>, leader: &str) -> (String, String) {
+fn topics_and_messages(admin: &Admin<'_>, leader: &str, proxy: &Value) -> (String, String) {
     admin.text(&["updateTopic", "-c", CLUSTER, "-t", TOPIC, "-r", "4", "-w", "4"]);
     let mut first = None;
     for number in 0..5 {
@@ -162,7 +162,7 @@ fn topics_and_messages(admin: &Admin<'_>, leader: &str) -> (String, String) {
         first.get_or_insert((id("msgId"), id("offsetMsgId")));
     }
     let route = admin.ask(&["topicRoute", "-topic", TOPIC, "-l"]);
-    assert_eq!((&route[0]["readQueueNums"], &route[0]["leader"]), (&json!(4), &json!(leader)));
+    assert_eq!((&route[0]["readQueueNums"], &route[0]["leader"]), (&json!(4), proxy));
     let status = admin.ask(&["topicStatus", "-t", TOPIC, "-c", CLUSTER]);
     assert_eq!((&status["queues"][0]["maxOffset"], &status["total"]["messages"]), (&json!(3), &json!(5)));
     assert_eq!(admin.ask(&["topicClusterList", "-t", TOPIC]), json!([{"cluster": CLUSTER}]));
