@@ -12,6 +12,7 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use crate::housekeeping::disk;
+use crate::housekeeping::displace::Displacer;
 use crate::housekeeping::watchdog::is_there;
 use crate::node::Node;
 use crate::node::routes::Routes;
@@ -40,6 +41,7 @@ impl KeepsLeadership {
 /// Tells the Raft node whether it is fit to lead, and gives the lead up while it is not, until shutdown.
 pub async fn keep(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let mut tried: Option<Duration> = None;
+    let mut displacer = Displacer::new(node.monotonic());
     loop {
         tokio::select! {
             biased;
@@ -53,6 +55,7 @@ pub async fn keep(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
         if !view.is_caught_up() {
             pull::end_all(&node);
         }
+        displacer.tick(&node);
         let Some(why) = why.filter(|_| view.is_leader()) else {
             tried = None;
             node.own::<KeepsLeadership>().0.store(false, Ordering::Relaxed);

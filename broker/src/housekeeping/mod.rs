@@ -6,6 +6,7 @@
 //! | `ask_others.rs` | the monotonic clock right after a standstill |
 //! | `clock_watch.rs` | an eye on a wall clock that jumps |
 //! | `disk.rs` | a reserve on the disk for Raft's own writes and for releasing pins |
+//! | `displace.rs` | clients off a node that is behind, if a load balancer can move them |
 //! | `fitness.rs` | the lead with a node that can serve |
 //! | `log_start.rs` | queues, index and segments in step with the replicated log start |
 //! | `prefer_leader.rs` | the lead with the node that the operator prefers |
@@ -24,6 +25,7 @@ pub mod access_changes;
 pub mod ask_others;
 pub mod clock_watch;
 pub mod disk;
+mod displace;
 pub mod drain;
 pub mod fitness;
 pub mod log_start;
