@@ -17,7 +17,7 @@ use crate::request::{Answer, Answers, Lost, Origin, Refusal, Request, refuse};
 use crate::send::session_sends::SessionBundle;
 use crate::send::{ClientSend, is_send, unnumbered};
 use crate::session::resolve::{resolve, sequence_of};
-use crate::session::{self, Session};
+use crate::session::{self, Session, Sessions};
 use crate::state::{ChangeNumber, OpenChange};
 
 /// The handler of a client port.
@@ -78,7 +78,8 @@ impl SessionFrontend {
         requests: Vec<(Command, Responder)>,
     ) {
         let ClientDoor { node, table } = &self.door;
-        let is_serving = !self.door.is_over(connection) && node.group.serving_term() == Some(session.term);
+        let is_serving =
+            !self.door.is_over(connection) && node.own::<Sessions>().is_current(node, session.term);
         let Some(token) = session.enter().filter(|_| is_serving) else { return connection.displace() };
         let mut bundler = Bundler { node, session, token: &token, bundle: None, bytes: 0 };
         let (mut send_access, now) = (access::Sends::default(), node.monotonic());

@@ -19,7 +19,7 @@ use crate::node::who_answers::{LEADER_WITHIN, Verdict, who_answers};
 use crate::request::forward::{FORWARD_WITHIN, Forwarded, forward, is_not_leader, not_leader};
 use crate::request::{
     Answer, Answered, Answers, Asked, Fate, Function, Lost, Made, Origin, Refused, Request, Route, Told,
-    refuse, unknown,
+    done, refuse, unknown,
 };
 
 use crate::state::{Found, OwnChanges};
@@ -31,8 +31,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(5);
 pub fn carry_out(node: &Arc<Node>, route: Route, request: Request, answer: Answer) {
     let (route, request) = numbered(node, route, request);
     let is_here = route.answers == Answers::Any || node.group.is_ready();
-    if !is_here && request.is_pinned {
-        return tell_refused(route, &request, Refused::HangUp, answer);
+    if is_here && request.is_pinned && request.term != Some(node.group.views.borrow().term) {
+        return tell_refused(route, &request, Refused::NotLeader, answer);
     }
     if !is_here {
         platform::spawn(elsewhere(Arc::clone(node), route, request, answer));
@@ -114,9 +114,8 @@ fn end(
     let is_forwarded = matches!(request.origin, Origin::Peer(_));
     let refused = match answered {
         Ok(told) => return answer.tell(told),
-        Err(Refused::NotLeader | Refused::Unknown(_)) if request.is_pinned => Refused::HangUp,
         // Whoever forwarded it goes on: two nodes that each take the other for the leader could loop.
-        Err(refused) if is_forwarded => refused,
+        Err(refused) if is_forwarded || request.is_pinned => refused,
         Err(Refused::NotLeader)
             if !matches!(route.lost, Lost::Once) && node.monotonic() < request.since + patience(request) =>
         {
@@ -146,11 +145,17 @@ fn end(
 
 /// The same request, for another leader.
 fn anew(request: &Request) -> Request {
-    Request { term: None, ..request.clone() }
+    Request { term: request.term.filter(|_| request.is_pinned), ..request.clone() }
 }
 
 fn tell_refused(route: Route, request: &Request, refused: Refused, answer: Answer) {
     match refused {
+        // The proxy asks the next leader for the outcome.
+        Refused::NotLeader | Refused::Unknown(_) if request.is_pinned => {
+            tell_refused(route, request, Refused::HangUp, answer)
+        }
+        // The proxy keeps every request until it is answered, also one that its client sent one-way.
+        Refused::Silent if request.is_pinned => answer.send(done(request)),
         // Only of what the leader changes it is said that nothing came of it.
         Refused::No(refusal) if route.answers == Answers::Any || refusal.code == code::SUCCESS => {
             answer.send(refuse(request, refusal.code, refusal.remark));
@@ -223,7 +228,9 @@ async fn at_leader(node: &Arc<Node>, route: Route, request: &Arc<Request>) -> Re
         let applied_index = node.group.views.borrow().applied_index;
         match who_answers(&node.group, left).await {
             Verdict::Here => return Ok(None),
-            Verdict::There(_) if matches!(request.origin, Origin::Peer(_)) => return Err(Refused::NotLeader),
+            Verdict::There(_) if request.is_pinned || matches!(request.origin, Origin::Peer(_)) => {
+                return Err(Refused::NotLeader);
+            }
             Verdict::There(leader) => {
                 match forward(&node.group, leader, request.origin.client(), request, request.ticket().number)
                     .await

@@ -6,7 +6,7 @@
 pub mod resolve;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use protocol::ResponseCode as code;
 use protocol::command::session::{OpenRequest, OpenResponse, WATCH_HOLD_MS, WatchRequest, WatchResponse};
 use rand::Rng;
 use remoting::Connection;
+use store::codec::NUMBERED_SINCE;
 use tokio::time::{sleep, timeout};
 
 use crate::node::Node;
@@ -24,11 +25,19 @@ use crate::state::SESSION_BIT;
 
 /// How long a successor waits for the changes that a session has begun.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Under load a leader's lease can lapse for a moment. Its sessions outlast a lapse of up to this length.
+const LEASE_LAPSE_MAX: Duration = Duration::from_millis(1_500);
+/// How long a watch waits for the feature level to rise before it reports that there are no sessions.
+const LEVEL_TIMEOUT: Duration = Duration::from_millis(1_500);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// This node's sessions, until they are closed and can no longer propose anything.
 #[derive(Default)]
-pub struct Sessions(Mutex<BTreeMap<u64, Arc<Session>>>);
+pub struct Sessions {
+    by_id: Mutex<BTreeMap<u64, Arc<Session>>>,
+    /// When this node was last seen serving as the leader: monotonic time in milliseconds.
+    served_at_ms: AtomicU64,
+}
 
 /// One session. Its connection holds it as an attachment.
 pub struct Session {
@@ -46,7 +55,18 @@ pub struct Session {
 
 impl Sessions {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Session>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_id.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether sessions of `term` may go on. During a lapse of the lease, requests that need the leader wait for it to be renewed.
+    pub fn is_current(&self, node: &Node, term: u64) -> bool {
+        let (view, now) = (node.group.views.borrow(), node.monotonic());
+        if view.serving_term() == Some(term) {
+            self.served_at_ms.store(now.as_millis() as u64, Ordering::Relaxed);
+            return true;
+        }
+        let served_at = Duration::from_millis(self.served_at_ms.load(Ordering::Relaxed));
+        view.is_leader() && view.term == term && now < served_at + LEASE_LAPSE_MAX
     }
 }
 
@@ -76,22 +96,37 @@ impl Session {
     }
 }
 
-/// Reports this node's leadership, as soon as it differs from what the proxy knows.
+/// Reports this node's leadership: at once if it serves a term that the proxy does not know of, otherwise after a while.
 ///
 /// # Errors
-/// If the request cannot be read, or the group is too old for sessions.
+/// If the request cannot be read, or this node leads a group that is too old for sessions.
 pub async fn watch(node: &Node, connection: &Connection, request: &Command) -> Result<Command, Refusal> {
-    check_level(node)?;
-    let known = WatchRequest::read(request).map_err(unreadable)?.serving_term;
-    let serving_term = |view: &raft::View| view.serving_term().unwrap_or(0) as i64;
+    let known = WatchRequest::read(request).map_err(unreadable)?.serving_term.map(|term| term as u64);
+    let is_news =
+        |view: &raft::View| known.is_none() || view.serving_term().is_some_and(|term| Some(term) != known);
     let mut views = node.group.raft.views();
-    let changed = async { views.wait_for(|view| Some(serving_term(view)) != known).await.is_ok() };
-    let is_running = timeout(Duration::from_millis(WATCH_HOLD_MS), changed).await.unwrap_or(true);
-    let view = views.borrow();
+    let hold = Duration::from_millis(WATCH_HOLD_MS);
+    // An error means that Raft has stopped.
+    if let Ok(Err(_)) = timeout(hold, views.wait_for(is_news)).await.map(|seen| seen.map(drop)) {
+        sleep(hold).await;
+    }
+    let (term, applied_index) = {
+        let view = views.borrow();
+        (view.term, view.applied_index as i64)
+    };
+    let is_announced = known == Some(term) || node.group.serving_term() == Some(term);
+    let serving_term =
+        if is_announced && node.own::<Sessions>().is_current(node, term) { term as i64 } else { 0 };
+    // Only a leader is sure to know the feature level, and a new group's first leader is about to raise it.
+    if serving_term != 0 && !node.group.has_numbers() {
+        let has_risen = |view: &raft::View| view.group_feature_level >= NUMBERED_SINCE;
+        let _ = timeout(LEVEL_TIMEOUT, views.wait_for(has_risen)).await; // checked next
+        check_level(node)?;
+    }
     Ok(done(request).with_header(&WatchResponse {
         broker_name: node.group.name().to_owned(),
-        serving_term: if is_running { serving_term(&view) } else { 0 },
-        applied_index: view.applied_index as i64,
+        serving_term,
+        applied_index,
         is_trusted: node.config.network.trusted_proxies.contains(connection.peer().ip()),
     }))
 }
