@@ -186,9 +186,9 @@ fn parse_range(text: &str) -> Option<RangeInclusive<u16>> {
 pub(crate) mod tests {
     use super::*;
 
-    pub(crate) fn read(text: &str) -> Result<Config, String> {
+    pub(crate) fn read(text: &str) -> Result<Config, Refusals> {
         let properties = Properties::parse(text.as_bytes(), "proxy.conf").unwrap();
-        Config::read(properties, Path::new("/")).map(|(config, _)| config).map_err(|error| error.to_string())
+        Config::read(properties, Path::new("/")).map(|(config, _)| config)
     }
 
     #[test]
@@ -214,7 +214,7 @@ pub(crate) mod tests {
             ("namesrvAddr=a:1\nadvertiseHost=h:1", "without a port"),
             ("namesrvAddr=a:1\nadvertiseHost=0.0.0.0", "that clients can reach"),
         ] {
-            let error = read(text).unwrap_err();
+            let error = read(text).unwrap_err().to_string();
             assert!(error.contains(cause), "{text}: {error}");
         }
     }

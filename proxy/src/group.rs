@@ -13,7 +13,7 @@ use protocol::route::BrokerData;
 use protocol::{Command, ResponseCode};
 use remoting::{Connection, Handler, Responder};
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
 use crate::upstream::Upstream;
@@ -22,6 +22,8 @@ use crate::upstream::Upstream;
 const WATCH_TIMEOUT: Duration = Duration::from_millis(WATCH_HOLD_MS + 2_000);
 /// How often a node without sessions is checked for being alive.
 const LEGACY_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a node that is down and unlisted is still polled. It may come back while the name servers are down.
+const FORGET_AFTER: Duration = Duration::from_secs(600);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Where a group's requests go.
@@ -44,6 +46,19 @@ enum NodeState {
         term: i64,
         trusts_proxy: bool,
     },
+}
+
+/// Why a node counts as down.
+#[derive(Debug, thiserror::Error)]
+enum PollError {
+    #[error(transparent)]
+    Connect(#[from] std::io::Error),
+    #[error(transparent)]
+    Call(#[from] remoting::CallError),
+    #[error(transparent)]
+    Field(#[from] protocol::FieldError),
+    #[error("it belongs to the group {0:?}")]
+    OtherGroup(String),
 }
 
 #[derive(Default)]
@@ -163,16 +178,17 @@ impl Group {
         self.leader.send_replace(leader);
     }
 
-    /// Polls one node, until it is down and the name servers list only others.
+    /// Polls one node, until the name servers have listed only others for [`FORGET_AFTER`] and it is down.
     async fn poll_node(self: Arc<Self>, addr: String, upstream: Arc<Upstream>) {
+        let mut unlisted_since = None;
         loop {
-            let Err(reason) = self.poll_connection(&addr, &upstream).await;
-            self.set_state(&addr, NodeState::Down(reason));
+            let Err(error) = self.poll_connection(&addr, &upstream).await;
+            self.set_state(&addr, NodeState::Down(error.to_string()));
             sleep(RECONNECT_PAUSE).await;
             let mut nodes = self.lock();
-            let listed = &nodes.listed.broker_addrs;
-            // A node that restarts must still be found while the name servers are down, so a full list is required.
-            if listed.len() >= nodes.states.len().min(3) && !listed.values().any(|listed| *listed == addr) {
+            if nodes.listed.broker_addrs.values().any(|listed| *listed == addr) {
+                unlisted_since = None;
+            } else if unlisted_since.get_or_insert_with(Instant::now).elapsed() >= FORGET_AFTER {
                 nodes.states.remove(&addr);
                 return;
             }
@@ -183,23 +199,21 @@ impl Group {
         &self,
         addr: &str,
         upstream: &Upstream,
-    ) -> Result<std::convert::Infallible, String> {
+    ) -> Result<std::convert::Infallible, PollError> {
         let closed = Arc::new(CloseSignal::default());
-        let connection =
-            upstream.connect(addr, None, closed.clone()).await.map_err(|error| error.to_string())?;
+        let connection = upstream.connect(addr, None, closed.clone()).await?;
         let mut known = WatchRequest::default();
         loop {
             let request = Command::request_of_broker(WATCH_LEADER).with_header(&known);
-            let response =
-                connection.0.call(request, WATCH_TIMEOUT).await.map_err(|error| error.to_string())?;
+            let response = connection.0.call(request, WATCH_TIMEOUT).await?;
             if response.code != ResponseCode::SUCCESS {
                 self.set_state(addr, NodeState::Legacy);
                 let _ = timeout(LEGACY_INTERVAL, closed.0.notified()).await; // the next call finds out which
                 continue;
             }
-            let status = WatchResponse::read(&response).map_err(|error| error.to_string())?;
+            let status = WatchResponse::read(&response)?;
             if status.broker_name != self.name {
-                return Err(format!("it belongs to the group {:?}", status.broker_name));
+                return Err(PollError::OtherGroup(status.broker_name));
             }
             known.serving_term = Some(status.serving_term);
             if status.serving_term == 0 {

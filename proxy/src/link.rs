@@ -90,7 +90,11 @@ pub(crate) async fn run(relay: Arc<Relay>, upstream: Arc<Upstream>) {
         };
         relay.detach();
         if is_finished {
-            return close(link).await;
+            // The clients of a proxy that stops have not left: they will reconnect.
+            if !relay.is_stopping() {
+                close(link).await;
+            }
+            return;
         }
         if linked_at.elapsed() >= STABLE_AFTER {
             linker.backoff = Duration::ZERO;

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use protocol::command::pop::NotificationResponse;
+use protocol::command::pop::{NotificationResponse, PopResponse};
 use protocol::command::pull::{PullRequest, PullResponse, sys_flag};
 use protocol::{Command, RequestCode as code, ResponseCode};
 use remoting::Responder;
@@ -80,7 +80,7 @@ impl OpenRequest {
         }
         let response = |code| Command::response_to(&self.request, code);
         Some(match self.request.code {
-            code::POP_MESSAGE => response(ResponseCode::POLLING_TIMEOUT),
+            code::POP_MESSAGE => response(ResponseCode::POLLING_TIMEOUT).with_header(&PopResponse::default()),
             code::NOTIFICATION => {
                 response(ResponseCode::SUCCESS).with_header(&NotificationResponse::default())
             }

@@ -219,6 +219,10 @@ impl Relay {
         self.fail_all(&mut state, STOPPING, OpenRequest::is_long_poll);
     }
 
+    pub fn is_stopping(&self) -> bool {
+        self.lock().is_stopping
+    }
+
     pub fn is_idle(&self) -> bool {
         self.lock().all().next().is_none()
     }
