@@ -1,1 +1,327 @@
-//! `trireme proxy` without failovers.
+//! `trireme proxy` without failovers: routes, TLS, signatures, bad frames, limits and shutdown.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use client::{ClientConfig, Credentials, Message, Producer, Tls};
+use harness::raw_client::{Queue, RawClient};
+use harness::{ClientProxy, ClientProxyOptions, Cluster, ClusterOptions, GROUP_NAME, View, WAIT, eventually};
+use platform::{Connection, Net as _, TokioNet};
+use protocol::command::pull::sys_flag::{SUBSCRIPTION, SUSPEND};
+use protocol::command::send::EndTransaction;
+use protocol::command::session::OPEN_SESSION;
+use protocol::route::TopicRouteData;
+use protocol::{Command, RequestCode, ResponseCode as code, frame, message};
+use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+use crate::story::{ASK_WITHIN, Story, TOPIC};
+
+/// A group of one node is enough wherever no node fails.
+fn single(name: &str) -> ClusterOptions {
+    ClusterOptions { nodes: 1, ..ClusterOptions::new(name) }
+}
+
+fn queue() -> Queue {
+    Story::queues().remove(0)
+}
+
+/// A connection that the test reads and writes itself.
+struct Socket {
+    connection: Connection,
+    buffer: BytesMut,
+}
+
+impl Socket {
+    async fn connect(addr: &str) -> Self {
+        Self { connection: TokioNet.connect(addr).await.unwrap(), buffer: BytesMut::new() }
+    }
+
+    async fn write(&mut self, request: &Command) {
+        self.connection.writer.write_all(&request.encode().unwrap()).await.unwrap();
+    }
+
+    /// The next frame; `Ok(None)` after an orderly close.
+    async fn read(&mut self) -> std::io::Result<Option<Command>> {
+        loop {
+            if let Some(command) = frame::decode(&mut self.buffer).unwrap() {
+                return Ok(Some(command));
+            }
+            if timeout(WAIT, self.connection.reader.read_buf(&mut self.buffer)).await.unwrap()? == 0 {
+                return Ok(None);
+            }
+        }
+    }
+
+    async fn call(&mut self, request: &Command) -> Command {
+        self.write(request).await;
+        self.read().await.unwrap().unwrap()
+    }
+}
+
+async fn route(client: &RawClient, proxy: &ClientProxy) -> Option<TopicRouteData> {
+    let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).with("topic", TOPIC);
+    TopicRouteData::read(&client.ask(&proxy.namesrv_addr(), request, ASK_WITHIN).await.ok()?.body).ok()
+}
+
+async fn metric(proxy: &ClientProxy, name: &str) -> u64 {
+    let metrics = proxy.get("/metrics").await.unwrap();
+    let line = metrics.lines().find(|line| line.starts_with(name)).unwrap();
+    line.rsplit_once(' ').unwrap().1.parse().unwrap()
+}
+
+#[tokio::test]
+async fn each_group_gets_its_own_port_and_keeps_it_across_a_restart() {
+    let story = Story::begin_with(single("proxy-groups")).await;
+    let ports = platform::PortBlock::claim().unwrap();
+    let range = format!("{}-{}", ports.port(1), ports.port(platform::BLOCK_PORTS - 1));
+    let proxy =
+        story.cluster.start_proxy(ClientProxyOptions::default().with("groupPortRange", range)).await.unwrap();
+    let options =
+        single("proxy-second").with("brokerName", "other").with("namesrvAddr", story.cluster.namesrv_addr());
+    let other = Cluster::start(options).await.unwrap();
+    other.wait_for("the second group's leader", View::leader).await;
+    story.client.create_topic(&other.broker_addr(0), TOPIC, 1, ASK_WITHIN).await.unwrap();
+
+    let both = async || route(&story.client, &proxy).await.filter(|route| route.broker_datas.len() == 2);
+    let first_route = eventually("both groups in the route", WAIT, both).await;
+    proxy.kill().await.unwrap();
+    proxy.start().await.unwrap();
+    proxy.wait_until_ready().await.unwrap();
+    assert_eq!(eventually("the route after the restart", WAIT, both).await, first_route);
+
+    for (group, node, count) in
+        [(GROUP_NAME, story.cluster.broker_addr(0), 2), ("other", other.broker_addr(0), 3)]
+    {
+        let data = first_route.broker_datas.iter().find(|data| data.broker_name == group).unwrap();
+        let addr: SocketAddr = data.leader_addr().unwrap().parse().unwrap();
+        assert!(data.broker_addrs.len() == 1 && addr.to_string() != node, "{data:?}");
+        for n in 0..count {
+            // Every other message takes the VIP channel.
+            let addr = SocketAddr::new(addr.ip(), addr.port() - n % 2 * 2).to_string();
+            story
+                .client
+                .ask(&addr, story.client.send_request(&queue(), b"oars".into(), ""), ASK_WITHIN)
+                .await
+                .unwrap();
+        }
+        assert_eq!(story.client.max_offset(&node, &queue(), ASK_WITHIN).await.unwrap(), u64::from(count));
+    }
+
+    let register = Command::request(RequestCode::REGISTER_BROKER);
+    let refusal = story.client.call(&proxy.namesrv_addr(), register, ASK_WITHIN).await.unwrap();
+    assert!(refusal.remark.unwrap().contains("not at a proxy"));
+    other.finish().await.unwrap();
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn signed_requests_pass_with_tls_on_both_sides() {
+    let story = Story::begin_with(single("proxy-tls").with("trustedProxies", "127.0.0.0/8")).await;
+    let (node, root) = (story.leader_addr().await, Credentials::new("root", "secret"));
+    story.cluster.wait_for("the newest feature level", View::risen).await;
+    let body = json!({"username": "root", "password": "secret", "userType": "Super"}).to_string();
+    let create = Command::request(RequestCode::AUTH_CREATE_USER).with("username", "root").with_body(body);
+    story.client.ask(&node, create, ASK_WITHIN).await.unwrap();
+    let enforce = Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body("accessMode=enforce\n");
+    story.client.clone().signed_by(Some(root.clone())).ask(&node, enforce, ASK_WITHIN).await.unwrap();
+
+    let proxy =
+        story.cluster.start_proxy(ClientProxyOptions::default().with("tls.enable", true)).await.unwrap();
+    for (user, expected) in [
+        (Some(root), None),
+        (Some(Credentials::new("root", "wrong")), Some(code::NO_PERMISSION)),
+        (None, Some(code::NO_PERMISSION)),
+    ] {
+        let config = ClientConfig::new(&proxy.namesrv_addr()).with_tls(&Tls::default()).unwrap();
+        let producer =
+            Producer::builder("signed", config).credentials(user).retries(0).start().await.unwrap();
+        let sent = producer.send(Message::new(TOPIC, "oars")).await;
+        assert_eq!(sent.as_ref().err().map(|error| error.code().unwrap()), expected, "{sent:?}");
+    }
+
+    // A proxy that cannot verify the nodes relays nothing, rather than fall back to plain text.
+    let stranger = rcgen::generate_simple_self_signed(["stranger".to_owned()]).unwrap();
+    let trust = story.cluster.dir().join("stranger.pem");
+    harness::files::write(&trust, &stranger.cert.pem()).unwrap();
+    let options = ClientProxyOptions { name: "strict".to_owned(), ..ClientProxyOptions::default() };
+    let options = options.with("tls.enable", true).with("tls.client.authServer", true);
+    let strict =
+        story.cluster.prepare_proxy(options.with("tls.client.trustCertPath", trust.display())).unwrap();
+    strict.start().await.unwrap();
+    let has_refused = async || strict.log().ok()?.contains("failed to list the broker groups").then_some(());
+    eventually("the proxy to reject the certificate", WAIT, has_refused).await;
+    assert!(strict.get("/readyz").await.unwrap_err().to_string().contains("503"));
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_node_that_trusts_the_proxy_sees_the_clients_address() {
+    for (trusted, sees_client) in [("127.0.0.0/8", true), ("10.9.9.9", false)] {
+        let story = Story::begin_with(single("proxy-address").with("trustedProxies", trusted)).await;
+        let proxy = story.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+        let mut socket = Socket::connect(&proxy.broker_addr()).await;
+        assert_eq!(
+            socket.call(&story.client.send_request(&queue(), b"oars".into(), "")).await.code,
+            code::SUCCESS
+        );
+        let pulled = socket.call(&story.client.pull_request(&queue(), 0, 1)).await;
+        let born_host = message::parse(&pulled.body).unwrap().born_host;
+        assert_eq!(born_host == socket.connection.local, sees_client, "{born_host}");
+        story.cluster.finish().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_bad_frame_closes_only_its_own_connection() {
+    let story = Story::begin_with(single("proxy-frames")).await;
+    let proxy = story.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+    let send = story.client.send_request(&queue(), b"oars".into(), "");
+    let mut good = Socket::connect(&proxy.broker_addr()).await;
+    let bad_frames: [&[u8]; 6] = [
+        &[0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0],
+        &[0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0],
+        &[0, 0, 0, 8, 0, 0, 0, 9, 1, 2, 3, 4],
+        b"\0\0\0\x08\0\0\0\x04{\"co",
+        b"GET / HTTP/1.1\r\n\r\n",
+        b"PROXY TCP4 10.0.0.1 10.0.0.2 1 2\r\n",
+    ];
+    for addr in [proxy.broker_addr(), proxy.namesrv_addr()] {
+        for bytes in bad_frames {
+            let mut bad = Socket::connect(&addr).await;
+            bad.connection.writer.write_all(bytes).await.unwrap();
+            assert!(!matches!(bad.read().await, Ok(Some(_))), "{bytes:?}");
+            assert_eq!(good.call(&send).await.code, code::SUCCESS);
+        }
+    }
+    assert_eq!(good.call(&Command::request(OPEN_SESSION)).await.code, code::REQUEST_CODE_NOT_SUPPORTED);
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_client_that_does_not_read_holds_a_bounded_amount_of_memory() {
+    const LIMIT: u64 = 32 << 20;
+    let story = Story::begin_with(single("proxy-memory")).await;
+    let proxy = story
+        .cluster
+        .start_proxy(ClientProxyOptions::default().with("maxBufferedBytes", LIMIT))
+        .await
+        .unwrap();
+    let large = story.client.send_request(&queue(), vec![7; 3 << 20], "");
+    story.client.ask(&proxy.broker_addr(), large, WAIT).await.unwrap();
+    let pull = story.client.pull_request(&queue(), 0, 1);
+    let stall = async |pulls| {
+        let mut socket = Socket::connect(&proxy.broker_addr()).await;
+        for _ in 0..pulls {
+            socket.write(&pull).await;
+        }
+        socket
+    };
+
+    // One such client asks for more than the limit, and is merely slowed down.
+    let mut slow = stall(15).await;
+    let is_buffered = async || (metric(&proxy, "rocketmq_proxy_response_bytes").await > 0).then_some(());
+    eventually("responses to pile up", WAIT, is_buffered).await;
+    story.client.ask(&proxy.broker_addr(), pull.clone(), WAIT).await.unwrap();
+    for _ in 0..15 {
+        assert_eq!(slow.read().await.unwrap().unwrap().code, code::SUCCESS);
+    }
+    assert_eq!(metric(&proxy, "rocketmq_proxy_evicted_clients").await, 0);
+
+    // Many of them exceed it together.
+    let mut stalled = Vec::new();
+    for _ in 0..16 {
+        stalled.push(stall(6).await);
+    }
+    let has_evicted = async || (metric(&proxy, "rocketmq_proxy_evicted_clients").await > 0).then_some(());
+    eventually("an eviction", WAIT, has_evicted).await;
+    drop(stalled);
+    let is_free = async || (metric(&proxy, "rocketmq_proxy_response_bytes").await == 0).then_some(());
+    eventually("the memory to be freed", WAIT, is_free).await;
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn sigterm_answers_open_pulls_and_resets_the_connection() {
+    let story = Story::begin_with(single("proxy-sigterm")).await;
+    let proxy = story.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+    let mut socket = Socket::connect(&proxy.broker_addr()).await;
+    let pull = story.client.pull_request(&queue(), 0, 1).with("sysFlag", SUBSCRIPTION | SUSPEND);
+    let hold = Duration::from_secs(60).as_millis();
+    socket.write(&Command { opaque: 7, ..pull.with("suspendTimeoutMillis", hold) }).await;
+    // Requests keep their order, so the pull is held once this one is answered.
+    assert_eq!(socket.call(&Command::request(RequestCode::GET_BROKER_CONFIG)).await.opaque, 0);
+
+    proxy.stop().await.unwrap();
+    let response = socket.read().await.unwrap().unwrap();
+    assert_eq!((response.opaque, response.code), (7, code::SERVICE_NOT_AVAILABLE));
+    assert_eq!(socket.read().await.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn one_way_sends_are_stored_although_their_client_disconnects_at_once() {
+    let story = Story::begin_with(single("proxy-oneway")).await;
+    let proxy = story.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+    let mut socket = Socket::connect(&proxy.broker_addr()).await;
+    for _ in 0..50 {
+        socket.write(&story.client.send_request(&queue(), b"oars".into(), "").oneway()).await;
+    }
+    drop(socket);
+    let node = story.leader_addr().await;
+    let are_stored =
+        async || (story.client.max_offset(&node, &queue(), ASK_WITHIN).await.ok()? == 50).then_some(());
+    eventually("all one-way sends", WAIT, are_stored).await;
+    let is_closed = async || (metric(&proxy, "rocketmq_proxy_connections").await == 0).then_some(());
+    eventually("the relay to end", WAIT, is_closed).await;
+    story.cluster.finish().await.unwrap();
+}
+
+/// A direct client gets no response to this. The proxy needs one, or it would keep the request open.
+#[tokio::test]
+async fn an_undecided_transaction_does_not_stay_open_in_the_proxy() {
+    let story = Story::begin_with(single("proxy-undecided")).await;
+    let proxy = story.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+    let header = EndTransaction { producer_group: "story".to_owned(), ..EndTransaction::default() };
+    let undecided = Command::request(RequestCode::END_TRANSACTION).with_header(&header);
+    assert_eq!(Socket::connect(&proxy.broker_addr()).await.call(&undecided).await.code, code::SUCCESS);
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_short_lapse_of_the_lease_moves_no_connection() {
+    let story = Story::begin("proxy-lease").await;
+    let cluster = &story.cluster;
+    let proxy = cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+    let mut socket = Socket::connect(&proxy.broker_addr()).await;
+    // The nodes do not trust the proxy, so the born host identifies its upstream connection.
+    let mut upstream = async || {
+        let sent = socket.call(&story.client.send_request(&queue(), b"oars".into(), "")).await;
+        let offset = sent.ext.get("queueOffset")?.parse().ok()?;
+        let pulled = socket.call(&story.client.pull_request(&queue(), offset, 1)).await;
+        Some(message::parse(&pulled.body).ok()?.born_host)
+    };
+    // An attempt does not count if the followers hold an election afterwards, or if a busy machine makes the lapse long.
+    eventually("a connection to outlast a lapse", 3 * WAIT, async || {
+        let leader = story.whole().await;
+        let (before, followers) = (upstream().await?, [(leader + 1) % 3, (leader + 2) % 3]);
+        for id in followers {
+            cluster.pause(id).await.unwrap();
+        }
+        let has_lapsed = async || {
+            let response =
+                web::client::get(&TokioNet, &cluster.http_addr(leader), "/is-leader", ASK_WITHIN).await;
+            (!response.ok()?.is_ok()).then_some(())
+        };
+        eventually("the lease to lapse", WAIT, has_lapsed).await;
+        for id in followers {
+            cluster.resume(id).await.unwrap();
+        }
+        story.whole().await;
+        (upstream().await? == before).then_some(())
+    })
+    .await;
+    story.cluster.finish().await.unwrap();
+}
