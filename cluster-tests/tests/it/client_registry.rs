@@ -232,6 +232,11 @@ async fn a_paused_node_does_not_bring_its_old_consumers_back() {
     assert_eq!(stays.received().await, [0; 0]);
     stays.accept(NOTICE).await;
     assert_eq!(members(&mut stays, "G").await, json!(["moves", "stays"]));
+    // Each node counts the grace from the moment when it noticed the pause.
+    eventually("the other node to drop it too", WAIT, async || {
+        (listed(&story, one, "G").await == ["moves", "stays"]).then_some(())
+    })
+    .await;
 
     story.cluster.resume(leader).await.unwrap();
     assert_eq!(listed(&story, leader, "G").await, ["moves", "stays"], "its first answer");

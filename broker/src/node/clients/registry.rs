@@ -235,7 +235,7 @@ impl Clients {
                 // Removed before the reader's snapshot began.
                 Entry::Removed { .. } if at <= from.snapshot_version => {}
                 Entry::Removed { id, departure } => {
-                    changes.push(Change::Remove { id: *id, departure: *departure })
+                    changes.push(Change::Remove { id: *id, departure: *departure });
                 }
                 Entry::Live { id, registration, topics_version } => {
                     let Some(client) = self.local_client(registration).map(Client::of) else { continue };
