@@ -16,7 +16,7 @@ POLL_S = 1
 
 def compare(figures: list[Figure]) -> list[bool]:
     """Reads each figure until it is correct or their common deadline has passed, and prints it."""
-    deadline = time.monotonic() + SETTLED_WITHIN_S
+    deadline = None
     shown: dict[str, object] = {}
     pending = figures
     while True:
@@ -26,6 +26,8 @@ def compare(figures: list[Figure]) -> list[bool]:
             except (OSError, ValueError, LookupError, TypeError) as error:
                 shown[figure.name] = error
         pending = [figure for figure in pending if shown[figure.name] != figure.expected]
+        # The first round does not count, because it includes the tool's warm-up.
+        deadline = deadline or time.monotonic() + SETTLED_WITHIN_S
         if not pending or time.monotonic() > deadline:
             break
         time.sleep(POLL_S)

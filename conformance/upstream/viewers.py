@@ -38,10 +38,16 @@ class Nodes(NamedTuple):
 
 
 def start_spring(cluster: Cluster, module: pathlib.Path, main: str, properties: dict[str, object]) -> str:
-    """Starts a Spring Boot application on loopback; returns its URL."""
+    """Starts a Spring Boot application on loopback; returns its URL once it has started."""
     port = HTTP_PORT + cluster.group.port_offset
     properties = {"server.address": "127.0.0.1", "server.port": port, **properties}
     cluster.spawn("viewer", [*cluster.java(class_path_of(module)), main, *(f"--{key}={value}" for key, value in properties.items())])
+    log = cluster.directory / "viewer.log"
+    # After a failure, client threads keep the JVM alive.
+    outcome = wait_for(f"{main} to start", lambda: re.search(r"Started \w+ in|Application run failed", log.read_text(errors="replace")),
+                       START_WITHIN_S)
+    if "failed" in outcome.group():
+        raise RuntimeError(f"{main} failed to start; see {log}")
     return f"http://127.0.0.1:{port}"
 
 
