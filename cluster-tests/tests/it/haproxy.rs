@@ -1,4 +1,4 @@
-//! A group behind a real HAProxy, configured with the shipped sample.
+//! A group behind a real `haproxy`, configured with the shipped sample.
 
 use std::future::Future;
 use std::io;
@@ -31,7 +31,7 @@ impl Net for RecordingNet {
     }
 }
 
-/// Starts HAProxy with the sample, changing only its addresses and where it logs.
+/// Starts `haproxy` with the sample, changing only its addresses and where it logs.
 fn start_haproxy(cluster: &Cluster, port: u16) -> Child {
     let mut config = include_str!("../../../conf/haproxy.cfg")
         .replace("log /dev/log", "log stdout format raw")
