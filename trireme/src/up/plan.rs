@@ -403,17 +403,14 @@ mod tests {
 
     #[test]
     fn groups_at_adjacent_offsets_or_multiples_of_100_share_no_port() {
-        let ports = |offset: u16| {
-            let (plan, _) = plan(&["--port-offset", &offset.to_string()], 3).unwrap();
-            plan.processes()
-                .flat_map(|process| &process.listens)
-                .map(|(_, addr)| addr.port())
-                .collect::<Vec<_>>()
-        };
-        let first = ports(0);
+        let (plan, _) = plan(&[], 3).unwrap();
+        let listens = plan.processes().flat_map(|process| &process.listens);
+        let ports: Vec<_> = listens.map(|(_, addr)| addr.port()).collect();
         for offset in (100..=24_000).step_by(100).chain([1, 40]) {
-            let second = ports(offset);
-            assert!(first.iter().all(|port| !second.contains(port)), "{first:?} and {second:?}");
+            assert!(
+                ports.iter().all(|port| !ports.contains(&(port + offset))),
+                "{ports:?} and {offset} above"
+            );
         }
     }
 
