@@ -152,7 +152,7 @@ fn tell_refused(route: Route, request: &Request, refused: Refused, answer: Answe
     match refused {
         // The proxy asks the next leader for the outcome.
         Refused::NotLeader | Refused::Unknown(_) if request.is_pinned => {
-            tell_refused(route, request, Refused::HangUp, answer)
+            tell_refused(route, request, Refused::HangUp, answer);
         }
         // The proxy keeps every request until it is answered, also one that its client sent one-way.
         Refused::Silent if request.is_pinned => answer.send(done(request)),
