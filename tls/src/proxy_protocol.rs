@@ -78,7 +78,7 @@ impl Acceptor {
                 }
                 Some(true) => {
                     if let Some(header) = header::parse(&input)? {
-                        connection.peer = header.source.unwrap_or(connection.peer);
+                        connection.peer = client_address(connection.peer, header.source);
                         return Ok(with_prefix(connection, input.split_off(header.bytes)));
                     }
                 }
@@ -96,6 +96,18 @@ impl Acceptor {
             *logged_at = Some(Instant::now());
             warn!(target: "audit", %from, "closed a connection: {rejection}");
         }
+    }
+}
+
+/// The address of a client that `proxy` reports as `source`. The loopback of another machine is that machine, and must not get the rights
+/// of a local caller.
+fn client_address(proxy: SocketAddr, source: Option<SocketAddr>) -> SocketAddr {
+    match source {
+        Some(source) if source.ip().to_canonical().is_loopback() && !proxy.ip().is_loopback() => {
+            SocketAddr::new(proxy.ip(), source.port())
+        }
+        Some(source) => source,
+        None => proxy,
     }
 }
 
@@ -146,6 +158,19 @@ mod tests {
             let mut payload = [0; 4];
             accepted.reader.read_exact(&mut payload).await.unwrap();
             assert_eq!((&payload, accepted.peer.ip().to_string().as_str()), (b"POST", ip));
+        }
+    }
+
+    #[test]
+    fn the_loopback_of_another_machine_is_that_machine() {
+        for (proxy, source, client) in [
+            ("192.0.2.1:1", "127.0.0.1:2", "192.0.2.1:2"),
+            ("192.0.2.1:1", "[::1]:2", "192.0.2.1:2"),
+            ("192.0.2.1:1", "[::ffff:127.0.0.1]:2", "192.0.2.1:2"),
+            ("192.0.2.1:1", "192.0.2.7:2", "192.0.2.7:2"),
+            ("127.0.0.1:1", "127.0.0.7:2", "127.0.0.7:2"),
+        ] {
+            assert_eq!(client_address(proxy.parse().unwrap(), source.parse().ok()).to_string(), client);
         }
     }
 

@@ -35,7 +35,7 @@ pub enum UserError {
     #[error("The userStatus is not enable or disable")]
     Status,
     #[error(
-        "The super user can only be create by super user; the first one is made on the machine of a node, or by initAuthenticationUser"
+        "The super user can only be create by super user; the first one is made on the machine of a node, over its loopback address, or by initAuthenticationUser"
     )]
     MakesSuper,
     #[error("The super user can only be update by super user")]
