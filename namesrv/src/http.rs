@@ -95,6 +95,7 @@ fn view(group: &Group, now: Duration) -> Value {
         "group": group.name,
         "cluster": group.cluster,
         "leader": group.leader().map(|leader| &leader.addr),
+        "groupAddress": group.address,
         "term": group.term(),
         "nodes": nodes.collect::<Vec<_>>(),
     })

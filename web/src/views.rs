@@ -133,6 +133,9 @@ pub struct RoutedLeader {
     pub leader: Option<String>,
     /// The term it registered in.
     pub term: i64,
+    /// What topic routes show instead of the nodes.
+    #[serde(default, rename = "groupAddress")]
+    pub group_address: Option<String>,
 }
 
 impl RoutedLeader {

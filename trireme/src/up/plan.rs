@@ -84,6 +84,8 @@ pub(crate) struct Plan {
     pub cluster: String,
     /// `brokerName` in force.
     pub group: String,
+    /// `groupAddress` in the nodes' files.
+    pub group_address: Option<String>,
     /// Bytes of one segment in force.
     pub segment_bytes: u64,
     /// How to ask the nodes, if they take TLS only.
@@ -201,6 +203,7 @@ impl Plan {
             namesrv_http,
             cluster: config.identity.cluster,
             group: config.identity.broker_name,
+            group_address: config.network.group_address,
             segment_bytes: config.storage.segment_bytes,
             nodes,
             proxy,
@@ -223,7 +226,7 @@ fn rules_out_proxy(config: &BrokerConfig, set: &[String]) -> Option<&'static str
         ("pullFromFollowers=true", config.failover.pull_from_followers),
         ("setting groupAddress", keys.any(|key| key == "groupAddress")),
         // The proxy's `groupPorts` cannot express such a name.
-        ("a brokerName with a semicolon", config.identity.broker_name.contains(';')),
+        ("a brokerName with ; or =", config.identity.broker_name.contains([';', '='])),
     ]
     .into_iter()
     .find_map(|(reason, applies)| applies.then_some(reason))

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use platform::Net;
 use platform::watch;
+use platform::{Net, Sink};
 use web::views::{self, Ask, RoutedLeader};
 
 use super::plan::Plan;
@@ -33,7 +33,11 @@ pub(crate) async fn follow(net: Arc<dyn Net>, plan: Plan, leader: watch::Sender<
     let nodes: Vec<_> = plan.nodes.iter().map(|node| (node.process.name.clone(), node.http)).collect();
     let mut is_routed = false;
     let mut rounds = 0;
+    let mut is_address_checked = false;
     while !leader.is_closed() {
+        if is_routed && !is_address_checked {
+            is_address_checked = check_group_address(&*net, &plan).await;
+        }
         let mut views = Vec::new();
         let mut asked = tokio::task::JoinSet::new();
         for (at, (_, addr)) in nodes.iter().enumerate() {
@@ -71,6 +75,25 @@ async fn routes_to(net: &dyn Net, plan: &Plan, leader: Leader) -> bool {
     let addr = plan.nodes[leader.node].remoting.to_string();
     let routed = RoutedLeader::ask(net, &plan.namesrv_http.to_string(), &plan.group, PATIENCE).await;
     routed.is_ok_and(|routed| routed.leader == Some(addr))
+}
+
+/// Warns if routes show another address than the planned one: a live value survives restarts. Returns whether the name server answered.
+async fn check_group_address(net: &dyn Net, plan: &Plan) -> bool {
+    let Ok(routed) = RoutedLeader::ask(net, &plan.namesrv_http.to_string(), &plan.group, PATIENCE).await
+    else {
+        return false;
+    };
+    if routed.group_address != plan.group_address {
+        Sink::stdout().line(&format!(
+            "warning: clients are sent to {}, because groupAddress was set with updateBrokerConfig. To undo that:\n  \
+             trireme admin updateBrokerConfig -n {} -c {} -k groupAddress -v {}",
+            routed.group_address.as_deref().unwrap_or("the nodes themselves"),
+            plan.namesrv_addr,
+            plan.cluster,
+            plan.group_address.as_deref().unwrap_or("none"),
+        ));
+    }
+    true
 }
 
 /// Whether the group has raised its feature level to that of this build. A new group starts too low for proxy sessions.

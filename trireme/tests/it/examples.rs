@@ -61,6 +61,12 @@ impl Group {
         serde_json::from_slice(&std::fs::read(self.dir.path().join("data/up.json")).unwrap()).unwrap()
     }
 
+    /// The next line of its output that contains `text`.
+    pub(crate) fn wait_for_line(&self, text: &str) -> String {
+        let mut lines = std::iter::from_fn(|| self.lines.recv_timeout(WITHIN).ok());
+        lines.find(|line| line.contains(text)).unwrap_or_else(|| panic!("no line with {text:?}"))
+    }
+
     /// Stops the group as Ctrl-C would, and returns the rest of its output.
     pub(crate) fn stop(mut self) -> Vec<String> {
         stop(&self.up);

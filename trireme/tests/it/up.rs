@@ -96,6 +96,17 @@ async fn the_proxy_hides_a_dead_leader_is_restarted_and_stops_first() {
 }
 
 #[tokio::test]
+async fn a_live_group_address_of_an_earlier_run_is_reported() {
+    let (program, dir) = (Path::new(TRIREME), Arc::new(tempfile::tempdir().unwrap()));
+    let first = Group::start_with(program, &dir, &["--nodes", "1"]);
+    admin(&first, "updateBrokerConfig -c RaftCluster -k groupAddress -v 127.0.0.1:1").await;
+    first.stop();
+    let second = Group::start_with(program, &dir, &["--direct"]);
+    second.wait_for_line("clients are sent to 127.0.0.1:1");
+    assert!(second.wait_for_line("updateBrokerConfig").ends_with("-v none"));
+}
+
+#[tokio::test]
 async fn direct_puts_the_leader_into_routes() {
     let group = start(&["--direct", "--nodes", "1"]);
     create_topic(&group).await;
