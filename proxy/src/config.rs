@@ -7,12 +7,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use settings::{Endpoint, HOST_AND_PORT, InForce, Notice, Properties, Reader, Refusals, Vocabulary};
-use tls::{ClientSettings, ServerSettings};
+use tls::{ClientSettings, ServerSettings, TrustedProxies};
 
 /// Clients with the VIP channel enabled connect this many ports below the address in the route.
 pub(crate) const VIP_PORT_OFFSET: u16 = 2;
 
-const VOCABULARY: Vocabulary = Vocabulary { aliases: &[], without_effect: &[], security: &["tls.*"] };
+const VOCABULARY: Vocabulary =
+    Vocabulary { aliases: &[], without_effect: &[], security: &["tls.*", "trustedProx*"] };
 
 /// Everything that a proxy is configured with.
 #[derive(Clone, Debug)]
@@ -35,6 +36,8 @@ pub struct Config {
     pub buffered_bytes_max: usize,
     /// `serverChannelMaxIdleTimeSeconds`: a client connection without traffic for this long is closed. Default 120 s.
     pub idle_close: Duration,
+    /// `trustedProxies`: load balancers in front of this proxy, from which it accepts a PROXY protocol header.
+    pub trusted_proxies: TrustedProxies,
     /// TLS towards clients.
     pub tls: ServerSettings,
     /// TLS towards nodes and name servers; `None` for plain text.
@@ -98,6 +101,7 @@ impl Config {
                 1..=86_400,
                 "s",
             )),
+            trusted_proxies: TrustedProxies::read(&mut reader),
             tls: ServerSettings::read(&mut reader),
             upstream_tls: ClientSettings::read(&mut reader),
             in_force: Vec::new(),
@@ -167,7 +171,7 @@ fn parse_host(text: &str) -> Option<String> {
 fn parse_group_ports(text: &str) -> Option<BTreeMap<String, u16>> {
     let mut ports = BTreeMap::new();
     for item in items(text) {
-        let (name, port) = item.rsplit_once('=')?;
+        let (name, port) = item.split_once('=')?;
         let port = port.trim().parse().ok().filter(|port| *port > VIP_PORT_OFFSET)?;
         if name.trim().is_empty() || ports.insert(name.trim().to_owned(), port).is_some() {
             return None;
@@ -208,6 +212,7 @@ pub(crate) mod tests {
             ("namesrvAddr=127.0.0.1:9876", "the address of its name server"),
             ("namesrvAddr=a:1\ngroupPorts=x=10911;y=10913", "port 10911 is used twice"),
             ("namesrvAddr=a:1\ngroupPorts=x=10911;x=10921", "each name once"),
+            ("namesrvAddr=a:1\ngroupPorts=x=10911,y=10921", "brokerName=port;"),
             ("namesrvAddr=a:1\ngroupPorts=x=1", "brokerName=port"),
             ("namesrvAddr=a:1\ngroupPortRange=none", "no broker group would be served"),
             ("namesrvAddr=a:1\ngroupPortRange=9-1", "first-last"),

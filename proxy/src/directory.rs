@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use platform::Net;
+use platform::{Net, watch};
 use protocol::route::{BrokerData, ClusterInfo};
 use protocol::{Command, RequestCode, ResponseCode, names};
 use remoting::{LogLimit, Server, ServerConfig, Shared};
@@ -28,8 +28,8 @@ const FAST_REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 const CONNECTION_REQUEST_BYTES_MAX: usize = 32 << 20;
 /// Unwritten responses of one client connection. Reading from the leader pauses beyond this.
 const CONNECTION_RESPONSE_BYTES_MAX: usize = 64 << 10;
-/// Attempts to find a free port whose VIP channel is free too.
-const FREE_PORT_ATTEMPTS: usize = 16;
+/// A group without a leader is logged after the first of these times, and then at intervals of the second.
+const OUTAGE_LOG: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(60));
 
 /// See the module.
 pub(crate) struct Directory {
@@ -42,6 +42,7 @@ pub(crate) struct Directory {
     served: Mutex<BTreeMap<String, Served>>,
     /// When the last refresh began. Locked during a refresh, so that no group gets two ports.
     refreshed: tokio::sync::Mutex<Option<Instant>>,
+    namesrv_error: watch::Sender<Option<String>>,
     log_limit: LogLimit,
 }
 
@@ -54,11 +55,11 @@ struct Served {
 impl Directory {
     /// Opens the ports in `groupPorts`.
     pub async fn start(config: Config, upstream: Upstream, net: Arc<dyn Net>) -> io::Result<Arc<Self>> {
-        // Each client connection has an upstream connection, and some files are needed for the rest.
-        let connections_max = (platform::open_files_max() / 20 * 9).max(1) as usize;
         let server_config = ServerConfig {
+            // `net` limits the connections.
+            connections_max: usize::MAX,
             idle_close: config.idle_close,
-            shared: Arc::new(Shared::new(connections_max, config.buffered_bytes_max)),
+            shared: Arc::new(Shared::new(usize::MAX, config.buffered_bytes_max)),
             in_flight_bytes_max: CONNECTION_REQUEST_BYTES_MAX,
             outbound_bytes_max: CONNECTION_RESPONSE_BYTES_MAX,
             ..ServerConfig::default()
@@ -71,6 +72,7 @@ impl Directory {
             server_config,
             served: Mutex::default(),
             refreshed: tokio::sync::Mutex::default(),
+            namesrv_error: watch::Sender::new(None),
             log_limit: LogLimit::default(),
         };
         for (name, port) in &directory.config.group_ports {
@@ -98,8 +100,10 @@ impl Directory {
 
     /// Refreshes periodically, as long as it is polled.
     pub async fn follow(self: Arc<Self>) {
+        let mut next_warnings = BTreeMap::new();
         loop {
             self.refresh().await;
+            self.log_outages(&mut next_warnings);
             let began = Instant::now();
             let is_urgent = |frontend: &Arc<Frontend>| {
                 frontend.group.leader.borrow().is_none() || frontend.group.has_legacy_nodes()
@@ -113,6 +117,40 @@ impl Directory {
         }
     }
 
+    /// Why `group` has no leader, for people.
+    pub fn describe_outage(&self, group: &Group) -> String {
+        group
+            .describe_nodes()
+            .or_else(|| self.namesrv_error())
+            .unwrap_or_else(|| "no name server lists this group".to_owned())
+    }
+
+    /// Why the last refresh failed, if it did.
+    pub fn namesrv_error(&self) -> Option<String> {
+        self.namesrv_error.borrow().clone()
+    }
+
+    /// `next_warnings` holds when each group without a leader is to be logged.
+    fn log_outages(&self, next_warnings: &mut BTreeMap<String, Instant>) {
+        let now = Instant::now();
+        for frontend in self.frontends() {
+            let group = &frontend.group;
+            if group.leader.borrow().is_some() {
+                next_warnings.remove(&group.name);
+                continue;
+            }
+            let next = next_warnings.entry(group.name.clone()).or_insert(now + OUTAGE_LOG.0);
+            if *next <= now {
+                *next = now + OUTAGE_LOG.1;
+                warn!(
+                    group = group.name,
+                    cause = self.describe_outage(group),
+                    "failed to find the leader; retrying"
+                );
+            }
+        }
+    }
+
     /// Returns after a refresh that began after this call. Concurrent callers share one.
     pub async fn refresh(&self) {
         let called = Instant::now();
@@ -121,19 +159,18 @@ impl Directory {
             return;
         }
         *refreshed = Some(Instant::now());
-        let groups = match self.list_groups().await {
-            Ok(groups) => groups,
-            Err(error) => {
-                if let Some(suppressed) = self.log_limit.admit() {
-                    warn!(%error, suppressed, "failed to list the broker groups; keeping the known nodes");
-                }
-                return;
-            }
-        };
+        let groups = self.list_groups().await;
+        let error = groups.as_ref().err().map(|error| format!("no name server answers: {error}"));
+        match (self.namesrv_error.send_replace(error.clone()), error) {
+            (None, Some(error)) => warn!(error, "failed to list the broker groups; keeping the known nodes"),
+            (Some(_), None) => info!("a name server answers again"),
+            _ => {}
+        }
+        let Ok(groups) = groups else { return };
         for (name, nodes) in &groups {
             let is_second_name = names::first_name(name).is_some_and(|first| groups.contains_key(first));
             if self.port_of(name).is_none() && self.config.group_port_range.is_some() && !is_second_name {
-                self.serve_discovered(name, ports::derive(&self.config, name, groups.keys())).await;
+                self.serve_discovered(name, ports::candidates(&self.config, name, groups.keys())).await;
             }
             let group = self.lock().get(name).map(|served| Arc::clone(&served.frontend.group));
             if let Some(group) = group {
@@ -170,23 +207,19 @@ impl Directory {
         groups
     }
 
-    async fn serve_discovered(&self, name: &str, derived: Option<u16>) {
-        let mut cause = "another group or setting has the port for its name".to_owned();
-        if let Some(port) = derived {
+    async fn serve_discovered(&self, name: &str, candidates: Vec<u16>) {
+        let mut cause = "other groups have its ports".to_owned();
+        for port in candidates {
             let Err(error) = self.serve(name, port).await else { return };
             cause = error.to_string();
         }
-        for _ in 0..FREE_PORT_ATTEMPTS {
-            if self.serve(name, 0).await.is_ok() {
-                return warn!(
-                    group = name,
-                    cause,
-                    "serving this group on a port that changes with every start; list it in groupPorts"
-                );
-            }
-        }
         if let Some(suppressed) = self.log_limit.admit() {
-            warn!(group = name, cause, suppressed, "failed to open a port for this group; retrying");
+            warn!(
+                group = name,
+                cause,
+                suppressed,
+                "failed to open a port for this group; widen groupPortRange, or list it in groupPorts"
+            );
         }
     }
 
@@ -201,9 +234,7 @@ impl Directory {
                 self.server_config.clone(),
             )
         };
-        let server = listen(port).await?;
-        let port = server.local_addr().port();
-        let servers = vec![server, listen(port - VIP_PORT_OFFSET).await?];
+        let servers = vec![listen(port).await?, listen(port - VIP_PORT_OFFSET).await?];
         info!(group = name, port, "listening for clients");
         self.lock().insert(name.to_owned(), Served { frontend, port, servers });
         Ok(())

@@ -121,14 +121,14 @@ impl Group {
         self.choose_leader(&nodes);
     }
 
-    /// Why there is no leader, for people.
-    pub fn describe_nodes(&self) -> String {
+    /// Why none of the nodes leads, for people; `None` if no node is known.
+    pub fn describe_nodes(&self) -> Option<String> {
         let describe = |(addr, state): (&String, &NodeState)| match state {
             NodeState::Down(reason) => format!("{addr}: {reason}"),
             _ => format!("{addr} is not the leader"),
         };
         let nodes: Vec<_> = self.lock().states.iter().map(describe).collect();
-        if nodes.is_empty() { "no name server lists this group".to_owned() } else { nodes.join("; ") }
+        (!nodes.is_empty()).then(|| nodes.join("; "))
     }
 
     /// Whether the proxy depends on the name servers to learn of the next leader.

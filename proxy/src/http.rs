@@ -40,8 +40,10 @@ async fn ready(State(Context { directory, is_stopping }): State<Context>) -> (St
     let missing = leaderless.iter().find(|group| led.is_empty() || listed.contains_key(&group.name));
     let reason = match missing {
         _ if *is_stopping.borrow() => "shutting down".to_owned(),
-        Some(group) => format!("no leader of {}: {}", group.name, group.describe_nodes()),
-        None if led.is_empty() => "no name server has listed a broker group yet".to_owned(),
+        Some(group) => format!("no leader of {}: {}", group.name, directory.describe_outage(group)),
+        None if led.is_empty() => {
+            directory.namesrv_error().unwrap_or_else(|| "no name server lists a broker group".to_owned())
+        }
         None => return (StatusCode::OK, "ok\n".to_owned()),
     };
     (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {reason}\n"))

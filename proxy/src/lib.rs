@@ -3,13 +3,14 @@
 //! | file | role |
 //! |---|---|
 //! | `namesrv.rs` | answers route requests with the proxy's own address |
-//! | `directory.rs`, `ports.rs` | discovers broker groups, and opens a port for each |
+//! | `directory.rs`, `ports.rs`, `accept.rs` | discovers broker groups, and opens a port for each |
 //! | `group.rs` | tracks the leader of one group |
 //! | `frontend.rs`, `relay.rs`, `open_request.rs`, `memory.rs` | relays one client connection, and keeps its open requests |
 //! | `link.rs`, `upstream.rs` | connects it to the leader, and moves it to the next one |
 //!
 //! The protocol between proxy and node is `protocol::command::session`.
 
+mod accept;
 mod config;
 mod directory;
 mod frontend;
@@ -29,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use platform::{Platform, ResettingNet, watch};
+use platform::{Platform, watch};
 use remoting::Server;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -37,6 +38,7 @@ use tracing::{error, info};
 
 pub use config::Config;
 
+use accept::ClientNet;
 use directory::Directory;
 use namesrv::NamesrvFrontend;
 use upstream::Upstream;
@@ -70,7 +72,8 @@ pub async fn run(
     let tls = tls::Server::new(config.tls.clone(), &platform)?;
     let upstream = Upstream::new(&config, &platform)?;
     let (bind, namesrv_port, http_port) = (config.bind, config.namesrv_port, config.http_port);
-    let directory = Directory::start(config, upstream, tls.over(Arc::new(ResettingNet))).await?;
+    let net = tls.over(tls::proxy_protocol::over(Arc::new(ClientNet::new()), config.trusted_proxies.clone()));
+    let directory = Directory::start(config, upstream, net).await?;
     let mut servers = Vec::new();
     if let Some(port) = namesrv_port {
         let (addr, handler) =

@@ -18,7 +18,7 @@ use protocol::{Command, FieldError, FrameError, ResponseCode, frame};
 use remoting::{CallError, Connection, Handler, Responder};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tracing::debug;
+use tracing::warn;
 
 use crate::group::Leader;
 use crate::relay::Relay;
@@ -141,7 +141,12 @@ impl Linker<'_> {
             match result {
                 Some(Ok(link)) => return (leader, link),
                 Some(Err(error)) => {
-                    debug!(client = %self.relay.client.peer(), leader = leader.addr, %error, "failed to link; retrying")
+                    // The first failures are part of every failover.
+                    let is_persistent = self.backoff == BACKOFF.1;
+                    if let Some(suppressed) = is_persistent.then(|| self.upstream.log_limit.admit()).flatten()
+                    {
+                        warn!(client = %self.relay.client.peer(), leader = leader.addr, %error, suppressed, "failed to connect a client to the leader; retrying");
+                    }
                 }
                 None => {}
             }

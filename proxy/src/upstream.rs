@@ -2,21 +2,18 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use platform::{Listener, Net, Platform};
 use protocol::{Command, RequestCode, ResponseCode};
-use remoting::{CallError, Client, ClientConfig, Connection, Handler};
+use remoting::{CallError, Client, ClientConfig, Connection, Handler, LogLimit};
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
 use crate::config::Config;
-
-type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Leaves a client with the default timeout of 3 s time for a second name server.
@@ -30,6 +27,8 @@ pub(crate) struct Upstream {
     namesrv_addrs: Vec<String>,
     /// Index of the name server that answered last.
     preferred: AtomicUsize,
+    /// For failed connections.
+    pub log_limit: LogLimit,
 }
 
 /// Why no name server answered.
@@ -57,6 +56,7 @@ impl Upstream {
             client,
             namesrv_addrs: config.namesrv_addrs.clone(),
             preferred: AtomicUsize::new(0),
+            log_limit: LogLimit::default(),
         })
     }
 

@@ -175,6 +175,24 @@ async fn a_node_that_trusts_the_proxy_sees_the_clients_address() {
 }
 
 #[tokio::test]
+async fn the_address_from_a_load_balancer_reaches_the_node() {
+    let story = Story::begin_with(single("proxy-balancer").with("trustedProxies", "127.0.0.0/8")).await;
+    let options = ClientProxyOptions::default().with("trustedProxies", "127.0.0.0/8");
+    let proxy = story.cluster.start_proxy(options).await.unwrap();
+    let mut socket = Socket::connect(&proxy.broker_addr()).await;
+    socket.connection.writer.write_all(b"PROXY TCP4 192.0.2.7 192.0.2.1 4097 10911\r\n").await.unwrap();
+    assert_eq!(
+        socket.call(&story.client.send_request(&queue(), b"oars".into(), "")).await.code,
+        code::SUCCESS
+    );
+    let pulled = socket.call(&story.client.pull_request(&queue(), 0, 1)).await;
+    assert_eq!(message::parse(&pulled.body).unwrap().born_host.to_string(), "192.0.2.7:4097");
+    let create = Command::request(RequestCode::AUTH_CREATE_USER).with("username", "root");
+    assert!(socket.call(&create).await.remark.unwrap().contains("not through the proxy"));
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_bad_frame_closes_only_its_own_connection() {
     let story = Story::begin_with(single("proxy-frames")).await;
     let proxy = story.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
@@ -323,5 +341,52 @@ async fn a_short_lapse_of_the_lease_moves_no_connection() {
         (upstream().await? == before).then_some(())
     })
     .await;
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn silent_connections_cannot_take_the_files_that_relaying_needs() {
+    let story = Story::begin_with(single("proxy-files")).await;
+    let limited = story.cluster.dir().join("limited.sh");
+    let trireme = tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap();
+    harness::files::write(
+        &limited,
+        &format!("#!/bin/sh\nulimit -n 64\nexec '{}' \"$@\"\n", trireme.display()),
+    )
+    .unwrap();
+    std::fs::set_permissions(&limited, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+    let options = ClientProxyOptions { binary: Some(limited), ..ClientProxyOptions::default() };
+    let proxy = story.cluster.start_proxy(options).await.unwrap();
+    let mut sockets = Vec::new();
+    for _ in 0..100 {
+        // Those beyond the limit may be reset before they are established.
+        sockets.extend(TokioNet.connect(&proxy.broker_addr()).await);
+    }
+    eventually("the limit to be reached", WAIT, async || {
+        proxy.log().ok()?.contains("ulimit -n").then_some(())
+    })
+    .await;
+    let mut first = Socket { connection: sockets.remove(0), buffer: BytesMut::new() };
+    assert_eq!(
+        first.call(&story.client.send_request(&queue(), b"oars".into(), "")).await.code,
+        code::SUCCESS
+    );
+    story.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_log_and_readyz_name_the_cause_of_an_outage() {
+    let story = Story::begin_with(single("proxy-outage")).await;
+    let options =
+        ClientProxyOptions { groups: vec!["misspelled".to_owned()], ..ClientProxyOptions::default() };
+    let proxy = story.cluster.prepare_proxy(options).unwrap();
+    proxy.start().await.unwrap();
+    let is_logged = async || proxy.log().ok()?.contains("no name server lists this group").then_some(());
+    eventually("a warning", WAIT, is_logged).await;
+    story.cluster.kill_namesrv().await.unwrap();
+    let is_reported = async || {
+        proxy.get("/readyz").await.err()?.to_string().contains("no name server answers").then_some(())
+    };
+    eventually("the name server's absence in /readyz", WAIT, is_reported).await;
     story.cluster.finish().await.unwrap();
 }

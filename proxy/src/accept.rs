@@ -1,0 +1,91 @@
+//! The limit on client connections. It applies before TLS, so that clients that send nothing cannot take the files that upstream
+//! connections need.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_util::future::BoxFuture;
+use platform::{Connection, Listener, Net, ResettingNet};
+use remoting::LogLimit;
+use tokio::io::{AsyncRead, ReadBuf};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tracing::warn;
+
+/// Files for listeners, HTTP, name servers and the polls of nodes, beyond a tenth of the limit.
+const RESERVED_FILES: u64 = 24;
+
+/// The network on which clients connect.
+#[derive(Clone)]
+pub(crate) struct ClientNet {
+    limit: usize,
+    slots: Arc<Semaphore>,
+    log_limit: Arc<LogLimit>,
+}
+
+struct LimitedListener {
+    listener: Box<dyn Listener>,
+    net: ClientNet,
+}
+
+/// Holds a connection's slot for as long as it is read.
+struct LimitedReader {
+    reader: Box<dyn AsyncRead + Send + Unpin>,
+    _slot: OwnedSemaphorePermit,
+}
+
+impl ClientNet {
+    /// Admits as many clients as the process has files for. Each takes two.
+    pub fn new() -> Self {
+        let files = (platform::open_files_max() / 10 * 9).saturating_sub(RESERVED_FILES);
+        let limit = ((files / 2) as usize).clamp(1, Semaphore::MAX_PERMITS);
+        Self { limit, slots: Arc::new(Semaphore::new(limit)), log_limit: Arc::default() }
+    }
+}
+
+impl Net for ClientNet {
+    fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
+        Box::pin(async move {
+            let listener = ResettingNet.listen(addr).await?;
+            Ok(Box::new(LimitedListener { listener, net: self.clone() }) as Box<dyn Listener>)
+        })
+    }
+
+    fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
+        ResettingNet.connect(addr)
+    }
+}
+
+impl Listener for LimitedListener {
+    fn accept(&self) -> BoxFuture<'_, io::Result<Connection>> {
+        Box::pin(async move {
+            loop {
+                let connection = self.listener.accept().await?;
+                if let Ok(slot) = Arc::clone(&self.net.slots).try_acquire_owned() {
+                    let reader = Box::new(LimitedReader { reader: connection.reader, _slot: slot });
+                    return Ok(Connection { reader, ..connection });
+                }
+                if let Some(suppressed) = self.net.log_limit.admit() {
+                    let (client, limit) = (connection.peer, self.net.limit);
+                    warn!(%client, limit, suppressed, "too many clients; closing the newest. Raise the limit on open files (ulimit -n)");
+                }
+            }
+        })
+    }
+
+    fn local_addr(&self) -> SocketAddr {
+        self.listener.local_addr()
+    }
+}
+
+impl AsyncRead for LimitedReader {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.reader).poll_read(context, buffer)
+    }
+}
