@@ -167,10 +167,13 @@ impl Directory {
             _ => {}
         }
         let Ok(groups) = groups else { return };
+        let is_first_name =
+            |name: &&String| !names::first_name(name).is_some_and(|first| groups.contains_key(first));
         for (name, nodes) in &groups {
-            let is_second_name = names::first_name(name).is_some_and(|first| groups.contains_key(first));
-            if self.port_of(name).is_none() && self.config.group_port_range.is_some() && !is_second_name {
-                self.serve_discovered(name, ports::candidates(&self.config, name, groups.keys())).await;
+            if self.port_of(name).is_none() && self.config.group_port_range.is_some() && is_first_name(&name)
+            {
+                let candidates = ports::candidates(&self.config, name, groups.keys().filter(is_first_name));
+                self.serve_discovered(name, candidates).await;
             }
             let group = self.lock().get(name).map(|served| Arc::clone(&served.frontend.group));
             if let Some(group) = group {

@@ -41,12 +41,11 @@ pub use config::Config;
 use accept::ClientNet;
 use directory::Directory;
 use namesrv::NamesrvFrontend;
+use relay::Relay;
 use upstream::Upstream;
 
 /// How long a shutdown waits for the responses to open requests.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// A reset discards what is still in transit, so the last responses get this long to arrive.
-const LINGER: Duration = Duration::from_millis(50);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Why a proxy does not start.
@@ -102,30 +101,37 @@ pub async fn run(
     let _ = shutdown.wait_for(|stop| *stop).await; // a dropped sender means the same
     drain(&directory).await;
     servers.extend(directory.take_servers());
-    join_all(servers.into_iter().map(Server::shutdown)).await;
+    // Long polls fail only once the ports are closed, and the reset follows at once. The C++ client polls again without a pause, and
+    // would wait out its timeout for a poll that went to this process.
+    let fail_open_requests = async {
+        sleep(POLL_INTERVAL).await;
+        for relay in relays(&directory) {
+            relay.begin_shutdown();
+            relay.end_shutdown();
+        }
+    };
+    tokio::join!(join_all(servers.into_iter().map(Server::shutdown)), fail_open_requests);
     tasks.shutdown().await;
     directory.upstream.shutdown().await;
     Ok(())
 }
 
-/// Answers every open request, with the leader's response if it comes in time.
+fn relays(directory: &Directory) -> Vec<Arc<Relay>> {
+    directory.frontends().iter().flat_map(|frontend| frontend.relays()).collect()
+}
+
+/// Refuses new requests, and waits for the responses to those that are open, except long polls.
 async fn drain(directory: &Directory) {
-    let relays = || directory.frontends().iter().flat_map(|frontend| frontend.relays()).collect::<Vec<_>>();
     let deadline = Instant::now() + DRAIN_TIMEOUT;
     loop {
         // Clients still connect meanwhile.
-        let relays = relays();
+        let relays = relays(directory);
         for relay in &relays {
             relay.begin_shutdown();
         }
-        if relays.iter().all(|relay| relay.is_idle()) || Instant::now() >= deadline {
-            break;
+        if relays.iter().all(|relay| relay.is_drained()) || Instant::now() >= deadline {
+            return;
         }
         sleep(POLL_INTERVAL).await;
-    }
-    sleep(LINGER).await;
-    for relay in relays() {
-        relay.begin_shutdown();
-        relay.end_shutdown();
     }
 }

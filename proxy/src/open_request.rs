@@ -15,6 +15,8 @@ use crate::group::Counters;
 const LEADER_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// The same for requests whose senders wait longer, or not at all.
 const PATIENT_LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+/// No query is repeated after this time.
+const QUERY_AGE_MAX: Duration = Duration::from_secs(30);
 /// A repeated long poll is held for its full time again, which an older one's client would not wait for.
 const POLL_REPEAT_AGE_MAX: Duration = Duration::from_secs(5);
 
@@ -39,6 +41,9 @@ impl OpenRequest {
             since.max(self.arrived) + PATIENT_LEADER_TIMEOUT
         } else if self.responder.is_oneway() {
             self.arrived + PATIENT_LEADER_TIMEOUT
+        } else if self.is_idempotent() {
+            // A client that is slow to read may have waited for long, and a late response harms nobody.
+            (since.max(self.arrived) + LEADER_TIMEOUT).min(self.arrived + QUERY_AGE_MAX)
         } else {
             self.arrived + LEADER_TIMEOUT
         }

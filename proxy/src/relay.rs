@@ -65,10 +65,13 @@ impl Relay {
         for (request, responder) in requests {
             if let Some(rejection) = self.reject(&request) {
                 responder.send(rejection);
-            } else if state.is_stopping {
-                OpenRequest::new(request, responder, now).refuse(&self.group.counters, STOPPING);
+                continue;
+            }
+            let open = OpenRequest::new(request, responder, now);
+            if state.is_stopping && !open.is_long_poll() {
+                open.refuse(&self.group.counters, STOPPING);
             } else {
-                state.waiting.push_back(OpenRequest::new(request, responder, now));
+                state.waiting.push_back(open);
             }
         }
         self.send_waiting(&mut state);
@@ -211,20 +214,18 @@ impl Relay {
         self.client.is_closed() && !self.lock().all().any(|open| open.responder.is_oneway())
     }
 
-    /// Refuses new requests, and fails long polls. An error makes consumers pause, whereas after an empty response they would poll again on
-    /// this connection, and some would then wait out their timeout.
+    /// Refuses new requests, except long polls.
     pub fn begin_shutdown(&self) {
-        let mut state = self.lock();
-        state.is_stopping = true;
-        self.fail_all(&mut state, STOPPING, OpenRequest::is_long_poll);
+        self.lock().is_stopping = true;
     }
 
     pub fn is_stopping(&self) -> bool {
         self.lock().is_stopping
     }
 
-    pub fn is_idle(&self) -> bool {
-        self.lock().all().next().is_none()
+    /// Whether only long polls are open.
+    pub fn is_drained(&self) -> bool {
+        self.lock().all().all(OpenRequest::is_long_poll)
     }
 
     /// Fails whatever is still open.
