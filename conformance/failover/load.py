@@ -4,7 +4,7 @@ import json
 import pathlib
 
 from suite import remoting
-from suite.clients import Client
+from suite.clients import Client, send_given_up_by_cpp
 from suite.program import Program
 from suite.waiting import wait_for
 
@@ -81,6 +81,13 @@ class Load:
                 # Lines without a message number concern the start of the process.
                 if event.number >= 0:
                     self.histories[event.words[0]].record(event.at, event.kind, event.number, member, event.words[1:])
+
+    def is_library_bug(self, failures: list[str]) -> bool:
+        """Whether the C++ core failed these sends on its own connection lock, with no connection lost and nothing sent."""
+        if self.client.language != "python" or not failures or not all("No route info" in failure for failure in failures):
+            return False
+        logs = [path for path in self.programs[0].log.parent.rglob("*") if path.is_file()]
+        return bool(send_given_up_by_cpp("".join(path.read_text(errors="replace") for path in logs)))
 
     def kill(self) -> None:
         """Ends the processes."""

@@ -17,6 +17,8 @@ RETRY_PAUSE_S = 0.1
 DRILL_KEYS = 8
 
 line_lock = threading.Lock()
+# The C++ core fails a send if another thread of the same instance holds its connection lock at that moment.
+send_lock = threading.Lock()
 
 
 def say(*words):
@@ -178,6 +180,7 @@ def drill(options: argparse.Namespace) -> None:
         topic = f"{options.topic}-{workload}"
         consumer = PushConsumer(topic, orderly=workload == "orderly")
         consumer.set_namesrv_addr(options.namesrv)
+        consumer.set_instance_name("consumers")  # see send_lock
         consumer.subscribe(topic, lambda message, workload=workload: say(
             "RECV", text(message.body), workload, "-", message.queue_id, message.queue_offset))
         consumer.start()
@@ -201,7 +204,8 @@ def produce(producer: Producer, topic: str, workload: str, interval_ms: int) -> 
         message.set_body(str(number))
         say("TRY", number, workload)
         try:
-            result = producer.send_orderly(message, number % DRILL_KEYS) if workload == "orderly" else producer.send_sync(message)
+            with send_lock:
+                result = producer.send_orderly(message, number % DRILL_KEYS) if workload == "orderly" else producer.send_sync(message)
             say("ACK" if result.status == SendStatus.OK else "FAIL", number, workload, result.status.name)
             number += result.status == SendStatus.OK
         except Exception as error:
