@@ -95,9 +95,9 @@ fn view(group: &Group, now: Duration) -> Value {
         "group": group.name,
         "cluster": group.cluster,
         "leader": group.leader().map(|leader| &leader.addr),
-        "groupAddress": group.address,
         "term": group.term(),
         "nodes": nodes.collect::<Vec<_>>(),
+        "groupAddress": group.address,
     })
 }
 
