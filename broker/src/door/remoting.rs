@@ -121,12 +121,13 @@ impl Bundle<'_> {
     }
 }
 
-/// Takes one request to its row.
-pub fn dispatch(node: &Arc<Node>, table: Table, request: Request, answer: Answer) {
+/// Takes one request to its row. Returns whether it was permitted.
+pub fn dispatch(node: &Arc<Node>, table: Table, request: Request, answer: Answer) -> bool {
     let Some(route) = table(request.code) else {
         debug!(code = request.code, client = %request.origin.client(), "request code not supported");
         let remark = format!(" request type {} not supported", request.code);
-        return answer.send(refuse(&request, ResponseCode::REQUEST_CODE_NOT_SUPPORTED, remark));
+        answer.send(refuse(&request, ResponseCode::REQUEST_CODE_NOT_SUPPORTED, remark));
+        return false;
     };
     match access::permit(node, route.needs, &request) {
         Ok(guard) => {
@@ -135,7 +136,11 @@ pub fn dispatch(node: &Arc<Node>, table: Table, request: Request, answer: Answer
                 clients::heartbeat::note_activity(node, connection, &request);
             }
             carry_out(node, route, request, answer.with_guard(guard));
+            true
         }
-        Err(refusal) => answer.send(refuse(&request, refusal.code, refusal.remark)),
+        Err(refusal) => {
+            answer.send(refuse(&request, refusal.code, refusal.remark));
+            false
+        }
     }
 }

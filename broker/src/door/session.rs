@@ -109,6 +109,7 @@ impl SessionFrontend {
                     answer.send(refuse(&request, refusal.code, refusal.remark));
                     continue;
                 }
+                session.has_written.store(true, Ordering::Release);
                 reply::note_requester(node, connection.id(), &request);
                 if let Some(send) = ClientSend::read(request, answer) {
                     bundler.add(sequence, send);
@@ -126,7 +127,10 @@ impl SessionFrontend {
                     answer = answer.with_token(Arc::clone(&token));
                 }
             }
-            dispatch(node, *table, request, answer);
+            let is_change = request.change.is_some();
+            if dispatch(node, *table, request, answer) && is_change {
+                session.has_written.store(true, Ordering::Release);
+            }
         }
         bundler.flush();
     }

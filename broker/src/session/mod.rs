@@ -6,7 +6,7 @@
 pub mod resolve;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{self, AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
@@ -37,6 +37,10 @@ pub struct Sessions {
     by_id: Mutex<BTreeMap<u64, Arc<Session>>>,
     /// When this node was last seen serving as the leader: monotonic time in milliseconds.
     served_at_ms: AtomicU64,
+    /// Counts the fencings of sessions that have written. Their proposals may still be in flight.
+    fenced_writers: AtomicU64,
+    /// The value of `fenced_writers` before the last barrier that was applied.
+    settled_writers: AtomicU64,
 }
 
 /// One session. Its connection holds it as an attachment.
@@ -46,6 +50,8 @@ pub struct Session {
     pub sends: Arc<SessionSends>,
     /// The proxy reported that its client disconnected.
     pub has_client_left: AtomicBool,
+    /// A send or a numbered change was permitted. Set while a token is held.
+    pub has_written: AtomicBool,
     connection: Weak<Connection>,
     /// Cloned for every request that may still propose something; `None` once the session is fenced.
     token: Mutex<Option<Arc<()>>>,
@@ -82,17 +88,23 @@ impl Session {
     }
 
     /// Admits no further request, and returns once those in flight will propose nothing more.
-    async fn fence(&self) {
+    async fn fence(&self, sessions: &Sessions) {
         self.token.lock().unwrap_or_else(PoisonError::into_inner).take();
         while self.in_flight.strong_count() > 0 {
             sleep(POLL_INTERVAL).await;
+        }
+        // Pairs with the release of the last token: `strong_count` alone orders nothing.
+        atomic::fence(Ordering::Acquire);
+        if self.has_written.load(Ordering::Acquire) {
+            sessions.fenced_writers.fetch_add(1, Ordering::AcqRel);
         }
     }
 
     /// Forgets the session after its connection has closed.
     pub async fn retire(self: Arc<Self>, node: Arc<Node>) {
-        self.fence().await;
-        node.own::<Sessions>().lock().remove(&self.id);
+        let sessions = node.own::<Sessions>();
+        self.fence(sessions).await;
+        sessions.lock().remove(&self.id);
     }
 }
 
@@ -149,7 +161,7 @@ pub async fn open(
             connection.displace();
         }
         let busy = |_| Refusal::new(code::SYSTEM_BUSY, "the previous session still has requests in flight");
-        timeout(FENCE_TIMEOUT, previous.fence()).await.map_err(busy)?;
+        timeout(FENCE_TIMEOUT, previous.fence(sessions)).await.map_err(busy)?;
     }
     let term = node.group.serving_term().ok_or_else(not_leader)?;
     let id = node.platform.rng.rng("session").random::<u64>() | SESSION_BIT;
@@ -159,6 +171,7 @@ pub async fn open(
         term,
         sends: Arc::new(SessionSends::new(id, term, connection)),
         has_client_left: AtomicBool::new(false),
+        has_written: AtomicBool::new(false),
         connection: Arc::downgrade(connection),
         in_flight: Arc::downgrade(&token),
         token: Mutex::new(Some(token)),

@@ -4,6 +4,7 @@
 //! it twice, and the proxy receives nothing. Otherwise the proxy receives an error for the client.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -14,7 +15,7 @@ use protocol::{Command, ResponseCode as code, frame};
 use raft::{Priority, Proposal};
 use store::codec;
 
-use super::{Session, not_leader, unreadable};
+use super::{Session, Sessions, not_leader, unreadable};
 use crate::node::Node;
 use crate::request::{Lost, Origin, Refusal, Request, Table, done, refuse, unknown};
 use crate::send::stored::sent_at;
@@ -72,13 +73,22 @@ fn is_numbered(table: Table, command: &Command) -> bool {
     is_send(command.code) || table(command.code).is_some_and(|route| matches!(route.lost, Lost::Numbered(..)))
 }
 
-/// Returns once everything that this node has proposed in `term` is applied or can no longer be.
+/// Returns once everything that fenced sessions have proposed in `term` is applied or can no longer be. Resolving needs no permission, so
+/// this writes to the log only on behalf of a session that was permitted to write.
 async fn barrier(node: &Node, term: u64) -> Result<(), Refusal> {
+    let sessions = node.own::<Sessions>();
+    let fenced = sessions.fenced_writers.load(Ordering::Acquire);
+    if sessions.settled_writers.load(Ordering::Acquire) >= fenced {
+        return Ok(());
+    }
     let nothing = codec::encode(&Taken::new(0, 0, Vec::new())).map_err(unreadable)?;
     // On a full disk it may use the reserve, but not the part that is kept for freeing the disk.
     let proposal = Proposal::default().with_effect(nothing).with_priority(Priority::Release);
     match tokio::time::timeout(BARRIER_TIMEOUT, node.group.raft.propose_in_term(term, proposal)).await {
-        Ok(Ok(_)) => Ok(()),
+        Ok(Ok(_)) => {
+            sessions.settled_writers.fetch_max(fenced, Ordering::AcqRel);
+            Ok(())
+        }
         Ok(Err(_)) | Err(_) => Err(not_leader()),
     }
 }

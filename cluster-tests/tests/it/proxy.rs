@@ -10,7 +10,7 @@ use harness::{ClientProxy, ClientProxyOptions, Cluster, ClusterOptions, GROUP_NA
 use platform::{Connection, Net as _, TokioNet};
 use protocol::command::pull::sys_flag::{SUBSCRIPTION, SUSPEND};
 use protocol::command::send::EndTransaction;
-use protocol::command::session::OPEN_SESSION;
+use protocol::command::session::{OPEN_SESSION, OpenResponse, RESOLVE_REQUESTS, ResolveRequest};
 use protocol::route::TopicRouteData;
 use protocol::{Command, RequestCode, ResponseCode as code, frame, message};
 use serde_json::json;
@@ -189,6 +189,33 @@ async fn the_address_from_a_load_balancer_reaches_the_node() {
     assert_eq!(message::parse(&pulled.body).unwrap().born_host.to_string(), "192.0.2.7:4097");
     let create = Command::request(RequestCode::AUTH_CREATE_USER).with("username", "root");
     assert!(socket.call(&create).await.remark.unwrap().contains("not through the proxy"));
+    story.cluster.finish().await.unwrap();
+}
+
+/// Session requests need no signature, so they must not be a way to fill the disk.
+#[tokio::test]
+async fn a_caller_that_has_written_nothing_cannot_add_to_the_log() {
+    const CALLS: i64 = 200;
+    let story = Story::begin_with(single("proxy-unsigned")).await;
+    story.cluster.wait_for("the newest feature level", View::risen).await;
+    let node = story.leader_addr().await;
+    let send = story.client.send_request(&queue(), b"oars".into(), "");
+    let log_index = async || {
+        let sent = story.client.ask(&node, send.clone(), ASK_WITHIN).await.unwrap();
+        sent.ext.required_i64("index").unwrap()
+    };
+    let before = log_index().await;
+    let mut socket = Socket::connect(&node).await;
+    let OpenResponse { session, term } =
+        OpenResponse::read(&socket.call(&Command::request(OPEN_SESSION)).await).unwrap();
+    let header = ResolveRequest { session, term, applied_index: before };
+    let resolve = Command::request(RESOLVE_REQUESTS).with_header(&header).with_body(send.encode().unwrap());
+    for _ in 0..CALLS {
+        assert_eq!(socket.call(&resolve).await.code, code::SUCCESS);
+    }
+    // A new group writes a few entries of its own.
+    let added = log_index().await - before;
+    assert!(added < CALLS / 10, "{added} entries");
     story.cluster.finish().await.unwrap();
 }
 
