@@ -144,14 +144,14 @@ pub async fn statuses(
         let (node, group) = (Arc::clone(node), asked.group.clone());
         calls.spawn(platform::of_group(async move {
             let push = Push::Admin { group: group.clone(), topic: None, timeout_ms: EACH_CLIENT_TIMEOUT_MS };
-            let told = call_member(&node, &group, &client_id, &push, &question).await;
-            (client_id, told)
+            let response = call_member(&node, &group, &client_id, &push, &question).await;
+            (client_id, response)
         }));
     }
     let mut statuses = BTreeMap::new();
     while let Some(call) = calls.join_next().await {
-        let Ok((client_id, told)) = call else { continue };
-        match told.map(|told| (told.code, ConsumerStatusBody::read(&told.body))) {
+        let Ok((client_id, response)) = call else { continue };
+        match response.map(|response| (response.code, ConsumerStatusBody::read(&response.body))) {
             Ok((code::SUCCESS, Ok(status))) => {
                 statuses.insert(client_id, status.message_queue_table);
             }

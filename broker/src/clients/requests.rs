@@ -231,10 +231,10 @@ async fn ask_client(
     asked: Command,
     request: &Command,
 ) -> Answered {
-    let told = relay::ask(node, group, client_id, topic, asked).await?;
-    let mut reply = Command::response_to(request, told.code).with_body(told.body);
-    reply.remark = told.remark;
-    reply.ext = told.ext;
+    let response = relay::ask(node, group, client_id, topic, asked).await?;
+    let mut reply = Command::response_to(request, response.code).with_body(response.body);
+    reply.remark = response.remark;
+    reply.ext = response.ext;
     Ok(reply.into())
 }
 

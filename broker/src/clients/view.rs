@@ -1,5 +1,5 @@
-//! Guards the requests that are answered from the registry, so that none gets an answer known to be partial. A consumer that is
-//! told it is alone takes all queues.
+//! Guards the requests that are answered from the registry, so that none gets an answer known to be partial. A consumer that
+//! believes it is alone takes all queues.
 
 use std::time::Duration;
 

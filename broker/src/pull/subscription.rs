@@ -24,12 +24,12 @@ pub async fn ask(node: &Node, connection: &Connection, group: &str) {
     let header = GetConsumerRunningInfo { consumer_group: group.to_owned(), client_id, jstack_enable: false };
     let mut asked = Command::request_of_broker(RequestCode::GET_CONSUMER_RUNNING_INFO);
     header.write(&mut asked.ext);
-    let told = connection.call(asked, CLIENT_WITHIN).await;
-    match told.map(|told| (told.code, RunningSubscriptions::read(&told.body))) {
-        Ok((code::SUCCESS, Ok(told))) => {
-            let told: Vec<_> =
-                told.subscription_set.into_iter().map(SubscriptionData::with_tag_codes).collect();
-            node.clients().catch_up(group, connection.id(), &told);
+    let response = connection.call(asked, CLIENT_WITHIN).await;
+    match response.map(|response| (response.code, RunningSubscriptions::read(&response.body))) {
+        Ok((code::SUCCESS, Ok(running))) => {
+            let subscriptions: Vec<_> =
+                running.subscription_set.into_iter().map(SubscriptionData::with_tag_codes).collect();
+            node.clients().catch_up(group, connection.id(), &subscriptions);
         }
         Ok((code, _)) => {
             debug!(group, peer = %connection.peer(), code, "client does not tell its subscriptions");

@@ -33,7 +33,7 @@ pub struct ConsumerBeat<'a> {
     pub subscriptions: Option<&'a [SubscriptionData]>,
 }
 
-/// What tools are told of a group.
+/// A group as admin tools see it.
 #[derive(Clone, Debug)]
 pub struct GroupView {
     /// As the last heartbeat said.
@@ -139,14 +139,14 @@ impl ConsumerGroups {
         &mut self,
         group: &str,
         connection: ConnectionId,
-        told: &[SubscriptionData],
+        subscriptions: &[SubscriptionData],
     ) -> bool {
         let Some(group) = self.groups.get_mut(group) else { return false };
         if !group.members.contains_key(&Endpoint::Local(connection)) {
             return false; // it left meanwhile
         }
         let mut is_changed = false;
-        for new in told {
+        for new in subscriptions {
             if let Some(known) = group.subscriptions.get_mut(&new.topic)
                 && known.sub_version < new.sub_version
             {
@@ -318,7 +318,7 @@ impl ConsumerGroups {
         self.members(group).take_while(|member| member.endpoint.local().is_some())
     }
 
-    /// What tools are told of the group; `None` if it has no member.
+    /// The group as admin tools see it; `None` if it has no member.
     pub fn view(&self, group: &str) -> Option<GroupView> {
         let group = self.groups.get(group)?;
         Some(GroupView {

@@ -1,4 +1,4 @@
-//! Compares what the producers sent and were told with the contents of the log.
+//! Compares the producers' sends and responses with the contents of the log.
 
 use std::collections::HashMap;
 
