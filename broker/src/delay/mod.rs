@@ -412,7 +412,8 @@ mod tests {
     fn a_delivered_message_is_what_a_java_broker_delivers() {
         let mut compared = 0;
         for store in ["broker-5.3.3", "broker-4.9.7"] {
-            let path = format!("{}/../protocol/tests/vectors/units/{store}.bin", env!("CARGO_MANIFEST_DIR"));
+            let path =
+                format!("{}/../crates/protocol/tests/vectors/units/{store}.bin", env!("CARGO_MANIFEST_DIR"));
             let bytes = std::fs::read(path).unwrap();
             let units: Vec<_> = message::walk(&bytes)
                 .map_while(Result::ok)

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     fn recorded(file: &str) -> Vec<u8> {
-        let path = format!("{}/../protocol/tests/vectors/{file}", env!("CARGO_MANIFEST_DIR"));
+        let path = format!("{}/../crates/protocol/tests/vectors/{file}", env!("CARGO_MANIFEST_DIR"));
         #[expect(clippy::disallowed_methods, reason = "a test reads recorded bytes")]
         std::fs::read(path).unwrap()
     }

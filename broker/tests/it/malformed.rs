@@ -32,7 +32,7 @@ async fn recorded_malformed_bytes_end_as_recorded_and_never_the_node() {
     let node = Node::start("").await;
     let mut complaints = Vec::new();
     let mut cases = 0;
-    for line in include_str!("../../../protocol/tests/vectors/malformed.jsonl").lines() {
+    for line in include_str!("../../../crates/protocol/tests/vectors/malformed.jsonl").lines() {
         let line: Value = serde_json::from_str(line).unwrap();
         if line["server"] != "broker 5.3.3" {
             continue;

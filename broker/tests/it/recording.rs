@@ -1,6 +1,6 @@
 //! Recorded frames of real programs and of hand-made requests, each request with the answer it got.
 //!
-//! The bytes are those of `protocol/tests/vectors`; its README tells where they come from.
+//! The bytes are those of `crates/protocol/tests/vectors`; its README tells where they come from.
 
 use std::collections::BTreeMap;
 
@@ -62,7 +62,7 @@ macro_rules! recording {
     ($name:literal) => {
         $crate::recording::Recording::load(
             $name,
-            include_bytes!(concat!("../../../protocol/tests/vectors/frames/", $name, ".bin")),
+            include_bytes!(concat!("../../../crates/protocol/tests/vectors/frames/", $name, ".bin")),
         )
     };
 }

@@ -238,7 +238,7 @@ mod tests {
     async fn a_question_is_answered_with_what_the_application_says() {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
-            "/../protocol/tests/vectors/frames/pushed-by-broker-5.3.3.bin"
+            "/../crates/protocol/tests/vectors/frames/pushed-by-broker-5.3.3.bin"
         );
         #[expect(clippy::disallowed_methods, reason = "a test reads recorded bytes")]
         let bytes = std::fs::read(path).unwrap();

@@ -43,8 +43,10 @@ fn build() -> Result<PathBuf> {
         Some(profile) => profile,
         None => bail!(layout()),
     };
-    let workspace =
-        Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the crate lies in the workspace")?;
+    let workspace = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .context("the crate lies in the workspace")?;
     let status = Command::new(env!("CARGO"))
         .args(["build", "--quiet", "--package", "trireme", "--profile", profile, "--target-dir"])
         .arg(target_dir)
