@@ -1,6 +1,9 @@
-/* Preloaded into a node. The file in TRIREME_SHIM_CLOCK has two big-endian 64-bit numbers, in milliseconds: by how much the
-   wall clock is wrong, and for how long the monotonic clock stood still, as it does while a machine is suspended. While a file of that name and ".no-sync" is there, no sync
-   of a file succeeds; while one with ".slow-sync" is there, each takes half a second longer. */
+/* An LD_PRELOAD shim that injects clock and sync faults into a node.
+
+   The file named by TRIREME_SHIM_CLOCK holds two big-endian 64-bit values in milliseconds: the offset of the
+   wall clock, and the time that the monotonic clock has missed, as on a suspended machine. While a file with
+   that name plus ".no-sync" exists, every sync fails. While one with ".slow-sync" exists, every sync takes
+   half a second longer. */
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
