@@ -11,9 +11,9 @@ fn main() {
     if log.exists() {
         println!("cargo::rerun-if-changed={}", log.display());
     }
-    let asked = Command::new("git").args(["rev-parse", "--short=9", "HEAD"]).output();
-    let commit = asked.ok().filter(|answer| answer.status.success());
-    let commit = commit.and_then(|answer| String::from_utf8(answer.stdout).ok());
+    let output = Command::new("git").args(["rev-parse", "--short=9", "HEAD"]).output();
+    let commit = output.ok().filter(|output| output.status.success());
+    let commit = commit.and_then(|output| String::from_utf8(output.stdout).ok());
     let version =
         commit.map_or_else(|| release.to_owned(), |commit| format!("{release} ({})", commit.trim()));
     println!("cargo::rustc-env=TRIREME_VERSION={version}");

@@ -18,9 +18,9 @@ mod vocabulary;
 use std::fmt::Write as _;
 
 use ::tls::{ClientSettings, PeerSettings, ServerSettings};
-use settings::{InForce, Notice, Properties, Reader, Refusals};
+use settings::{EffectiveValue, Notice, Properties, Reader, SettingErrors};
 
-pub use access::{Access, AccessMode, FirstUser, HttpAccess};
+pub use access::{Access, AccessMode, BootstrapUser, HttpAccess};
 pub use failover::Failover;
 pub use identity::Identity;
 pub(crate) use live::LiveConfig;
@@ -54,7 +54,7 @@ pub struct BrokerConfig {
     /// What the operator should know; to be logged once at start.
     pub notices: Vec<Notice>,
     /// Every known name with its value in force, in the order of the documentation.
-    in_force: Vec<InForce>,
+    effective: Vec<EffectiveValue>,
     /// What it was read from, to be read again with something set over it.
     properties: Properties,
     machine: Machine,
@@ -65,7 +65,7 @@ impl BrokerConfig {
     ///
     /// # Errors
     /// All bad values and impossible combinations at once.
-    pub fn read(mut properties: Properties, machine: &Machine) -> Result<Self, Refusals> {
+    pub fn read(mut properties: Properties, machine: &Machine) -> Result<Self, SettingErrors> {
         if let Some(addrs) = &machine.namesrv_addr {
             properties.set_fallback("namesrvAddr", addrs, settings::Place::Environment("NAMESRV_ADDR"));
         }
@@ -80,11 +80,11 @@ impl BrokerConfig {
         let access = Access::read(&mut reader, &quorum);
         let (tls, tls_client) = (ServerSettings::read(&mut reader), ClientSettings::read(&mut reader));
         if quorum.checks_certificates && (tls.identity.is_none() || tls.trust.is_none()) {
-            let why = "it needs tls.server.certPath, tls.server.keyPath and tls.server.trustCertPath";
-            reader.refuse(&["peerTls"], why);
+            let reason = "it needs tls.server.certPath, tls.server.keyPath and tls.server.trustCertPath";
+            reader.reject(&["peerTls"], reason);
         }
         let values = reader.finish()?;
-        let (notices, in_force) = (values.notices, values.in_force);
+        let (notices, effective) = (values.notices, values.effective);
         let machine = machine.clone();
         Ok(Self {
             identity,
@@ -97,7 +97,7 @@ impl BrokerConfig {
             storage,
             messages,
             notices,
-            in_force,
+            effective,
             properties,
             machine,
         })
@@ -105,7 +105,7 @@ impl BrokerConfig {
 
     /// Whether the operator set `name`, rather than leaving it at its default.
     pub(crate) fn is_set(&self, name: &str) -> bool {
-        self.in_force.iter().any(|one| one.name == name && one.place.is_some())
+        self.effective.iter().any(|entry| entry.name == name && entry.place.is_some())
     }
 
     /// The certificates for connections between the nodes.
@@ -122,24 +122,24 @@ impl BrokerConfig {
     }
 
     /// Every name with its value in force.
-    pub fn in_force(&self) -> &[InForce] {
-        &self.in_force
+    pub fn effective(&self) -> &[EffectiveValue] {
+        &self.effective
     }
 
     /// All values in force as a property file, one a line (`mqbroker -p`, `mqadmin getBrokerConfig`).
     pub fn listing(&self) -> String {
-        list(self.in_force.iter())
+        format_properties(self.effective.iter())
     }
 
     /// The values that tell one installation from another, as a property file (`mqbroker -m`).
     pub fn important_listing(&self) -> String {
-        list(self.in_force.iter().filter(|one| vocabulary::IMPORTANT.contains(&one.name)))
+        format_properties(self.effective.iter().filter(|entry| vocabulary::IMPORTANT.contains(&entry.name)))
     }
 }
 
-fn list<'a>(values: impl Iterator<Item = &'a InForce>) -> String {
-    values.fold(String::new(), |mut text, one| {
-        writeln!(text, "{one}").expect("a String takes all");
+fn format_properties<'a>(values: impl Iterator<Item = &'a EffectiveValue>) -> String {
+    values.fold(String::new(), |mut text, entry| {
+        writeln!(text, "{entry}").expect("a String takes all");
         text
     })
 }

@@ -2,7 +2,7 @@
 //!
 //! This is the one crate where all parts meet: `protocol` (words and bytes), `remoting` (frames over TCP), `store`
 //! (the log and what is built from it) and `raft` (who leads, what is committed). Its folders stand on floors, from `state/` up to
-//! `door/`; ARCHITECTURE.md has the table. A message's way: `door/remoting.rs` takes the frames of one read, `send/` has them pass the
+//! `frontend/`; ARCHITECTURE.md has the table. A message's way: `frontend/remoting.rs` takes the frames of one read, `send/` has them pass the
 //! gate and proposes them, `state/apply.rs` makes the committed entry visible, `pull/` hands it out.
 
 mod access;
@@ -12,9 +12,10 @@ mod clients;
 pub mod config;
 mod consumer;
 mod delay;
-mod door;
 mod events;
 mod filter;
+mod frontend;
+mod handlers;
 mod housekeeping;
 mod locks;
 mod lookup;
@@ -25,7 +26,6 @@ mod pop;
 mod pull;
 mod reply;
 mod request;
-mod route;
 mod run;
 mod send;
 mod session;
@@ -39,7 +39,7 @@ mod transaction;
 
 pub use config::BrokerConfig;
 pub use node::local_time::time_zone;
-pub use node::routes::LOOKED_WITHIN as DRAINED_WITHIN;
+pub use node::routes::ROUTE_REFRESH_TIMEOUT as DRAINED_WITHIN;
 pub use open::RunError;
 pub use open::foreign::{ForeignStore, check_not_rocketmq, check_store, resolve as resolve_dir};
 pub use run::{run, run_here};

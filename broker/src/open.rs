@@ -16,50 +16,50 @@ use remoting::{Client, ClientConfig};
 use store::{FlushMode, KeyIndex, QueueOffset, QueueOptions, Queues};
 use tokio::sync::mpsc;
 
-use crate::access::report::Report;
-use crate::access::users::Changing;
+use crate::access::report::AccessReport;
+use crate::access::users::UserChangeLock;
 use crate::config::{BrokerConfig, FlushDiskType, LiveConfig};
-use crate::door::peer::PeerDoor;
-use crate::housekeeping::fitness::KeepsLeadership;
+use crate::frontend::peer::PeerService;
 use crate::housekeeping::log_start::Deletion;
-use crate::housekeeping::standstill::Standstill;
-use crate::metrics::lag_ages::LagAges;
+use crate::housekeeping::pause_detector::PauseDetector;
+use crate::housekeeping::step_down::KeepsLeadership;
+use crate::metrics::lag_cache::LagCache;
 use crate::node::deleted_unread::DeletedUnread;
 use crate::node::events::Events;
 use crate::node::group::Group;
-use crate::node::growth::Growth;
 use crate::node::offset_buffer::OffsetBuffer;
-use crate::node::others::Others;
-use crate::node::peer_call::About;
-use crate::node::readers::Readers;
+use crate::node::peer_call::PeerInfo;
+use crate::node::peer_status::PeerStatus;
+use crate::node::reader_pool::ReaderPool;
 use crate::node::registrar::Registrar;
 use crate::node::reserve::Reserve;
 use crate::node::routes::Routes;
 use crate::node::second_name::SecondName;
-use crate::node::verified::Verified;
+use crate::node::verified_cache::VerifiedCache;
+use crate::node::write_rate::WriteRate;
 use crate::node::{Clients, Node, Own};
-use crate::pop::waits::Waits;
-use crate::pull::held::{HeldPull, HeldPulls};
-use crate::pull::pace::Paces;
-use crate::send::gate::Gate;
-use crate::send::under_way::UnderWay;
+use crate::pop::waiters::PopWaiters;
+use crate::pull::throttle::Throttle;
+use crate::pull::types::{HeldPull, HeldPulls};
+use crate::send::in_flight::InFlightKeys;
+use crate::send::sequencer::Sequencer;
 use crate::session::Sessions;
-use crate::state::apply::{BrokerApply, Listener, OwnTaken, Signals};
+use crate::state::apply::{AppliedRequests, BrokerApply, Listener, Signals};
 use crate::state::lock_clock::LockClock;
-use crate::state::{Leased, Tables};
+use crate::state::{LeaseRange, Tables};
 use crate::stats::Stats;
 use crate::stats::rpc_times::RpcTimes;
-use crate::timer::notes::Notes;
-use crate::topics::removed::Removed;
-use crate::{pop, route, transaction};
+use crate::timer::state::TimerState;
+use crate::topics::recent_removals::RecentRemovals;
+use crate::{handlers, pop, transaction};
 
 /// The part of the files that this process may have open which consume queues keep.
-const QUEUE_FILES_PART: u64 = 16;
+const QUEUE_FILES_DIVISOR: u64 = 16;
 
 /// Keeps a second process off the store. Source: RocketMQ `StorePathConfigHelper.getLockFile`.
 const LOCK_FILE: &str = "lock";
 /// What a segment holds beside its largest entry's payload.
-const SEGMENT_REST_BYTES: usize = 4_096;
+const SEGMENT_OVERHEAD_BYTES: usize = 4_096;
 /// Pulls held at once, over all clients.
 const HELD_PULLS_MAX: usize = 100_000;
 
@@ -117,13 +117,13 @@ pub enum RunError {
 }
 
 /// A node whose log is open, before anybody is served.
-pub struct Opened {
+pub struct OpenedNode {
     /// The node.
     pub node: Arc<Node>,
     /// Pulls whose message has come.
     pub woken: mpsc::UnboundedReceiver<HeldPull>,
     /// Popped messages whose time has begun.
-    pub leased: mpsc::UnboundedReceiver<Vec<Leased>>,
+    pub leased: mpsc::UnboundedReceiver<Vec<LeaseRange>>,
     /// Counts the changes of the topic table.
     pub topics: watch::Receiver<u64>,
     /// Counts the changes of users and permissions.
@@ -136,16 +136,16 @@ pub struct Opened {
 ///
 /// # Errors
 /// As [`RunError`] says.
-pub fn open(config: BrokerConfig, platform: &Platform) -> Result<Opened, RunError> {
+pub fn open(config: BrokerConfig, platform: &Platform) -> Result<OpenedNode, RunError> {
     let (store, apply, peers) = open_store(config, platform)?;
     let handler = Arc::clone(&peers) as Arc<_>;
     let raft = raft::Node::start(node_config(&store.config), platform.clone(), apply, handler)
-        .map_err(|error| with_remedy(error, &store.config))?;
-    Ok(store.join(raft, &peers))
+        .map_err(|error| with_identity_hint(error, &store.config))?;
+    Ok(store.into_node(raft, &peers))
 }
 
 /// Adds the properties to set if the store has another identity, as after a change of the host name.
-fn with_remedy(cause: raft::StartError, config: &BrokerConfig) -> RunError {
+fn with_identity_hint(cause: raft::StartError, config: &BrokerConfig) -> RunError {
     let raft::StartError::Identity { found_node, found_group, node, group } = &cause else {
         return cause.into();
     };
@@ -162,30 +162,34 @@ fn with_remedy(cause: raft::StartError, config: &BrokerConfig) -> RunError {
 ///
 /// # Errors
 /// As [`RunError`] says.
-pub async fn open_here(config: BrokerConfig, platform: &Platform) -> Result<Opened, RunError> {
+pub async fn open_here(config: BrokerConfig, platform: &Platform) -> Result<OpenedNode, RunError> {
     let (store, apply, peers) = open_store(config, platform)?;
     let handler = Arc::clone(&peers) as Arc<_>;
-    let raft = raft::Node::open_here(node_config(&store.config), platform.clone(), apply, handler).await?;
-    Ok(store.join(raft, &peers))
+    let raft =
+        raft::Node::start_on_current_runtime(node_config(&store.config), platform.clone(), apply, handler)
+            .await?;
+    Ok(store.into_node(raft, &peers))
 }
 
 /// Pulls and pops that wait for messages.
-struct Waiting {
+struct LongPollWaker {
     pulls: Arc<HeldPulls>,
-    pops: Arc<Waits>,
+    pops: Arc<PopWaiters>,
     /// Pulls whose message has come.
     woken: mpsc::UnboundedSender<HeldPull>,
 }
 
-impl Listener for Waiting {
-    fn arrived(&self, unit: &MessageView<'_>, queue_offset: QueueOffset) {
+impl Listener for LongPollWaker {
+    fn on_message(&self, unit: &MessageView<'_>, queue_offset: QueueOffset) {
         if !self.pops.is_empty() {
-            self.pops.arrived(unit.topic, unit.queue_id, unit.tag_hash());
+            self.pops.notify(unit.topic, unit.queue_id, unit.tag_hash());
         }
         if self.pulls.is_empty() {
             return;
         }
-        for pull in self.pulls.arrived(unit.topic, unit.queue_id, queue_offset.0 as i64, unit.tag_hash()) {
+        for pull in
+            self.pulls.take_matching(unit.topic, unit.queue_id, queue_offset.0 as i64, unit.tag_hash())
+        {
             // The receiver goes only when the broker stops.
             let _ = self.woken.send(pull);
         }
@@ -197,14 +201,14 @@ struct Store {
     config: BrokerConfig,
     platform: Platform,
     /// The machine, with a network as name servers want it.
-    to_name_servers: Platform,
+    name_server_platform: Platform,
     lock: Box<dyn DiskLock>,
     queues: Arc<Queues>,
     index: Arc<KeyIndex>,
     tables: Arc<RwLock<Tables>>,
     own: Own,
     woken: mpsc::UnboundedReceiver<HeldPull>,
-    leased: mpsc::UnboundedReceiver<Vec<Leased>>,
+    leased: mpsc::UnboundedReceiver<Vec<LeaseRange>>,
     topics: watch::Receiver<u64>,
     access: watch::Receiver<u64>,
     live: Arc<LiveConfig>,
@@ -213,43 +217,44 @@ struct Store {
 fn open_store(
     config: BrokerConfig,
     platform: &Platform,
-) -> Result<(Store, BrokerApply, Arc<PeerDoor>), RunError> {
+) -> Result<(Store, BrokerApply, Arc<PeerService>), RunError> {
     let storage = &config.storage;
     let disk = &platform.disk;
-    let in_store = |path: &std::path::Path| {
+    let store_error = |path: &std::path::Path| {
         let path = path.display().to_string();
         move |source| RunError::Store { path, source }
     };
     foreign::check_store(&**disk, &storage.root, &storage.commitlog)?;
-    disk.create_dir_all(&storage.root).map_err(in_store(&storage.root))?;
-    let lock = disk.lock(&storage.root.join(LOCK_FILE)).map_err(in_store(&storage.root))?;
+    disk.create_dir_all(&storage.root).map_err(store_error(&storage.root))?;
+    let lock = disk.lock(&storage.root.join(LOCK_FILE)).map_err(store_error(&storage.root))?;
     let Some(lock) = lock else {
         return Err(RunError::InUse { path: storage.root.display().to_string() });
     };
     // A topic with more queues than are open has each one opened anew for each write-out.
-    let open_files_max = (platform::open_files_max() / QUEUE_FILES_PART).clamp(256, 16_384) as usize;
+    let open_files_max = (platform::open_files_max() / QUEUE_FILES_DIVISOR).clamp(256, 16_384) as usize;
     let options =
         QueueOptions { units_per_file: storage.units_per_file, open_files_max, ..QueueOptions::default() };
     let queues = Queues::open(Arc::clone(disk), &storage.consume_queues, options)
-        .map_err(in_store(&storage.consume_queues))?;
-    let index = KeyIndex::open(Arc::clone(disk), &storage.key_index).map_err(in_store(&storage.key_index))?;
+        .map_err(store_error(&storage.consume_queues))?;
+    let index =
+        KeyIndex::open(Arc::clone(disk), &storage.key_index).map_err(store_error(&storage.key_index))?;
     let (queues, index) = (Arc::new(queues), Arc::new(index));
     let tables = Arc::new(RwLock::new(Tables::default()));
-    let holds = Arc::new(HeldPulls::new(HELD_PULLS_MAX));
-    let pops = Arc::<Waits>::default();
+    let held_pulls = Arc::new(HeldPulls::new(HELD_PULLS_MAX));
+    let pops = Arc::<PopWaiters>::default();
     let (woken, woken_rx) = mpsc::unbounded_channel();
     let (leased, leased_rx) = mpsc::unbounded_channel();
     let (topics_changed, topics_rx) = watch::channel(0);
     let (access_changed, access) = watch::channel(0);
     let live = Arc::new(LiveConfig::new(config.clone()));
-    let taken = OwnTaken::new(platform.rng.rng("run").random());
+    let taken = AppliedRequests::new(platform.rng.rng("run").random());
     let lock_clock = Arc::new(LockClock::new(Arc::clone(&platform.clock)));
-    let waiting = Waiting { pulls: Arc::clone(&holds), pops: Arc::clone(&pops), woken };
+    let waker = LongPollWaker { pulls: Arc::clone(&held_pulls), pops: Arc::clone(&pops), woken };
     let apply = BrokerApply::new(
         Arc::clone(&queues),
         Arc::clone(&index),
         Arc::clone(&tables),
-        Box::new(waiting),
+        Box::new(waker),
         taken.clone(),
         Signals {
             leased,
@@ -263,43 +268,43 @@ fn open_store(
         config.tls_client.clone().map(|settings| tls::Client::new(settings, platform)).transpose()?;
     // What single features keep: a line each.
     let own = Own::default()
-        .with(Gate::new(taken.sends))
+        .with(Sequencer::new(taken.sends))
         .with(taken.changes)
         .with(taken.sessions)
         .with(Sessions::default())
-        .with(Standstill::default())
-        .with(Others::default())
+        .with(PauseDetector::default())
+        .with(PeerStatus::default())
         .with(KeepsLeadership::default())
         .with(Deletion::default())
         .with(DeletedUnread::default())
         .with(Routes::default())
         .with(SecondName::default())
-        .with(Removed::default())
-        .with(Arc::<UnderWay>::default())
-        .with(transaction::Claims::default())
-        .with(pop::claims::Claims::new(Arc::clone(&pops)))
-        .with(holds)
+        .with(RecentRemovals::default())
+        .with(Arc::<InFlightKeys>::default())
+        .with(transaction::HalfClaims::default())
+        .with(pop::claims::QueueClaims::new(Arc::clone(&pops)))
+        .with(held_pulls)
         .with(pops)
         .with(lock_clock)
-        .with(Growth::default())
-        .with(Paces::default())
-        .with(Notes::default())
-        .with(LagAges::default())
+        .with(WriteRate::default())
+        .with(Throttle::default())
+        .with(TimerState::default())
+        .with(LagCache::default())
         .with(tls::Server::new(config.tls.clone(), platform)?)
         .with(tls_client.clone())
-        .with(Changing::default())
-        .with(Report::default());
-    let peers = Arc::new(PeerDoor::new(Spawner::here()));
-    let mut to_name_servers = platform.clone();
+        .with(UserChangeLock::default())
+        .with(AccessReport::default());
+    let peers = Arc::new(PeerService::new(Spawner::current()));
+    let mut name_server_platform = platform.clone();
     if let Some(client) = tls_client {
-        to_name_servers.net = client.over(Arc::clone(&platform.net));
+        name_server_platform.net = client.wrap(Arc::clone(&platform.net));
     }
     let platform = platform.clone();
     let (woken, leased, topics) = (woken_rx, leased_rx, topics_rx);
     let store = Store {
         config,
         platform,
-        to_name_servers,
+        name_server_platform,
         lock,
         queues,
         index,
@@ -316,24 +321,25 @@ fn open_store(
 
 impl Store {
     /// The node, with its Raft node.
-    fn join(self, raft: raft::Node, peers: &PeerDoor) -> Opened {
-        let Self { config, platform, to_name_servers, lock, queues, index, tables, own, live, .. } = self;
+    fn into_node(self, raft: raft::Node, peers: &PeerService) -> OpenedNode {
+        let Self { config, platform, name_server_platform, lock, queues, index, tables, own, live, .. } =
+            self;
         let (woken, leased, topics, access) = (self.woken, self.leased, self.topics, self.access);
         let storage = &config.storage;
         let group = Group {
             name: config.identity.broker_name.clone(),
             clock: Arc::clone(&platform.clock),
             log: raft.log(),
-            verified: Verified::default(),
+            verified: VerifiedCache::default(),
             views: raft.views(),
             raft,
             queues,
             index,
             tables,
             offsets: OffsetBuffer::default(),
-            room: Mutex::default(),
+            budget: Mutex::default(),
             reserve: Reserve::default(),
-            kept_for: Mutex::default(),
+            retention_pins: Mutex::default(),
             deletion: tokio::sync::Mutex::default(),
             resets: tokio::sync::RwLock::default(),
         };
@@ -350,24 +356,24 @@ impl Store {
             started_ms: platform.clock.wall_ms(),
             memory_bytes: platform::memory_bytes(),
             clock_jumped_ms: AtomicI64::new(0),
-            readers: Readers::new(&platform.tasks),
-            lookups: Readers::new(&platform.tasks),
+            readers: ReaderPool::new(&platform.tasks),
+            lookups: ReaderPool::new(&platform.tasks),
             own,
             clients: Mutex::new(Clients::default()),
             connections: Mutex::default(),
             platform: platform.clone(),
             live,
-            client: Arc::new(Client::new(to_name_servers, ClientConfig::default(), None)),
+            client: Arc::new(Client::new(name_server_platform, ClientConfig::default(), None)),
             config,
         });
-        peers.open(&node, route::route);
-        Opened { node, woken, leased, topics, access, lock }
+        peers.attach(&node, handlers::spec_for);
+        OpenedNode { node, woken, leased, topics, access, lock }
     }
 }
 
 fn node_config(config: &BrokerConfig) -> NodeConfig {
     let (quorum, storage) = (&config.quorum, &config.storage);
-    let about = About {
+    let peer_info = PeerInfo {
         name: node_name(quorum.node_id),
         remoting: config.network.advertised_addr(),
         http: config
@@ -393,17 +399,17 @@ fn node_config(config: &BrokerConfig) -> NodeConfig {
         election_timeout_ms_max: quorum.election_timeout_ms_max,
     };
     node.member = Member {
-        name: about.name.clone(),
+        name: peer_info.name.clone(),
         raft: String::new(),
-        remoting: about.remoting.clone(),
-        http: about.http.clone(),
+        remoting: peer_info.remoting.clone(),
+        http: peer_info.http.clone(),
     };
-    node.about = about.to_bytes();
+    node.metadata = peer_info.to_bytes();
     node.peer_secret.clone_from(&quorum.peer_secret);
     node.peer_secret_is_optional = quorum.peer_secret_is_optional;
     node.peer_certificates = config.peer_certificates();
     node.hold_feature_level = quorum.hold_feature_level;
     // One message may fill a segment, but for the head of its entry.
-    node.entry_bytes_max = node.entry_bytes_max.min(storage.segment_bytes as usize - SEGMENT_REST_BYTES);
+    node.entry_bytes_max = node.entry_bytes_max.min(storage.segment_bytes as usize - SEGMENT_OVERHEAD_BYTES);
     node
 }

@@ -10,35 +10,35 @@ use remoting::{Handler, Server, ServerConfig};
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
-use crate::access::named_user;
+use crate::access::bootstrap_user;
 use crate::clients;
 use crate::config::BrokerConfig;
 use crate::delay;
-use crate::door::admission::Admission;
-use crate::door::http;
-use crate::door::remoting::ClientDoor;
-use crate::door::second::SecondDoor;
-use crate::door::session::SessionFrontend;
-use crate::events::follow;
-use crate::housekeeping::watchdog::{Watchdog, is_there, successor};
+use crate::events::observer;
+use crate::frontend::admission::Admission;
+use crate::frontend::http;
+use crate::frontend::remoting::RemotingService;
+use crate::frontend::second_name::SecondNameService;
+use crate::frontend::session::SessionService;
+use crate::handlers;
+use crate::housekeeping::watchdog::{Watchdog, is_available, successor};
 use crate::housekeeping::{
-    access_changes, disk, drain, fitness, log_start, registration, repair, rounds, scrub, second_name,
-    standstill, system_topics, write_out,
+    access_changes, disk, drain, log_start, pause_detector, periodic, queue_flush, registration, repair,
+    scrub, second_name, step_down, system_topics,
 };
 use crate::node::Node;
-use crate::node::group::SUBMIT_WITHIN;
+use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::second_name::SecondName;
 use crate::node::submit::{self, Ticket};
-use crate::open::{Opened, RunError, open, open_here};
+use crate::open::{OpenedNode, RunError, open, open_here};
 use crate::pop::revive;
 use crate::pull::wake;
-use crate::route;
-use crate::send::{settle, to_leader};
+use crate::send::{forward, settle};
 use crate::timer;
 use crate::transaction;
 
 /// How long a leader that is told to stop looks for somebody to lead instead.
-const HAND_OVER_WITHIN: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs one node until `shutdown` says true. Returns when everything is stopped and on disk.
 ///
@@ -49,7 +49,7 @@ pub fn run(
     platform: Platform,
     shutdown: watch::Receiver<bool>,
 ) -> BoxFuture<'static, Result<(), RunError>> {
-    let serves = |node: &Arc<Node>| {
+    let on_serving = |node: &Arc<Node>| {
         // Without it the node serves as well as with it, as long as nothing hangs.
         let watchdog = Watchdog::start(node);
         if let Err(error) = &watchdog {
@@ -59,11 +59,11 @@ pub fn run(
         watchdog
     };
     // Boxed, so that it is compiled with this crate's settings and not with the caller's.
-    Box::pin(async move { live(open(config, &platform)?, shutdown, serves).await })
+    Box::pin(async move { run_until_shutdown(open(config, &platform)?, shutdown, on_serving).await })
 }
 
 /// The same on the caller's runtime, for simulations: everything but the watchdog over the process, and the line that it
-/// prints. `serves` is called once the node does.
+/// prints. `on_serving` is called once the node does.
 ///
 /// # Errors
 /// As [`RunError`] says.
@@ -71,54 +71,58 @@ pub async fn run_here(
     config: BrokerConfig,
     platform: Platform,
     shutdown: watch::Receiver<bool>,
-    serves: impl FnOnce(&Arc<Node>),
+    on_serving: impl FnOnce(&Arc<Node>),
 ) -> Result<(), RunError> {
-    live(Box::pin(open_here(config, &platform)).await?, shutdown, serves).await
+    run_until_shutdown(Box::pin(open_here(config, &platform)).await?, shutdown, on_serving).await
 }
 
-/// Lives with an open node until `shutdown` says true. What `serves` gives, called once the node does, is held until it
+/// Lives with an open node until `shutdown` says true. What `on_serving` gives, called once the node does, is held until it
 /// no longer does.
-async fn live<Held>(
-    opened: Opened,
+async fn run_until_shutdown<Guard>(
+    opened: OpenedNode,
     mut shutdown: watch::Receiver<bool>,
-    serves: impl FnOnce(&Arc<Node>) -> Held,
+    on_serving: impl FnOnce(&Arc<Node>) -> Guard,
 ) -> Result<(), RunError> {
     // The lock is held to the end, whoever else still knows the node then: the next one may start on the same store.
-    let Opened { node, woken, leased, topics, access, lock: _lock } = opened;
+    let OpenedNode { node, woken, leased, topics, access, lock: _lock } = opened;
     let client = Arc::clone(&node.client);
     let (stop, stopping) = watch::channel(false);
     let mut tasks = JoinSet::new();
-    tasks.spawn(platform::of_group(wake::wake_pulls(Arc::clone(&node), woken)));
-    tasks.spawn(platform::of_group(wake::expire_pulls(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(access_changes::hide_passwords(Arc::clone(&node), access.clone())));
-    tasks.spawn(platform::of_group(access_changes::end_waits(Arc::clone(&node), access)));
-    tasks.spawn(platform::of_group(named_user::make(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(write_out::write_out(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(log_start::follow(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(rounds::keep(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(standstill::watch(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(clients::sync::run(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(disk::watch(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(fitness::keep(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(repair::mend(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(scrub::scrub(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(system_topics::create(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(delay::deliver(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(timer::deliver::run(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(timer::keep::run(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(transaction::ask_back(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(revive::revive(Arc::clone(&node), leased, stopping.clone())));
-    tasks.spawn(platform::of_group(write_out::flush(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(settle::run(Arc::clone(&node))));
-    tasks.spawn(platform::of_group(to_leader::run(Arc::clone(&node))));
+    tasks.spawn(platform::in_current_group(wake::wake_pulls(Arc::clone(&node), woken)));
+    tasks.spawn(platform::in_current_group(wake::expire_pulls(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(access_changes::protect_log_directory(
+        Arc::clone(&node),
+        access.clone(),
+    )));
+    tasks.spawn(platform::in_current_group(access_changes::reauthorize_clients(Arc::clone(&node), access)));
+    tasks.spawn(platform::in_current_group(bootstrap_user::run(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(queue_flush::write_out(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(log_start::follow(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(periodic::run(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(pause_detector::watch(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(clients::sync::run(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(disk::watch(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(step_down::run(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(repair::run(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(scrub::scrub(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(system_topics::create(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(delay::deliver(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(timer::deliver::run(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(timer::relocate::run(Arc::clone(&node), stopping.clone())));
+    tasks
+        .spawn(platform::in_current_group(transaction::run_check_backs(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(revive::revive(Arc::clone(&node), leased, stopping.clone())));
+    tasks.spawn(platform::in_current_group(queue_flush::flush(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(settle::run(Arc::clone(&node))));
+    tasks.spawn(platform::in_current_group(forward::run(Arc::clone(&node))));
     if node.config.failover.second_name {
-        tasks.spawn(platform::of_group(second_name::give(Arc::clone(&node), stopping.clone())));
-        tasks.spawn(platform::of_group(second_name::register(Arc::clone(&node), stopping.clone())));
+        tasks.spawn(platform::in_current_group(second_name::assign(Arc::clone(&node), stopping.clone())));
+        tasks.spawn(platform::in_current_group(second_name::register(Arc::clone(&node), stopping.clone())));
     }
-    node.events.booted();
-    tasks.spawn(platform::of_group(follow::run(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::of_group(store_offsets(Arc::clone(&node))));
-    tasks.spawn(platform::of_group(register_on_topics(Arc::clone(&node), topics)));
+    node.events.record_boot();
+    tasks.spawn(platform::in_current_group(observer::run(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(store_offsets(Arc::clone(&node))));
+    tasks.spawn(platform::in_current_group(register_on_topic_changes(Arc::clone(&node), topics)));
     let registration =
         platform::spawn(registration::run(Arc::clone(&node), Arc::clone(&client), stopping.clone()));
     let servers = match serve(&node, &mut tasks, stopping).await {
@@ -132,7 +136,7 @@ async fn live<Held>(
             return Err(error);
         }
     };
-    let held = serves(&node);
+    let guard = on_serving(&node);
 
     let mut views = node.group.raft.views();
     let fatal = tokio::select! {
@@ -143,12 +147,12 @@ async fn live<Held>(
         }
     };
     info!(group = node.group.name(), node = node_name(node.group.node_id()), "stopping");
-    drop(held);
+    drop(guard);
     if fatal.is_none() {
         if node.config.failover.drain_on_stop {
             drain::drain(&node).await;
         }
-        hand_over(&node).await;
+        transfer_leadership(&node).await;
     }
     node.clients().is_stopping = true;
     stop.send_replace(true);
@@ -167,7 +171,7 @@ async fn live<Held>(
     if let Err(error) = node.group.raft.shutdown().await {
         error!(%error, "the log was not closed cleanly");
     }
-    node.events.ended(fatal.as_deref().unwrap_or("stopped as it was told to"));
+    node.events.record_exit(fatal.as_deref().unwrap_or("stopped as it was told to"));
     info!(group = node.group.name(), node = node_name(node.group.node_id()), "stopped");
     fatal.map_or(Ok(()), |reason| Err(RunError::Fatal(reason)))
 }
@@ -180,38 +184,43 @@ async fn serve(
 ) -> Result<Vec<Server>, RunError> {
     let network = &node.config.network;
     let tls = node.own::<Arc<tls::Server>>();
-    tasks.spawn(platform::of_group(Arc::clone(tls).follow_files()));
-    let net = tls.over(Arc::clone(&node.platform.net));
+    tasks.spawn(platform::in_current_group(Arc::clone(tls).watch_files()));
+    let net = tls.wrap(Arc::clone(&node.platform.net));
     if let Some(addr) = network.http_listen {
         let listener = net.listen(addr).await;
         let listener =
             listener.map_err(|source| RunError::Listen { addr, what: "HTTP, httpPort", source })?;
         let node = Arc::clone(node);
-        tasks.spawn(platform::of_group(async move {
+        tasks.spawn(platform::in_current_group(async move {
             if let Err(error) = http::serve(listener, node, stopping).await {
                 error!(%error, "HTTP ended");
             }
         }));
     }
     let config =
-        ServerConfig { idle_close: Duration::from_secs(network.idle_close_s), ..ServerConfig::default() };
-    let door = || ClientDoor { node: Arc::clone(node), table: route::route };
-    let first =
+        ServerConfig { idle_timeout: Duration::from_secs(network.idle_close_s), ..ServerConfig::default() };
+    let service = || RemotingService { node: Arc::clone(node), table: handlers::spec_for };
+    let primary =
         [(network.listen, "clients, listenPort"), (network.vip_listen, "old clients, listenPort - 2")];
     let second = network.second_listen.into_iter().flatten();
     let second = second.zip(["second name, listenPort + 1", "second name, listenPort - 1"]);
-    let first = first.map(|(addr, what)| {
-        let direct = Admission::new(node, route::route, door());
-        (addr, what, Arc::new(SessionFrontend { door: door(), direct }) as Arc<dyn Handler>)
+    let primary = primary.map(|(addr, what)| {
+        let direct = Admission::new(node, handlers::spec_for, service());
+        (addr, what, Arc::new(SessionService { remoting: service(), direct }) as Arc<dyn Handler>)
     });
     let second = second.map(|(addr, what)| {
-        (addr, what, Arc::new(Admission::new(node, route::route, SecondDoor(door()))) as Arc<dyn Handler>)
+        (
+            addr,
+            what,
+            Arc::new(Admission::new(node, handlers::spec_for, SecondNameService(service())))
+                as Arc<dyn Handler>,
+        )
     });
     let net =
-        tls.over(tls::proxy_protocol::over(Arc::clone(&node.platform.net), network.trusted_proxies.clone()));
+        tls.wrap(tls::proxy_protocol::wrap(Arc::clone(&node.platform.net), network.trusted_proxies.clone()));
     let mut servers = Vec::new();
-    for (addr, what, door) in first.into_iter().chain(second) {
-        let server = Server::start(&*net, addr, door, config.clone()).await;
+    for (addr, what, handler) in primary.into_iter().chain(second) {
+        let server = Server::start(&*net, addr, handler, config.clone()).await;
         servers.push(server.map_err(|source| RunError::Listen { addr, what, source })?);
     }
     Ok(servers)
@@ -224,22 +233,22 @@ async fn store_offsets(node: Arc<Node>) {
     let submit = move |term, change| {
         let node = Arc::clone(&submitter);
         let ticket = Ticket::in_term(term);
-        async move { submit::submit_with(&node.group.raft, ticket, &[change], SUBMIT_WITHIN).await }
+        async move { submit::submit_with(&node.group.raft, ticket, &[change], SUBMIT_TIMEOUT).await }
     };
     node.group.offsets.clone().run(move || clock.wall_ms(), submit).await;
 }
 
 /// The leader, and the node that has the second name, tell the name servers at once when topics change.
-async fn register_on_topics(node: Arc<Node>, mut topics: watch::Receiver<u64>) {
+async fn register_on_topic_changes(node: Arc<Node>, mut topics: watch::Receiver<u64>) {
     while topics.changed().await.is_ok() {
-        if node.group.is_ready() || node.own::<SecondName>().is_here() {
-            node.registrar.now();
+        if node.group.is_ready() || node.own::<SecondName>().is_held() {
+            node.registrar.trigger();
         }
     }
 }
 
 /// A leader that stops hands over first, so that nobody waits for an election.
-async fn hand_over(node: &Node) {
+async fn transfer_leadership(node: &Node) {
     let view = node.group.raft.view();
     if !view.is_leader() {
         return;
@@ -247,14 +256,14 @@ async fn hand_over(node: &Node) {
     let Some(target) = successor(&view) else { return };
     // A whole group may be on its way down: nobody is waited for who was just stopped as well.
     let mut views = node.group.raft.views();
-    let silent =
-        views.wait_for(|view| !view.peers.iter().any(|peer| peer.id == target && is_there(view, peer)));
+    let target_down =
+        views.wait_for(|view| !view.peers.iter().any(|peer| peer.id == target && is_available(view, peer)));
     tokio::select! {
         biased;
-        done = node.group.hand_over(target, HAND_OVER_WITHIN) => if let Err(error) = done {
+        done = node.group.transfer_leadership(target, TRANSFER_TIMEOUT) => if let Err(error) = done {
             warn!(to = node_name(target), %error, "lead not handed over; the others will elect");
         },
-        _ = silent => info!(
+        _ = target_down => info!(
             to = node_name(target), "lead not handed over: that node is not heard of any more"
         ),
     }
@@ -263,10 +272,10 @@ async fn hand_over(node: &Node) {
 /// The line that scripts wait for, word for word as RocketMQ prints it.
 fn print_boot_line(config: &BrokerConfig) {
     let name_servers = config.network.namesrv_addrs.join(";");
-    let known =
+    let suffix =
         if name_servers.is_empty() { String::new() } else { format!(" and name server is {name_servers}") };
     platform::Sink::stdout().line(&format!(
-        "The broker[{}, {}] boot success. serializeType=JSON{known}",
+        "The broker[{}, {}] boot success. serializeType=JSON{suffix}",
         config.identity.broker_name,
         config.network.advertised_addr()
     ));

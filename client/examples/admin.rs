@@ -33,8 +33,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let producer = Producer::builder("example_admin_producers", namesrv.as_str()).start().await?;
     let sent = producer.send(Message::new(&topic, "look for me").with_keys(["invoice-4711"])).await?;
     producer.shutdown().await;
-    for (queue, ends) in admin.topic_stats(&topic).await?.offset_table {
-        println!("  {}/{}: {} to {}", queue.broker_name, queue.queue_id, ends.min_offset, ends.max_offset);
+    for (queue, range) in admin.topic_stats(&topic).await?.offset_table {
+        println!("  {}/{}: {} to {}", queue.broker_name, queue.queue_id, range.min_offset, range.max_offset);
     }
     let found = admin.messages_by_key(&topic, "invoice-4711", 32, TimeRange::ALL).await?;
     println!("{} messages have the key, one of them is {}", found.len(), sent.msg_id);

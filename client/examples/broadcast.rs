@@ -12,7 +12,7 @@ use client::{Consume, ConsumeFrom, Message, MessageModel, Producer, PushConsumer
 use tokio::sync::mpsc;
 
 const MESSAGES: usize = 50;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -30,10 +30,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // A directory for this run only. A real consumer keeps its own, or it begins from the first message each time.
     let offsets_dir = std::env::temp_dir().join(format!("example-offsets-{}", std::process::id()));
-    let (heard, mut news) = mpsc::unbounded_channel();
+    let (sender, mut receiver) = mpsc::unbounded_channel();
     let mut members = Vec::new();
     for name in ["first", "second"] {
-        let (heard, run) = (heard.clone(), run.clone());
+        let (sender, run) = (sender.clone(), run.clone());
         let member = PushConsumer::builder("example_listeners", namesrv.as_str())
             .subscribe(&topic, "*")
             .consume_from(ConsumeFrom::First)
@@ -42,7 +42,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             .offsets_dir(&offsets_dir)
             .start(move |message: Arc<ReceivedMessage>| {
                 if message.property("run") == Some(&run) {
-                    let _ = heard.send((name, message.msg_id())); // nobody listens any more: the program is ending
+                    let _ = sender.send((name, message.msg_id())); // nobody listens any more: the program is ending
                 }
                 async { Consume::Success }
             })
@@ -52,7 +52,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // By their ids, since a message may come again.
     let (mut first, mut second) = (HashSet::new(), HashSet::new());
     while first.len() + second.len() < 2 * MESSAGES {
-        match tokio::time::timeout(PATIENCE, news.recv()).await?.ok_or("no member is left")? {
+        match tokio::time::timeout(TIMEOUT, receiver.recv()).await?.ok_or("no member is left")? {
             ("first", id) => first.insert(id),
             (_, id) => second.insert(id),
         };

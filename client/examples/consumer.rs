@@ -18,7 +18,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let namesrv = args.next().unwrap_or_else(|| "127.0.0.1:9876".to_owned());
     let topic = args.next().unwrap_or_else(|| "TopicTest".to_owned());
     let tags = args.next().unwrap_or_else(|| "*".to_owned());
-    let patience = Duration::from_secs(args.next().map_or(Ok(10), |text| text.parse())?);
+    let idle_timeout = Duration::from_secs(args.next().map_or(Ok(10), |text| text.parse())?);
 
     // A message may come again, after a failure for instance. It has the same id then, which a program that must not
     // do things twice looks at.
@@ -45,7 +45,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     loop {
         tokio::select! {
             stop = tokio::signal::ctrl_c() => break stop?,
-            () = tokio::time::sleep(patience) => {}
+            () = tokio::time::sleep(idle_timeout) => {}
         }
         let now = received.lock().expect("no handler panics").len();
         if now == before {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use client::{Consume, ConsumeFrom, Message, Producer, PushConsumer, ReceivedMessage};
 use tokio::sync::mpsc;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::main]
 #[expect(clippy::disallowed_methods, reason = "an example measures by the machine's own clock")]
@@ -20,28 +20,28 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let topic = args.next().unwrap_or_else(|| "LaterTest".to_owned());
 
     let producer = Producer::builder("example_later_producers", namesrv.as_str()).start().await?;
-    let begun = Instant::now();
+    let start = Instant::now();
     for ms in [3_000, 250, 1_500] {
         let message = Message::new(&topic, format!("{ms} ms")).with_delay(Duration::from_millis(ms));
         producer.send(message).await?;
     }
-    let regretted = Message::new(&topic, "never").with_delay(Duration::from_secs(2));
-    if let Some(handle) = producer.send(regretted).await?.recall_handle {
+    let to_recall = Message::new(&topic, "never").with_delay(Duration::from_secs(2));
+    if let Some(handle) = producer.send(to_recall).await?.recall_handle {
         println!("taken back: {:?}", producer.recall(&topic, &handle).await?);
     }
 
-    let (told, mut came) = mpsc::unbounded_channel();
+    let (sender, mut receiver) = mpsc::unbounded_channel();
     let consumer = PushConsumer::builder("example_later_consumers", namesrv.as_str())
         .subscribe(&topic, "*")
         .consume_from(ConsumeFrom::First)
         .start(move |message: Arc<ReceivedMessage>| {
-            let _ = told.send(message); // nobody listens any more: the program is ending
+            let _ = sender.send(message); // nobody listens any more: the program is ending
             async { Consume::Success }
         })
         .await?;
     for _ in 0..3 {
-        let message = tokio::time::timeout(PATIENCE, came.recv()).await?.ok_or("the consumer is gone")?;
-        println!("{} came after {:?}", String::from_utf8_lossy(&message.body), begun.elapsed());
+        let message = tokio::time::timeout(TIMEOUT, receiver.recv()).await?.ok_or("the consumer is gone")?;
+        println!("{} came after {:?}", String::from_utf8_lossy(&message.body), start.elapsed());
     }
     consumer.shutdown().await;
     producer.shutdown().await;

@@ -30,12 +30,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("1 MB, compressed, at offset {} of {}", sent.queue_offset, sent.queue);
 
     // Up to 64 sends are under way at the same time; `send_async` waits for room when there are more.
-    let mut under_way = Vec::new();
+    let mut in_flight = Vec::new();
     for number in 0..1_000 {
-        under_way.push(producer.send_async(Message::new(&topic, format!("in passing {number}"))).await?);
+        in_flight.push(producer.send_async(Message::new(&topic, format!("in passing {number}"))).await?);
     }
     let mut stored = 0;
-    for sending in under_way {
+    for sending in in_flight {
         match sending.await {
             Ok(_) => stored += 1,
             Err(error) => println!("{error}"),

@@ -39,12 +39,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     println!("{} messages sent", ORDERS * STEPS);
 
-    let (received, all_came) = (Arc::new(Mutex::new(Received::default())), Arc::new(Notify::new()));
+    let (received, all_received) = (Arc::new(Mutex::new(Received::default())), Arc::new(Notify::new()));
     let handler = {
-        let (received, all_came, run) = (received.clone(), all_came.clone(), run.clone());
+        let (received, all_received, run) = (received.clone(), all_received.clone(), run.clone());
         move |message: Arc<ReceivedMessage>| {
-            if message.property("run") == Some(&run) && take(&received, &message) {
-                all_came.notify_one();
+            if message.property("run") == Some(&run) && record(&received, &message) {
+                all_received.notify_one();
             }
             async { Consume::Success }
         }
@@ -54,7 +54,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .consume_from(ConsumeFrom::First)
         .start_in_order(handler)
         .await?;
-    all_came.notified().await;
+    all_received.notified().await;
     consumer.shutdown().await;
     producer.shutdown().await;
     let received = received.lock().expect("no handler panics");
@@ -63,7 +63,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Notes a message; true if it was the last one to come.
-fn take(received: &Mutex<Received>, message: &ReceivedMessage) -> bool {
+fn record(received: &Mutex<Received>, message: &ReceivedMessage) -> bool {
     let text = String::from_utf8_lossy(&message.body);
     let numbers = text.split_once(' ').and_then(|(order, step)| {
         let (order, step): (u64, u64) = (order.parse().ok()?, step.parse().ok()?);
@@ -71,12 +71,12 @@ fn take(received: &Mutex<Received>, message: &ReceivedMessage) -> bool {
     });
     let Some((order, step)) = numbers else { return false };
     let mut received = received.lock().expect("no handler panics");
-    let came: &mut BTreeSet<u64> = received.steps.entry(order).or_default();
-    let in_turn = came.last().map_or(0, |last| last + 1);
-    if !came.insert(step) {
+    let steps: &mut BTreeSet<u64> = received.steps.entry(order).or_default();
+    let expected = steps.last().map_or(0, |last| last + 1);
+    if !steps.insert(step) {
         received.again += 1;
-    } else if step != in_turn {
+    } else if step != expected {
         received.out_of_turn += 1;
     }
-    received.steps.len() as u64 == ORDERS && received.steps.values().all(|came| came.len() as u64 == STEPS)
+    received.steps.len() as u64 == ORDERS && received.steps.values().all(|steps| steps.len() as u64 == STEPS)
 }

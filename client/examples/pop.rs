@@ -43,8 +43,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
             done += 1;
         }
     }
-    let again = tries.values().filter(|tries| **tries > 1).count();
-    println!("{done} tasks done, {again} of them at the second try");
+    let retried = tries.values().filter(|tries| **tries > 1).count();
+    println!("{done} tasks done, {retried} of them at the second try");
     worker.shutdown().await;
     Ok(())
 }

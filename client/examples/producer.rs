@@ -35,12 +35,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let message = Message::new(&topic, format!("Hello RocketMQ {number}"))
             .with_tag("TagA")
             .with_keys([format!("order-{number}")]);
-        let begun = Instant::now();
+        let start = Instant::now();
         match producer.send(message).await {
             Ok(sent) => {
                 stored += 1;
-                if sent.node != node || begun.elapsed() > SLOW {
-                    println!("message {number} was answered by {} after {:?}", sent.node, begun.elapsed());
+                if sent.node != node || start.elapsed() > SLOW {
+                    println!("message {number} was answered by {} after {:?}", sent.node, start.elapsed());
                     node.clone_from(&sent.node);
                 }
                 if number.is_multiple_of(100) {
@@ -48,9 +48,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 }
             }
             Err(error) => {
-                let told = if error.is_unknown() { "may have been stored" } else { "was not stored" };
+                let outcome = if error.is_unknown() { "may have been stored" } else { "was not stored" };
                 let cause = error.source().map(ToString::to_string).unwrap_or_default();
-                println!("message {number} {told}: {cause}");
+                println!("message {number} {outcome}: {cause}");
             }
         }
     }

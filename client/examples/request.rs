@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use client::{Consume, ConsumeFrom, Message, Producer, PushConsumer, ReceivedMessage};
 
-const WITHIN: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -19,16 +19,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // Replies are sent by a producer, like all messages.
     let replier = Arc::new(Producer::builder("example_repliers", namesrv.as_str()).start().await?);
-    let answering = replier.clone();
+    let handler_replier = replier.clone();
     let consumer = PushConsumer::builder("example_calculators", namesrv.as_str())
         .subscribe(&topic, "*")
         .consume_from(ConsumeFrom::First)
-        .start(move |question: Arc<ReceivedMessage>| {
-            let replier = answering.clone();
+        .start(move |request: Arc<ReceivedMessage>| {
+            let replier = handler_replier.clone();
             async move {
-                let number: u64 = String::from_utf8_lossy(&question.body).parse().unwrap_or_default();
-                let answer = number.saturating_mul(number).to_string();
-                if let Err(error) = replier.reply(&question, answer).await {
+                let number: u64 = String::from_utf8_lossy(&request.body).parse().unwrap_or_default();
+                let square = number.saturating_mul(number).to_string();
+                if let Err(error) = replier.reply(&request, square).await {
                     println!("nobody waits for the square of {number} any more: {}", error.source);
                 }
                 Consume::Success
@@ -38,7 +38,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let requester = Producer::builder("example_requesters", namesrv.as_str()).start().await?;
     for number in 1..=5 {
-        let reply = requester.request(Message::new(&topic, number.to_string()), WITHIN).await?;
+        let reply = requester.request(Message::new(&topic, number.to_string()), TIMEOUT).await?;
         println!("{number} squared is {}", String::from_utf8_lossy(&reply.body));
     }
     requester.shutdown().await;

@@ -11,7 +11,7 @@ use client::{Consume, ConsumeFrom, Message, Producer, PushConsumer, ReceivedMess
 use tokio::sync::mpsc;
 
 const GROUP: &str = "example_hesitant";
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -20,7 +20,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let namesrv = args.next().unwrap_or_else(|| "127.0.0.1:9876".to_owned());
     let topic = args.next().unwrap_or_else(|| "RetryTest".to_owned());
 
-    let (told, mut came) = mpsc::unbounded_channel();
+    let (sender, mut deliveries) = mpsc::unbounded_channel();
     let consumer = PushConsumer::builder(GROUP, namesrv.as_str())
         .subscribe(&topic, "*")
         .consume_from(ConsumeFrom::First)
@@ -28,7 +28,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .consume_timeout(Duration::from_secs(60)) // a handler that takes longer counts as "later"
         .start(move |message: Arc<ReceivedMessage>| {
             println!("{:?}, time {}", message.body, message.reconsume_times + 1);
-            let _ = told.send(message.reconsume_times); // nobody listens any more: the program is ending
+            let _ = sender.send(message.reconsume_times); // nobody listens any more: the program is ending
             async move {
                 if message.body == "hopeless" || message.reconsume_times == 0 {
                     // After a second; `Consume::Later` waits longer each time.
@@ -46,23 +46,23 @@ async fn main() -> Result<(), Box<dyn Error>> {
     producer.shutdown().await;
     let mut times = 0;
     while times < 5 {
-        tokio::time::timeout(PATIENCE, came.recv()).await?.ok_or("the consumer is gone")?;
+        tokio::time::timeout(TIMEOUT, deliveries.recv()).await?.ok_or("the consumer is gone")?;
         times += 1;
     }
 
     // Dead letters are a topic like any other.
-    let (told, mut dead) = mpsc::unbounded_channel();
-    let undertaker = PushConsumer::builder("example_undertakers", namesrv.as_str())
+    let (sender, mut dead_letters) = mpsc::unbounded_channel();
+    let dead_letter_consumer = PushConsumer::builder("example_undertakers", namesrv.as_str())
         .subscribe(names::dlq_topic(GROUP), "*")
         .consume_from(ConsumeFrom::First)
         .start(move |message: Arc<ReceivedMessage>| {
-            let _ = told.send(message);
+            let _ = sender.send(message);
             async { Consume::Success }
         })
         .await?;
-    let letter = tokio::time::timeout(PATIENCE, dead.recv()).await?.ok_or("the consumer is gone")?;
+    let letter = tokio::time::timeout(TIMEOUT, dead_letters.recv()).await?.ok_or("the consumer is gone")?;
     println!("{:?} is in {}", letter.body, letter.queue.topic);
-    undertaker.shutdown().await;
+    dead_letter_consumer.shutdown().await;
     consumer.shutdown().await;
     Ok(())
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use client::{Consume, ConsumeFrom, Message, Producer, PushConsumer, ReceivedMessage, Selector};
 use tokio::sync::mpsc;
 
-const QUIET: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -31,18 +31,18 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     producer.shutdown().await;
 
-    let (tell, mut told) = mpsc::unbounded_channel();
+    let (sender, mut receiver) = mpsc::unbounded_channel();
     // An expression that is none fails here, with the broker's reason.
     let consumer = PushConsumer::builder("example_sql_consumers", namesrv)
         .subscribe(topic, Selector::sql(expression))
         .consume_from(ConsumeFrom::First)
         .start(move |message: Arc<ReceivedMessage>| {
-            let _ = tell.send(String::from_utf8_lossy(&message.body).into_owned());
+            let _ = sender.send(String::from_utf8_lossy(&message.body).into_owned());
             async { Consume::Success }
         })
         .await?;
     let mut count = 0;
-    while let Ok(Some(order)) = tokio::time::timeout(QUIET, told.recv()).await {
+    while let Ok(Some(order)) = tokio::time::timeout(IDLE_TIMEOUT, receiver.recv()).await {
         println!("{order}");
         count += 1;
     }

@@ -41,25 +41,25 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let body = Bytes::from(vec![b'x'; number(3, 256)? as usize]);
 
     let counts = Arc::new(Counts::default());
-    let asked = Arc::clone(&counts);
+    let shared_counts = Arc::clone(&counts);
     let producer = Producer::builder("transaction_producers", namesrv)
         .send_timeout(Duration::from_secs(10))
         .start_transactional(move |message: ReceivedMessage| {
-            asked.asked.fetch_add(1, Ordering::Relaxed);
+            shared_counts.asked.fetch_add(1, Ordering::Relaxed);
             async move { decision(message.keys().next().unwrap_or_default()) }
         })
         .await?;
     producer.producer().send(Message::new(TOPIC, "makes the topic")).await?;
     let producer = Arc::new(producer);
-    let begun = Instant::now();
-    let until = begun + Duration::from_secs(seconds);
+    let start_time = Instant::now();
+    let until = start_time + Duration::from_secs(seconds);
     let tasks: Vec<_> = (0..in_flight)
         .map(|task| tokio::spawn(run(Arc::clone(&producer), task, body.clone(), until, Arc::clone(&counts))))
         .collect();
     for task in tasks {
         task.await?;
     }
-    let elapsed = begun.elapsed().as_secs_f64();
+    let elapsed = start_time.elapsed().as_secs_f64();
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     println!(
         "{:.0} commits/s; {} begun, {} committed, {} rolled back, {} failed, {} asked about, in {elapsed:.1} s",

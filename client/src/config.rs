@@ -33,7 +33,7 @@ impl ClientConfig {
     /// Defaults for the cluster behind `namesrv`: addresses `host:port`, separated by `;`.
     pub fn new(namesrv: &str) -> Self {
         Self {
-            namesrv: addresses(namesrv),
+            namesrv: parse_addresses(namesrv),
             instance_name: String::new(),
             connect_timeout: Duration::from_secs(3),
             call_timeout: Duration::from_secs(3),
@@ -49,11 +49,11 @@ impl ClientConfig {
     /// # Errors
     /// If a file that the settings name cannot be used.
     pub fn with_tls(mut self, settings: &Tls) -> Result<Self, TlsError> {
-        self.platform.net = tls::connecting(self.platform.net.clone(), settings, &self.platform)?;
+        self.platform.net = tls::wrap_client(self.platform.net.clone(), settings, &self.platform)?;
         Ok(self)
     }
 
-    pub(crate) fn check(&self) -> Result<(), ClientError> {
+    pub(crate) fn validate(&self) -> Result<(), ClientError> {
         if self.namesrv.is_empty() { Err(ClientError::NoNameServer) } else { Ok(()) }
     }
 }
@@ -77,7 +77,7 @@ impl From<&ClientConfig> for ClientConfig {
 }
 
 /// Splits `a:1;b:2`, with blanks and empty members ignored, as well as a scheme some clients write.
-fn addresses(namesrv: &str) -> Vec<String> {
+fn parse_addresses(namesrv: &str) -> Vec<String> {
     namesrv
         .split([';', ','])
         .map(|addr| addr.trim().trim_start_matches("http://").trim_end_matches('/'))
@@ -92,8 +92,8 @@ mod tests {
 
     #[test]
     fn addresses_are_split_at_semicolons() {
-        assert_eq!(addresses("a:9876; b:9876;;"), ["a:9876", "b:9876"]);
-        assert_eq!(addresses("http://a:9876/"), ["a:9876"]);
-        assert!(ClientConfig::new(" ; ").check().is_err());
+        assert_eq!(parse_addresses("a:9876; b:9876;;"), ["a:9876", "b:9876"]);
+        assert_eq!(parse_addresses("http://a:9876/"), ["a:9876"]);
+        assert!(ClientConfig::new(" ; ").validate().is_err());
     }
 }

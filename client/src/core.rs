@@ -18,8 +18,8 @@ use crate::config::ClientConfig;
 use crate::error::ClientError;
 use crate::namesrv::NameServers;
 use crate::route::TopicRoute;
-use crate::route_cache::{Missing, RouteCache};
-use crate::transport::{Transport, bad_answer};
+use crate::route_cache::{MissingTopic, RouteCache};
+use crate::transport::{Transport, invalid_response};
 
 /// Tells clients of one process apart.
 static INSTANCES: AtomicU64 = AtomicU64::new(0);
@@ -34,7 +34,7 @@ impl Tasks {
     }
 
     /// Waits for all of them; they were told to stop.
-    pub(crate) async fn ended(&self) {
+    pub(crate) async fn join(&self) {
         for task in self.take() {
             // A task that panicked has said so already.
             let _ = task.await;
@@ -54,27 +54,27 @@ impl Tasks {
 }
 
 /// One client as the brokers see it.
-pub(crate) struct Core {
+pub(crate) struct ClientCore {
     pub(crate) config: ClientConfig,
     pub(crate) transport: Arc<Transport>,
     pub(crate) routes: RouteCache,
     /// `ip@instance`, by which brokers tell the members of a group apart.
     pub(crate) client_id: String,
     pub(crate) ip: std::net::IpAddr,
-    numbers: AtomicU64,
+    next_id: AtomicU64,
     stop: watch::Sender<bool>,
 }
 
-impl Core {
+impl ClientCore {
     /// Connects to a name server if one is there; it need not be.
     pub(crate) async fn start(
         config: ClientConfig,
         credentials: Option<Credentials>,
         handler: Option<Arc<dyn Handler>>,
     ) -> Result<Arc<Self>, ClientError> {
-        config.check()?;
+        config.validate()?;
         let transport = Arc::new(Transport::new(&config, credentials, handler));
-        let ip = tokio::time::timeout(config.namesrv_timeout, first_ip(&transport, &config.namesrv))
+        let ip = tokio::time::timeout(config.namesrv_timeout, local_ip(&transport, &config.namesrv))
             .await
             .ok()
             .flatten()
@@ -88,7 +88,7 @@ impl Core {
             routes,
             client_id,
             ip,
-            numbers: AtomicU64::new(0),
+            next_id: AtomicU64::new(0),
             stop: watch::Sender::new(false),
         }))
     }
@@ -108,8 +108,8 @@ impl Core {
     }
 
     /// A number that this client has not given out before.
-    pub(crate) fn next_number(&self) -> u64 {
-        self.numbers.fetch_add(1, Ordering::Relaxed)
+    pub(crate) fn next_id(&self) -> u64 {
+        self.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
     /// A generator of unique keys for the messages of this client.
@@ -127,23 +127,23 @@ impl Core {
                 let topics = tokio::select! {
                     () = core.stopped() => return,
                     _ = poll.tick() => core.routes.topics(),
-                    doubted = core.routes.doubted() => doubted.into_iter().collect(),
+                    stale = core.routes.take_stale() => stale.into_iter().collect(),
                 };
                 for topic in topics {
-                    if let Err(error) = core.routes.refresh(&topic, Missing::Fail).await {
+                    if let Err(error) = core.routes.refresh(&topic, MissingTopic::Fail).await {
                         tracing::debug!(topic, error = &error as &dyn std::error::Error, "no fresh route");
                     }
                 }
                 // Between two leaders every send casts doubt.
-                tokio::time::sleep(DOUBT_PAUSE).await;
+                tokio::time::sleep(STALE_REFRESH_INTERVAL).await;
             }
         })
     }
 
-    /// Runs `work` every `every`, first after `every`, until stopped.
+    /// Runs `work` every `interval`, first after `interval`, until stopped.
     pub(crate) fn spawn_periodic<F>(
         self: &Arc<Self>,
-        every: Duration,
+        interval: Duration,
         mut work: impl FnMut() -> F + Send + 'static,
     ) -> JoinHandle<()>
     where
@@ -154,7 +154,7 @@ impl Core {
             loop {
                 tokio::select! {
                     _ = stop.wait_for(|stopped| *stopped) => return,
-                    () = tokio::time::sleep(every) => {}
+                    () = tokio::time::sleep(interval) => {}
                 }
                 work().await;
             }
@@ -184,43 +184,43 @@ impl Core {
 
     /// Asks the leader of a broker group, wherever it is: a request that may be repeated. After a failure that
     /// another node may mend, the route is asked anew and the request goes out again, until `timeout`.
-    pub(crate) async fn ask_leader(
+    pub(crate) async fn call_leader(
         &self,
         topic: &str,
         broker_name: &str,
         request: Command,
         timeout: Duration,
     ) -> Result<(String, Command), ClientError> {
-        let begun = self.now();
-        let mut route = self.routes.get(topic, Missing::Fail).await?;
+        let start = self.now();
+        let mut route = self.routes.get(topic, MissingTopic::Fail).await?;
         let mut failed: Option<String> = None;
         for attempt in 1.. {
-            let left = timeout.saturating_sub(self.now().saturating_sub(begun));
+            let remaining = timeout.saturating_sub(self.now().saturating_sub(start));
             let target = route.write_target(broker_name, failed.as_deref(), attempt).map(str::to_owned);
             let error = match &target {
                 Some(addr) => {
                     // A node that never answers must leave time for the next leader.
-                    let time = left.min(self.config.call_timeout).min(timeout / 2);
-                    match self.transport.call(addr, request.clone(), time).await {
-                        Ok(answer) => {
+                    let attempt_timeout = remaining.min(self.config.call_timeout).min(timeout / 2);
+                    match self.transport.call(addr, request.clone(), attempt_timeout).await {
+                        Ok(response) => {
                             if route.leader(broker_name) != Some(addr) {
-                                self.routes.doubt(topic); // it was forwarded
+                                self.routes.mark_stale(topic); // it was forwarded
                             }
-                            return Ok((addr.clone(), answer));
+                            return Ok((addr.clone(), response));
                         }
                         Err(error) => error,
                     }
                 }
                 None => ClientError::NoLeader { broker_name: broker_name.to_owned() },
             };
-            let is_final = error.code().is_some_and(|code| !is_not_now(code));
-            if is_final || self.now().saturating_sub(begun) + RETRY_PAUSE >= timeout || self.is_stopped() {
+            let is_final = error.code().is_some_and(|code| !is_transient(code));
+            if is_final || self.now().saturating_sub(start) + RETRY_DELAY >= timeout || self.is_stopped() {
                 return Err(error);
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             let addr = target.unwrap_or_default();
             if let Ok(fresh) =
-                self.routes.refresh_after_failure(topic, broker_name, &addr, Missing::Fail).await
+                self.routes.refresh_after_failure(topic, broker_name, &addr, MissingTopic::Fail).await
             {
                 route = fresh;
             }
@@ -231,45 +231,45 @@ impl Core {
 
     /// Resolves when another node than `node` leads a broker group. For whoever waits long for an answer of `node`,
     /// which may be dead without a word. Asks name servers only while nothing at all comes from `node`.
-    pub(crate) async fn led_elsewhere(&self, topic: &str, broker_name: &str, node: &str) {
-        let begun = Instant::now();
-        let (mut patience, mut looked_after) = (SILENCE_MIN, Duration::ZERO);
+    pub(crate) async fn wait_for_leader_change(&self, topic: &str, broker_name: &str, node: &str) {
+        let start = Instant::now();
+        let (mut threshold, mut last_check) = (SILENCE_MIN, Duration::ZERO);
         loop {
-            let silent = self.transport.silent_for(node).min(begun.elapsed());
-            if silent < looked_after {
-                (patience, looked_after) = (SILENCE_MIN, Duration::ZERO); // it has said something
+            let silent = self.transport.silent_for(node).min(start.elapsed());
+            if silent < last_check {
+                (threshold, last_check) = (SILENCE_MIN, Duration::ZERO); // it has said something
             }
-            if silent < patience {
-                tokio::time::sleep(patience.saturating_sub(silent)).await;
+            if silent < threshold {
+                tokio::time::sleep(threshold.saturating_sub(silent)).await;
                 continue;
             }
-            if let Ok(route) = self.routes.recent(topic, SILENCE_MIN / 2, Missing::Fail).await
+            if let Ok(route) = self.routes.recent(topic, SILENCE_MIN / 2, MissingTopic::Fail).await
                 && route.leader(broker_name).is_some_and(|leader| leader != node)
             {
                 return;
             }
-            looked_after = silent;
-            patience = silent + silent.min(SILENCE_MAX);
+            last_check = silent;
+            threshold = silent + silent.min(LEADER_CHECK_INTERVAL_MAX);
         }
     }
 
     /// The route of a topic, which must have one.
     pub(crate) async fn route(&self, topic: &str) -> Result<Arc<TopicRoute>, ClientError> {
-        self.routes.get(topic, Missing::Fail).await
+        self.routes.get(topic, MissingTopic::Fail).await
     }
 }
 
 /// Routes in doubt are asked for this often at most.
-const DOUBT_PAUSE: Duration = Duration::from_millis(50);
+const STALE_REFRESH_INTERVAL: Duration = Duration::from_millis(50);
 /// A node that has been silent for this long may have been deposed. The next look is after twice the time, and so on.
 const SILENCE_MIN: Duration = Duration::from_millis(500);
 /// The longest time between two looks.
-const SILENCE_MAX: Duration = Duration::from_secs(4);
+const LEADER_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(4);
 /// Pause before a question to a leader is asked again.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Whether a refusal passes by itself when another node leads.
-fn is_not_now(code: i32) -> bool {
+fn is_transient(code: i32) -> bool {
     matches!(
         code,
         protocol::ResponseCode::SYSTEM_BUSY
@@ -280,16 +280,16 @@ fn is_not_now(code: i32) -> bool {
 }
 
 /// Reads a number that an answer must have.
-pub(crate) fn answer_i64(
+pub(crate) fn response_i64(
     addr: &str,
     request: i32,
-    answer: &Command,
+    response: &Command,
     field: &'static str,
 ) -> Result<i64, ClientError> {
-    answer.ext.required_i64(field).map_err(|error| bad_answer(addr, request, field, error))
+    response.ext.required_i64(field).map_err(|error| invalid_response(addr, request, field, error))
 }
 
-async fn first_ip(transport: &Transport, addrs: &[String]) -> Option<std::net::IpAddr> {
+async fn local_ip(transport: &Transport, addrs: &[String]) -> Option<std::net::IpAddr> {
     for addr in addrs {
         if let Some(ip) = transport.local_ip(addr).await {
             return Some(ip);

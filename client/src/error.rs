@@ -342,7 +342,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_without_a_word_on_the_outcome_is_unknown_unless_the_code_tells() {
+    fn a_rejection_without_an_outcome_field_is_classified_by_its_code() {
         let mut ext = protocol::ExtFields::default();
         assert_eq!(refused_outcome(1, &ext), Outcome::Unknown);
         assert_eq!(refused_outcome(14, &ext), Outcome::Unknown);
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_name_the_thing_and_both_numbers() {
+    fn size_errors_include_the_size_and_the_limit() {
         let error = MessageError::TooLarge { bytes: 4_194_305, limit: 4_194_304 };
         assert_eq!(error.to_string(), "message body of 4194305 bytes exceeds the limit of 4194304 bytes");
     }

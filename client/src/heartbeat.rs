@@ -6,8 +6,8 @@ use protocol::command::heartbeat::{ConsumerData, HeartbeatData, ProducerData, Un
 use protocol::{Command, RequestCode};
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::core::Core;
-use crate::inbound::Inbound;
+use crate::core::ClientCore;
+use crate::inbound::InboundRouter;
 
 /// What a client is to its brokers.
 #[derive(Clone, Debug)]
@@ -36,8 +36,8 @@ impl Membership {
 
 /// Beats at once when a node or a connection is new, and otherwise at the configured interval.
 pub(crate) fn spawn(
-    core: Arc<Core>,
-    inbound: Arc<Inbound>,
+    core: Arc<ClientCore>,
+    inbound: Arc<InboundRouter>,
     membership: Arc<dyn Fn() -> Membership + Send + Sync>,
 ) -> JoinHandle<()> {
     tokio::spawn(async move {
@@ -48,45 +48,49 @@ pub(crate) fn spawn(
                 () = inbound.opened.notified() => {}
                 () = tokio::time::sleep(core.config.heartbeat_interval) => {}
             }
-            beat(&core, &membership()).await;
+            send_to_all(&core, &membership()).await;
         }
     })
 }
 
 /// One heartbeat to every node of every route in use. Nodes that do not answer hear the next one.
-pub(crate) async fn beat(core: &Arc<Core>, membership: &Membership) {
+pub(crate) async fn send_to_all(core: &Arc<ClientCore>, membership: &Membership) {
     let request =
         Command::request(RequestCode::HEART_BEAT).with_body(membership.heartbeat(&core.client_id).to_bytes());
-    let mut beats = JoinSet::new();
+    let mut requests = JoinSet::new();
     for node in core.routes.nodes() {
         let (core, request) = (core.clone(), request.clone());
-        beats.spawn(async move {
+        requests.spawn(async move {
             if let Err(error) = core.transport.call(&node, request, core.config.call_timeout).await {
                 tracing::debug!(node, error = &error as &dyn std::error::Error, "heartbeat not taken");
             }
         });
     }
-    while beats.join_next().await.is_some() {}
+    while requests.join_next().await.is_some() {}
 }
 
 /// Takes leave of every node. Without it they would find out by the closed connection.
-pub(crate) async fn unregister(core: &Arc<Core>, producer_group: Option<&str>, consumer_group: Option<&str>) {
+pub(crate) async fn unregister(
+    core: &Arc<ClientCore>,
+    producer_group: Option<&str>,
+    consumer_group: Option<&str>,
+) {
     let header = UnregisterClient {
         client_id: core.client_id.clone(),
         producer_group: producer_group.map(str::to_owned),
         consumer_group: consumer_group.map(str::to_owned),
     };
     let request = Command::request(RequestCode::UNREGISTER_CLIENT).with_header(&header);
-    let mut goodbyes = JoinSet::new();
+    let mut requests = JoinSet::new();
     for node in core.routes.nodes() {
         let (core, request) = (core.clone(), request.clone());
-        goodbyes.spawn(async move {
-            let time = std::time::Duration::from_secs(1).min(core.config.call_timeout);
+        requests.spawn(async move {
+            let timeout = std::time::Duration::from_secs(1).min(core.config.call_timeout);
             // Whoever is not there to hear it has forgotten us already.
-            let _ = core.transport.call(&node, request, time).await;
+            let _ = core.transport.call(&node, request, timeout).await;
         });
     }
-    while goodbyes.join_next().await.is_some() {}
+    while requests.join_next().await.is_some() {}
 }
 
 #[cfg(test)]

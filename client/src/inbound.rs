@@ -7,42 +7,42 @@ use remoting::{Connection, Handler, Responder};
 use tokio::sync::Notify;
 
 /// A consumer that brokers talk to.
-pub(crate) trait Inbox: Send + Sync + 'static {
+pub(crate) trait RequestReceiver: Send + Sync + 'static {
     /// Whether requests with this code are its concern.
-    fn wants(&self, code: i32) -> bool;
+    fn accepts(&self, code: i32) -> bool;
 
     /// Takes a request that it wants. Must not block.
-    fn take(self: Arc<Self>, request: Command, responder: Responder);
+    fn handle(self: Arc<Self>, request: Command, responder: Responder);
 }
 
 /// The handler of one client's connections.
 #[derive(Default)]
-pub(crate) struct Inbound {
-    inboxes: Mutex<Vec<Weak<dyn Inbox>>>,
+pub(crate) struct InboundRouter {
+    receivers: Mutex<Vec<Weak<dyn RequestReceiver>>>,
     /// Told when a connection has come up: the broker behind it may not know this client.
     pub(crate) opened: Notify,
 }
 
-impl Inbound {
+impl InboundRouter {
     pub(crate) fn new() -> Arc<Self> {
         Arc::default()
     }
 
-    /// From now on the requests that it wants go to `inbox`.
-    pub(crate) fn deliver_to(&self, inbox: Weak<dyn Inbox>) {
-        self.inboxes.lock().unwrap_or_else(PoisonError::into_inner).push(inbox);
+    /// From now on the requests that it wants go to `receiver`.
+    pub(crate) fn register(&self, receiver: Weak<dyn RequestReceiver>) {
+        self.receivers.lock().unwrap_or_else(PoisonError::into_inner).push(receiver);
     }
 
-    fn inbox_for(&self, code: i32) -> Option<Arc<dyn Inbox>> {
-        let inboxes = self.inboxes.lock().unwrap_or_else(PoisonError::into_inner);
-        inboxes.iter().filter_map(Weak::upgrade).find(|inbox| inbox.wants(code))
+    fn receiver_for(&self, code: i32) -> Option<Arc<dyn RequestReceiver>> {
+        let receivers = self.receivers.lock().unwrap_or_else(PoisonError::into_inner);
+        receivers.iter().filter_map(Weak::upgrade).find(|receiver| receiver.accepts(code))
     }
 }
 
-impl Handler for Inbound {
+impl Handler for InboundRouter {
     fn on_request(&self, _connection: &Arc<Connection>, request: Command, responder: Responder) {
-        if let Some(inbox) = self.inbox_for(request.code) {
-            return inbox.take(request, responder);
+        if let Some(receiver) = self.receiver_for(request.code) {
+            return receiver.handle(request, responder);
         }
         tracing::debug!(code = request.code, "a broker asked what this client does not do");
         let remark = format!("request type {} not supported", request.code);

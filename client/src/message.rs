@@ -115,8 +115,8 @@ impl Message {
     ///
     /// # Errors
     /// A bad topic, an empty body, one of more than `body_bytes_max`, properties that cannot be stored.
-    pub(crate) fn check(&self, body_bytes_max: usize) -> Result<String, MessageError> {
-        check_topic(&self.topic)?;
+    pub(crate) fn validate(&self, body_bytes_max: usize) -> Result<String, MessageError> {
+        validate_topic(&self.topic)?;
         if self.body.is_empty() {
             return Err(MessageError::EmptyBody { topic: self.topic.clone() });
         }
@@ -127,7 +127,7 @@ impl Message {
     }
 
     /// Why the message cannot be part of a batch to `topic`.
-    pub(crate) fn unfit_for_batch(&self, topic: &str) -> Option<&'static str> {
+    pub(crate) fn batch_violation(&self, topic: &str) -> Option<&'static str> {
         if self.topic != topic {
             Some("goes to another topic than the first")
         } else if self.topic.starts_with(protocol::names::RETRY_PREFIX) {
@@ -144,13 +144,13 @@ impl Message {
 }
 
 /// Checks the name of a topic by the rules of the brokers.
-pub(crate) fn check_topic(topic: &str) -> Result<(), MessageError> {
+pub(crate) fn validate_topic(topic: &str) -> Result<(), MessageError> {
     protocol::names::validate_topic(topic)
         .map_err(|error| MessageError::Name { name: topic.to_owned(), reason: error.to_string() })
 }
 
 /// Checks the name of a group by the rules of the brokers.
-pub(crate) fn check_group(group: &str) -> Result<(), MessageError> {
+pub(crate) fn validate_group(group: &str) -> Result<(), MessageError> {
     protocol::names::validate_group(group)
         .map_err(|error| MessageError::Name { name: group.to_owned(), reason: error.to_string() })
 }
@@ -162,15 +162,15 @@ pub(crate) fn encode_properties(map: &BTreeMap<String, String>) -> Result<String
         return Err(MessageError::PropertiesTooLarge { bytes, limit: PROPERTIES_BYTES_MAX });
     }
     for (name, value) in map {
-        let bad = |reason| MessageError::Property { name: name.clone(), reason };
+        let invalid = |reason| MessageError::Property { name: name.clone(), reason };
         if name.is_empty() || value.is_empty() {
-            return Err(bad("the name or the value is empty"));
+            return Err(invalid("the name or the value is empty"));
         }
         if [name, value]
             .iter()
             .any(|part| part.contains([properties::NAME_VALUE_SEPARATOR, properties::PROPERTY_SEPARATOR]))
         {
-            return Err(bad("it holds U+0001 or U+0002, which separate properties"));
+            return Err(invalid("it holds U+0001 or U+0002, which separate properties"));
         }
     }
     Ok(properties::to_text(map.iter().map(|(name, value)| (name.as_str(), value.as_str()))))
@@ -183,12 +183,12 @@ mod tests {
     #[test]
     fn properties_are_written_with_their_separators() {
         let message = Message::new("T", "x").with_tag("TagA").with_keys(["a", "b"]);
-        assert_eq!(message.check(10).unwrap(), "KEYS\u{1}a b\u{2}TAGS\u{1}TagA\u{2}");
+        assert_eq!(message.validate(10).unwrap(), "KEYS\u{1}a b\u{2}TAGS\u{1}TagA\u{2}");
     }
 
     #[test]
-    fn what_brokers_refuse_is_refused_before_it_is_sent() {
-        let check = |message: Message| message.check(4).unwrap_err();
+    fn invalid_messages_are_rejected_before_sending() {
+        let check = |message: Message| message.validate(4).unwrap_err();
         assert!(matches!(check(Message::new("no blanks", "x")), MessageError::Name { .. }));
         assert!(matches!(check(Message::new("T", "")), MessageError::EmptyBody { .. }));
         assert_eq!(check(Message::new("T", "12345")), MessageError::TooLarge { bytes: 5, limit: 4 });
@@ -206,9 +206,9 @@ mod tests {
 
     #[test]
     fn batches_hold_plain_messages_of_one_topic() {
-        assert!(Message::new("T", "x").unfit_for_batch("T").is_none());
-        assert!(Message::new("U", "x").unfit_for_batch("T").is_some());
-        assert!(Message::new("T", "x").with_delay_level(1).unfit_for_batch("T").is_some());
-        assert!(Message::new("%RETRY%g", "x").unfit_for_batch("%RETRY%g").is_some());
+        assert!(Message::new("T", "x").batch_violation("T").is_none());
+        assert!(Message::new("U", "x").batch_violation("T").is_some());
+        assert!(Message::new("T", "x").with_delay_level(1).batch_violation("T").is_some());
+        assert!(Message::new("%RETRY%g", "x").batch_violation("%RETRY%g").is_some());
     }
 }

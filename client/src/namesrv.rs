@@ -13,7 +13,7 @@ use crate::transport::Transport;
 
 /// A name server that did not answer is asked last for this long: one that swallows what it is sent costs a whole
 /// time-out each time.
-const AVOID_FOR: Duration = Duration::from_secs(30);
+const AVOID_DURATION: Duration = Duration::from_secs(30);
 
 /// The name servers of one cluster. They know nothing of each other; any of them will do.
 pub(crate) struct NameServers {
@@ -39,30 +39,30 @@ impl NameServers {
     }
 
     /// Asks the current name server, then the others in turn, until one answers. An error code is an answer.
-    pub(crate) async fn ask(&self, request: &Command) -> Result<Command, ClientError> {
+    pub(crate) async fn request_any(&self, request: &Command) -> Result<Command, ClientError> {
         let mut last = None;
-        for index in self.in_turn() {
-            match self.transport.answer(&self.addrs[index], request.clone(), self.timeout).await {
-                Ok(answer) => {
+        for index in self.attempt_order() {
+            match self.transport.response(&self.addrs[index], request.clone(), self.timeout).await {
+                Ok(response) => {
                     self.avoid(index, None);
                     self.current.store(index, Ordering::Relaxed);
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Err(error) => {
-                    self.avoid(index, Some(Instant::now() + AVOID_FOR));
+                    self.avoid(index, Some(Instant::now() + AVOID_DURATION));
                     last = Some(error);
                 }
             }
         }
         Err(ClientError::NameServers {
             addrs: self.addrs.join(";"),
-            request: crate::transport::name_of(request.code),
+            request: crate::transport::request_name(request.code),
             source: Box::new(last.expect("there is at least one name server")),
         })
     }
 
     /// Indexes in the order of asking: from the current one on, those that did not answer lately at the end.
-    fn in_turn(&self) -> Vec<usize> {
+    fn attempt_order(&self) -> Vec<usize> {
         let (first, count, now) = (self.current.load(Ordering::Relaxed), self.addrs.len(), Instant::now());
         let mut order: Vec<usize> = (0..count).map(|step| (first + step) % count).collect();
         let avoided = self.avoided.lock().expect("no panic while it is held");
@@ -76,7 +76,7 @@ impl NameServers {
 
     /// Moves on to the next name server, because the current one told something that proved wrong. Not to one that did
     /// not answer when last asked: a time-out would only lengthen what is already an outage. Whether there was another.
-    pub(crate) fn doubt_current(&self) -> bool {
+    pub(crate) fn rotate(&self) -> bool {
         let (current, count) = (self.current.load(Ordering::Relaxed), self.addrs.len());
         let next = {
             let avoided = self.avoided.lock().expect("no panic while it is held");
@@ -92,18 +92,18 @@ impl NameServers {
     pub(crate) async fn route(&self, topic: &str) -> Result<Option<TopicRouteData>, ClientError> {
         let header = GetRouteInfo { topic: topic.to_owned(), accept_standard_json_only: Some(true) };
         let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).with_header(&header);
-        let answer = self.ask(&request).await?;
-        match answer.code {
+        let response = self.request_any(&request).await?;
+        match response.code {
             ResponseCode::SUCCESS => {
-                TopicRouteData::read(&answer.body).map(Some).map_err(|error| ClientError::BadAnswer {
+                TopicRouteData::read(&response.body).map(Some).map_err(|error| ClientError::BadAnswer {
                     addr: self.addrs.join(";"),
-                    request: crate::transport::name_of(request.code),
+                    request: crate::transport::request_name(request.code),
                     what: "route",
                     reason: error.to_string(),
                 })
             }
             ResponseCode::TOPIC_NOT_EXIST => Ok(None),
-            _ => Err(crate::transport::refused(&self.addrs.join(";"), request.code, &answer)),
+            _ => Err(crate::transport::rejection_error(&self.addrs.join(";"), request.code, &response)),
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::message::BODY_BYTES_MAX;
 use crate::queue::MessageQueue;
 
 /// A compressed body may become this big and no bigger.
-pub(crate) const PLAIN_BYTES_MAX: usize = 4 * BODY_BYTES_MAX;
+pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 4 * BODY_BYTES_MAX;
 
 /// A message that was stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,16 +79,16 @@ impl ReceivedMessage {
 
     /// Reads one stored unit, pulled from `broker_name`. A body that cannot be decompressed is handed over raw, with
     /// the reason: a message that nobody can get past would hold up its queue forever.
-    pub(crate) fn of(view: &MessageView<'_>, broker_name: &str) -> Self {
-        let (body, body_error) = match message::decompress(view.body, view.sys_flag, PLAIN_BYTES_MAX) {
+    pub(crate) fn from_unit(view: &MessageView<'_>, broker_name: &str) -> Self {
+        let (body, body_error) = match message::decompress(view.body, view.sys_flag, DECOMPRESSED_BYTES_MAX) {
             Ok(body) => (Bytes::copy_from_slice(&body), None),
             Err(error) => (Bytes::copy_from_slice(view.body), Some(error.to_string())),
         };
         let properties = properties::to_map(&view.properties);
         let is_retry = view.topic.starts_with(protocol::names::RETRY_PREFIX);
-        let first_topic = properties.get(properties::RETRY_TOPIC).filter(|_| is_retry);
+        let original_topic = properties.get(properties::RETRY_TOPIC).filter(|_| is_retry);
         Self {
-            topic: first_topic.cloned().unwrap_or_else(|| view.topic.to_owned()),
+            topic: original_topic.cloned().unwrap_or_else(|| view.topic.to_owned()),
             queue: MessageQueue::new(view.topic, broker_name, view.queue_id),
             queue_offset: view.queue_offset,
             commitlog_offset: view.physical_offset,
@@ -109,10 +109,10 @@ impl ReceivedMessage {
     }
 
     /// Reads stored units that stand one behind the other, as pull and query answers carry them.
-    pub(crate) fn all_of(units: &[u8], broker_name: &str) -> Result<Vec<Self>, UnitError> {
+    pub(crate) fn decode_all(units: &[u8], broker_name: &str) -> Result<Vec<Self>, UnitError> {
         let mut messages = Vec::new();
         for unit in message::walk(units) {
-            messages.push(Self::of(&message::parse(unit?)?, broker_name));
+            messages.push(Self::from_unit(&message::parse(unit?)?, broker_name));
         }
         Ok(messages)
     }
@@ -133,7 +133,7 @@ pub(crate) mod tests {
     /// The same with a tag.
     pub(crate) fn tagged(queue_offset: i64, body: &'static str, tag: &str) -> ReceivedMessage {
         let unit = unit("T", body.as_bytes(), &format!("TAGS\u{1}{tag}\u{2}"), queue_offset, 0);
-        ReceivedMessage::all_of(&unit, "b").unwrap().remove(0)
+        ReceivedMessage::decode_all(&unit, "b").unwrap().remove(0)
     }
 
     fn unit(topic: &str, body: &[u8], properties: &str, queue_offset: i64, sys_flag: i32) -> BytesMut {
@@ -158,33 +158,33 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_message_without_a_unique_key_goes_by_its_place() {
+    fn msg_id_falls_back_to_the_offset_message_id() {
         assert_eq!(message(7, "x").msg_id(), "0A00000100002A9F0000000000000030");
         let unit = unit("T", b"x", "UNIQ_KEY\u{1}mine\u{2}", 0, 0);
-        assert_eq!(ReceivedMessage::all_of(&unit, "b").unwrap()[0].msg_id(), "mine");
+        assert_eq!(ReceivedMessage::decode_all(&unit, "b").unwrap()[0].msg_id(), "mine");
     }
 
     #[test]
-    fn a_message_delivered_again_shows_its_first_topic() {
+    fn a_redelivered_message_has_its_original_topic() {
         let unit = unit("%RETRY%g", b"x", "RETRY_TOPIC\u{1}T\u{2}", 3, 0);
-        let message = ReceivedMessage::all_of(&unit, "b").unwrap().remove(0);
+        let message = ReceivedMessage::decode_all(&unit, "b").unwrap().remove(0);
         assert_eq!((message.topic.as_str(), message.queue.topic.as_str()), ("T", "%RETRY%g"));
     }
 
     #[test]
-    fn compressed_bodies_come_out_plain() {
+    fn compressed_bodies_are_decompressed() {
         let body = protocol::compression::deflate(&[b'a'; 900]);
         let unit = unit("T", &body, "", 0, sys_flag::COMPRESSED);
-        assert_eq!(ReceivedMessage::all_of(&unit, "b").unwrap()[0].body, [b'a'; 900].as_slice());
+        assert_eq!(ReceivedMessage::decode_all(&unit, "b").unwrap()[0].body, [b'a'; 900].as_slice());
     }
 
     /// S29: it is one message's fault, and no reason to stand still.
     #[test]
-    fn a_plain_body_with_the_mark_of_a_compressed_one_is_handed_over_raw_and_the_rest_goes_on() {
+    fn a_body_that_fails_to_decompress_is_delivered_raw() {
         let mut units = unit("T", b"before", "", 0, 0);
         units.extend_from_slice(&unit("T", b"plain all the same", "", 1, sys_flag::COMPRESSED));
         units.extend_from_slice(&unit("T", b"after", "", 2, 0));
-        let messages = ReceivedMessage::all_of(&units, "b").unwrap();
+        let messages = ReceivedMessage::decode_all(&units, "b").unwrap();
         let bodies: Vec<_> = messages.iter().map(|message| &message.body[..]).collect();
         assert_eq!(bodies, [&b"before"[..], b"plain all the same", b"after"]);
         assert_eq!(messages.iter().filter(|message| message.body_error.is_some()).count(), 1);
@@ -192,8 +192,8 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_torn_answer_is_an_error() {
+    fn a_truncated_response_is_an_error() {
         let unit = unit("T", b"x", "", 0, 0);
-        assert!(ReceivedMessage::all_of(&unit[..unit.len() - 1], "b").is_err());
+        assert!(ReceivedMessage::decode_all(&unit[..unit.len() - 1], "b").is_err());
     }
 }

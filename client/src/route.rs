@@ -155,7 +155,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn queues_stand_in_order_and_follow_the_permission() {
+    fn queues_are_sorted_and_filtered_by_permission() {
         let route = TopicRoute::new(&data(&[("b", 6, 2, &[(0, "b:1")]), ("a", 4, 1, &[(0, "a:1")])]));
         let names = |queues: Vec<MessageQueue>| queues.iter().map(ToString::to_string).collect::<Vec<_>>();
         assert_eq!(names(route.write_queues("T")), ["T@b/0", "T@b/1"]);

@@ -15,35 +15,35 @@ use crate::route::TopicRoute;
 /// Routes by topic. Many callers may want the same refresh at once; one question answers them all.
 pub(crate) struct RouteCache {
     namesrv: NameServers,
-    topics: Mutex<HashMap<String, Arc<Topic>>>,
+    topics: Mutex<HashMap<String, Arc<CacheEntry>>>,
     /// Topics whose route proved not to be the best.
-    doubted: Mutex<BTreeSet<String>>,
-    doubts: Notify,
+    stale: Mutex<BTreeSet<String>>,
+    stale_added: Notify,
     /// Told when a route brings an address that was not there before.
     pub(crate) new_nodes: Notify,
 }
 
 /// One topic's route and the order of its refreshes.
-struct Topic {
-    state: Mutex<State>,
+struct CacheEntry {
+    state: Mutex<EntryState>,
     /// Held while a name server is asked.
-    asking: tokio::sync::Mutex<()>,
+    refresh_lock: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
-struct State {
+struct EntryState {
     route: Option<Arc<TopicRoute>>,
     /// Refreshes begun so far; a refresh that began after a caller's wish fulfils it.
-    begun: u64,
+    refreshes_started: u64,
     /// Number of the refresh that `route` comes from.
-    done: u64,
+    refresh_number: u64,
     /// When it ended.
-    done_at: Option<Instant>,
+    refreshed_at: Option<Instant>,
 }
 
 /// What to do about a topic that does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Missing {
+pub(crate) enum MissingTopic {
     /// Report it.
     Fail,
     /// Send by the route of the template topic, `TBW102`, with at most this many queues a group: the broker makes the
@@ -59,8 +59,8 @@ impl RouteCache {
         Self {
             namesrv,
             topics: Mutex::default(),
-            doubted: Mutex::default(),
-            doubts: Notify::new(),
+            stale: Mutex::default(),
+            stale_added: Notify::new(),
             new_nodes: Notify::new(),
         }
     }
@@ -70,42 +70,50 @@ impl RouteCache {
     }
 
     /// The route at hand, asked for if there is none.
-    pub(crate) async fn get(&self, topic: &str, missing: Missing) -> Result<Arc<TopicRoute>, ClientError> {
-        match self.known(topic) {
+    pub(crate) async fn get(
+        &self,
+        topic: &str,
+        missing: MissingTopic,
+    ) -> Result<Arc<TopicRoute>, ClientError> {
+        match self.cached(topic) {
             Some(route) => Ok(route),
             None => self.refresh(topic, missing).await,
         }
     }
 
     /// The route at hand.
-    pub(crate) fn known(&self, topic: &str) -> Option<Arc<TopicRoute>> {
+    pub(crate) fn cached(&self, topic: &str) -> Option<Arc<TopicRoute>> {
         let topics = self.topics.lock().expect("no panic while it is held");
         let topic = topics.get(topic)?;
         topic.state.lock().expect("no panic while it is held").route.clone()
     }
 
     /// The route as a name server tells it now, that is, by a question asked after this call.
-    pub(crate) async fn refresh(&self, name: &str, missing: Missing) -> Result<Arc<TopicRoute>, ClientError> {
-        let topic = self.topic(name);
-        let wish = topic.state.lock().expect("no panic while it is held").begun;
-        let _asking = topic.asking.lock().await;
+    pub(crate) async fn refresh(
+        &self,
+        name: &str,
+        missing: MissingTopic,
+    ) -> Result<Arc<TopicRoute>, ClientError> {
+        let topic = self.entry(name);
+        let started_before = topic.state.lock().expect("no panic while it is held").refreshes_started;
+        let _refreshing = topic.refresh_lock.lock().await;
         {
             let mut state = topic.state.lock().expect("no panic while it is held");
-            if state.done > wish
+            if state.refresh_number > started_before
                 && let Some(route) = &state.route
             {
                 return Ok(route.clone());
             }
-            state.begun += 1;
+            state.refreshes_started += 1;
         }
-        let route = Arc::new(self.ask(name, missing).await?);
+        let route = Arc::new(self.fetch(name, missing).await?);
         let mut state = topic.state.lock().expect("no panic while it is held");
-        let is_news = state.route.as_ref().is_none_or(|old| brings_nodes(old, &route));
-        state.done = state.begun;
-        state.done_at = Some(Instant::now());
+        let has_new_nodes = state.route.as_ref().is_none_or(|old| adds_nodes(old, &route));
+        state.refresh_number = state.refreshes_started;
+        state.refreshed_at = Some(Instant::now());
         state.route = Some(route.clone());
         drop(state);
-        if is_news {
+        if has_new_nodes {
             self.new_nodes.notify_one();
         }
         Ok(route)
@@ -117,32 +125,32 @@ impl RouteCache {
         &self,
         name: &str,
         age: Duration,
-        missing: Missing,
+        missing: MissingTopic,
     ) -> Result<Arc<TopicRoute>, ClientError> {
-        let at_hand = {
-            let topic = self.topic(name);
+        let fresh = {
+            let topic = self.entry(name);
             let state = topic.state.lock().expect("no panic while it is held");
-            state.route.clone().filter(|_| state.done_at.is_some_and(|at| at.elapsed() < age))
+            state.route.clone().filter(|_| state.refreshed_at.is_some_and(|time| time.elapsed() < age))
         };
-        match at_hand {
+        match fresh {
             Some(route) => Ok(route),
             None => self.refresh(name, missing).await,
         }
     }
 
     /// Notes that the route at hand is not the best one: whoever polls routes asks for it next.
-    pub(crate) fn doubt(&self, topic: &str) {
-        let mut doubted = self.doubted.lock().expect("no panic while it is held");
-        if !doubted.contains(topic) {
-            doubted.insert(topic.to_owned());
-            self.doubts.notify_one();
+    pub(crate) fn mark_stale(&self, topic: &str) {
+        let mut stale = self.stale.lock().expect("no panic while it is held");
+        if !stale.contains(topic) {
+            stale.insert(topic.to_owned());
+            self.stale_added.notify_one();
         }
     }
 
     /// Waits for doubts, then tells and forgets them.
-    pub(crate) async fn doubted(&self) -> BTreeSet<String> {
-        self.doubts.notified().await;
-        std::mem::take(&mut *self.doubted.lock().expect("no panic while it is held"))
+    pub(crate) async fn take_stale(&self) -> BTreeSet<String> {
+        self.stale_added.notified().await;
+        std::mem::take(&mut *self.stale.lock().expect("no panic while it is held"))
     }
 
     /// The route after `failed`, a node of `broker_name`, proved to be no use. If the name server still tells
@@ -152,12 +160,12 @@ impl RouteCache {
         topic: &str,
         broker_name: &str,
         failed: &str,
-        missing: Missing,
+        missing: MissingTopic,
     ) -> Result<Arc<TopicRoute>, ClientError> {
         let mut route = self.refresh(topic, missing).await?;
         for _ in 1..self.namesrv.addrs().len() {
-            let is_news = route.leader(broker_name).is_some_and(|leader| leader != failed);
-            if is_news || !self.namesrv.doubt_current() {
+            let has_new_leader = route.leader(broker_name).is_some_and(|leader| leader != failed);
+            if has_new_leader || !self.namesrv.rotate() {
                 break;
             }
             route = self.refresh(topic, missing).await?;
@@ -165,11 +173,11 @@ impl RouteCache {
         Ok(route)
     }
 
-    async fn ask(&self, topic: &str, missing: Missing) -> Result<TopicRoute, ClientError> {
+    async fn fetch(&self, topic: &str, missing: MissingTopic) -> Result<TopicRoute, ClientError> {
         if let Some(data) = self.namesrv.route(topic).await? {
             return Ok(TopicRoute::new(&data));
         }
-        if let Missing::UseTemplate { queues } = missing
+        if let MissingTopic::UseTemplate { queues } = missing
             && let Some(data) = self.namesrv.route(names::AUTO_CREATE_TOPIC).await?
         {
             return Ok(TopicRoute::of_template(&data, queues));
@@ -196,17 +204,18 @@ impl RouteCache {
         nodes
     }
 
-    fn topic(&self, name: &str) -> Arc<Topic> {
+    fn entry(&self, name: &str) -> Arc<CacheEntry> {
         let mut topics = self.topics.lock().expect("no panic while it is held");
         if let Some(topic) = topics.get(name) {
             return topic.clone();
         }
-        let topic = Arc::new(Topic { state: Mutex::default(), asking: tokio::sync::Mutex::default() });
+        let topic =
+            Arc::new(CacheEntry { state: Mutex::default(), refresh_lock: tokio::sync::Mutex::default() });
         topics.insert(name.to_owned(), topic.clone());
         topic
     }
 }
 
-fn brings_nodes(old: &TopicRoute, new: &TopicRoute) -> bool {
-    new.all_nodes().any(|addr| old.all_nodes().all(|known| known != addr))
+fn adds_nodes(old: &TopicRoute, new: &TopicRoute) -> bool {
+    new.all_nodes().any(|addr| old.all_nodes().all(|cached| cached != addr))
 }

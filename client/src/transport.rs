@@ -23,7 +23,7 @@ pub(crate) struct Transport {
     /// Who signs.
     credentials: Option<Credentials>,
     /// When each address last answered anything, on the monotonic clock.
-    answered: Mutex<HashMap<String, Duration>>,
+    last_response: Mutex<HashMap<String, Duration>>,
 }
 
 impl Transport {
@@ -42,7 +42,7 @@ impl Transport {
             remoting: remoting::Client::new(platform, settings, handler),
             clock,
             credentials,
-            answered: Mutex::default(),
+            last_response: Mutex::default(),
         }
     }
 
@@ -54,21 +54,21 @@ impl Transport {
     }
 
     /// Sends a request and waits for its answer, whatever its code.
-    pub(crate) async fn answer(
+    pub(crate) async fn response(
         &self,
         addr: &str,
         request: Command,
         timeout: Duration,
     ) -> Result<Command, ClientError> {
-        let name = name_of(request.code);
-        let asked = self.clock.monotonic();
+        let name = request_name(request.code);
+        let sent_at = self.clock.monotonic();
         match self.remoting.call(addr, self.signed(request), timeout).await {
-            Ok(answer) => {
-                self.heard_from(addr);
-                Ok(answer)
+            Ok(response) => {
+                self.record_response(addr);
+                Ok(response)
             }
             Err(error) => {
-                self.drop_if_silent(addr, &error, asked);
+                self.close_if_silent(addr, &error, sent_at);
                 Err(ClientError::from_call(addr, name, error))
             }
         }
@@ -82,13 +82,17 @@ impl Transport {
         timeout: Duration,
     ) -> Result<Command, ClientError> {
         let code = request.code;
-        let answer = self.answer(addr, request, timeout).await?;
-        if answer.code == ResponseCode::SUCCESS { Ok(answer) } else { Err(refused(addr, code, &answer)) }
+        let response = self.response(addr, request, timeout).await?;
+        if response.code == ResponseCode::SUCCESS {
+            Ok(response)
+        } else {
+            Err(rejection_error(addr, code, &response))
+        }
     }
 
     /// Sends a request that has no answer. Returns when it is queued for the socket.
     pub(crate) async fn oneway(&self, addr: &str, request: Command) -> Result<(), ClientError> {
-        let name = name_of(request.code);
+        let name = request_name(request.code);
         self.remoting
             .oneway(addr, self.signed(request).oneway())
             .await
@@ -104,31 +108,31 @@ impl Transport {
         self.remoting.shutdown().await;
     }
 
-    fn heard_from(&self, addr: &str) {
+    fn record_response(&self, addr: &str) {
         let now = self.clock.monotonic();
-        let mut answered = self.answered.lock().expect("no panic while it is held");
-        match answered.get_mut(addr) {
-            Some(at) => *at = now,
-            None => drop(answered.insert(addr.to_owned(), now)),
+        let mut last_response = self.last_response.lock().expect("no panic while it is held");
+        match last_response.get_mut(addr) {
+            Some(time) => *time = now,
+            None => drop(last_response.insert(addr.to_owned(), now)),
         }
     }
 
     /// How long nothing has come from `addr`; forever if nothing ever came.
     pub(crate) fn silent_for(&self, addr: &str) -> Duration {
         let now = self.clock.monotonic();
-        let answered = self.answered.lock().expect("no panic while it is held");
-        answered.get(addr).map_or(Duration::MAX, |at| now.saturating_sub(*at))
+        let last_response = self.last_response.lock().expect("no panic while it is held");
+        last_response.get(addr).map_or(Duration::MAX, |time| now.saturating_sub(*time))
     }
 
     /// After a time-out, closes a connection on which nothing at all came in the meantime: behind a healed
     /// network cut TCP itself may wait for minutes before it tries again, a new connection works at once.
-    fn drop_if_silent(&self, addr: &str, error: &CallError, asked: Duration) {
+    fn close_if_silent(&self, addr: &str, error: &CallError, sent_at: Duration) {
         let timed_out = matches!(error, CallError::Unknown { reason: remoting::Unknown::Timeout(_), .. });
-        if !timed_out || self.clock.monotonic() < asked + SILENCE_MIN {
+        if !timed_out || self.clock.monotonic() < sent_at + SILENCE_MIN {
             return;
         }
-        let last = self.answered.lock().expect("no panic while it is held").get(addr).copied();
-        if last.is_none_or(|last| last < asked) {
+        let last = self.last_response.lock().expect("no panic while it is held").get(addr).copied();
+        if last.is_none_or(|last| last < sent_at) {
             self.remoting.close_addr(addr);
         }
     }
@@ -137,34 +141,39 @@ impl Transport {
 impl Drop for Transport {
     /// A client that was dropped without a shutdown leaves no open connection behind.
     fn drop(&mut self) {
-        for addr in self.answered.get_mut().expect("no panic while it is held").keys() {
+        for addr in self.last_response.get_mut().expect("no panic while it is held").keys() {
             self.remoting.close_addr(addr);
         }
     }
 }
 
 /// The error for an answer with another code than 0.
-pub(crate) fn refused(addr: &str, request: i32, answer: &Command) -> ClientError {
+pub(crate) fn rejection_error(addr: &str, request: i32, response: &Command) -> ClientError {
     ClientError::Refused {
         addr: addr.to_owned(),
-        request: name_of(request),
-        code: answer.code,
-        remark: answer.remark.clone().unwrap_or_default(),
-        outcome: refused_outcome(answer.code, &answer.ext),
+        request: request_name(request),
+        code: response.code,
+        remark: response.remark.clone().unwrap_or_default(),
+        outcome: refused_outcome(response.code, &response.ext),
     }
 }
 
 /// The error for an answer that cannot be read.
-pub(crate) fn bad_answer(addr: &str, request: i32, what: &'static str, reason: impl Display) -> ClientError {
+pub(crate) fn invalid_response(
+    addr: &str,
+    request: i32,
+    what: &'static str,
+    reason: impl Display,
+) -> ClientError {
     ClientError::BadAnswer {
         addr: addr.to_owned(),
-        request: name_of(request),
+        request: request_name(request),
         what,
         reason: reason.to_string(),
     }
 }
 
 /// A request code's name, for people.
-pub(crate) fn name_of(code: i32) -> &'static str {
+pub(crate) fn request_name(code: i32) -> &'static str {
     protocol::code::request_name(code).unwrap_or("unknown request")
 }

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use client::{ClientConfig, Message, Producer};
-use harness::{Between, Cluster, ClusterOptions, WAIT};
+use harness::{Cluster, ClusterOptions, PeerNetwork, WAIT_TIMEOUT};
 use platform::TokioNet;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -27,7 +27,7 @@ use tokio::time::Instant;
 
 const TOPIC: &str = "Failover";
 /// Between two rounds the group does what it does on any day for so long.
-const CALM: Duration = Duration::from_secs(2);
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// Before the first round.
 const WARM_UP: Duration = Duration::from_secs(3);
 const ROUTE_POLL: Duration = Duration::from_millis(10);
@@ -41,18 +41,18 @@ struct Acks {
 }
 
 impl Acks {
-    fn note(&self, begun: u64, ended: u64) {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner).push((begun, ended));
+    fn record(&self, started: u64, ended: u64) {
+        self.newest.lock().unwrap_or_else(PoisonError::into_inner).push((started, ended));
         self.count.fetch_add(1, Ordering::Relaxed);
     }
 
     /// The end of the first one that began after `at`.
     fn first_after(&self, at: u64) -> Option<u64> {
         let newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
-        newest.iter().filter(|(begun, _)| *begun >= at).map(|(_, ended)| *ended).min()
+        newest.iter().filter(|(started, _)| *started >= at).map(|(_, ended)| *ended).min()
     }
 
-    fn forget(&self) {
+    fn clear(&self) {
         self.newest.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 }
@@ -72,19 +72,23 @@ async fn main() -> Result<()> {
     if !["kill", "stop", "transfer"].contains(&fault) || rounds == 0 {
         bail!("FAULT is kill, stop or transfer, and there is at least one round");
     }
-    let program = std::env::var_os("TRIREME").map_or_else(|| "target/release/trireme".into(), PathBuf::from);
+    let binary = std::env::var_os("TRIREME").map_or_else(|| "target/release/trireme".into(), PathBuf::from);
     let options = ClusterOptions {
-        between: Between::Nothing,
-        binary: Some(program),
+        network: PeerNetwork::Direct,
+        binary: Some(binary),
         ..ClusterOptions::new("failover")
     };
     let cluster = Cluster::start(options).await?;
     let acks = Arc::new(Acks::default());
     let stop = Arc::new(AtomicBool::new(false));
     let sending = match std::env::var("PRODUCER") {
-        Ok(command) => {
-            tokio::spawn(follow(command, cluster.namesrv_addr(), every, Arc::clone(&acks), Arc::clone(&stop)))
-        }
+        Ok(command) => tokio::spawn(run_external_producer(
+            command,
+            cluster.namesrv_addr(),
+            every,
+            Arc::clone(&acks),
+            Arc::clone(&stop),
+        )),
         Err(_) => tokio::spawn(send(cluster.namesrv_addr(), every, Arc::clone(&acks), Arc::clone(&stop))),
     };
     // A client that has just started does what it never does again.
@@ -92,9 +96,9 @@ async fn main() -> Result<()> {
     tokio::time::sleep(WARM_UP).await;
     let mut gaps = Vec::new();
     for round in 1..=rounds {
-        let leader = calm(&cluster, &acks).await?;
+        let leader = settle(&cluster, &acks).await?;
         let failed = acks.failed.load(Ordering::Relaxed);
-        acks.forget();
+        acks.clear();
         let at = now_us();
         match fault {
             "kill" => cluster.kill(leader).await?,
@@ -103,11 +107,11 @@ async fn main() -> Result<()> {
         }
         let acked = wait_for(|| acks.first_after(at)).await?;
         let gap = Duration::from_micros(acked - at);
-        let next = another_leader(&cluster, leader).await?;
-        let parts = parts(&cluster, next).await.unwrap_or_default();
+        let next = wait_for_new_leader(&cluster, leader).await?;
+        let stages = stages(&cluster, next).await.unwrap_or_default();
         let failed = acks.failed.load(Ordering::Relaxed) - failed;
         println!(
-            "round {round:2}: n{leader} -> n{next} {:4} ms, {failed} sends failed; {parts}",
+            "round {round:2}: n{leader} -> n{next} {:4} ms, {failed} sends failed; {stages}",
             gap.as_millis()
         );
         gaps.push(gap);
@@ -140,9 +144,9 @@ async fn send(namesrv: String, every_ms: u64, acks: Arc<Acks>, stop: Arc<AtomicB
         while sends.try_join_next().is_some() {} // only to forget those that are done
         let (producer, acks) = (Arc::clone(&producer), Arc::clone(&acks));
         sends.spawn(async move {
-            let begun = now_us();
+            let started = now_us();
             match producer.send(Message::new(TOPIC, "x".repeat(100))).await {
-                Ok(_) => acks.note(begun, now_us()),
+                Ok(_) => acks.record(started, now_us()),
                 Err(_) => drop(acks.failed.fetch_add(1, Ordering::Relaxed)),
             }
         });
@@ -153,7 +157,7 @@ async fn send(namesrv: String, every_ms: u64, acks: Arc<Acks>, stop: Arc<AtomicB
 }
 
 /// Reads what another client says of its sends.
-async fn follow(
+async fn run_external_producer(
     command: String,
     namesrv: String,
     every_ms: u64,
@@ -169,14 +173,14 @@ async fn follow(
         .with_context(|| command.clone())?;
     let mut input = client.stdin.take().context("no input")?;
     let mut lines = BufReader::new(client.stdout.take().context("no output")?).lines();
-    let mut is_told = false;
+    let mut is_stopping = false;
     while let Some(line) = lines.next_line().await? {
         let times: Option<Vec<u64>> = line.split(' ').map(|word| word.parse().ok()).collect();
         match times.as_deref() {
-            Some([begun, ended]) => acks.note(*begun, *ended),
+            Some([started, ended]) => acks.record(*started, *ended),
             _ => drop(acks.failed.fetch_add(1, Ordering::Relaxed)),
         }
-        if stop.load(Ordering::Relaxed) && !std::mem::replace(&mut is_told, true) {
+        if stop.load(Ordering::Relaxed) && !std::mem::replace(&mut is_stopping, true) {
             input.write_all(b"end\n").await?;
         }
     }
@@ -185,46 +189,50 @@ async fn follow(
 }
 
 /// Waits until all nodes are there and follow one leader, which acknowledges, and for some time more.
-async fn calm(cluster: &Cluster, acks: &Acks) -> Result<usize> {
-    cluster.try_wait_for("a leader that all follow", WAIT, harness::View::whole).await?;
-    tokio::time::sleep(CALM).await;
+async fn settle(cluster: &Cluster, acks: &Acks) -> Result<usize> {
+    cluster.try_wait_for("a leader that all follow", WAIT_TIMEOUT, harness::ClusterView::converged).await?;
+    tokio::time::sleep(SETTLE_TIME).await;
     let acked = acks.count.load(Ordering::Relaxed);
     wait_for(|| (acks.count.load(Ordering::Relaxed) > acked).then_some(())).await?;
-    Ok(cluster.try_wait_for("a leader that all follow", WAIT, harness::View::whole).await?)
+    Ok(cluster
+        .try_wait_for("a leader that all follow", WAIT_TIMEOUT, harness::ClusterView::converged)
+        .await?)
 }
 
-async fn another_leader(cluster: &Cluster, old: usize) -> Result<usize> {
-    let other = |view: &harness::View| view.leader().filter(|leader| *leader != old);
-    Ok(cluster.try_wait_for("another leader", WAIT, other).await?)
+async fn wait_for_new_leader(cluster: &Cluster, old: usize) -> Result<usize> {
+    let other = |view: &harness::ClusterView| view.leader().filter(|leader| *leader != old);
+    Ok(cluster.try_wait_for("another leader", WAIT_TIMEOUT, other).await?)
 }
 
-async fn wait_for<T>(mut look: impl FnMut() -> Option<T>) -> Result<T> {
-    let until = Instant::now() + WAIT;
+async fn wait_for<T>(mut probe: impl FnMut() -> Option<T>) -> Result<T> {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = probe() {
             return Ok(found);
         }
-        if Instant::now() > until {
-            bail!("nothing acknowledged within {WAIT:?}");
+        if Instant::now() > deadline {
+            bail!("nothing acknowledged within {WAIT_TIMEOUT:?}");
         }
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
 
 /// What the new leader says its failover went to.
-async fn parts(cluster: &Cluster, leader: usize) -> Result<String> {
-    let until = Instant::now() + Duration::from_secs(5);
+async fn stages(cluster: &Cluster, leader: usize) -> Result<String> {
+    let deadline = Instant::now() + Duration::from_secs(5);
     loop {
-        let answer = web::client::get(&TokioNet, &cluster.http_addr(leader), "/events", WAIT).await?;
-        let events = answer.json();
+        let response =
+            web::client::get(&TokioNet, &cluster.http_addr(leader), "/events", WAIT_TIMEOUT).await?;
+        let events = response.json();
         let events = events.as_array().or_else(|| events["events"].as_array()).cloned().unwrap_or_default();
         let last_start = events.iter().rposition(|event| event["kind"] == "ready" && event["ready"] == true);
-        let told = events.iter().rposition(|event| event["kind"] == "failover");
-        if let (Some(told), Some(start)) = (told, last_start)
-            && told > start
+        let failover = events.iter().rposition(|event| event["kind"] == "failover");
+        if let (Some(failover), Some(start)) = (failover, last_start)
+            && failover > start
         {
             let parts = ["detectMs", "electMs", "readyMs", "registeredMs", "firstAckMs"];
-            let parts: BTreeMap<_, &Value> = parts.iter().map(|part| (*part, &events[told][*part])).collect();
+            let parts: BTreeMap<_, &Value> =
+                parts.iter().map(|part| (*part, &events[failover][*part])).collect();
             let text = |part| parts[part].to_string();
             return Ok(format!(
                 "detect {} elect {} ready {} registered {} first ack {}",
@@ -235,7 +243,7 @@ async fn parts(cluster: &Cluster, leader: usize) -> Result<String> {
                 text("firstAckMs")
             ));
         }
-        if Instant::now() > until {
+        if Instant::now() > deadline {
             bail!("no failover is told");
         }
         tokio::time::sleep(Duration::from_millis(50)).await;

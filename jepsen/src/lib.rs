@@ -17,17 +17,17 @@ macro_rules! say {
 
 pub mod checker;
 mod cli;
-pub mod diary;
 pub mod group;
 pub mod history;
-pub mod live;
 pub mod logs;
+pub mod monitor;
 pub mod nemesis;
+pub mod node_events;
+pub mod progress;
 pub mod recorder;
 pub mod report;
 pub mod runner;
 pub mod scenario;
-pub mod watch;
 pub mod workload;
 
 pub use cli::run;

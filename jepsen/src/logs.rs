@@ -9,7 +9,7 @@ use platform::{Disk, OsDisk};
 
 /// One line of a node's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct LogLine {
     /// When, in nanoseconds of the run.
     pub time_ns: u64,
     /// Whose.
@@ -20,7 +20,7 @@ pub struct Line {
 
 /// The lines that fall into one of `spans`, in nanoseconds of a run that began at the wall time `started_ms`. A file that
 /// cannot be read has none.
-pub fn around(dir: &Path, started_ms: u64, spans: &[(u64, u64)]) -> Vec<Line> {
+pub fn around(dir: &Path, started_ms: u64, spans: &[(u64, u64)]) -> Vec<LogLine> {
     let mut lines = Vec::new();
     for path in OsDisk.list(dir).unwrap_or_default() {
         // A node's first log is `n0.1.log`.
@@ -33,11 +33,11 @@ pub fn around(dir: &Path, started_ms: u64, spans: &[(u64, u64)]) -> Vec<Line> {
     lines
 }
 
-fn parse(line: &str, node: &str, started_ms: u64) -> Option<Line> {
+fn parse(line: &str, node: &str, started_ms: u64) -> Option<LogLine> {
     let (time, text) = line.split_once(' ')?;
     let time: Timestamp = time.parse().ok()?;
     let time_ns = time.as_nanosecond() - i128::from(started_ms) * 1_000_000;
-    Some(Line { time_ns: u64::try_from(time_ns).ok()?, node: node.into(), text: text.trim().to_owned() })
+    Some(LogLine { time_ns: u64::try_from(time_ns).ok()?, node: node.into(), text: text.trim().to_owned() })
 }
 
 #[cfg(test)]

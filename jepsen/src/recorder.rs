@@ -8,10 +8,10 @@ use std::time::Duration;
 use harness::files::Appender;
 use platform::{Clock, OsClock};
 
-use crate::history::{Event, Facts, Function, Kind, Process, to_jsonl};
+use crate::history::{Event, Fields, Function, Kind, Process, to_jsonl};
 
 /// Lines are written in batches of this many events, and at the end.
-const EVENTS_A_WRITE: usize = 500;
+const EVENTS_PER_WRITE: usize = 500;
 
 /// The one place where events get their number and their time. Cloning gives another handle.
 #[derive(Clone)]
@@ -57,7 +57,7 @@ impl Recorder {
     ///
     /// # Panics
     /// Never by itself: only if another thread panicked while it recorded.
-    pub fn record(&self, process: Process, kind: Kind, function: Function, facts: Facts) -> Duration {
+    pub fn record(&self, process: Process, kind: Kind, function: Function, fields: Fields) -> Duration {
         let mut log = self.inner.log.lock().expect("nothing panics while recording");
         // Under the lock, so that the order of times is the order of numbers.
         let at = self.inner.clock.monotonic();
@@ -66,8 +66,15 @@ impl Recorder {
             log.acked += 1;
             log.last_acked = at;
         }
-        log.events.push(Event { index, time_ns: at.as_nanos() as u64, process, kind, function, facts });
-        if log.events.len() - log.written >= EVENTS_A_WRITE {
+        log.events.push(Event {
+            index,
+            time_ns: at.as_nanos() as u64,
+            process,
+            kind,
+            function,
+            facts: fields,
+        });
+        if log.events.len() - log.written >= EVENTS_PER_WRITE {
             log.write();
         }
         at

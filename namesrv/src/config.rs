@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use protocol::proof::RegisterSecret;
-use settings::{InForce, Notice, Properties, Reader, Refusals, Vocabulary};
+use settings::{EffectiveValue, Notice, Properties, Reader, SettingErrors, Vocabulary};
 use tls::{ServerSettings, TrustedProxies};
 
 /// Everything a name server is told at start.
@@ -17,7 +17,7 @@ pub struct Config {
     /// `httpAddress` (as `bindAddress`) and `httpPort` (`listenPort` + 3).
     pub http: SocketAddr,
     /// Whether one of the two was set. If not, a name server whose HTTP port is taken starts without HTTP.
-    pub http_is_wanted: bool,
+    pub http_is_required: bool,
     /// `kvConfigPath`: the file of the KV config. `$HOME/namesrv/kvConfig.json`.
     pub kv_config_path: PathBuf,
     /// `scanNotActiveBrokerInterval`: how often brokers that fell silent are looked for. 5,000 ms.
@@ -34,7 +34,7 @@ pub struct Config {
     /// What may be changed while it runs.
     pub switches: Switches,
     /// Every property with its value, sorted by name, for `mqadmin getNamesrvConfig` and `-p`.
-    pub in_force: Vec<InForce>,
+    pub effective: Vec<EffectiveValue>,
 }
 
 /// The switches that `mqadmin updateNamesrvConfig` may turn.
@@ -128,20 +128,20 @@ impl Config {
     ///
     /// # Errors
     /// Every value that cannot be, each with its place.
-    pub fn read(properties: Properties, home: &str) -> Result<(Self, Vec<Notice>), Refusals> {
+    pub fn read(properties: Properties, home: &str) -> Result<(Self, Vec<Notice>), SettingErrors> {
         let mut reader = Reader::new(properties, VOCABULARY, Path::new(home));
         let any_address = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
         let bind = reader.ip("bindAddress", any_address);
         let port = reader.integer("listenPort", 9876, 0..=65535, "") as u16;
-        let http_is_wanted = reader.is_set("httpPort") || reader.is_set("httpAddress");
+        let http_is_required = reader.is_set("httpPort") || reader.is_set("httpAddress");
         let http_bind = reader.ip("httpAddress", bind);
         let http_port = reader.integer("httpPort", default_http_port(port).into(), 0..=65535, "") as u16;
         if http_bind == bind && http_port == port && port != 0 {
-            reader.refuse(&["listenPort", "httpPort"], "the two need ports of their own");
+            reader.reject(&["listenPort", "httpPort"], "the two need ports of their own");
         }
         let kv_config_path = reader.path("kvConfigPath", &Path::new(home).join("namesrv/kvConfig.json"));
         if kv_config_path.as_os_str().is_empty() {
-            reader.refuse_value("kvConfigPath", "the path of a file");
+            reader.reject_value("kvConfigPath", "the path of a file");
         }
         let scan_ms = reader.integer("scanNotActiveBrokerInterval", 5_000, 1..=3_600_000, "ms");
         let idle_s = reader.integer("serverChannelMaxIdleTimeSeconds", 120, 1..=86_400, "s");
@@ -155,11 +155,11 @@ impl Config {
             }
         }
         let mut values = reader.finish()?;
-        values.in_force.sort_by_key(|one| one.name);
+        values.effective.sort_by_key(|entry| entry.name);
         let config = Self {
             listen: SocketAddr::new(bind, port),
             http: SocketAddr::new(http_bind, http_port),
-            http_is_wanted,
+            http_is_required,
             kv_config_path,
             scan_interval: Duration::from_millis(scan_ms),
             idle_close: Duration::from_secs(idle_s),
@@ -167,7 +167,7 @@ impl Config {
             tls,
             trusted_proxies,
             switches,
-            in_force: values.in_force,
+            effective: values.effective,
         };
         Ok((config, values.notices))
     }
@@ -179,7 +179,7 @@ fn default_http_port(listen_port: u16) -> u16 {
     if listen_port == 0 { 0 } else { listen_port.checked_add(3).unwrap_or(listen_port - 3) }
 }
 
-/// What was asked of [`Live::update`] and refused, with nothing changed.
+/// What was asked of [`LiveConfig::update`] and refused, with nothing changed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpdateError {
     /// RocketMQ's text, which tools may know.
@@ -187,7 +187,7 @@ pub enum UpdateError {
     BlackListed,
     /// Known, and read only at start.
     #[error("{name} is read at start only: set it in the file and restart")]
-    AtStartOnly {
+    Immutable {
         /// The property.
         name: String,
     },
@@ -203,16 +203,16 @@ pub enum UpdateError {
 }
 
 /// The configuration of a name server that runs: the switches may change, the rest stays.
-pub(crate) struct Live {
-    in_force: Vec<InForce>,
+pub(crate) struct LiveConfig {
+    effective: Vec<EffectiveValue>,
     switches: [AtomicBool; SWITCH_NAMES.len()],
 }
 
-impl Live {
+impl LiveConfig {
     pub fn new(config: &Config) -> Self {
         let mut switches = config.switches;
         let is_on = |name| switches.by_name(name).is_some_and(|switch| *switch);
-        Self { in_force: config.in_force.clone(), switches: SWITCH_NAMES.map(is_on).map(AtomicBool::new) }
+        Self { effective: config.effective.clone(), switches: SWITCH_NAMES.map(is_on).map(AtomicBool::new) }
     }
 
     pub fn switches(&self) -> Switches {
@@ -234,17 +234,17 @@ impl Live {
             if BLACK_LIST.contains(&name) {
                 return Err(UpdateError::BlackListed);
             }
-            if let Some(at) = SWITCH_NAMES.iter().position(|switch| *switch == name) {
-                changes.push((at, entry.value.eq_ignore_ascii_case("true")));
-            } else if self.in_force.iter().any(|one| one.name == name) {
-                return Err(UpdateError::AtStartOnly { name: name.to_owned() });
-            } else if !is_without_effect(name) {
+            if let Some(index) = SWITCH_NAMES.iter().position(|switch| *switch == name) {
+                changes.push((index, entry.value.eq_ignore_ascii_case("true")));
+            } else if self.effective.iter().any(|known| known.name == name) {
+                return Err(UpdateError::Immutable { name: name.to_owned() });
+            } else if !is_ignored(name) {
                 return Err(UpdateError::Unknown { name: name.to_owned() });
             }
         }
-        for (at, value) in changes {
-            self.switches[at].store(value, Ordering::Relaxed);
-            tracing::info!(property = SWITCH_NAMES[at], value, "property changed");
+        for (index, value) in changes {
+            self.switches[index].store(value, Ordering::Relaxed);
+            tracing::info!(property = SWITCH_NAMES[index], value, "property changed");
         }
         Ok(())
     }
@@ -252,15 +252,15 @@ impl Live {
     /// All properties as the lines of a property file, sorted by name.
     pub fn text(&self) -> String {
         let mut switches = self.switches();
-        let lines = self.in_force.iter().map(|one| match switches.by_name(one.name) {
-            Some(switch) => format!("{}={switch}\n", one.name),
-            None => format!("{}={}\n", one.name, one.value),
+        let lines = self.effective.iter().map(|entry| match switches.by_name(entry.name) {
+            Some(switch) => format!("{}={switch}\n", entry.name),
+            None => format!("{}={}\n", entry.name, entry.value),
         });
         lines.collect()
     }
 }
 
-fn is_without_effect(name: &str) -> bool {
+fn is_ignored(name: &str) -> bool {
     VOCABULARY.without_effect.iter().any(|pattern| match pattern.split_once('*') {
         None => *pattern == name,
         Some((head, tail)) => name.strip_prefix(head).is_some_and(|rest| rest.ends_with(tail)),
@@ -271,7 +271,7 @@ fn is_without_effect(name: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn read(text: &str) -> Result<(Config, Vec<Notice>), Refusals> {
+    fn read(text: &str) -> Result<(Config, Vec<Notice>), SettingErrors> {
         Config::read(Properties::parse(text.as_bytes(), "namesrv.conf").unwrap(), "/h")
     }
 
@@ -280,7 +280,7 @@ mod tests {
         let (config, notices) = read("").unwrap();
         assert_eq!(config.listen.to_string(), "0.0.0.0:9876");
         assert_eq!(config.http.to_string(), "0.0.0.0:9879");
-        assert!(!config.http_is_wanted);
+        assert!(!config.http_is_required);
         assert_eq!(config.kv_config_path.to_str(), Some("/h/namesrv/kvConfig.json"));
         assert_eq!(config.scan_interval, Duration::from_secs(5));
         assert_eq!(config.switches, Switches::default());
@@ -288,13 +288,13 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_rocketmq_is_read_and_what_has_no_effect_is_said() {
+    fn reads_a_rocketmq_file_and_reports_ignored_properties() {
         let text = "listenPort = 19876\nbindAddress=127.0.0.1\norderMessageEnable=TRUE\nhttpPort=8080\n\
                     serverWorkerThreads=8\nlistenport=1\nclusterTest=false";
         let (config, notices) = read(text).unwrap();
         assert_eq!(config.listen.to_string(), "127.0.0.1:19876");
         assert_eq!(config.http.to_string(), "127.0.0.1:8080");
-        assert!(config.http_is_wanted && config.switches.order_message_enable);
+        assert!(config.http_is_required && config.switches.order_message_enable);
         let notices: Vec<_> = notices.iter().map(ToString::to_string).collect();
         let expected = [
             "namesrv.conf line 5: serverWorkerThreads is accepted and has no effect here",
@@ -305,44 +305,44 @@ mod tests {
     }
 
     #[test]
-    fn bad_values_are_refused_all_at_once() {
+    fn reports_all_invalid_values() {
         let text = "listenPort=98760\nbindAddress=nowhere\nscanNotActiveBrokerInterval=0";
-        let refusals = read(text).unwrap_err();
-        assert_eq!(refusals.refusals.len(), 3, "{refusals}");
-        let refusals = read("listenPort=9876\nhttpPort=9876").unwrap_err();
-        assert!(refusals.to_string().contains("ports of their own"), "{refusals}");
+        let errors = read(text).unwrap_err();
+        assert_eq!(errors.errors.len(), 3, "{errors}");
+        let errors = read("listenPort=9876\nhttpPort=9876").unwrap_err();
+        assert!(errors.to_string().contains("ports of their own"), "{errors}");
     }
 
     #[test]
-    fn the_table_of_switches_has_all_of_them_once() {
+    fn switch_names_cover_every_switch_once() {
         let mut switches = Switches::default();
         for name in SWITCH_NAMES {
             *switches.by_name(name).unwrap() ^= true;
         }
-        let turned = |switch: bool, default: bool| switch != default;
+        let differs = |switch: bool, default: bool| switch != default;
         let (all, none) = (switches, Switches::default());
-        assert!(turned(all.order_message_enable, none.order_message_enable));
-        assert!(turned(all.return_order_topic_config_to_broker, none.return_order_topic_config_to_broker));
-        assert!(turned(
+        assert!(differs(all.order_message_enable, none.order_message_enable));
+        assert!(differs(all.return_order_topic_config_to_broker, none.return_order_topic_config_to_broker));
+        assert!(differs(
             all.delete_topic_with_broker_registration,
             none.delete_topic_with_broker_registration
         ));
-        assert!(turned(all.enable_all_topic_list, none.enable_all_topic_list));
-        assert!(turned(all.enable_topic_list, none.enable_topic_list));
-        assert!(!Live::new(&read("enableTopicList=false").unwrap().0).switches().enable_topic_list);
+        assert!(differs(all.enable_all_topic_list, none.enable_all_topic_list));
+        assert!(differs(all.enable_topic_list, none.enable_topic_list));
+        assert!(!LiveConfig::new(&read("enableTopicList=false").unwrap().0).switches().enable_topic_list);
     }
 
     #[test]
     fn an_update_changes_switches_and_nothing_else() {
-        let live = Live::new(&read("").unwrap().0);
+        let live = LiveConfig::new(&read("").unwrap().0);
         assert_eq!(live.update(b""), Ok(()));
         assert_eq!(live.update(b"clusterTest=false\norderMessageEnable=true"), Ok(()));
         assert!(live.switches().order_message_enable);
         assert!(live.text().contains("\norderMessageEnable=true\n"));
         assert_eq!(live.update(b"enableTopicList=false\nkvConfigPath=/x"), Err(UpdateError::BlackListed));
         assert!(live.switches().enable_topic_list, "all or nothing");
-        let at_start = UpdateError::AtStartOnly { name: "listenPort".into() };
-        assert_eq!(live.update(b"listenPort=1"), Err(at_start));
+        let immutable = UpdateError::Immutable { name: "listenPort".into() };
+        assert_eq!(live.update(b"listenPort=1"), Err(immutable));
         assert_eq!(live.update(b"color=red"), Err(UpdateError::Unknown { name: "color".into() }));
     }
 }

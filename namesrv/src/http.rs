@@ -22,15 +22,15 @@ use crate::processor::Shared;
 use crate::route_table::{Group, RouteTable};
 
 /// How long a request may still run when the name server stops.
-const DRAIN: Duration = Duration::from_millis(500);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The HTTP side of a name server.
-pub(crate) struct Http {
+pub(crate) struct HttpServer {
     pub local: SocketAddr,
     task: JoinHandle<()>,
 }
 
-impl Http {
+impl HttpServer {
     /// Listens on `addr` and serves until `stopped`.
     pub async fn start(
         net: &dyn Net,
@@ -42,7 +42,7 @@ impl Http {
             io::Error::new(error.kind(), format!("cannot listen on {addr} for HTTP: {error}"))
         })?;
         let local = listener.local_addr();
-        let views = Router::new()
+        let router = Router::new()
             .route("/healthz", get(|| async { "ok\n" }))
             .route("/groups", get(groups))
             .route("/metrics", get(metrics))
@@ -52,7 +52,7 @@ impl Http {
             })
             .with_state(shared);
         let task = tokio::spawn(async move {
-            if let Err(error) = web::serve(listener, views, stopped).await {
+            if let Err(error) = web::serve(listener, router, stopped).await {
                 tracing::error!(%error, "HTTP ended");
             }
         });
@@ -60,8 +60,8 @@ impl Http {
     }
 
     /// Waits for requests that run; to be called when it was told to stop.
-    pub async fn ended(mut self) {
-        if timeout(DRAIN, &mut self.task).await.is_err() {
+    pub async fn join(mut self) {
+        if timeout(SHUTDOWN_TIMEOUT, &mut self.task).await.is_err() {
             self.task.abort();
         }
     }
@@ -103,16 +103,16 @@ fn view(group: &Group, now: Duration) -> Value {
 
 /// Numbers for Prometheus. `node_id` is the broker group, as in the brokers' own metrics.
 async fn metrics(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> Response {
-    let format = Format::asked(&headers);
+    let format = Format::negotiate(&headers);
     let common = vec![("node_type", "nameserver".to_owned())];
-    format.answer(format.write(common, move |out| tell(&shared.table(), shared.now(), out)))
+    format.response(format.write(common, move |out| collect(&shared.table(), shared.now(), out)))
 }
 
-fn tell(table: &RouteTable, now: Duration, out: &mut Families<'_>) -> fmt::Result {
+fn collect(table: &RouteTable, now: Duration, out: &mut Families<'_>) -> fmt::Result {
     fn labels(group: &Group) -> [(&'static str, &str); 2] {
         [("cluster", &group.cluster), ("node_id", &group.name)]
     }
-    fn of_each<'a>(
+    fn per_group<'a>(
         groups: &[&'a Group],
         value: fn(&Group) -> i64,
     ) -> impl Iterator<Item = ([(&'static str, &'a str); 2], i64)> {
@@ -121,11 +121,11 @@ fn tell(table: &RouteTable, now: Duration, out: &mut Families<'_>) -> fmt::Resul
     let groups: Vec<&Group> = table.groups().collect();
     out.gauge("rocketmq_namesrv_groups", "Broker groups registered.", groups.len())?;
     out.gauge("rocketmq_namesrv_topics", "Topics with a route.", table.topics().count())?;
-    let rows = of_each(&groups, |group| group.members.len() as i64);
+    let rows = per_group(&groups, |group| group.members.len() as i64);
     out.gauges("rocketmq_namesrv_nodes", "Nodes registered.", rows)?;
-    let rows = of_each(&groups, |group| i64::from(group.leader().is_some()));
+    let rows = per_group(&groups, |group| i64::from(group.leader().is_some()));
     out.gauges("rocketmq_namesrv_leader", "1 if a leader is registered.", rows)?;
-    let rows = of_each(&groups, Group::term);
+    let rows = per_group(&groups, Group::term);
     out.gauges("rocketmq_namesrv_term", "Term of the last leader that registered.", rows)?;
     let silent = groups.iter().flat_map(|group| {
         let [cluster, node_id] = labels(group);

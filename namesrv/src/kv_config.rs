@@ -54,7 +54,7 @@ pub(crate) struct KvConfig {
     path: PathBuf,
     namespaces: RwLock<Arc<Namespaces>>,
     /// Held over a whole change: one writes the file at a time.
-    changing: Mutex<()>,
+    write_lock: Mutex<()>,
 }
 
 impl KvConfig {
@@ -65,22 +65,22 @@ impl KvConfig {
             disk,
             path: path.to_owned(),
             namespaces: RwLock::new(Arc::new(namespaces)),
-            changing: Mutex::new(()),
+            write_lock: Mutex::new(()),
         })
     }
 
     pub fn get(&self, namespace: &str, key: &str) -> Option<String> {
-        self.now().get(namespace)?.get(key).cloned()
+        self.snapshot().get(namespace)?.get(key).cloned()
     }
 
     /// All of a namespace; `None` if there never was one.
     pub fn list(&self, namespace: &str) -> Option<Table> {
-        self.now().get(namespace).cloned()
+        self.snapshot().get(namespace).cloned()
     }
 
     /// Sets a value. Writes a file: not for an async worker.
     pub fn put(&self, namespace: &str, key: &str, value: &str) -> Result<(), KvError> {
-        self.change(|namespaces| {
+        self.mutate(|namespaces| {
             namespaces.entry(namespace.to_owned()).or_default().insert(key.to_owned(), value.to_owned());
             true
         })
@@ -88,17 +88,17 @@ impl KvConfig {
 
     /// Forgets a value, if there is one. Writes a file: not for an async worker.
     pub fn delete(&self, namespace: &str, key: &str) -> Result<(), KvError> {
-        self.change(|namespaces| {
+        self.mutate(|namespaces| {
             namespaces.get_mut(namespace).is_some_and(|table| table.remove(key).is_some())
         })
     }
 
-    /// `change` says whether it changed something. First the file, then what others read: a value once read
+    /// `mutate` says whether it changed something. First the file, then what others read: a value once read
     /// survives a crash.
-    fn change(&self, change: impl FnOnce(&mut Namespaces) -> bool) -> Result<(), KvError> {
-        let _one_at_a_time = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut namespaces = Namespaces::clone(&self.now());
-        if change(&mut namespaces) {
+    fn mutate(&self, mutate: impl FnOnce(&mut Namespaces) -> bool) -> Result<(), KvError> {
+        let _guard = self.write_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut namespaces = Namespaces::clone(&self.snapshot());
+        if mutate(&mut namespaces) {
             let text = json!({ "configTable": namespaces }).to_string();
             write(&*self.disk, &self.path, text.as_bytes())?;
             *self.namespaces.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(namespaces);
@@ -106,7 +106,7 @@ impl KvConfig {
         Ok(())
     }
 
-    fn now(&self) -> Arc<Namespaces> {
+    fn snapshot(&self) -> Arc<Namespaces> {
         self.namespaces.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
@@ -142,13 +142,13 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<Namespaces, KvError> {
             let Value::Object(table) = table else {
                 return Err(format(format!("{namespace} is not an object")));
             };
-            Ok((namespace.clone(), table.iter().map(|(key, value)| (key.clone(), plain(value))).collect()))
+            Ok((namespace.clone(), table.iter().map(|(key, value)| (key.clone(), to_text(value))).collect()))
         })
         .collect()
 }
 
 /// A value as text, whatever a hand wrote it as.
-fn plain(value: &Value) -> String {
+fn to_text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
@@ -163,14 +163,14 @@ fn write(disk: &dyn Disk, path: &Path, text: &[u8]) -> Result<(), KvError> {
             _ => Path::new("."),
         };
         disk.create_dir_all(dir)?;
-        let mut beside = path.as_os_str().to_owned();
-        beside.push(".trireme-tmp");
-        let beside = PathBuf::from(beside);
-        let file = disk.open(&beside, OpenMode::Create)?;
+        let mut temp = path.as_os_str().to_owned();
+        temp.push(".trireme-tmp");
+        let temp = PathBuf::from(temp);
+        let file = disk.open(&temp, OpenMode::Create)?;
         file.set_len(0)?;
         file.write_all_at(&[IoSlice::new(text)], 0)?;
         file.sync_data()?;
-        disk.rename(&beside, path)?;
+        disk.rename(&temp, path)?;
         disk.sync_dir(dir)
     };
     write().map_err(|source| KvError::Io { action: "write", path: path.to_owned(), source })
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_set_is_there_after_a_restart() {
+    fn values_survive_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("not/yet/there/kv.json");
         let kv = open(&path).unwrap();
@@ -205,15 +205,15 @@ mod tests {
         kv.delete("never", "l").unwrap();
         kv.put(ORDER_TOPIC_CONFIG, "t", "b:4").unwrap();
         kv.delete(ORDER_TOPIC_CONFIG, "t").unwrap();
-        let again = open(&path).unwrap();
-        assert_eq!(again.get("n", "k").as_deref(), Some("v 中"));
-        assert_eq!(again.get("n", "l"), None);
-        assert_eq!(again.list(ORDER_TOPIC_CONFIG), Some(Table::new()));
-        assert_eq!(again.list("never"), None);
+        let reopened = open(&path).unwrap();
+        assert_eq!(reopened.get("n", "k").as_deref(), Some("v 中"));
+        assert_eq!(reopened.get("n", "l"), None);
+        assert_eq!(reopened.list(ORDER_TOPIC_CONFIG), Some(Table::new()));
+        assert_eq!(reopened.list("never"), None);
     }
 
     #[test]
-    fn a_file_of_rocketmq_is_read() {
+    fn reads_a_rocketmq_file() {
         let (_dir, path) = file(r#"{"configTable":{"ORDER_TOPIC_CONFIG":{"topic":"broker-a:4"},"n":{k:7}}}"#);
         let kv = open(&path).unwrap();
         assert_eq!(kv.get(ORDER_TOPIC_CONFIG, "topic").as_deref(), Some("broker-a:4"));
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_something_else_is_refused_and_left_alone() {
+    fn rejects_a_foreign_file_without_changing_it() {
         for text in [
             "{\"configTable\":[1]}",
             "not json at all {",
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_written_is_not_there() {
+    fn failed_write_is_not_visible() {
         let (_dir, path) = file("");
         let kv = open(&path.join("below-a-file/kv.json")).unwrap();
         assert!(matches!(kv.put("n", "k", "v"), Err(KvError::Io { action: "write", .. })));

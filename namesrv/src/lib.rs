@@ -24,7 +24,7 @@ use tokio::task::JoinHandle;
 pub use config::{Config, Switches};
 pub use kv_config::KvError;
 
-use http::Http;
+use http::HttpServer;
 use kv_config::KvConfig;
 use processor::{Processor, Shared};
 
@@ -45,7 +45,7 @@ pub enum StartError {
 /// A name server that runs. Dropped without [`shutdown`](Self::shutdown), it stops without waiting for anything.
 pub struct Namesrv {
     server: Server,
-    http: Option<Http>,
+    http: Option<HttpServer>,
     liveness: JoinHandle<()>,
     /// Takes up new certificates.
     certificates: JoinHandle<()>,
@@ -62,21 +62,21 @@ impl Namesrv {
         let shared = Arc::new(Shared::new(config, kv, platform));
         let (stop, stopped) = watch::channel(false);
         let processor = Arc::new(Processor::new(shared.clone()));
-        let remoting = ServerConfig { idle_close: config.idle_close, ..ServerConfig::default() };
+        let remoting = ServerConfig { idle_timeout: config.idle_close, ..ServerConfig::default() };
         let tls = tls::Server::new(config.tls.clone(), platform)?;
-        let net = tls.over(Arc::clone(&platform.net));
-        let proxied = tls::proxy_protocol::over(Arc::clone(&platform.net), config.trusted_proxies.clone());
-        let server = Server::start(&*tls.over(proxied), config.listen, processor, remoting).await?;
-        let http = match Http::start(&*net, config.http, shared.clone(), stopped.clone()).await {
+        let net = tls.wrap(Arc::clone(&platform.net));
+        let proxied = tls::proxy_protocol::wrap(Arc::clone(&platform.net), config.trusted_proxies.clone());
+        let server = Server::start(&*tls.wrap(proxied), config.listen, processor, remoting).await?;
+        let http = match HttpServer::start(&*net, config.http, shared.clone(), stopped.clone()).await {
             Ok(http) => Some(http),
-            Err(error) if config.http_is_wanted => return Err(error.into()),
+            Err(error) if config.http_is_required => return Err(error.into()),
             Err(error) => {
                 tracing::warn!(%error, "going on without HTTP; httpPort sets another port");
                 None
             }
         };
         let liveness = tokio::spawn(liveness::watch(shared, config.scan_interval, stopped));
-        let certificates = tokio::spawn(tls.follow_files());
+        let certificates = tokio::spawn(tls.watch_files());
         Ok(Self { server, http, liveness, certificates, stop })
     }
 
@@ -96,7 +96,7 @@ impl Namesrv {
         self.certificates.abort();
         self.server.shutdown().await;
         if let Some(http) = self.http {
-            http.ended().await;
+            http.join().await;
         }
         let _ = self.liveness.await; // fails only if the runtime is going away
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use platform::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::processor::{Shared, log_gone};
+use crate::processor::{Shared, log_removed};
 
 /// Removes silent brokers from the routes every `period`, and closes their connections, until told to stop.
 pub(crate) async fn watch(shared: Arc<Shared>, period: Duration, mut stopped: watch::Receiver<bool>) {
@@ -21,9 +21,9 @@ pub(crate) async fn watch(shared: Arc<Shared>, period: Duration, mut stopped: wa
 }
 
 fn scan(shared: &Shared) {
-    let gone = shared.table_mut().expire(shared.now());
-    log_gone(&gone, "silent for too long");
-    for broker in gone {
+    let expired = shared.table_mut().expire(shared.now());
+    log_removed(&expired, "silent for too long");
+    for broker in expired {
         shared.close(broker.connection);
     }
 }

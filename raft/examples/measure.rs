@@ -18,9 +18,9 @@ use raft::{
 };
 use store::{Checkpoint, FlushMode, LogReader, SealState, StoredEntry};
 
-struct Nothing;
+struct NoopApp;
 
-impl Apply for Nothing {
+impl Apply for NoopApp {
     fn apply(&mut self, _entry: &StoredEntry) -> Result<Reply, Halt> {
         Ok(Reply::default())
     }
@@ -38,7 +38,7 @@ impl Apply for Nothing {
     }
 }
 
-impl PeerHandler for Nothing {
+impl PeerHandler for NoopApp {
     fn call(&self, _from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
         Box::pin(async move { request })
     }
@@ -63,18 +63,18 @@ impl Group {
         drop(sockets);
         let mut group = Self { dir: dir.into(), addrs, flush, nodes: BTreeMap::new() };
         for id in 1..=3 {
-            group.run(id)?;
+            group.start_node(id)?;
         }
         Ok(group)
     }
 
-    fn run(&mut self, id: NodeId) -> anyhow::Result<()> {
+    fn start_node(&mut self, id: NodeId) -> anyhow::Result<()> {
         let listen = self.addrs[&id].parse()?;
         let mut config =
             NodeConfig::new("measure", id, self.addrs.clone(), listen, self.dir.join(id.to_string()));
         config.segment_bytes = 256 << 20;
         config.flush = self.flush;
-        self.nodes.insert(id, Node::start(config, Platform::os(), Nothing, Arc::new(Nothing))?);
+        self.nodes.insert(id, Node::start(config, Platform::os(), NoopApp, Arc::new(NoopApp))?);
         Ok(())
     }
 
@@ -88,7 +88,7 @@ impl Group {
         }
     }
 
-    async fn load(&self, clock: &OsClock, proposers: usize, time: Duration) -> u64 {
+    async fn load(&self, clock: &OsClock, proposers: usize, duration: Duration) -> u64 {
         let leader = self.nodes[&self.leader().await].clone();
         let (stop, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let tasks: Vec<_> = (0..proposers)
@@ -104,20 +104,20 @@ impl Group {
                 })
             })
             .collect();
-        let begin = clock.monotonic();
-        tokio::time::sleep(time).await;
-        let (count, took) = (done.load(Ordering::Relaxed), clock.monotonic().saturating_sub(begin));
+        let started_at = clock.monotonic();
+        tokio::time::sleep(duration).await;
+        let (count, elapsed) = (done.load(Ordering::Relaxed), clock.monotonic().saturating_sub(started_at));
         stop.store(true, Ordering::Relaxed);
         for task in tasks {
             let _ = task.await; // a panic has been printed
         }
-        (count as f64 / took.as_secs_f64()) as u64
+        (count as f64 / elapsed.as_secs_f64()) as u64
     }
 
     async fn failover(&mut self, clock: &OsClock) -> anyhow::Result<Duration> {
         let leader = self.leader().await;
         let node = self.nodes.remove(&leader).expect("the leader runs");
-        let begin = clock.monotonic();
+        let started_at = clock.monotonic();
         node.crash().await;
         loop {
             let next = self.leader().await;
@@ -127,14 +127,14 @@ impl Group {
                 Err(error) => return Err(error.into()),
             }
         }
-        let took = clock.monotonic().saturating_sub(begin);
-        self.run(leader)?;
+        let elapsed = clock.monotonic().saturating_sub(started_at);
+        self.start_node(leader)?;
         let mut tick = tokio::time::interval(Duration::from_millis(1));
         let leader_node = self.nodes[&self.leader().await].clone();
         while self.nodes[&leader].view().applied_index < leader_node.view().applied_index {
             tick.tick().await;
         }
-        Ok(took)
+        Ok(elapsed)
     }
 }
 

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use crate::config::Timing;
-use crate::moment::{Clocks, Moment};
+use crate::timestamp::{Clocks, Timestamp};
 
 /// With default timeouts, a node whose state is older than this is behind. It outlasts an election, and lets consumers move to
 /// another node within three seconds.
@@ -16,13 +16,13 @@ const AGE_MAX: Duration = Duration::from_millis(2_500);
 
 /// The moment as of which a node's state is current, and how long that counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Current {
-    as_of: Moment,
+pub(crate) struct Freshness {
+    as_of: Timestamp,
     age_max: Duration,
     clocks: Clocks,
 }
 
-impl Current {
+impl Freshness {
     /// Whether the state is still recent enough, as of now.
     pub(crate) fn is_recent(&self) -> bool {
         self.clocks.since(&self.as_of) <= self.age_max
@@ -31,45 +31,49 @@ impl Current {
 
 /// Tracks how current this node's applied state is.
 #[derive(Debug)]
-pub(crate) struct CatchUp {
+pub(crate) struct CatchUpTracker {
     clocks: Clocks,
     age_max: Duration,
     /// The leader's commit indexes that are not applied yet, each with the moment at which it was requested.
-    targets: Vec<(Moment, u64)>,
-    current: Option<Current>,
+    targets: Vec<(Timestamp, u64)>,
+    freshness: Option<Freshness>,
 }
 
-impl CatchUp {
+impl CatchUpTracker {
     pub(crate) fn new(clocks: Clocks, timing: Timing) -> Self {
         let election_ms = timing.election_timeout_ms_min.saturating_add(timing.election_timeout_ms_max);
         let age_max = AGE_MAX.max(Duration::from_millis(election_ms.saturating_mul(2)));
-        Self { clocks, age_max, targets: Vec::new(), current: None }
+        Self { clocks, age_max, targets: Vec::new(), freshness: None }
     }
 
-    /// Records that the leader answered a request made at `asked` with this commit index.
-    pub(crate) fn add_target(&mut self, asked: Moment, commit_index: u64) {
-        self.targets.retain(|(asked, _)| self.clocks.since(asked) <= self.age_max);
-        self.targets.push((asked, commit_index));
+    /// Records that the leader answered a request made at `requested_at` with this commit index.
+    pub(crate) fn add_target(&mut self, requested_at: Timestamp, commit_index: u64) {
+        self.targets.retain(|(requested_at, _)| self.clocks.since(requested_at) <= self.age_max);
+        self.targets.push((requested_at, commit_index));
     }
 
     /// Takes in the applied index and, on a leader, the start of its lease. `None` until the node has caught up for the first time.
-    pub(crate) fn advance(&mut self, applied_index: u64, lease_start: Option<Moment>) -> Option<Current> {
+    pub(crate) fn advance(
+        &mut self,
+        applied_index: u64,
+        lease_start: Option<Timestamp>,
+    ) -> Option<Freshness> {
         let mut reached = lease_start;
-        self.targets.retain(|(asked, commit_index)| {
+        self.targets.retain(|(requested_at, commit_index)| {
             let is_applied = *commit_index <= applied_index;
-            reached = reached.max(is_applied.then_some(*asked));
+            reached = reached.max(is_applied.then_some(*requested_at));
             !is_applied
         });
         // A node that is behind must get well inside the limit, or it would flap while it closes the gap.
-        let is_caught_up = self.current.as_ref().is_some_and(Current::is_recent);
-        let counts = |as_of: &Moment| match &self.current {
-            Some(current) if is_caught_up => *as_of > current.as_of,
+        let is_caught_up = self.freshness.as_ref().is_some_and(Freshness::is_recent);
+        let is_usable = |as_of: &Timestamp| match &self.freshness {
+            Some(freshness) if is_caught_up => *as_of > freshness.as_of,
             _ => self.clocks.since(as_of) <= self.age_max / 2,
         };
-        if let Some(as_of) = reached.filter(counts) {
-            self.current = Some(Current { as_of, age_max: self.age_max, clocks: self.clocks.clone() });
+        if let Some(as_of) = reached.filter(is_usable) {
+            self.freshness = Some(Freshness { as_of, age_max: self.age_max, clocks: self.clocks.clone() });
         }
-        self.current.clone()
+        self.freshness.clone()
     }
 }
 
@@ -83,14 +87,14 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn tracker() -> (Arc<ManualClock>, Clocks, CatchUp) {
+    fn tracker() -> (Arc<ManualClock>, Clocks, CatchUpTracker) {
         let clock = Arc::new(ManualClock::default());
         let clocks = Clocks(Arc::clone(&clock) as Arc<dyn Clock>);
-        (clock, clocks.clone(), CatchUp::new(clocks, Timing::default()))
+        (clock, clocks.clone(), CatchUpTracker::new(clocks, Timing::default()))
     }
 
-    fn is_caught_up(tracker: &mut CatchUp, applied_index: u64) -> bool {
-        tracker.advance(applied_index, None).is_some_and(|current| current.is_recent())
+    fn is_caught_up(tracker: &mut CatchUpTracker, applied_index: u64) -> bool {
+        tracker.advance(applied_index, None).is_some_and(|freshness| freshness.is_recent())
     }
 
     #[test]
@@ -109,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_behind_must_get_closer_than_one_that_is_not() {
+    fn catching_up_needs_a_smaller_lag_than_staying_caught_up() {
         let (clock, clocks, mut tracker) = tracker();
         tracker.add_target(clocks.now(), 100);
         clock.advance(2 * SECOND);

@@ -72,7 +72,7 @@ pub struct NodeConfig {
     /// Heartbeat and patience.
     pub timing: Timing,
     /// Told to peers in the handshake; this crate does not look into it. At most 64 KiB.
-    pub about: Bytes,
+    pub metadata: Bytes,
     /// Told to peers in the handshake and, by the leader, in the log: where this node is to be reached.
     pub member: Member,
     /// Whether this node, while it leads, leaves the group's feature level as it is.
@@ -107,7 +107,7 @@ impl NodeConfig {
             segment_bytes: 1 << 30,
             flush: FlushMode::Sync,
             timing: Timing::default(),
-            about: Bytes::new(),
+            metadata: Bytes::new(),
             member: Member::default(),
             hold_feature_level: false,
             entry_bytes_max: 16 << 20,
@@ -154,7 +154,7 @@ pub enum ConfigError {
     },
     /// The bytes about this node are too many for a handshake.
     #[error("about of {bytes} bytes exceeds the limit of {limit} bytes")]
-    About {
+    Metadata {
         /// How many there are.
         bytes: usize,
         /// How many there may be.
@@ -178,11 +178,11 @@ pub enum ConfigError {
     },
 }
 
-/// Largest `about`: it travels in every handshake.
-const ABOUT_BYTES_MAX: usize = 64 << 10;
+/// Largest `metadata`: it travels in every handshake.
+const METADATA_BYTES_MAX: usize = 64 << 10;
 
 /// Refuses what would break a promise.
-pub(crate) fn check(config: &NodeConfig) -> Result<(), ConfigError> {
+pub(crate) fn validate(config: &NodeConfig) -> Result<(), ConfigError> {
     let Timing { heartbeat_ms, election_timeout_ms_min: min_ms, election_timeout_ms_max: max_ms } =
         config.timing;
     if heartbeat_ms == 0 || min_ms <= heartbeat_ms + heartbeat_ms / 2 || max_ms <= min_ms {
@@ -197,22 +197,22 @@ pub(crate) fn check(config: &NodeConfig) -> Result<(), ConfigError> {
     {
         return Err(ConfigError::PeerSecret { chars, min: PeerSecret::CHARS_MIN });
     }
-    if config.about.len() > ABOUT_BYTES_MAX {
-        return Err(ConfigError::About { bytes: config.about.len(), limit: ABOUT_BYTES_MAX });
+    if config.metadata.len() > METADATA_BYTES_MAX {
+        return Err(ConfigError::Metadata { bytes: config.metadata.len(), limit: METADATA_BYTES_MAX });
     }
     // A payload at the limit needs its header and pad, and a call over the wire.
     let entry_bytes_max = config.entry_bytes_max;
-    let room = config.segment_bytes.min(ENTRY_BYTES_CEILING).saturating_sub(ENTRY_BYTES_SPARE);
-    if entry_bytes_max as u64 > room {
+    let available = config.segment_bytes.min(ENTRY_BYTES_HARD_MAX).saturating_sub(ENTRY_OVERHEAD_BYTES);
+    if entry_bytes_max as u64 > available {
         return Err(ConfigError::EntryBytes { entry_bytes_max, segment_bytes: config.segment_bytes });
     }
     Ok(())
 }
 
 /// What one frame between nodes can carry.
-const ENTRY_BYTES_CEILING: u64 = 32 << 20;
+const ENTRY_BYTES_HARD_MAX: u64 = 32 << 20;
 /// Header and pad of an entry, and more.
-const ENTRY_BYTES_SPARE: u64 = 1 << 10;
+const ENTRY_OVERHEAD_BYTES: u64 = 1 << 10;
 
 /// openraft's settings. Those that promises rest on are the same for every node and not configurable.
 pub(crate) fn raft_settings(config: &NodeConfig, may_campaign: bool) -> openraft::Config {
@@ -265,30 +265,33 @@ mod tests {
     }
 
     #[test]
-    fn what_would_break_a_promise_is_refused() {
-        assert_eq!(check(&config()), Ok(()));
+    fn invalid_settings_are_rejected() {
+        assert_eq!(validate(&config()), Ok(()));
         let timing = Timing { heartbeat_ms: 100, election_timeout_ms_min: 120, election_timeout_ms_max: 400 };
-        assert!(matches!(check(&NodeConfig { timing, ..config() }), Err(ConfigError::Timing { .. })));
-        assert!(matches!(check(&NodeConfig { node_id: 2, ..config() }), Err(ConfigError::NotAMember { .. })));
-        assert_eq!(check(&NodeConfig { node_id: 2, bootstrap: false, ..config() }), Ok(()));
-        let about = vec![0; ABOUT_BYTES_MAX + 1].into();
-        assert!(matches!(check(&NodeConfig { about, ..config() }), Err(ConfigError::About { .. })));
+        assert!(matches!(validate(&NodeConfig { timing, ..config() }), Err(ConfigError::Timing { .. })));
+        assert!(matches!(
+            validate(&NodeConfig { node_id: 2, ..config() }),
+            Err(ConfigError::NotAMember { .. })
+        ));
+        assert_eq!(validate(&NodeConfig { node_id: 2, bootstrap: false, ..config() }), Ok(()));
+        let metadata = vec![0; METADATA_BYTES_MAX + 1].into();
+        assert!(matches!(validate(&NodeConfig { metadata, ..config() }), Err(ConfigError::Metadata { .. })));
         let short = NodeConfig { peer_secret: Some(PeerSecret::new("oars")), ..config() };
-        assert_eq!(check(&short), Err(ConfigError::PeerSecret { chars: 4, min: 16 }));
+        assert_eq!(validate(&short), Err(ConfigError::PeerSecret { chars: 4, min: 16 }));
         assert_eq!(format!("{:?}", short.peer_secret), "Some(PeerSecret)");
         let small = NodeConfig { segment_bytes: 1 << 20, ..config() };
-        assert!(matches!(check(&small), Err(ConfigError::EntryBytes { .. })));
+        assert!(matches!(validate(&small), Err(ConfigError::EntryBytes { .. })));
     }
 
     #[test]
     fn the_settings_are_valid_and_safe() {
         raft_settings(&config(), true).validate().unwrap();
-        let unsafe_ones = [
+        let unsafe_settings = [
             openraft::Config { enable_pre_vote: None, ..raft_settings(&config(), true) },
             openraft::Config { enable_leader_restore: None, ..raft_settings(&config(), true) },
             openraft::Config { allow_log_reversion: Some(true), ..raft_settings(&config(), true) },
         ];
-        for settings in unsafe_ones {
+        for settings in unsafe_settings {
             assert!(std::panic::catch_unwind(|| assert_safe(&settings)).is_err());
         }
     }

@@ -7,7 +7,7 @@ use store::LogPoint;
 
 use crate::config::ConfigError;
 use crate::state::apply::ApplyError;
-use crate::{NodeId, known_name, node_name};
+use crate::{NodeId, node_name, node_name_or_unknown};
 
 /// A proposal was not acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -15,7 +15,7 @@ use crate::{NodeId, known_name, node_name};
 pub enum ProposeError {
     /// Nothing was proposed: another node leads, or none does. Also of messages that could not be stored for a moment, while
     /// this node was not sure of its lead, if something younger is stored: they would be behind it.
-    #[error("not the leader (leader: {})", known_name(*.leader))]
+    #[error("not the leader (leader: {})", node_name_or_unknown(*.leader))]
     NotLeader {
         /// Who leads, as far as this node knows.
         leader: Option<NodeId>,
@@ -36,7 +36,7 @@ pub enum ProposeError {
     },
     /// Nothing was proposed: the disk has no room for the next segment of the log.
     #[error("{needed} bytes are on their way or proposed, and the log has room for {left} only")]
-    NoRoom {
+    NoSpace {
         /// What is on its way, with this proposal.
         needed: u64,
         /// What the log still takes.
@@ -44,7 +44,7 @@ pub enum ProposeError {
     },
     /// Nothing was proposed: messages that change something besides, in a group whose members do not all read that yet.
     #[error("messages with effects are of feature level {needed}, the group has {group}")]
-    Level {
+    FeatureLevel {
         /// The level it needs.
         needed: u16,
         /// The group's.
@@ -63,7 +63,7 @@ pub enum ProposeError {
 #[non_exhaustive]
 pub enum ReadIndexError {
     /// Another node leads, or none does.
-    #[error("not the leader (leader: {})", known_name(*.leader))]
+    #[error("not the leader (leader: {})", node_name_or_unknown(*.leader))]
     NotLeader {
         /// Who leads, as far as this node knows.
         leader: Option<NodeId>,
@@ -96,7 +96,7 @@ pub enum CallError {
     },
     /// It was sent, and the peer may have acted on it.
     #[error("no answer from {}: {reason}", node_name(*.node))]
-    NoAnswer {
+    NoResponse {
         /// The peer.
         node: NodeId,
         /// Why.
@@ -120,7 +120,7 @@ pub enum CallError {
 #[non_exhaustive]
 pub enum ChangeError {
     /// Another node leads, or none does.
-    #[error("not the leader (leader: {})", known_name(*.leader))]
+    #[error("not the leader (leader: {})", node_name_or_unknown(*.leader))]
     NotLeader {
         /// Who leads, as far as this node knows.
         leader: Option<NodeId>,
@@ -130,7 +130,7 @@ pub enum ChangeError {
     NotAVoter(NodeId),
     /// The group refused; the text says why.
     #[error("refused: {0}")]
-    Refused(String),
+    Rejected(String),
     /// It was asked for, and not seen to happen in time.
     #[error("not done within {0:?}")]
     TimedOut(Duration),

@@ -16,7 +16,6 @@ mod housekeeping;
 mod in_flight;
 mod log;
 mod membership;
-mod moment;
 mod network;
 mod node;
 mod observer;
@@ -29,9 +28,10 @@ mod shared;
 mod state;
 #[cfg(test)]
 mod suite;
-mod told;
+mod timestamp;
 mod types;
 mod view;
+mod warnings;
 mod watch;
 
 /// Names a node forever: n0 is 1, n1 is 2, and so on.
@@ -48,7 +48,7 @@ fn node_names<'a>(ids: impl IntoIterator<Item = &'a NodeId>) -> String {
 }
 
 /// One that may not be known.
-fn known_name(id: Option<NodeId>) -> String {
+fn node_name_or_unknown(id: Option<NodeId>) -> String {
     id.map_or_else(|| "none known".to_owned(), node_name)
 }
 

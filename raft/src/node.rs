@@ -12,7 +12,7 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, LinearizableRead
 use openraft::raft::ReadPolicy;
 use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::{ChangeMembers, Instant as _, RaftMetrics};
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use platform::{Platform, watch};
 use store::{CommitlogOffset, LogPoint, LogReader};
 use tokio::sync::oneshot;
@@ -25,15 +25,15 @@ use crate::error::{
 use crate::housekeeping::poll_peers;
 use crate::membership::fence::Fence;
 use crate::membership::member::Member;
-use crate::moment::RaftInstant;
-use crate::network::frame::Kind;
+use crate::network::frame::FrameKind;
 use crate::network::{LaneError, Peer, PeerError};
 use crate::peer_handler::PeerHandler;
 use crate::proposal::{Proposal, Receipt};
 use crate::run;
 use crate::shared::{Shared, Stop};
 use crate::state::apply::Apply;
-use crate::types::{LogId, Types};
+use crate::timestamp::RaftInstant;
+use crate::types::{LogId, TypeConfig};
 use crate::view::{PeerHealth, View};
 use crate::{NodeId, node_name};
 
@@ -55,14 +55,14 @@ pub struct Node {
 }
 
 /// A purge that followers hold up is reported after this time; it goes on all the same.
-const PURGE_TIME_MAX: Duration = Duration::from_secs(10);
+const PURGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node may take to say whether it would take the lead, and how soon it is asked again.
-const MAY_LEAD_WITHIN: Duration = Duration::from_secs(1);
-const MAY_LEAD_AGAIN: Duration = Duration::from_millis(10);
+const MAY_LEAD_TIMEOUT: Duration = Duration::from_secs(1);
+const MAY_LEAD_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// A change of members that finds no majority is given up after this time.
-const CHANGE_TIME_MAX: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Between two tries while another change is under way.
-const CHANGE_AGAIN: Duration = Duration::from_millis(10);
+const CHANGE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Node {
     /// Starts a node on a thread of its own, and returns when it listens and its log is recovered,
@@ -76,14 +76,14 @@ impl Node {
         apply: impl Apply,
         peers: Arc<dyn PeerHandler>,
     ) -> Result<Self, StartError> {
-        config::check(&config)?;
+        config::validate(&config)?;
         let (started, outcome) = std::sync::mpsc::channel();
-        let (gone, gone_rx) = watch::channel(false);
+        let (stopped, stopped_rx) = watch::channel(false);
         std::thread::Builder::new()
             .name(format!("raft-{}", config.node_id))
             .spawn(move || {
-                run::run(config, &platform, Box::new(apply), peers, gone_rx, &started);
-                gone.send_replace(true);
+                run::run(config, &platform, Box::new(apply), peers, stopped_rx, &started);
+                stopped.send_replace(true);
             })
             .map_err(StartError::Thread)?;
         let shared =
@@ -97,15 +97,15 @@ impl Node {
     ///
     /// # Errors
     /// As [`StartError`] says; nothing runs then.
-    pub async fn open_here(
+    pub async fn start_on_current_runtime(
         config: NodeConfig,
         platform: Platform,
         apply: impl Apply,
         peers: Arc<dyn PeerHandler>,
     ) -> Result<Self, StartError> {
-        config::check(&config)?;
-        let (gone, _) = watch::channel(false);
-        let shared = run::run_here(config, platform, Box::new(apply), peers, gone).await?;
+        config::validate(&config)?;
+        let (stopped, _) = watch::channel(false);
+        let shared = run::run_on_current_runtime(config, platform, Box::new(apply), peers, stopped).await?;
         Ok(Self { shared: Arc::new(shared) })
     }
 
@@ -143,15 +143,15 @@ impl Node {
     /// As there.
     pub fn propose_in(
         &self,
-        decided_in: Option<u64>,
+        required_term: Option<u64>,
         proposal: Proposal,
     ) -> impl Future<Output = Result<Receipt, ProposeError>> + Send + use<> {
         let (reader, proposer) = (&self.shared.reader, &self.shared.proposer);
-        let room_left = reader
-            .room_left()
-            .or_else(|| proposer.expected_room(proposal.priority, || reader.ends().appended.0));
+        let space_left = reader
+            .remaining_capacity()
+            .or_else(|| proposer.expected_space(proposal.priority, || reader.ends().appended.0));
         let views = self.shared.views.borrow();
-        let enqueued = proposer.propose(proposal, decided_in, &views, room_left);
+        let enqueued = proposer.propose(proposal, required_term, &views, space_left);
         drop(views);
         let node = self.shared.node;
         async move {
@@ -199,25 +199,25 @@ impl Node {
     ///
     /// # Errors
     /// As [`ReadIndexError`] says.
-    pub async fn read_index(&self, within: Duration) -> Result<ReadIndex, ReadIndexError> {
+    pub async fn read_index(&self, time_limit: Duration) -> Result<ReadIndex, ReadIndexError> {
         let view = self.view();
-        if is_planted("leader-unconfirmed") && view.is_leader() {
+        if is_active("leader-unconfirmed") && view.is_leader() {
             return Ok(ReadIndex { term: view.term, leader: self.shared.node, log_index: 0 });
         }
         let raft = &self.shared.raft;
-        let asked = RaftInstant::now();
+        let requested_at = RaftInstant::now();
         let confirming = async {
             loop {
-                let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(within);
+                let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(time_limit);
                 let confirmed = raft.ensure_linearizable(option).await?;
-                // openraft may count a request that nobody has answered, see `followed_since`.
-                if self.is_followed_since(asked, confirmed.committed_leader_id().term) {
+                // openraft may count a request that nobody has answered, see `quorum_acked_at`.
+                if self.has_quorum_ack_since(requested_at, confirmed.committed_leader_id().term) {
                     return Ok(confirmed);
                 }
             }
         };
-        let confirmed = match timeout(within, confirming).await {
-            Err(_) => return Err(ReadIndexError::NoQuorum(within)),
+        let confirmed = match timeout(time_limit, confirming).await {
+            Err(_) => return Err(ReadIndexError::NoQuorum(time_limit)),
             Ok(Ok(confirmed)) => confirmed,
             Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
                 return Err(ReadIndexError::NotLeader {
@@ -225,7 +225,7 @@ impl Node {
                 });
             }
             Ok(Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))) => {
-                return Err(ReadIndexError::NoQuorum(within));
+                return Err(ReadIndexError::NoQuorum(time_limit));
             }
             Ok(Err(RaftError::Fatal(_))) => return Err(ReadIndexError::Stopped),
         };
@@ -237,47 +237,52 @@ impl Node {
         Ok(ReadIndex { term, leader: self.shared.node, log_index: confirmed.index() })
     }
 
-    fn is_followed_since(&self, moment: RaftInstant, term: u64) -> bool {
+    fn has_quorum_ack_since(&self, instant: RaftInstant, term: u64) -> bool {
         let metrics = self.shared.raft.metrics();
         let metrics = metrics.borrow_watched();
         let configs = metrics.membership_config.membership().get_joint_config();
-        self.shared.network.followed_since(term, configs).is_some_and(|since| since.at >= moment)
+        self.shared.network.quorum_acked_at(term, configs).is_some_and(|since| since.instant >= instant)
     }
 
     /// Calls the application on another node.
     ///
     /// # Errors
     /// As [`CallError`] says.
-    pub async fn call_peer(&self, to: NodeId, request: Bytes, within: Duration) -> Result<Bytes, CallError> {
+    pub async fn call_peer(
+        &self,
+        to: NodeId,
+        request: Bytes,
+        time_limit: Duration,
+    ) -> Result<Bytes, CallError> {
         let peer = self.peer_for_call(to, request.len())?;
-        peer.call_app(request, within).await.map_err(|error| call_error(to, error))
+        peer.call_app(request, time_limit).await.map_err(|error| call_error(to, error))
     }
 
     /// Calls the application on another node, over a connection that carries nothing else. Calls to one node arrive there
     /// in the order in which this is called: the place is taken here, before the first await. They are answered in any
     /// order, and one that fails holds up none behind it. A call whose future is dropped before it was sent is not sent.
     ///
-    /// The parts of `request` are written one after the other, and arrive as one. `within` counts from the first poll.
+    /// The parts of `request` are written one after the other, and arrive as one. `time_limit` counts from the first poll.
     ///
     /// Only for groups of a feature level whose members all know this kind of connection: an older build refuses it.
     ///
     /// # Errors
-    /// As [`CallError`] says: `NotSent` if no connection could be made, `NoAnswer` if it broke after the call had left.
-    pub fn call_in_order(
+    /// As [`CallError`] says: `NotSent` if no connection could be made, `NoResponse` if it broke after the call had left.
+    pub fn call_ordered(
         &self,
         to: NodeId,
         request: Vec<Bytes>,
-        within: Duration,
+        time_limit: Duration,
     ) -> impl Future<Output = Result<Bytes, CallError>> + Send + use<> {
-        let placed = self
+        let pending = self
             .peer_for_call(to, request.iter().map(Bytes::len).sum())
-            .and_then(|peer| peer.place_in_order(request).map_err(|error| call_error(to, error)));
-        async move { placed?.answer(within).await.map_err(|error| call_error(to, error)) }
+            .and_then(|peer| peer.enqueue_ordered(request).map_err(|error| call_error(to, error)));
+        async move { pending?.response(time_limit).await.map_err(|error| call_error(to, error)) }
     }
 
     /// Whom to call with a request of so many bytes.
     fn peer_for_call(&self, to: NodeId, bytes: usize) -> Result<Arc<Peer>, CallError> {
-        let limit = Kind::AppCall.body_bytes_max();
+        let limit = FrameKind::AppCall.body_bytes_max();
         if bytes > limit {
             return Err(CallError::TooLarge { bytes, limit });
         }
@@ -285,8 +290,8 @@ impl Node {
     }
 
     /// What a peer told about itself in its last handshake.
-    pub fn about(&self, node: NodeId) -> Option<Bytes> {
-        self.shared.network.peer(node)?.about()
+    pub fn peer_metadata(&self, node: NodeId) -> Option<Bytes> {
+        self.shared.network.peer(node)?.metadata()
     }
 
     /// Reads the log.
@@ -315,9 +320,9 @@ impl Node {
     /// A target that cannot lead yet, or is not to be reached, is waited for, and the lead stays here meanwhile.
     ///
     /// # Errors
-    /// As [`ChangeError`] says. After `Refused` nothing has changed. After `TimedOut` this node may still lead, or
+    /// As [`ChangeError`] says. After `Rejected` nothing has changed. After `TimedOut` this node may still lead, or
     /// lead again.
-    pub async fn transfer_leader(&self, to: NodeId, within: Duration) -> Result<(), ChangeError> {
+    pub async fn transfer_leader(&self, to: NodeId, time_limit: Duration) -> Result<(), ChangeError> {
         let mut views = self.views();
         {
             let view = views.borrow_and_update();
@@ -334,12 +339,12 @@ impl Node {
                 return Err(ChangeError::NotAVoter(to));
             }
         }
-        let deadline = Instant::now() + within;
-        self.wait_until_it_may_lead(to, deadline).await?;
+        let deadline = Instant::now() + time_limit;
+        self.wait_until_eligible(to, deadline).await?;
         self.shared.raft.trigger().transfer_leader(to).await.map_err(|_| ChangeError::Stopped)?;
         let done = views.wait_for(|view| view.fatal.is_some() || view.leader == Some(to));
         match timeout_at(deadline, done).await {
-            Err(_) => Err(ChangeError::TimedOut(within)),
+            Err(_) => Err(ChangeError::TimedOut(time_limit)),
             Ok(Ok(view)) if view.fatal.is_none() => Ok(()),
             Ok(_) => Err(ChangeError::Stopped),
         }
@@ -347,13 +352,13 @@ impl Node {
 
     /// Says why this node could not serve as the leader just now, or `None` that it could: while there is a reason it
     /// refuses the lead when another node would hand it over. Whoever is elected leads all the same.
-    pub fn set_unfit(&self, why: Option<String>) {
-        self.shared.network.set_unfit(why);
+    pub fn set_unfit(&self, reason: Option<String>) {
+        self.shared.network.set_unfit(reason);
     }
 
     /// Like [`Node::set_unfit`], for a node that is healthy otherwise: its peers still count on it for a quorum and for clients.
-    pub fn set_prefers_to_follow(&self, why: Option<String>) {
-        self.shared.network.set_prefers_to_follow(why);
+    pub fn set_prefers_to_follow(&self, reason: Option<String>) {
+        self.shared.network.set_prefers_to_follow(reason);
     }
 
     /// Asks `node` for its health now, where the view's copy is too old. `None` if it does not answer within a second or so.
@@ -365,30 +370,31 @@ impl Node {
     /// Whether `node` would take the lead if it were handed over now.
     ///
     /// # Errors
-    /// Why not, or that it has not answered within `within`.
-    pub async fn may_lead(&self, node: NodeId, within: Duration) -> Result<(), CannotLead> {
-        let asked = self.shared.network.ask_may_lead(node, within).await;
-        asked.map_err(|error| CannotLead { node, reason: error.to_string() })
+    /// Why not, or that it has not answered within `time_limit`.
+    pub async fn may_lead(&self, node: NodeId, time_limit: Duration) -> Result<(), CannotLead> {
+        let result = self.shared.network.check_may_lead(node, time_limit).await;
+        result.map_err(|error| CannotLead { node, reason: error.to_string() })
     }
 
     /// openraft gives up the leader's lease before it asks the target, so the question comes first: a target that
     /// then refuses would leave the group to an election.
-    async fn wait_until_it_may_lead(&self, to: NodeId, deadline: Instant) -> Result<(), ChangeError> {
+    async fn wait_until_eligible(&self, to: NodeId, deadline: Instant) -> Result<(), ChangeError> {
         let mut refusal = None;
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let Err(error) = self.shared.network.ask_may_lead(to, left.min(MAY_LEAD_WITHIN)).await else {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            let Err(error) = self.shared.network.check_may_lead(to, remaining.min(MAY_LEAD_TIMEOUT)).await
+            else {
                 return Ok(());
             };
             // What it said tells more than that there was no time left for its last answer.
-            if refusal.is_none() || matches!(error, PeerError::Surprise(_)) {
+            if refusal.is_none() || matches!(error, PeerError::UnexpectedResponse(_)) {
                 refusal = Some(error.to_string());
             }
-            if Instant::now() + MAY_LEAD_AGAIN >= deadline {
-                let (node, why) = (node_name(to), refusal.unwrap_or_default());
-                return Err(ChangeError::Refused(format!("{node} cannot take the lead: {why}")));
+            if Instant::now() + MAY_LEAD_RETRY_INTERVAL >= deadline {
+                let (node, reason) = (node_name(to), refusal.unwrap_or_default());
+                return Err(ChangeError::Rejected(format!("{node} cannot take the lead: {reason}")));
             }
-            sleep(MAY_LEAD_AGAIN).await;
+            sleep(MAY_LEAD_RETRY_INTERVAL).await;
         }
     }
 
@@ -397,8 +403,8 @@ impl Node {
     /// founds a second group of the same name; the second loses what only that member and this node had.
     ///
     /// # Errors
-    /// `Refused` if this node waits for nobody.
-    pub fn leave_out_the_missing(&self) -> Result<(), ChangeError> {
+    /// `Rejected` if this node waits for nobody.
+    pub fn skip_missing_members(&self) -> Result<(), ChangeError> {
         let network = &self.shared.network;
         if network.fence() == Fence::Closed {
             network.set_forced(true);
@@ -406,7 +412,7 @@ impl Node {
         }
         let of_group =
             network.group_id().map_or_else(String::new, |id| format!(" of the group with id {id}"));
-        Err(ChangeError::Refused(format!("this node{of_group} waits for no member")))
+        Err(ChangeError::Rejected(format!("this node{of_group} waits for no member")))
     }
 
     /// Adds a node that copies the log without a vote, and returns when that is committed. The other
@@ -417,7 +423,7 @@ impl Node {
     pub async fn add_learner(&self, node: NodeId, addr: impl Into<String>) -> Result<(), ChangeError> {
         let member = Member { raft: addr.into(), ..Member::default() };
         self.set_peer_addr(node, member.raft.clone());
-        self.change_in_turn(|| self.shared.raft.add_learner(node, member.clone(), false)).await
+        self.change_with_retry(|| self.shared.raft.add_learner(node, member.clone(), false)).await
     }
 
     /// Makes `voters` the group's voters; each must be a member or a learner already. Those who lose
@@ -427,21 +433,21 @@ impl Node {
     /// As [`ChangeError`] says.
     pub async fn change_members(&self, voters: BTreeSet<NodeId>) -> Result<(), ChangeError> {
         let change = || ChangeMembers::ReplaceAllVoters(voters.clone());
-        self.change_in_turn(|| self.shared.raft.change_membership(change(), false)).await
+        self.change_with_retry(|| self.shared.raft.change_membership(change(), false)).await
     }
 
     /// The membership changes once at a time, and the group writes down new addresses of its own accord: that is waited for.
-    async fn change_in_turn<F>(&self, change: impl Fn() -> F) -> Result<(), ChangeError>
+    async fn change_with_retry<F>(&self, change: impl Fn() -> F) -> Result<(), ChangeError>
     where
-        F: Future<Output = Changed>,
+        F: Future<Output = ChangeResult>,
     {
-        let deadline = Instant::now() + CHANGE_TIME_MAX;
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
         loop {
             match timeout_at(deadline, change()).await {
                 Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
                     ChangeMembershipError::InProgress(_),
-                )))) => sleep(CHANGE_AGAIN).await,
-                outcome => return changed(outcome),
+                )))) => sleep(CHANGE_RETRY_INTERVAL).await,
+                outcome => return map_change_result(outcome),
             }
         }
     }
@@ -453,20 +459,20 @@ impl Node {
     /// As [`ChangeError`] says. After `TimedOut` the purge still happens, once no follower is being
     /// sent what is to go.
     pub async fn purge_before(&self, offset: CommitlogOffset) -> Result<CommitlogOffset, ChangeError> {
-        self.refuse_if_halted()?;
+        self.ensure_not_halted()?;
         let reader = &self.shared.reader;
         let boundary = loop {
             let Some(boundary) = self.boundary_below(offset)? else { return Ok(reader.ends().min) };
             let files = self.shared.files.upgrade().ok_or(ChangeError::Stopped)?;
             // One that the disk has damaged would end the node.
-            let is_whole = files.has_checkpoint(boundary).await;
-            if is_whole.map_err(|error| ChangeError::Refused(error.to_string()))? {
+            let is_intact = files.has_checkpoint(boundary).await;
+            if is_intact.map_err(|error| ChangeError::Rejected(error.to_string()))? {
                 break boundary;
             }
         };
-        let deadline = Instant::now() + PURGE_TIME_MAX;
+        let deadline = Instant::now() + PURGE_TIMEOUT;
         let raft = &self.shared.raft;
-        self.shared.chosen.set(boundary);
+        self.shared.snapshot_boundary.set(boundary);
         raft.trigger().snapshot().await.map_err(|_| ChangeError::Stopped)?;
         let reached = move |id: Option<LogId>| id.is_some_and(|id| id.index >= boundary.log_index);
         self.wait_for_metrics(deadline, |metrics| reached(metrics.snapshot)).await?;
@@ -478,7 +484,7 @@ impl Node {
     async fn wait_for_metrics(
         &self,
         deadline: Instant,
-        is_met: impl Fn(&RaftMetrics<Types>) -> bool,
+        is_met: impl Fn(&RaftMetrics<TypeConfig>) -> bool,
     ) -> Result<(), ChangeError> {
         let mut metrics = self.shared.raft.metrics();
         loop {
@@ -486,7 +492,7 @@ impl Node {
                 return Ok(());
             }
             match timeout_at(deadline, metrics.changed()).await {
-                Err(_) => return Err(ChangeError::TimedOut(PURGE_TIME_MAX)),
+                Err(_) => return Err(ChangeError::TimedOut(PURGE_TIMEOUT)),
                 Ok(Err(_)) => return Err(ChangeError::Stopped),
                 Ok(Ok(())) => {}
             }
@@ -513,26 +519,26 @@ impl Node {
     /// # Errors
     /// As [`ChangeError`] says.
     pub async fn checkpoint_now(&self) -> Result<(), ChangeError> {
-        self.refuse_if_halted()?;
+        self.ensure_not_halted()?;
         let (done, written) = oneshot::channel();
-        let ask = self.shared.raft.with_state_machine(move |machine| {
+        let request = self.shared.raft.with_state_machine(move |machine| {
             machine.checkpoint_now(done);
             Box::pin(async {})
         });
-        ask.await.map_err(|_| ChangeError::Stopped)?;
+        request.await.map_err(|_| ChangeError::Stopped)?;
         match written.await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(error)) => Err(ChangeError::Refused(error.to_string())),
+            Ok(Err(error)) => Err(ChangeError::Rejected(error.to_string())),
             Err(_) => Err(ChangeError::Stopped),
         }
     }
 
-    fn refuse_if_halted(&self) -> Result<(), ChangeError> {
-        if let Some(waits_for) = self.view().waits_for {
-            return Err(ChangeError::Refused(waits_for));
+    fn ensure_not_halted(&self) -> Result<(), ChangeError> {
+        if let Some(reason) = self.view().blocked_reason {
+            return Err(ChangeError::Rejected(reason));
         }
         self.shared.halted.borrow().as_ref().map_or(Ok(()), |halted| {
-            Err(ChangeError::Refused(format!("the node applies nothing any more: {}", halted.reason)))
+            Err(ChangeError::Rejected(format!("the node applies nothing any more: {}", halted.reason)))
         })
     }
 
@@ -544,42 +550,45 @@ impl Node {
     /// If the last writes failed. The node is stopped all the same.
     pub async fn shutdown(&self) -> Result<(), ShutdownError> {
         let (done, outcome) = oneshot::channel();
-        let asked = self.shared.stop.send(Stop::Clean(done)).is_ok();
-        let outcome = if asked { outcome.await.unwrap_or(Ok(())) } else { Ok(()) };
-        self.wait_until_gone().await;
+        let is_requested = self.shared.stop.send(Stop::Clean(done)).is_ok();
+        let outcome = if is_requested { outcome.await.unwrap_or(Ok(())) } else { Ok(()) };
+        self.wait_until_stopped().await;
         outcome
     }
 
     /// Stops as a crash would, without a checkpoint and without the mark of a clean shutdown; for
     /// tests. Returns when nothing of the node is left.
     pub async fn crash(&self) {
-        let _ = self.shared.stop.send(Stop::AtOnce); // it may have stopped already
-        self.wait_until_gone().await;
+        let _ = self.shared.stop.send(Stop::Abort); // it may have stopped already
+        self.wait_until_stopped().await;
     }
 
-    async fn wait_until_gone(&self) {
-        let mut gone = self.shared.gone.clone();
-        let _ = gone.wait_for(|gone| *gone).await; // a panicked thread is gone too
+    async fn wait_until_stopped(&self) {
+        let mut stopped = self.shared.stopped.clone();
+        let _ = stopped.wait_for(|stopped| *stopped).await; // a panicked thread is gone too
     }
 }
 
 fn call_error(node: NodeId, error: LaneError) -> CallError {
     match error {
         LaneError::NotSent(reason) => CallError::NotSent { node, reason },
-        LaneError::NoAnswer(reason) => CallError::NoAnswer { node, reason },
+        LaneError::NoResponse(reason) => CallError::NoResponse { node, reason },
     }
 }
 
-type Changed = Result<openraft::raft::ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>>;
+type ChangeResult = Result<
+    openraft::raft::ClientWriteResponse<TypeConfig>,
+    RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
+>;
 
-fn changed(outcome: Result<Changed, tokio::time::error::Elapsed>) -> Result<(), ChangeError> {
+fn map_change_result(outcome: Result<ChangeResult, tokio::time::error::Elapsed>) -> Result<(), ChangeError> {
     match outcome {
-        Err(_) => Err(ChangeError::TimedOut(CHANGE_TIME_MAX)),
+        Err(_) => Err(ChangeError::TimedOut(CHANGE_TIMEOUT)),
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
             Err(ChangeError::NotLeader { leader: forward.leader_id })
         }
-        Ok(Err(RaftError::APIError(error))) => Err(ChangeError::Refused(error.to_string())),
+        Ok(Err(RaftError::APIError(error))) => Err(ChangeError::Rejected(error.to_string())),
         Ok(Err(RaftError::Fatal(_))) => Err(ChangeError::Stopped),
     }
 }

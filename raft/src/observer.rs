@@ -6,58 +6,58 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use platform::watch;
 use store::{LogReader, codec};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tracing::info;
 
-use crate::election::dead_leader::LeaderWatch;
-use crate::log::waits::Waits;
+use crate::election::dead_leader::DeadLeaderDetector;
+use crate::log::blockers::Blockers;
 use crate::membership::fence::Fence;
-use crate::membership::level::Level;
-use crate::moment::Moment;
+use crate::membership::level::FeatureLevel;
 use crate::network::{Alarm, Network};
 use crate::state::state_machine::{Halted, RaftHandle};
-use crate::told::Told;
-use crate::types::Types;
+use crate::timestamp::Timestamp;
+use crate::types::TypeConfig;
 use crate::view::{PeerView, Role, Serving, View};
+use crate::warnings::Warnings;
 use crate::{NodeId, node_name};
 
 /// Changes closer together than this are shown as one.
-const PAUSE: Duration = Duration::from_millis(1);
+const MIN_INTERVAL: Duration = Duration::from_millis(1);
 /// While only the log grows, views are this far apart, or a tick if that is less. Each view wakes every task that watches, on other
 /// threads.
-const CALM_PAUSE: Duration = Duration::from_millis(20);
+const STEADY_INTERVAL: Duration = Duration::from_millis(20);
 /// That begins once the log has grown for this time under one leader. Without load, each change shows at once.
-const CALM_AFTER: Duration = Duration::from_millis(500);
+const STEADY_AFTER: Duration = Duration::from_millis(500);
 
 /// A peer to which no connection can be made for so long is told as unreachable: a restart takes less.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 
 /// Tells a node under steady load from one whose state changes.
 #[derive(Default)]
-struct Calm {
+struct SteadyLoadDetector {
     /// Term, leader and readiness.
     state: (u64, Option<NodeId>, bool),
     applied_index: u64,
     /// When an entry was applied last, and since when all is steady (monotonic).
     applied_at: Duration,
-    since: Duration,
+    steady_since: Duration,
 }
 
-impl Calm {
+impl SteadyLoadDetector {
     /// Whether the next view can wait.
-    fn after(&mut self, view: &View, now: Duration) -> bool {
+    fn update(&mut self, view: &View, now: Duration) -> bool {
         if std::mem::replace(&mut self.applied_index, view.applied_index) != view.applied_index {
             self.applied_at = now;
         }
         let state = (view.term, view.leader, view.is_ready());
         let has_changed = std::mem::replace(&mut self.state, state) != state;
-        if has_changed || now.saturating_sub(self.applied_at) >= CALM_PAUSE {
-            self.since = now;
+        if has_changed || now.saturating_sub(self.applied_at) >= STEADY_INTERVAL {
+            self.steady_since = now;
         }
-        now.saturating_sub(self.since) >= CALM_AFTER
+        now.saturating_sub(self.steady_since) >= STEADY_AFTER
     }
 }
 
@@ -75,13 +75,13 @@ pub(crate) struct Observer {
     pub(crate) was_ready: AtomicBool,
     /// Where applying stopped, if it did.
     pub(crate) halted: watch::Receiver<Option<Halted>>,
-    pub(crate) told: Told,
-    pub(crate) level: Level,
+    pub(crate) warnings: Warnings,
+    pub(crate) level: FeatureLevel,
     /// Whether this node leaves the feature level alone while it leads.
     pub(crate) holds_level: bool,
     /// What applying waits for.
-    pub(crate) waits: Waits,
-    pub(crate) watch: Arc<LeaderWatch>,
+    pub(crate) blockers: Blockers,
+    pub(crate) dead_leader_detector: Arc<DeadLeaderDetector>,
     pub(crate) log: LogReader,
 }
 
@@ -92,22 +92,22 @@ impl Observer {
         drop(raft);
         let mut tick = interval(self.tick);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut calm = Calm::default();
+        let mut steady_load = SteadyLoadDetector::default();
         loop {
             drop(roles.borrow_and_update());
             let view = self.view(&metrics.borrow_and_update());
-            let is_calm = calm.after(&view, self.network.platform.clock.monotonic());
+            let is_steady = steady_load.update(&view, self.network.platform.clock.monotonic());
             let stopped = view.fatal.is_some();
             self.publish(view);
             if stopped {
                 return;
             }
-            if is_calm {
+            if is_steady {
                 tokio::select! {
                     biased;
-                    _ = roles.changed() => calm = Calm::default(),
-                    () = self.network.news() => calm = Calm::default(),
-                    () = sleep(CALM_PAUSE.min(self.tick)) => {}
+                    _ = roles.changed() => steady_load = SteadyLoadDetector::default(),
+                    () = self.network.view_invalidated() => steady_load = SteadyLoadDetector::default(),
+                    () = sleep(STEADY_INTERVAL.min(self.tick)) => {}
                 }
                 continue;
             }
@@ -120,15 +120,15 @@ impl Observer {
                     view.fail(reason);
                     return self.publish(view);
                 },
-                () = self.network.news() => {}
+                () = self.network.view_invalidated() => {}
                 _ = tick.tick() => {}
             }
-            sleep(PAUSE).await;
+            sleep(MIN_INTERVAL).await;
         }
     }
 
     /// Publishes what there is now.
-    pub(crate) fn look(&self, raft: &RaftHandle) {
+    pub(crate) fn publish_now(&self, raft: &RaftHandle) {
         self.publish(self.view(&raft.metrics().borrow_watched()));
     }
 
@@ -139,7 +139,7 @@ impl Observer {
             info!(group = %self.group, node = node_name(self.node), term = view.term, ready = is_ready, "readiness changed");
         }
         self.views.send_if_modified(|current| {
-            self.tell(current, &view);
+            self.log_changes(current, &view);
             // What made it fatal first stays.
             let fatal = current.fatal.take();
             let changed = flipped || *current != view || fatal.is_some();
@@ -151,7 +151,7 @@ impl Observer {
         });
     }
 
-    fn tell(&self, before: &View, after: &View) {
+    fn log_changes(&self, before: &View, after: &View) {
         let (group, node) = (&self.group, node_name(self.node));
         if before.role != after.role || (before.term != after.term && after.role == Role::Leader) {
             info!(%group, node, term = after.term, role = ?after.role, leader = after.leader.map(node_name), "role changed");
@@ -160,7 +160,7 @@ impl Observer {
         }
     }
 
-    fn view(&self, metrics: &RaftMetrics<Types>) -> View {
+    fn view(&self, metrics: &RaftMetrics<TypeConfig>) -> View {
         let index = |id: &Option<crate::types::LogId>| id.map_or(0, |id| id.index);
         let role = match metrics.state {
             ServerState::Leader => Role::Leader,
@@ -175,35 +175,38 @@ impl Observer {
         let silence_max = 2 * self.lease;
         let leader_gone = match role {
             Role::Leader => None,
-            _ => self.watch.why_gone(metrics.current_term),
+            _ => self.dead_leader_detector.death_reason(metrics.current_term),
         };
         let leader = metrics.current_leader.filter(|leader| match role {
             Role::Leader => *leader == self.node,
-            _ => leader_gone.is_none() && self.network.was_led_by(*leader, metrics.current_term, silence_max),
+            _ => {
+                leader_gone.is_none()
+                    && self.network.heard_from_leader_within(*leader, metrics.current_term, silence_max)
+            }
         });
-        let words = self.told.words();
+        let warnings = self.warnings.get();
         let stopped = metrics.running_state.as_ref().err().map(ToString::to_string);
         let fatal = stopped.or_else(|| self.log.failure());
         let halted = self.halted.borrow().clone();
-        let leads = role == Role::Leader && metrics.current_leader == Some(self.node);
-        let waits_for = self.waits.words();
+        let is_leader = role == Role::Leader && metrics.current_leader == Some(self.node);
+        let blocked_reason = self.blockers.describe();
         let is_closed = self.network.fence() == Fence::Closed;
         let configs = metrics.membership_config.membership().get_joint_config();
-        let followed = self.network.followed_since(metrics.current_term, configs);
-        // What openraft says may count a request that nobody has answered, see `followed_since`.
-        let quorum_acked = followed.zip(metrics.last_quorum_acked).map(|(followed, acked)| {
-            let at = acked.into_inner().min(followed.at);
-            Moment { at, ..followed }
+        let acked_at = self.network.quorum_acked_at(metrics.current_term, configs);
+        // What openraft says may count a request that nobody has answered, see `quorum_acked_at`.
+        let quorum_acked = acked_at.zip(metrics.last_quorum_acked).map(|(acked_at, acked)| {
+            let instant = acked.into_inner().min(acked_at.instant);
+            Timestamp { instant, ..acked_at }
         });
         let serving = match quorum_acked {
-            _ if !leads
-                || !(applied_own_term || is_planted("serves-too-early"))
+            _ if !is_leader
+                || !(applied_own_term || is_active("serves-too-early"))
                 || is_closed
-                || waits_for.is_some()
+                || blocked_reason.is_some()
                 || halted.is_some()
                 || fatal.is_some()
                 // Others may have elected another one by now, without regard to its lease.
-                || !self.network.is_in_touch(&voters) =>
+                || !self.network.is_connected_to_majority(&voters) =>
             {
                 Serving::No
             }
@@ -211,7 +214,7 @@ impl Observer {
             Some(quorum_acked) => Serving::Since {
                 quorum_acked,
                 lease: self.lease,
-                offered: self.network.offered.clone(),
+                transfer_offer: self.network.transfer_offer.clone(),
                 clocks: self.network.clocks(),
             },
             None => Serving::No,
@@ -224,9 +227,9 @@ impl Observer {
             && self.level.group() < codec::NUMBERED_SINCE
             && self.network.common_level(members) >= codec::NUMBERED_SINCE;
         let lease_start = quorum_acked.filter(|_| matches!(serving, Serving::Since { .. }) && !awaits_level);
-        let current = self.network.catch_up().advance(applied_index, lease_start);
+        let freshness = self.network.catch_up().advance(applied_index, lease_start);
         View {
-            current,
+            freshness,
             awaits_level,
             applied_index,
             term: metrics.current_term,
@@ -242,11 +245,11 @@ impl Observer {
             voters,
             fenced: self.network.is_fenced(),
             halted: halted.map(|halted| halted.reason),
-            waits_for,
-            checkpoint_error: words.checkpoint,
+            blocked_reason,
+            checkpoint_error: warnings.checkpoint,
             group_id: self.network.group_id(),
             alarms: self.network.alarms(),
-            configuration_differs: words.configuration,
+            configuration_differs: warnings.configuration,
             feature_level: codec::feature_level(),
             group_feature_level: self.level.group(),
             members: metrics.membership_config.nodes().map(|(id, member)| (*id, member.clone())).collect(),
@@ -254,7 +257,7 @@ impl Observer {
         }
     }
 
-    fn peers(&self, metrics: &RaftMetrics<Types>) -> Vec<PeerView> {
+    fn peers(&self, metrics: &RaftMetrics<TypeConfig>) -> Vec<PeerView> {
         let matched = |id| metrics.replication.as_ref()?.get(&id)?.as_ref().map(|id| id.index);
         let now = self.network.platform.clock.monotonic();
         let peers = self.network.peers().into_iter().map(|peer| PeerView {
@@ -266,7 +269,7 @@ impl Observer {
             health: peer.health.lock().unwrap_or_else(PoisonError::into_inner).clone(),
             has_group: peer.has_group.load(Ordering::Relaxed),
             is_mismatched: self.network.has_alarm(Alarm::Peer(peer.id)),
-            about: peer.about().unwrap_or_default(),
+            metadata: peer.metadata().unwrap_or_default(),
         });
         peers.collect()
     }
@@ -278,13 +281,13 @@ mod tests {
 
     #[test]
     fn views_wait_only_under_steady_load() {
-        let mut calm = Calm::default();
-        let mut after = |term, applied_index, ms| {
-            calm.after(&View { term, applied_index, ..View::default() }, Duration::from_millis(ms))
+        let mut steady_load = SteadyLoadDetector::default();
+        let mut update = |term, applied_index, ms| {
+            steady_load.update(&View { term, applied_index, ..View::default() }, Duration::from_millis(ms))
         };
-        assert_eq!((0..1_000).find(|ms| after(1, *ms, *ms)), Some(500));
-        assert!(!after(1, 500, 520), "the load has ended");
-        assert_eq!((521..2_000).find(|ms| after(1, *ms, *ms)), Some(1_020));
-        assert!(!after(2, 1_021, 1_021), "a new term");
+        assert_eq!((0..1_000).find(|ms| update(1, *ms, *ms)), Some(500));
+        assert!(!update(1, 500, 520), "the load has ended");
+        assert_eq!((521..2_000).find(|ms| update(1, *ms, *ms)), Some(1_020));
+        assert!(!update(2, 1_021, 1_021), "a new term");
     }
 }

@@ -17,7 +17,7 @@ pub trait PeerHandler: Send + Sync + 'static {
     ///
     /// The calls of one connection are made here in the order in which they arrive, each before the next one is read, while
     /// the futures run side by side: whoever needs the order takes it before returning the future. For
-    /// [`crate::Node::call_in_order`] that order holds across connections too: once a call came over a new one, no more are
+    /// [`crate::Node::call_ordered`] that order holds across connections too: once a call came over a new one, no more are
     /// taken from the old one.
     fn call(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes>;
 }

@@ -1,7 +1,7 @@
 //! What is to be agreed on, and what is told of it when it is.
 
 use bytes::{Bytes, BytesMut};
-use store::EFFECT_HEAD_BYTES;
+use store::EFFECT_OVERHEAD_BYTES;
 
 use crate::state::apply::Reply;
 
@@ -57,7 +57,7 @@ impl Proposal {
 
     /// Payload bytes that it takes in an entry, at most.
     pub(crate) fn bytes(&self) -> usize {
-        let effects = self.effects.iter().map(|record| record.len() + EFFECT_HEAD_BYTES);
+        let effects = self.effects.iter().map(|record| record.len() + EFFECT_OVERHEAD_BYTES);
         self.units.len() + effects.sum::<usize>()
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Log, raft, proposer and peer sockets share the thread on purpose: one entry's way through them then
 //! needs no locks held apart and no wake-up of another thread but the flusher's. The runtime is the node's own
-//! ([`run`]), and all of it ends with that, or its caller's ([`run_here`]), where a group of tasks does the same.
+//! ([`run`]), and all of it ends with that, or its caller's ([`run_on_current_runtime`]), where a group of tasks does the same.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use openraft::Raft;
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use platform::watch;
 use platform::{Platform, TaskGroup, Worker, spawn};
 use rand::Rng;
@@ -18,33 +18,33 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{error, info};
 
 use crate::config::{NodeConfig, raft_settings};
-use crate::election::dead_leader::{self, LeaderWatch};
+use crate::election::dead_leader::{self, DeadLeaderDetector};
 use crate::election::slow_vote_election::SlowVoteElection;
 use crate::error::{ShutdownError, StartError};
 use crate::housekeeping::fence_task::FenceTask;
-use crate::housekeeping::finish_recovery::{Damage, finish_counting, finish_restoring};
+use crate::housekeeping::finish_recovery::{DamageMarker, finish_rebuilding_offsets, finish_restoring};
 use crate::housekeeping::membership_sync::MembershipSync;
+use crate::housekeeping::peer_progress::record_peer_progress;
 use crate::housekeeping::refill::refill;
-use crate::housekeeping::remember::remember;
 use crate::housekeeping::{halt, poll_peers};
 use crate::log::files::Files;
 use crate::log::log_store::LogStore;
 use crate::membership::fence::Fence;
-use crate::membership::identity::{GroupId, Standing};
-use crate::network::{self, Alarm, KnowsLeaders, Network};
+use crate::membership::identity::{DirectoryState, GroupId};
+use crate::network::{self, Alarm, LeaderMonitor, Network};
 use crate::observer::Observer;
 use crate::peer_handler::PeerHandler;
 use crate::proposer::{self, Proposer};
 use crate::shared::{Shared, Stop};
 use crate::state::apply::Apply;
 use crate::state::checkpoints::CheckpointWriter;
-use crate::state::state_machine::{Chosen, Halted, RaftHandle, StateMachine};
-use crate::told::Told;
-use crate::types::founders;
+use crate::state::state_machine::{Halted, RaftHandle, SnapshotBoundary, StateMachine};
+use crate::types::initial_members;
 use crate::view::View;
+use crate::warnings::Warnings;
 
 /// The last checkpoint of a shutdown may take this long; without it the next start only has more to do.
-const LAST_CHECKPOINT_TIME_MAX: Duration = Duration::from_secs(10);
+const FINAL_CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs a node on this thread until it is told to stop. Says on `started` how the start went.
 pub(crate) fn run(
@@ -52,7 +52,7 @@ pub(crate) fn run(
     platform: &Platform,
     apply: Box<dyn Apply>,
     handler: Arc<dyn PeerHandler>,
-    gone: watch::Receiver<bool>,
+    stopped: watch::Receiver<bool>,
     started: &std::sync::mpsc::Sender<Result<Shared, StartError>>,
 ) {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
@@ -62,59 +62,59 @@ pub(crate) fn run(
             return;
         }
     };
-    let running = runtime.block_on(start(config, platform, apply, handler, gone));
+    let running = runtime.block_on(start(config, platform, apply, handler, stopped));
     match running {
         Err(error) => {
             let _ = started.send(Err(error)); // the starter waits for this
         }
         Ok((shared, running)) => {
             let _ = started.send(Ok(shared)); // without a starter the channel to stop is closed
-            let Running { raft, files, stop, writer, checkpointer } = running;
-            let answer = runtime.block_on(stay(&raft, &files, stop));
+            let RunningNode { raft, files, stop, writer, checkpointer } = running;
+            let shutdown = runtime.block_on(run_until_stopped(&raft, &files, stop));
             drop((raft, writer));
             // Every task, and with them every use of the log.
             drop(runtime);
-            finish(answer, files, checkpointer);
+            finish(shutdown, files, checkpointer);
         }
     }
 }
 
-/// Starts a node on the caller's runtime, where it runs until it is told to stop. `gone` becomes true when nothing of it
+/// Starts a node on the caller's runtime, where it runs until it is told to stop. `stopped` becomes true when nothing of it
 /// is left.
-pub(crate) async fn run_here(
+pub(crate) async fn run_on_current_runtime(
     config: NodeConfig,
     platform: Platform,
     apply: Box<dyn Apply>,
     handler: Arc<dyn PeerHandler>,
-    gone: watch::Sender<bool>,
+    stopped: watch::Sender<bool>,
 ) -> Result<Shared, StartError> {
     let group = TaskGroup::new(platform.rng.rng("tasks"));
-    let started = group.run(start(config, &platform, apply, handler, gone.subscribe())).await;
+    let started = group.run(start(config, &platform, apply, handler, stopped.subscribe())).await;
     let (shared, running) = match started {
         Ok(started) => started,
         Err(error) => {
-            group.end().await;
+            group.shutdown().await;
             return Err(error);
         }
     };
     tokio::spawn(async move {
-        let Running { raft, files, stop, writer, checkpointer } = running;
-        let answer = group.run(stay(&raft, &files, stop)).await;
+        let RunningNode { raft, files, stop, writer, checkpointer } = running;
+        let shutdown = group.run(run_until_stopped(&raft, &files, stop)).await;
         drop((raft, writer));
-        group.end().await;
-        finish(answer, files, checkpointer);
-        gone.send_replace(true);
+        group.shutdown().await;
+        finish(shutdown, files, checkpointer);
+        stopped.send_replace(true);
     });
     Ok(shared)
 }
 
 /// How a stop goes so far, and who wants to know; `None` if it is as a crash would be.
-type Answer = Option<(oneshot::Sender<Result<(), ShutdownError>>, Result<(), ShutdownError>)>;
+type CleanShutdown = Option<(oneshot::Sender<Result<(), ShutdownError>>, Result<(), ShutdownError>)>;
 
 /// What remains to be done when no task is left.
-fn finish(answer: Answer, files: Arc<Files>, checkpointer: Worker) {
+fn finish(shutdown: CleanShutdown, files: Arc<Files>, checkpointer: Worker) {
     let is_written = checkpointer.join();
-    if let Some((done, mut outcome)) = answer {
+    if let Some((done, mut outcome)) = shutdown {
         outcome = outcome.and(files.close_log().map_err(|error| ShutdownError(error.to_string())));
         if !is_written {
             outcome = Err(ShutdownError("the checkpoint thread panicked".into()));
@@ -125,22 +125,22 @@ fn finish(answer: Answer, files: Arc<Files>, checkpointer: Worker) {
 }
 
 /// Returns once openraft's metrics tell what the disk told it; before, they are empty.
-async fn core_has_spoken(raft: &RaftHandle, voted_term: u64) {
+async fn wait_for_initial_metrics(raft: &RaftHandle, voted_term: u64) {
     let mut metrics = raft.metrics();
     loop {
-        let is_told = {
-            let told = metrics.borrow_and_update();
-            told.current_term >= voted_term || told.running_state.is_err()
+        let is_loaded = {
+            let metrics_now = metrics.borrow_and_update();
+            metrics_now.current_term >= voted_term || metrics_now.running_state.is_err()
         };
         // An error says that the core is gone, of which the observer tells.
-        if is_told || metrics.changed().await.is_err() {
+        if is_loaded || metrics.changed().await.is_err() {
             return;
         }
     }
 }
 
 /// What a started node consists of.
-struct Running {
+struct RunningNode {
     raft: RaftHandle,
     files: Arc<Files>,
     stop: mpsc::UnboundedReceiver<Stop>,
@@ -153,8 +153,8 @@ async fn start(
     platform: &Platform,
     apply: Box<dyn Apply>,
     handler: Arc<dyn PeerHandler>,
-    gone: watch::Receiver<bool>,
-) -> Result<(Shared, Running), StartError> {
+    stopped: watch::Receiver<bool>,
+) -> Result<(Shared, RunningNode), StartError> {
     let listen = config.listen;
     let (files, recovery) = Files::open(&config, platform)?;
     // Not before there is somebody to answer: whoever looks for this node is to know at once that it is not there yet.
@@ -164,32 +164,33 @@ async fn start(
     info!(
         group = %config.group, node = config.node_id, %local_addr, last = ?recovery.last, purged = ?recovery.purged,
         committed = ?recovery.committed, checkpoint = ?recovery.checkpoint.as_ref().map(|checkpoint| checkpoint.last),
-        cut_bytes = recovery.cut_bytes, maybe_forgot = recovery.maybe_forgot, "log recovered"
+        cut_bytes = recovery.truncated_bytes, maybe_forgot = recovery.may_have_lost_data, "log recovered"
     );
-    let damage = Damage::known_to(&files);
-    files.waits().set_count(files.uncounted());
-    let told = Told::default();
-    let (writer, checkpointer) = CheckpointWriter::start(&platform.tasks, Arc::clone(&files), told.clone())
-        .map_err(StartError::Thread)?;
+    let damage = DamageMarker::capture(&files);
+    files.blockers().set_offsets(files.rebuild_offsets());
+    let warnings = Warnings::default();
+    let (writer, checkpointer) =
+        CheckpointWriter::start(&platform.tasks, Arc::clone(&files), warnings.clone())
+            .map_err(StartError::Thread)?;
 
     let network = Network::new(platform.clone(), &config, &files)?;
-    platform::spawn(Arc::clone(&network).hide_what_was_plain());
-    let past = Past::of(&config, &files, recovery.last.is_none(), recovery.maybe_forgot);
-    if past.is_fenced() {
+    platform::spawn(Arc::clone(&network).upgrade_to_tls());
+    let startup = StartupState::of(&config, &files, recovery.last.is_none(), recovery.may_have_lost_data);
+    if startup.is_fenced() {
         network.set_fence(Fence::Closed);
     }
     for (id, addr) in &config.members {
         network.set_addr(*id, addr.clone());
     }
 
-    let chosen = Chosen::default();
+    let snapshot_boundary = SnapshotBoundary::default();
     let (halted_tx, halted) = watch::channel(None);
     let first_to_apply = recovery.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.last.log_index + 1);
     let machine = StateMachine::new(
         apply,
         Arc::clone(&files),
         recovery.checkpoint,
-        chosen.clone(),
+        snapshot_boundary.clone(),
         writer.clone(),
         halted_tx,
     )?;
@@ -199,13 +200,14 @@ async fn start(
     let (proposer, queue) = Proposer::new(config.entry_bytes_max);
     network.set_raft(raft.clone());
     raft.run();
-    files.waits().set_running();
+    files.blockers().set_running();
 
     let (views_tx, views) = watch::channel(View::default());
-    let node = Parts { config, platform: platform.clone(), files, network, raft, views, halted, told };
+    let node =
+        NodeContext { config, platform: platform.clone(), files, network, raft, views, halted, warnings };
     node.finish_recovery(is_pending, damage);
-    core_has_spoken(&node.raft, node.files.vote().map_or(0, |vote| vote.leader_id.term)).await;
-    let leaders = node.watch_leaders();
+    wait_for_initial_metrics(&node.raft, node.files.vote().map_or(0, |vote| vote.leader_id.term)).await;
+    let detector = node.spawn_election_tasks();
     spawn(network::serve(
         Arc::clone(&node.network),
         listener,
@@ -213,15 +215,15 @@ async fn start(
         node.files.reader().clone(),
         node.files.checkpoints().dir(),
         handler,
-        Arc::clone(&leaders) as Arc<dyn KnowsLeaders>,
+        Arc::clone(&detector) as Arc<dyn LeaderMonitor>,
     ));
     spawn(proposer::run(queue, node.raft.clone(), node.views.clone(), node.files.reader().clone()));
-    node.observe(views_tx, leaders);
+    node.spawn_observer(views_tx, detector);
     spawn(poll_peers::run(Arc::clone(&node.network), node.views.clone()));
-    node.stand_by_the_log();
-    node.belong_to_the_group(&past).await?;
+    node.spawn_damage_handlers();
+    node.start_membership(&startup).await?;
 
-    let Parts { config, files, network, raft, views, halted, .. } = node;
+    let NodeContext { config, files, network, raft, views, halted, .. } = node;
     let (stop_tx, stop) = mpsc::unbounded_channel();
     let shared = Shared {
         node: config.node_id,
@@ -231,53 +233,53 @@ async fn start(
         views,
         reader: files.reader().clone(),
         files: Arc::downgrade(&files),
-        chosen,
+        snapshot_boundary,
         halted,
         local_addr,
         stop: stop_tx,
-        gone,
+        stopped,
     };
-    Ok((shared, Running { raft, files, stop, writer, checkpointer }))
+    Ok((shared, RunningNode { raft, files, stop, writer, checkpointer }))
 }
 
 /// What this node's directory tells of its past, when it starts.
-struct Past {
-    standing: Standing,
+struct StartupState {
+    directory_state: DirectoryState,
     /// It may have forgotten entries that it once acknowledged.
-    maybe_forgot: bool,
+    may_have_lost_entries: bool,
     /// It has neither an entry nor a vote.
     is_new: bool,
 }
 
-impl Past {
-    fn of(config: &NodeConfig, files: &Files, is_log_empty: bool, maybe_forgot: bool) -> Self {
+impl StartupState {
+    fn of(config: &NodeConfig, files: &Files, is_log_empty: bool, may_have_lost_entries: bool) -> Self {
         let has_voted = files.vote().is_some();
         // An empty log beside a vote: the log was taken away, with all it had promised.
         let lost_log = is_log_empty && has_voted && config.members.len() > 1;
         Self {
-            standing: files.standing(),
-            maybe_forgot: maybe_forgot || lost_log,
+            directory_state: files.directory_state(),
+            may_have_lost_entries: may_have_lost_entries || lost_log,
             is_new: files.reader().last().is_none() && !has_voted,
         }
     }
 
     /// Whether it neither votes nor campaigns before it has heard of the others.
     fn is_fenced(&self) -> bool {
-        self.maybe_forgot || self.standing != Standing::Whole
+        self.may_have_lost_entries || self.directory_state != DirectoryState::Intact
     }
 
     /// What a person should know of a fence that stands at the start; a new directory is not a surprise.
-    fn why_fenced(&self) -> Option<&'static str> {
-        match self.standing {
-            Standing::SteppedBack => Some(
+    fn fence_reason(&self) -> Option<&'static str> {
+        match self.directory_state {
+            DirectoryState::RolledBack => Some(
                 "this directory was copied, put back to an older state, or lost its newest vote: it is fenced and filled again from the others, \
                  once it has heard all of them",
             ),
-            _ if self.maybe_forgot => Some(
+            _ if self.may_have_lost_entries => Some(
                 "this node may have forgotten entries it once acknowledged: it neither votes nor campaigns before it has \
                  caught up with a leader, or heard all others",
             ),
-            Standing::Newborn | Standing::Whole => None,
+            DirectoryState::New | DirectoryState::Intact => None,
         }
     }
 }
@@ -290,7 +292,7 @@ async fn build_raft(
     machine: StateMachine,
 ) -> Result<RaftHandle, StartError> {
     let mut settings = raft_settings(config, !network.is_fenced());
-    if is_planted("leader-restore") {
+    if is_active("leader-restore") {
         settings.enable_leader_restore = Some(true);
     }
     info!(
@@ -306,7 +308,7 @@ async fn build_raft(
 }
 
 /// What the tasks of a node work with.
-struct Parts {
+struct NodeContext {
     config: NodeConfig,
     platform: Platform,
     files: Arc<Files>,
@@ -314,48 +316,48 @@ struct Parts {
     raft: RaftHandle,
     views: watch::Receiver<View>,
     halted: watch::Receiver<Option<Halted>>,
-    told: Told,
+    warnings: Warnings,
 }
 
-impl Parts {
+impl NodeContext {
     /// Starts what goes on with the recovery once damaged entries are mended.
-    fn finish_recovery(&self, is_pending: bool, damage: Damage) {
+    fn finish_recovery(&self, is_pending: bool, damage: DamageMarker) {
         if is_pending {
             spawn(finish_restoring(self.raft.clone(), Arc::clone(&self.files)));
         }
-        if self.files.waits().is_uncounted() {
-            spawn(finish_counting(Arc::clone(&self.files), damage));
+        if self.files.blockers().blocks_offsets() {
+            spawn(finish_rebuilding_offsets(Arc::clone(&self.files), damage));
         }
     }
 
     /// Starts the elections that openraft does not begin by itself.
-    fn watch_leaders(&self) -> Arc<LeaderWatch> {
-        let answer_within = Duration::from_millis(self.config.timing.election_timeout_ms_min);
-        let leaders = Arc::new(LeaderWatch::new(dead_leader::Parts {
+    fn spawn_election_tasks(&self) -> Arc<DeadLeaderDetector> {
+        let response_timeout = Duration::from_millis(self.config.timing.election_timeout_ms_min);
+        let detector = Arc::new(DeadLeaderDetector::new(dead_leader::DetectorContext {
             network: Arc::clone(&self.network),
             raft: self.raft.clone(),
             reader: self.files.reader().clone(),
             views: self.views.clone(),
             clock: Arc::clone(&self.platform.clock),
-            answer_within,
+            response_timeout,
             rng: self.platform.rng.rng("leader-watch"),
         }));
-        spawn(Arc::clone(&leaders).run());
+        spawn(Arc::clone(&detector).run());
         let slow_votes = SlowVoteElection {
             network: Arc::clone(&self.network),
             raft: self.raft.clone(),
             reader: self.files.reader().clone(),
             views: self.views.clone(),
             clock: Arc::clone(&self.platform.clock),
-            answer_within,
+            response_timeout,
             rng: self.platform.rng.rng("patient"),
         };
         spawn(slow_votes.run());
-        leaders
+        detector
     }
 
     /// Starts the task that publishes views.
-    fn observe(&self, views: watch::Sender<View>, leaders: Arc<LeaderWatch>) {
+    fn spawn_observer(&self, views: watch::Sender<View>, detector: Arc<DeadLeaderDetector>) {
         let observer = Observer {
             node: self.config.node_id,
             group: self.config.group.clone(),
@@ -365,88 +367,92 @@ impl Parts {
             views,
             was_ready: AtomicBool::new(false),
             halted: self.halted.clone(),
-            told: self.told.clone(),
+            warnings: self.warnings.clone(),
             level: self.files.level().clone(),
             holds_level: self.config.hold_feature_level,
-            waits: self.files.waits().clone(),
-            watch: leaders,
+            blockers: self.files.blockers().clone(),
+            dead_leader_detector: detector,
             log: self.files.reader().clone(),
         };
         // Before anybody can look: a view without anything in it would tell of a term that went back.
-        observer.look(&self.raft);
+        observer.publish_now(&self.raft);
         spawn(observer.run(self.raft.clone()));
     }
 
     /// Starts what follows from entries that cannot be applied or read: the lead goes to another node, or the log is given up.
-    fn stand_by_the_log(&self) {
+    fn spawn_damage_handlers(&self) {
         let (network, raft) = (|| Arc::clone(&self.network), || self.raft.clone());
-        let (waits, reader) = (self.files.waits().clone(), self.files.reader().clone());
-        spawn(halt::keep(self.halted.clone(), network(), raft()));
-        spawn(halt::lead_without_waiting(waits, network(), raft(), reader));
+        let (blockers, reader) = (self.files.blockers().clone(), self.files.reader().clone());
+        spawn(halt::step_down_when_halted(self.halted.clone(), network(), raft()));
+        spawn(halt::step_down_when_blocked(blockers, network(), raft(), reader));
         spawn(refill(Arc::clone(&self.files), network(), raft(), self.halted.clone()));
     }
 
     /// Founds the group if that is for this node alone to do, and starts what keeps its place in it.
-    async fn belong_to_the_group(&self, past: &Past) -> Result<(), StartError> {
+    async fn start_membership(&self, startup: &StartupState) -> Result<(), StartError> {
         let (group, node) = (&self.config.group, self.config.node_id);
         let members: BTreeSet<_> = self.config.members.keys().copied().collect();
-        let may_form = past.is_new && self.config.bootstrap;
+        let may_bootstrap = startup.is_new && self.config.bootstrap;
         let rng = self.platform.rng.clone();
         let new_group_id = move || GroupId(rng.rng("group").random());
-        if past.is_fenced() {
-            if let Some(reason) = past.why_fenced() {
+        if startup.is_fenced() {
+            if let Some(reason) = startup.fence_reason() {
                 self.network.raise_alarm(Alarm::Fence, reason.into());
             } else {
                 info!(%group, node, "a new directory: hears of every other member before it votes");
             }
-        } else if may_form {
-            self.files.place(new_group_id(), 1).map_err(trouble_with_identity)?;
-            let founded = self.raft.initialize(founders(members.clone())).await;
-            founded.map_err(|error| StartError::Raft(error.to_string()))?;
+        } else if may_bootstrap {
+            self.files.join_group(new_group_id(), 1).map_err(identity_error)?;
+            let initialized = self.raft.initialize(initial_members(members.clone())).await;
+            initialized.map_err(|error| StartError::Raft(error.to_string()))?;
         } else if self.files.group_id().is_none() && self.config.bootstrap && members.len() == 1 {
             // Its identity was lost, and there is nobody else who would know.
-            self.files.place(new_group_id(), 1).map_err(trouble_with_identity)?;
+            self.files.join_group(new_group_id(), 1).map_err(identity_error)?;
         }
-        spawn(remember(Arc::clone(&self.network), Arc::clone(&self.files), self.raft.clone()));
+        spawn(record_peer_progress(Arc::clone(&self.network), Arc::clone(&self.files), self.raft.clone()));
         let fence_task = FenceTask {
             network: Arc::clone(&self.network),
             files: Arc::clone(&self.files),
             raft: self.raft.clone(),
             members,
-            may_form: may_form && past.is_fenced(),
+            may_bootstrap: may_bootstrap && startup.is_fenced(),
             new_group_id: Box::new(new_group_id),
         };
         spawn(fence_task.run());
         let membership_sync = MembershipSync {
             node,
-            own: self.config.own_member(),
+            own_member: self.config.own_member(),
             configured: self.config.members.clone(),
             hold_level: self.config.hold_feature_level,
             network: Arc::clone(&self.network),
             raft: self.raft.clone(),
             level: self.files.level().clone(),
             views: self.views.clone(),
-            told: self.told.clone(),
+            warnings: self.warnings.clone(),
         };
         spawn(membership_sync.run());
         Ok(())
     }
 }
 
-fn trouble_with_identity(source: std::io::Error) -> StartError {
+fn identity_error(source: std::io::Error) -> StartError {
     StartError::File { what: "the identity of this directory".into(), source }
 }
 
 /// Runs until told to stop. `Some` if the stop is to be a clean one, with how it went so far.
-async fn stay(raft: &RaftHandle, files: &Files, mut stop: mpsc::UnboundedReceiver<Stop>) -> Answer {
+async fn run_until_stopped(
+    raft: &RaftHandle,
+    files: &Files,
+    mut stop: mpsc::UnboundedReceiver<Stop>,
+) -> CleanShutdown {
     let done = match stop.recv().await {
-        None | Some(Stop::AtOnce) => return None,
+        None | Some(Stop::Abort) => return None,
         Some(Stop::Clean(done)) => done,
     };
     // A disk that fails meanwhile may keep raft from ever ending.
-    let at_once = async {
+    let abort = async {
         while let Some(stop) = stop.recv().await {
-            if matches!(stop, Stop::AtOnce) {
+            if matches!(stop, Stop::Abort) {
                 return;
             }
         }
@@ -454,34 +460,34 @@ async fn stay(raft: &RaftHandle, files: &Files, mut stop: mpsc::UnboundedReceive
     };
     tokio::select! {
         biased;
-        () = at_once => None,
-        outcome = end_in_order(raft, files) => Some((done, outcome)),
+        () = abort => None,
+        outcome = shut_down_cleanly(raft, files) => Some((done, outcome)),
     }
 }
 
-async fn end_in_order(raft: &RaftHandle, files: &Files) -> Result<(), ShutdownError> {
+async fn shut_down_cleanly(raft: &RaftHandle, files: &Files) -> Result<(), ShutdownError> {
     let (written, checkpoint) = oneshot::channel();
-    let ask = raft.with_state_machine(move |machine: &mut StateMachine| {
+    let request = raft.with_state_machine(move |machine: &mut StateMachine| {
         machine.checkpoint_now(written);
         Box::pin(async {})
     });
     // Who applies waits for something that may never come.
-    let asked = match files.waits().words() {
+    let requested = match files.blockers().describe() {
         Some(_) => Ok(()),
-        None => match tokio::time::timeout(LAST_CHECKPOINT_TIME_MAX, ask).await {
-            Ok(asked) => asked,
+        None => match tokio::time::timeout(FINAL_CHECKPOINT_TIMEOUT, request).await {
+            Ok(requested) => requested,
             Err(_) => Ok(()), // nothing comes of it below
         },
     };
-    let outcome = match asked {
-        Ok(()) if files.waits().words().is_some() => Ok(()),
+    let outcome = match requested {
+        Ok(()) if files.blockers().describe().is_some() => Ok(()),
         // It stopped for a reason of its own, which everybody has seen.
         Err(fatal) => Err(ShutdownError(fatal.to_string())),
-        Ok(()) => match tokio::time::timeout(LAST_CHECKPOINT_TIME_MAX, checkpoint).await {
+        Ok(()) => match tokio::time::timeout(FINAL_CHECKPOINT_TIMEOUT, checkpoint).await {
             Ok(Ok(outcome)) => outcome.map_err(|error| ShutdownError(error.to_string())),
             Ok(Err(_)) => Err(ShutdownError("the last checkpoint was not written".into())),
             Err(_) => Err(ShutdownError(format!(
-                "the last checkpoint was not written within {LAST_CHECKPOINT_TIME_MAX:?}"
+                "the last checkpoint was not written within {FINAL_CHECKPOINT_TIMEOUT:?}"
             ))),
         },
     };

@@ -9,7 +9,7 @@ use openraft::impls::TokioRuntime;
 use openraft::rt::deterministic_rng::DeterministicRng;
 use openraft::{AsyncRuntime, OptionalSend};
 
-use crate::watch::InOrder;
+use crate::watch::OrderedWatch;
 
 type Seedable = DeterministicRng<TokioRuntime>;
 
@@ -26,7 +26,7 @@ impl AsyncRuntime for Runtime {
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = <Seedable as AsyncRuntime>::ThreadLocalRng;
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
-    type Watch = InOrder;
+    type Watch = OrderedWatch;
     type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
     type Mutex<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
 
@@ -66,7 +66,7 @@ impl AsyncRuntime for Runtime {
 
     /// A new one at each call, for openraft draws an election timeout now and then and nothing else.
     fn thread_rng() -> Self::ThreadLocalRng {
-        let scope = Seedable::scope(platform::draw_seed(), async { Seedable::thread_rng() });
+        let scope = Seedable::scope(platform::random_seed(), async { Seedable::thread_rng() });
         scope.now_or_never().expect("it waits for nothing")
     }
 

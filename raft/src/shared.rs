@@ -12,7 +12,7 @@ use crate::error::ShutdownError;
 use crate::log::files::Files;
 use crate::network::Network;
 use crate::proposer::Proposer;
-use crate::state::state_machine::{Chosen, Halted, RaftHandle};
+use crate::state::state_machine::{Halted, RaftHandle, SnapshotBoundary};
 use crate::view::View;
 
 /// How a node is told to stop.
@@ -20,7 +20,7 @@ pub(crate) enum Stop {
     /// With a checkpoint and the mark of a clean shutdown; the sender hears how it went.
     Clean(oneshot::Sender<Result<(), ShutdownError>>),
     /// As a crash would.
-    AtOnce,
+    Abort,
 }
 
 /// What all handles have in common.
@@ -32,10 +32,10 @@ pub(crate) struct Shared {
     pub(crate) views: watch::Receiver<View>,
     pub(crate) reader: LogReader,
     pub(crate) files: Weak<Files>,
-    pub(crate) chosen: Chosen,
+    pub(crate) snapshot_boundary: SnapshotBoundary,
     pub(crate) halted: watch::Receiver<Option<Halted>>,
     pub(crate) local_addr: SocketAddr,
     pub(crate) stop: mpsc::UnboundedSender<Stop>,
     /// Becomes true when the thread holds nothing any more.
-    pub(crate) gone: watch::Receiver<bool>,
+    pub(crate) stopped: watch::Receiver<bool>,
 }

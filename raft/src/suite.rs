@@ -15,13 +15,13 @@ use crate::log::files::Files;
 use crate::log::log_store::LogStore;
 use crate::state::apply::{Apply, ApplyError, Halt, ReadSeal, Reply, WriteSections};
 use crate::state::checkpoints::CheckpointWriter;
-use crate::state::state_machine::{Chosen, StateMachine};
-use crate::told::Told;
-use crate::types::Types;
+use crate::state::state_machine::{SnapshotBoundary, StateMachine};
+use crate::types::TypeConfig;
+use crate::warnings::Warnings;
 
-struct Nothing;
+struct NoopApply;
 
-impl Apply for Nothing {
+impl Apply for NoopApply {
     fn apply(&mut self, _entry: &StoredEntry) -> Result<Reply, Halt> {
         Ok(Reply::default())
     }
@@ -41,20 +41,20 @@ impl Apply for Nothing {
 
 struct Builder;
 
-impl StoreBuilder<Types, LogStore, StateMachine, TempDir> for Builder {
-    async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<Types>> {
+impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
+    async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().unwrap();
         let mut config =
             NodeConfig::new("suite", 1, BTreeMap::new(), "127.0.0.1:0".parse().unwrap(), dir.path());
         config.segment_bytes = 1 << 20;
         let (files, recovery) = Files::open(&config, &Platform::os()).unwrap();
         let (writer, _thread) =
-            CheckpointWriter::start(files.tasks(), Arc::clone(&files), Told::default()).unwrap();
+            CheckpointWriter::start(files.tasks(), Arc::clone(&files), Warnings::default()).unwrap();
         let machine = StateMachine::new(
-            Box::new(Nothing),
+            Box::new(NoopApply),
             Arc::clone(&files),
             recovery.checkpoint,
-            Chosen::default(),
+            SnapshotBoundary::default(),
             writer,
             watch::Sender::new(None),
         )

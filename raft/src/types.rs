@@ -13,8 +13,8 @@ use openraft::raft::responder::Responder;
 use openraft::vote::RaftLeaderId;
 use openraft::{OptionalSend, RaftTypeConfig};
 use serde::{Deserialize, Serialize};
-use store::codec::{self, CodecError, Record, first_form};
-use store::{Draft, EffectList, EntryKind, LogPoint, Pending, StoredEntry};
+use store::codec::{self, CodecError, Record, format_v1};
+use store::{DraftEntry, EffectList, EntryKind, LogPoint, PendingEntry, StoredEntry};
 
 use crate::membership::member::Member;
 use crate::runtime::Runtime;
@@ -23,9 +23,9 @@ use crate::state::snapshot_data::SnapshotData;
 
 /// The types of our group, for openraft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Types;
+pub(crate) struct TypeConfig;
 
-impl RaftTypeConfig for Types {
+impl RaftTypeConfig for TypeConfig {
     type D = Proposed;
     type R = Reply;
     type NodeId = u64;
@@ -37,7 +37,7 @@ impl RaftTypeConfig for Types {
     type Entry = Entry;
     type AsyncRuntime = Runtime;
     type Responder<T>
-        = Answer<T>
+        = Callback<T>
     where
         T: OptionalSend + 'static;
     type Batch<T>
@@ -55,8 +55,8 @@ pub(crate) type Membership = openraft::Membership<u64, Member>;
 pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, u64, Member>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, u64, Member>;
 pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, u64, Member, SnapshotData>;
-pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<Types>;
-pub(crate) type AppendResult = openraft::raft::StreamAppendResult<Types>;
+pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
+pub(crate) type AppendResult = openraft::raft::StreamAppendResult<TypeConfig>;
 
 /// The log id of a place in the log.
 pub(crate) fn log_id(point: LogPoint) -> LogId {
@@ -70,7 +70,7 @@ pub(crate) fn log_point(id: &LogId) -> LogPoint {
 
 /// Units and what they change, of all proposals of one entry.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Parts {
+pub(crate) struct EntryParts {
     pub(crate) units: Vec<BytesMut>,
     pub(crate) effects: EffectList,
 }
@@ -78,15 +78,15 @@ pub(crate) struct Parts {
 /// Parts of an entry on their way from the proposer to the log. The log takes them out when it appends; if openraft
 /// refuses the proposal before, they are still here, and are proposed again.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct PartsSlot(Arc<Mutex<Option<Parts>>>);
+pub(crate) struct PartsSlot(Arc<Mutex<Option<EntryParts>>>);
 
 impl PartsSlot {
-    pub(crate) fn new(parts: Parts) -> Self {
+    pub(crate) fn new(parts: EntryParts) -> Self {
         Self(Arc::new(Mutex::new(Some(parts))))
     }
 
     /// The parts, if nobody took them yet.
-    pub(crate) fn take(&self) -> Option<Parts> {
+    pub(crate) fn take(&self) -> Option<EntryParts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
@@ -170,35 +170,35 @@ enum Body {
     Draft(Payload),
     Sealed(StoredEntry),
     /// It is there, and damaged. Only at start, when nobody can fetch it yet and only its place matters.
-    Unread,
+    Damaged,
 }
 
 impl Entry {
     /// An entry that cannot be read.
-    pub(crate) fn unread(point: LogPoint) -> Self {
+    pub(crate) fn damaged(point: LogPoint) -> Self {
         let leader = CommittedLeaderId::new(point.term);
-        Self { leader, log_index: point.log_index, body: Body::Unread }
+        Self { leader, log_index: point.log_index, body: Body::Damaged }
     }
 
     /// Whether only its place is known.
-    pub(crate) fn is_unread(&self) -> bool {
-        matches!(self.body, Body::Unread)
+    pub(crate) fn is_damaged(&self) -> bool {
+        matches!(self.body, Body::Damaged)
     }
 
     /// The bytes of the log, if it has a place there.
     pub(crate) fn sealed(&self) -> Option<&StoredEntry> {
         match &self.body {
             Body::Sealed(stored) => Some(stored),
-            Body::Draft(_) | Body::Unread => None,
+            Body::Draft(_) | Body::Damaged => None,
         }
     }
 
     /// What the commitlog is to append, in a group of this feature level.
-    pub(crate) fn into_pending(self, level: u16) -> Pending {
+    pub(crate) fn into_pending(self, level: u16) -> PendingEntry {
         let mut effects = EffectList::default();
         let (kind, unit_count, payload) = match self.body {
-            Body::Sealed(stored) => return Pending::Sealed(stored),
-            Body::Unread => unreachable!("what is appended was proposed, or sent by a leader"),
+            Body::Sealed(stored) => return PendingEntry::Sealed(stored),
+            Body::Damaged => unreachable!("what is appended was proposed, or sent by a leader"),
             Body::Draft(Payload::Blank) => (EntryKind::Blank, 0, Vec::new()),
             Body::Draft(Payload::Membership(membership)) => {
                 (EntryKind::Membership, 0, vec![encode_membership(&membership, level)])
@@ -216,15 +216,15 @@ impl Entry {
             }
         };
         let (log_index, term) = (self.log_index, self.leader.term);
-        Pending::Draft(Draft { log_index, term, kind, unit_count, payload, effects })
+        PendingEntry::Draft(DraftEntry { log_index, term, kind, unit_count, payload, effects })
     }
 }
 
 impl From<StoredEntry> for Entry {
     fn from(stored: StoredEntry) -> Self {
         Self {
-            leader: CommittedLeaderId::new(stored.head.term),
-            log_index: stored.head.log_index,
+            leader: CommittedLeaderId::new(stored.header.term),
+            log_index: stored.header.log_index,
             body: Body::Sealed(stored),
         }
     }
@@ -234,8 +234,8 @@ impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.body {
             Body::Draft(payload) => write!(f, "{}.{} draft {payload}", self.leader, self.log_index),
-            Body::Sealed(stored) => write!(f, "{}.{} {:?}", self.leader, self.log_index, stored.head.kind),
-            Body::Unread => write!(f, "{}.{} unread", self.leader, self.log_index),
+            Body::Sealed(stored) => write!(f, "{}.{} {:?}", self.leader, self.log_index, stored.header.kind),
+            Body::Damaged => write!(f, "{}.{} unread", self.leader, self.log_index),
         }
     }
 }
@@ -267,51 +267,51 @@ impl RaftEntry for Entry {
     fn get_membership(&self) -> Option<Membership> {
         match &self.body {
             Body::Draft(payload) => payload.get_membership(),
-            Body::Sealed(stored) if stored.head.kind == EntryKind::Membership => {
+            Body::Sealed(stored) if stored.header.kind == EntryKind::Membership => {
                 // The checksum was right, so these are the bytes that one of us wrote.
                 Some(decode_membership(&stored.payload()).expect("a membership entry holds a membership"))
             }
-            Body::Sealed(_) | Body::Unread => None,
+            Body::Sealed(_) | Body::Damaged => None,
         }
     }
 }
 
 /// Calls back with the outcome of a proposal. Dropped uncalled, the closure goes, and with it whatever
 /// it was to answer.
-pub(crate) struct Answer<T>(Box<dyn FnOnce(T) + Send>);
+pub(crate) struct Callback<T>(Box<dyn FnOnce(T) + Send>);
 
-impl<T> Answer<T> {
-    pub(crate) fn new(then: impl FnOnce(T) + Send + 'static) -> Self {
-        Self(Box::new(then))
+impl<T> Callback<T> {
+    pub(crate) fn new(callback: impl FnOnce(T) + Send + 'static) -> Self {
+        Self(Box::new(callback))
     }
 }
 
-impl<T: OptionalSend + 'static> Responder<Types, T> for Answer<T> {
+impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for Callback<T> {
     fn on_complete(self, result: T) {
         (self.0)(result);
     }
 }
 
 /// The first membership: nobody's address, so that it has the same bytes on every node.
-pub(crate) fn founders(ids: impl IntoIterator<Item = u64>) -> BTreeMap<u64, Member> {
+pub(crate) fn initial_members(ids: impl IntoIterator<Item = u64>) -> BTreeMap<u64, Member> {
     ids.into_iter().map(|id| (id, Member::default())).collect()
 }
 
 /// A membership as it stands in the log and in checkpoints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MembershipForm {
+pub(crate) struct MembershipRecord {
     configs: Vec<BTreeSet<u64>>,
     nodes: BTreeMap<u64, Member>,
 }
 
 /// Its first version, without addresses.
 #[derive(Serialize, Deserialize)]
-struct MembershipForm1 {
+struct MembershipRecordV1 {
     configs: Vec<BTreeSet<u64>>,
     nodes: BTreeSet<u64>,
 }
 
-impl Record for MembershipForm {
+impl Record for MembershipRecord {
     const KIND: u16 = 0x0204;
     const NAME: &'static str = "membership";
     const VERSION: u16 = 2;
@@ -321,28 +321,28 @@ impl Record for MembershipForm {
 
     fn encode_old(&self, _level: u16) -> Result<(u16, Vec<u8>), CodecError> {
         let old =
-            MembershipForm1 { configs: self.configs.clone(), nodes: self.nodes.keys().copied().collect() };
+            MembershipRecordV1 { configs: self.configs.clone(), nodes: self.nodes.keys().copied().collect() };
         Ok((1, codec::encode_body(Self::NAME, &old, Self::BYTES_MAX)?))
     }
 
     fn decode_old(_version: u16, body: &[u8]) -> Result<Self, CodecError> {
-        codec::decode_body(Self::NAME, body, Self::BYTES_MAX).map(|old: MembershipForm1| old.into())
+        codec::decode_body(Self::NAME, body, Self::BYTES_MAX).map(|old: MembershipRecordV1| old.into())
     }
 
-    fn decode_first_form(body: &[u8]) -> Result<Self, CodecError> {
-        let old: Result<MembershipForm1, _> = first_form::read(body, Self::BYTES_MAX);
+    fn decode_format_v1(body: &[u8]) -> Result<Self, CodecError> {
+        let old: Result<MembershipRecordV1, _> = format_v1::read(body, Self::BYTES_MAX);
         old.map(Self::from).map_err(|error| CodecError::content::<Self>(&error))
     }
 }
 
-impl From<MembershipForm1> for MembershipForm {
-    fn from(old: MembershipForm1) -> Self {
+impl From<MembershipRecordV1> for MembershipRecord {
+    fn from(old: MembershipRecordV1) -> Self {
         let nodes = old.nodes.into_iter().map(|id| (id, Member::default())).collect();
         Self { configs: old.configs, nodes }
     }
 }
 
-impl From<&Membership> for MembershipForm {
+impl From<&Membership> for MembershipRecord {
     fn from(membership: &Membership) -> Self {
         Self {
             configs: membership.get_joint_config().clone(),
@@ -351,59 +351,63 @@ impl From<&Membership> for MembershipForm {
     }
 }
 
-impl TryFrom<MembershipForm> for Membership {
+impl TryFrom<MembershipRecord> for Membership {
     type Error = CodecError;
 
-    fn try_from(form: MembershipForm) -> Result<Self, CodecError> {
-        Self::new(form.configs, form.nodes).map_err(|error| CodecError::content::<MembershipForm>(&error))
+    fn try_from(record: MembershipRecord) -> Result<Self, CodecError> {
+        Self::new(record.configs, record.nodes)
+            .map_err(|error| CodecError::content::<MembershipRecord>(&error))
     }
 }
 
 /// A membership and the entry that brought it, if one did.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StoredMembershipForm {
-    at: Option<(u64, u64)>,
+pub(crate) struct StoredMembershipRecord {
+    log_id: Option<(u64, u64)>,
     /// A record of its own, of a version that all members read.
     membership: Vec<u8>,
 }
 
-impl StoredMembershipForm {
+impl StoredMembershipRecord {
     /// For a group of this feature level.
     pub(crate) fn of(stored: &StoredMembership, level: u16) -> Self {
         Self {
-            at: stored.log_id().map(|id| (id.leader_id.term, id.index)),
+            log_id: stored.log_id().map(|id| (id.leader_id.term, id.index)),
             membership: encode_membership(stored.membership(), level).to_vec(),
         }
     }
 }
 
-impl TryFrom<StoredMembershipForm> for StoredMembership {
+impl TryFrom<StoredMembershipRecord> for StoredMembership {
     type Error = CodecError;
 
-    fn try_from(form: StoredMembershipForm) -> Result<Self, CodecError> {
-        let at = form.at.map(|(term, log_index)| log_id(LogPoint { term, log_index }));
-        Ok(Self::new(at, decode_membership(&form.membership)?))
+    fn try_from(record: StoredMembershipRecord) -> Result<Self, CodecError> {
+        let entry_id = record.log_id.map(|(term, log_index)| log_id(LogPoint { term, log_index }));
+        Ok(Self::new(entry_id, decode_membership(&record.membership)?))
     }
 }
 
 fn encode_membership(membership: &Membership, level: u16) -> BytesMut {
-    let encoded = codec::encode_at(&MembershipForm::from(membership), level);
+    let encoded = codec::encode_at(&MembershipRecord::from(membership), level);
     let bytes = encoded.expect("a group has fewer than a thousand nodes, and their addresses are short");
     BytesMut::from(bytes.as_slice())
 }
 
 /// Reads what `encode_membership` wrote.
 pub(crate) fn decode_membership(bytes: &[u8]) -> Result<Membership, CodecError> {
-    codec::decode::<MembershipForm>(bytes)?.try_into()
+    codec::decode::<MembershipRecord>(bytes)?.try_into()
 }
 
 /// A membership with something in it.
 #[cfg(test)]
-pub(crate) fn stored_membership_sample() -> StoredMembershipForm {
+pub(crate) fn stored_membership_sample() -> StoredMembershipRecord {
     let configs = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 4])];
     let nodes = [1, 2, 3, 4].map(|id| (id, Member::default())).into();
-    let form = MembershipForm { configs, nodes };
-    StoredMembershipForm { at: Some((3, 700)), membership: codec::encode_at(&form, 1).expect("it is small") }
+    let record = MembershipRecord { configs, nodes };
+    StoredMembershipRecord {
+        log_id: Some((3, 700)),
+        membership: codec::encode_at(&record, 1).expect("it is small"),
+    }
 }
 
 #[cfg(test)]
@@ -411,7 +415,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_of_a_membership_stay_what_they_are() {
+    fn membership_matches_the_golden_bytes() {
         let configs = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 4])];
         let member = |id: u64| Member {
             name: format!("n{}", id - 1),
@@ -419,11 +423,11 @@ mod tests {
             remoting: format!("10.0.0.{id}:10911"),
             http: format!("10.0.0.{id}:18080"),
         };
-        let newest = MembershipForm {
+        let newest = MembershipRecord {
             configs: configs.clone(),
             nodes: [1, 2, 3, 4].map(|id| (id, member(id))).into(),
         };
-        let old = MembershipForm { configs, nodes: [1, 2, 3, 4].map(|id| (id, Member::default())).into() };
+        let old = MembershipRecord { configs, nodes: [1, 2, 3, 4].map(|id| (id, Member::default())).into() };
         crate::suite::golden(&[newest], &[(1, &[old])]);
     }
 }

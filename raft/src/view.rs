@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 
-use crate::caught_up::Current;
+use crate::caught_up::Freshness;
 use crate::membership::identity::GroupId;
 use crate::membership::member::Member;
-use crate::moment::{Clocks, Moment};
+use crate::timestamp::{Clocks, Timestamp};
 use crate::{NodeId, node_name};
 
 /// What a node is in its term.
@@ -64,7 +64,7 @@ pub struct PeerView {
     /// It answered, but the handshake failed: a different group, say, or a different secret.
     pub is_mismatched: bool,
     /// What it told about itself in its handshake; empty before.
-    pub about: Bytes,
+    pub metadata: Bytes,
 }
 
 /// One moment of a node. Indexes are inclusive, 0 where there is nothing yet.
@@ -91,7 +91,7 @@ pub struct View {
     /// Until when it may serve, were it alone to decide; see [`View::is_ready`].
     pub(crate) serving: Serving,
     /// How recent its applied state is known to be; see [`View::is_caught_up`].
-    pub(crate) current: Option<Current>,
+    pub(crate) freshness: Option<Freshness>,
     /// It leads a group that is about to get the feature level at which sends keep their order.
     pub(crate) awaits_level: bool,
     /// The others, by id.
@@ -106,7 +106,7 @@ pub struct View {
     pub halted: Option<String>,
     /// What it waits for before it goes on applying: a part of its log that is damaged, and is fetched from another node.
     /// It does not serve meanwhile.
-    pub waits_for: Option<String>,
+    pub blocked_reason: Option<String>,
     /// Why the newest checkpoint is not on disk; it is tried again. Until then a restart has more to do, and nothing
     /// behind the last one can be purged.
     pub checkpoint_error: Option<String>,
@@ -142,12 +142,12 @@ pub(crate) enum Serving {
     /// It leads, as of the sending of what a majority last answered.
     Since {
         /// When that was sent.
-        quorum_acked: Moment,
+        quorum_acked: Timestamp,
         /// Nobody else can have been elected for so long after it, unless the others hold this node for gone, or it
         /// offered them the lead.
         lease: Duration,
         /// Whether it did.
-        offered: Offered,
+        transfer_offer: TransferOffer,
         clocks: Clocks,
     },
 }
@@ -156,26 +156,26 @@ pub(crate) enum Serving {
 /// this node hears of it, so it serves no longer in that term from the moment before the offer leaves; openraft takes no
 /// entries in it either. Seen at once by all views. 0, which nobody leads, until there is one.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Offered(Arc<AtomicU64>);
+pub(crate) struct TransferOffer(Arc<AtomicU64>);
 
-impl Offered {
+impl TransferOffer {
     /// The lead of `term` is about to be offered.
     pub(crate) fn offer(&self, term: u64) {
         self.0.fetch_max(term, Ordering::SeqCst);
     }
 
-    fn has(&self, term: u64) -> bool {
+    fn covers(&self, term: u64) -> bool {
         self.0.load(Ordering::SeqCst) >= term
     }
 }
 
-impl PartialEq for Offered {
+impl PartialEq for TransferOffer {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }
 
-impl Eq for Offered {}
+impl Eq for TransferOffer {}
 
 impl View {
     /// Whether it may serve and announce itself: it leads, its first entry of this term is applied, and a majority
@@ -184,9 +184,9 @@ impl View {
         match &self.serving {
             Serving::No => false,
             Serving::Alone => true,
-            Serving::Since { quorum_acked, lease, offered, clocks } => {
-                let is_leased = clocks.since(quorum_acked) <= *lease || is_planted("stale-leader-read");
-                is_leased && !offered.has(self.term)
+            Serving::Since { quorum_acked, lease, transfer_offer, clocks } => {
+                let is_leased = clocks.since(quorum_acked) <= *lease || is_active("stale-leader-read");
+                is_leased && !transfer_offer.covers(self.term)
             }
         }
     }
@@ -196,22 +196,22 @@ impl View {
     /// ends it, so ask anew for each request.
     pub fn is_caught_up(&self) -> bool {
         self.is_current_leader()
-            || (self.stalled().is_none() && self.current.as_ref().is_some_and(Current::is_recent))
+            || (self.stall_reason().is_none() && self.freshness.as_ref().is_some_and(Freshness::is_recent))
     }
 
     /// Why it is not caught up; `None` if it is.
-    pub fn why_behind(&self) -> Option<String> {
+    pub fn behind_reason(&self) -> Option<String> {
         if self.is_caught_up() {
             return None;
         }
         let leader = self.peers.iter().find(|peer| Some(peer.id) == self.leader);
         let missing = self.known_commit_index.saturating_sub(self.applied_index);
-        Some(match (self.stalled(), leader) {
+        Some(match (self.stall_reason(), leader) {
             (Some(reason), _) => reason.to_owned(),
             _ if self.is_leader() => "leads, but a majority has not confirmed it yet".to_owned(),
             (_, None) => "no leader is known".to_owned(),
-            (_, Some(PeerView { id, unreachable: Some(why), .. })) => {
-                format!("cannot connect to the leader, {}, at {why}", node_name(*id))
+            (_, Some(PeerView { id, unreachable: Some(error), .. })) => {
+                format!("cannot connect to the leader, {}, at {error}", node_name(*id))
             }
             _ if missing > 0 => format!("{missing} committed log entries are not applied yet"),
             (_, Some(leader)) => {
@@ -221,9 +221,9 @@ impl View {
     }
 
     /// Why its state cannot be trusted, however recent it is.
-    fn stalled(&self) -> Option<&str> {
+    fn stall_reason(&self) -> Option<&str> {
         let fenced = self.fenced.then_some("fenced until it has copied the leader's log");
-        self.fatal.as_deref().or(self.halted.as_deref()).or(self.waits_for.as_deref()).or(fenced)
+        self.fatal.as_deref().or(self.halted.as_deref()).or(self.blocked_reason.as_deref()).or(fenced)
     }
 
     /// Whether it leads, and its own state is therefore the group's.
@@ -270,11 +270,12 @@ mod tests {
 
     /// S9: nothing looks at the node between the stop of its process and the request that waited in the socket.
     #[test]
-    fn a_view_stops_being_ready_by_the_passing_of_time_alone() {
+    fn readiness_expires_without_any_event() {
         let (clock, lease) = (Arc::new(ManualClock::default()), Duration::from_secs(400));
         let clocks = Clocks(Arc::clone(&clock) as Arc<dyn Clock>);
         let quorum_acked = clocks.now();
-        let view = leading(Serving::Since { quorum_acked, lease, offered: Offered::default(), clocks });
+        let view =
+            leading(Serving::Since { quorum_acked, lease, transfer_offer: TransferOffer::default(), clocks });
         clock.advance(lease);
         assert!(view.is_ready());
         clock.advance(Duration::from_millis(1));
@@ -286,19 +287,19 @@ mod tests {
 
     /// Under load a deposed leader told the end of a queue as it was before the lead went away, 40 ms later.
     #[test]
-    fn a_view_stops_being_ready_when_the_lead_of_its_term_is_offered() {
-        let offered = Offered::default();
+    fn readiness_ends_when_leadership_of_the_term_is_offered() {
+        let transfer_offer = TransferOffer::default();
         let clocks = Clocks(Arc::new(ManualClock::default()));
         let (quorum_acked, lease) = (clocks.now(), Duration::from_secs(400));
         let in_term = |term| {
-            let (offered, clocks) = (offered.clone(), clocks.clone());
-            let serving = Serving::Since { quorum_acked, lease, offered, clocks };
+            let (transfer_offer, clocks) = (transfer_offer.clone(), clocks.clone());
+            let serving = Serving::Since { quorum_acked, lease, transfer_offer, clocks };
             View { term, ..leading(serving) }
         };
-        let (this, next) = (in_term(7), in_term(8));
-        offered.offer(6);
-        assert!(this.is_ready());
-        offered.offer(7);
-        assert!(!this.is_ready() && next.is_ready());
+        let (current_term, next) = (in_term(7), in_term(8));
+        transfer_offer.offer(6);
+        assert!(current_term.is_ready());
+        transfer_offer.offer(7);
+        assert!(!current_term.is_ready() && next.is_ready());
     }
 }

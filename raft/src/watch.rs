@@ -5,9 +5,9 @@ use openraft::{OptionalSend, OptionalSync};
 use platform::watch::{self, Receiver, Ref, Sender};
 
 /// For openraft.
-pub(crate) struct InOrder;
+pub(crate) struct OrderedWatch;
 
-impl Watch for InOrder {
+impl Watch for OrderedWatch {
     type Sender<T: OptionalSend + OptionalSync> = Sender<T>;
     type Receiver<T: OptionalSend + OptionalSync> = Receiver<T>;
     type Ref<'a, T: OptionalSend + 'a> = Ref<'a, T>;
@@ -17,7 +17,7 @@ impl Watch for InOrder {
     }
 }
 
-impl<T: OptionalSend + OptionalSync> WatchSender<InOrder, T> for Sender<T> {
+impl<T: OptionalSend + OptionalSync> WatchSender<OrderedWatch, T> for Sender<T> {
     fn send(&self, value: T) -> Result<(), SendError<T>> {
         Sender::send(self, value).map_err(|error| SendError(error.0))
     }
@@ -38,7 +38,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<InOrder, T> for Sender<T> {
     }
 }
 
-impl<T: OptionalSend + OptionalSync> WatchReceiver<InOrder, T> for Receiver<T> {
+impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
         Receiver::changed(self).await.map_err(|_| RecvError(()))
     }

@@ -9,10 +9,10 @@ use std::sync::{Arc, Condvar, Mutex};
 use bytes::BytesMut;
 use platform::Platform;
 use protocol::message::{UnitFields, encode_unit};
-use store::{Checkpoints, CommitLog, Draft, EffectList, EntryKind, FlushMode, LogOptions, Pending};
+use store::{Checkpoints, CommitLog, DraftEntry, EffectList, EntryKind, FlushMode, LogOptions, PendingEntry};
 
 /// Each measurement takes about so long.
-const MEASURE_MS: u128 = 3_000;
+const DURATION_MS: u128 = 3_000;
 const IN_FLIGHT_MAX: usize = 64;
 const BODY_BYTES: usize = 1024;
 
@@ -36,14 +36,14 @@ fn measure(dir: &std::path::Path, flush: FlushMode, batch: u64) -> Result<u64, B
     let options = LogOptions { flush, ..LogOptions::new(dir) };
     let (mut log, _) = CommitLog::open(&platform, options, &mut checkpoints)?;
     let unit = unit()?;
-    let waiting = Arc::new((Mutex::new(0_usize), Condvar::new()));
+    let in_flight = Arc::new((Mutex::new(0_usize), Condvar::new()));
     let start = platform.clock.monotonic();
     let mut log_index = 0;
-    while platform.clock.monotonic().saturating_sub(start).as_millis() < MEASURE_MS {
+    while platform.clock.monotonic().saturating_sub(start).as_millis() < DURATION_MS {
         log_index += 1;
         let mut payload = BytesMut::with_capacity(unit.len() * batch as usize);
         (0..batch).for_each(|_| payload.extend_from_slice(&unit));
-        let draft = Draft {
+        let draft = DraftEntry {
             log_index,
             term: 1,
             kind: EntryKind::Units,
@@ -52,15 +52,15 @@ fn measure(dir: &std::path::Path, flush: FlushMode, batch: u64) -> Result<u64, B
             effects: EffectList::default(),
         };
         {
-            let (count, changed) = &*waiting;
+            let (count, changed) = &*in_flight;
             let count = count.lock().map_err(|_| "poisoned")?;
             let mut count =
                 changed.wait_while(count, |count| *count >= IN_FLIGHT_MAX).map_err(|_| "poisoned")?;
             *count += 1;
         }
-        let done = Arc::clone(&waiting);
+        let done = Arc::clone(&in_flight);
         log.append(
-            vec![Pending::Draft(draft)],
+            vec![PendingEntry::Draft(draft)],
             Box::new(move |result| {
                 result.expect("the disk works");
                 *done.0.lock().expect("nobody panics") -= 1;

@@ -7,7 +7,7 @@
 //! version is never changed once it is written: a new field or variant is a new version, and the reader of the old
 //! one stays. Every version has its bytes in `testdata/<name>-v<version>.bin` of its crate, see `codec::golden`.
 
-pub mod first_form;
+pub mod format_v1;
 #[cfg(any(test, feature = "golden"))]
 pub mod golden;
 
@@ -75,7 +75,7 @@ pub fn kind_of(bytes: &[u8]) -> Option<u16> {
 }
 
 /// Bytes of a record before its body.
-pub const RECORD_HEAD_BYTES: usize = BODY_AT;
+pub const RECORD_HEADER_BYTES: usize = BODY_AT;
 
 /// A structure of ours that becomes bytes.
 pub trait Record: Serialize + DeserializeOwned {
@@ -110,13 +110,13 @@ pub trait Record: Serialize + DeserializeOwned {
         decode_body(Self::NAME, body, Self::BYTES_MAX)
     }
 
-    /// Reads the body of a record of format version 1, see [`first_form`]. Right for what entries of the log have.
+    /// Reads the body of a record of format version 1, see [`format_v1`]. Right for what entries of the log have.
     ///
     /// # Errors
     /// If it is not such a body, or such records are carried over.
-    fn decode_first_form(body: &[u8]) -> Result<Self, CodecError> {
+    fn decode_format_v1(body: &[u8]) -> Result<Self, CodecError> {
         let _ = body;
-        Err(CodecError::FirstForm { name: Self::NAME })
+        Err(CodecError::FormatV1 { name: Self::NAME })
     }
 }
 
@@ -125,13 +125,13 @@ pub trait Record: Serialize + DeserializeOwned {
 pub enum CodecError {
     /// It is intact, and as builds of format version 1 wrote it.
     #[error("{name} has format version 1: carry the store over with `trireme migrate OLD NEW`")]
-    FirstForm {
+    FormatV1 {
         /// What was wanted.
         name: &'static str,
     },
     /// There is less than a record's head, or less than the head says.
     #[error("{name}: {bytes} bytes are too few, {needed} are needed")]
-    Short {
+    Truncated {
         /// What was wanted.
         name: &'static str,
         /// What there is.
@@ -202,7 +202,7 @@ pub enum CodecError {
     },
     /// Something stands behind it.
     #[error("{name}: {bytes} bytes behind its end")]
-    Rest {
+    TrailingBytes {
         /// What was wanted.
         name: &'static str,
         /// How many.
@@ -225,8 +225,8 @@ impl CodecError {
     }
 
     /// Whether the bytes are whole, and it is this build that cannot read them.
-    pub fn is_foreign(&self) -> bool {
-        matches!(self, Self::Kind { .. } | Self::Version { .. } | Self::FirstForm { .. })
+    pub fn is_unsupported(&self) -> bool {
+        matches!(self, Self::Kind { .. } | Self::Version { .. } | Self::FormatV1 { .. })
     }
 }
 
@@ -267,18 +267,18 @@ pub fn encode_into<R: Record>(record: &R, bytes: &mut Vec<u8>) -> Result<(), Cod
             _ => CodecError::content::<R>(&error),
         });
     }
-    put_head(&mut bytes[start..], R::KIND, R::VERSION);
+    write_header(&mut bytes[start..], R::KIND, R::VERSION);
     Ok(())
 }
 
 /// Puts the head before a body that is in its place already.
-fn put_head(record: &mut [u8], kind: u16, version: u16) {
-    let (head, body) = record.split_at_mut(BODY_AT);
-    head[KIND_AT..VERSION_AT].copy_from_slice(&kind.to_be_bytes());
-    head[VERSION_AT..BODY_BYTES_AT].copy_from_slice(&version.to_be_bytes());
-    head[BODY_BYTES_AT..CRC_AT].copy_from_slice(&(body.len() as u32).to_be_bytes());
-    let crc = crc32c::crc32c_append(crc32c::crc32c(&head[..CRC_AT]), body);
-    head[CRC_AT..].copy_from_slice(&crc.to_be_bytes());
+fn write_header(record: &mut [u8], kind: u16, version: u16) {
+    let (header, body) = record.split_at_mut(BODY_AT);
+    header[KIND_AT..VERSION_AT].copy_from_slice(&kind.to_be_bytes());
+    header[VERSION_AT..BODY_BYTES_AT].copy_from_slice(&version.to_be_bytes());
+    header[BODY_BYTES_AT..CRC_AT].copy_from_slice(&(body.len() as u32).to_be_bytes());
+    let crc = crc32c::crc32c_append(crc32c::crc32c(&header[..CRC_AT]), body);
+    header[CRC_AT..].copy_from_slice(&crc.to_be_bytes());
 }
 
 /// The bytes of `record` for a group of this feature level, which all of its members can read.
@@ -292,7 +292,7 @@ pub fn encode_at<R: Record>(record: &R, level: u16) -> Result<Vec<u8>, CodecErro
     let (version, body) = record.encode_old(level)?;
     let mut bytes = vec![0; BODY_AT];
     bytes.extend_from_slice(&body);
-    put_head(&mut bytes, R::KIND, version);
+    write_header(&mut bytes, R::KIND, version);
     Ok(bytes)
 }
 
@@ -315,10 +315,10 @@ pub fn encode_body<T: Serialize>(
 /// If they are not.
 pub fn decode<R: Record>(bytes: &[u8]) -> Result<R, CodecError> {
     let mut rest = bytes;
-    match decode_first(&mut rest) {
+    match decode_prefix(&mut rest) {
         Ok(record) if rest.is_empty() => Ok(record),
-        Ok(_) => Err(CodecError::Rest { name: R::NAME, bytes: rest.len() }),
-        Err(error) => first_form::body(bytes).map_or(Err(error), R::decode_first_form),
+        Ok(_) => Err(CodecError::TrailingBytes { name: R::NAME, bytes: rest.len() }),
+        Err(error) => format_v1::body(bytes).map_or(Err(error), R::decode_format_v1),
     }
 }
 
@@ -326,11 +326,11 @@ pub fn decode<R: Record>(bytes: &[u8]) -> Result<R, CodecError> {
 ///
 /// # Errors
 /// If they do not begin with one; they are as before then.
-pub fn decode_first<R: Record>(bytes: &mut &[u8]) -> Result<R, CodecError> {
+pub fn decode_prefix<R: Record>(bytes: &mut &[u8]) -> Result<R, CodecError> {
     let name = R::NAME;
-    let short = |needed| CodecError::Short { name, bytes: bytes.len(), needed };
-    let Some((head, rest)) = bytes.split_first_chunk::<BODY_AT>() else { return Err(short(BODY_AT)) };
-    let [kind @ .., v0, v1, n0, n1, n2, n3, c0, c1, c2, c3] = *head;
+    let short = |needed| CodecError::Truncated { name, bytes: bytes.len(), needed };
+    let Some((header, rest)) = bytes.split_first_chunk::<BODY_AT>() else { return Err(short(BODY_AT)) };
+    let [kind @ .., v0, v1, n0, n1, n2, n3, c0, c1, c2, c3] = *header;
     let (kind, version) = (u16::from_be_bytes(kind), u16::from_be_bytes([v0, v1]));
     let body_bytes = u32::from_be_bytes([n0, n1, n2, n3]) as usize;
     let total = body_bytes.saturating_add(BODY_AT);
@@ -340,7 +340,7 @@ pub fn decode_first<R: Record>(bytes: &mut &[u8]) -> Result<R, CodecError> {
     };
     // Before anything is believed: a damaged kind is damage, not another kind.
     let found = u32::from_be_bytes([c0, c1, c2, c3]);
-    let computed = crc32c::crc32c_append(crc32c::crc32c(&head[..CRC_AT]), body);
+    let computed = crc32c::crc32c_append(crc32c::crc32c(&header[..CRC_AT]), body);
     if found != computed {
         return Err(CodecError::Checksum { name, found, computed });
     }
@@ -380,18 +380,18 @@ pub fn decode_body<T: DeserializeOwned>(
 ///
 /// # Errors
 /// If the writer fails.
-pub fn write_body<R: Record>(table: &R, mut to: impl std::io::Write) -> std::io::Result<()> {
+pub fn write_body<R: Record>(table: &R, mut writer: impl std::io::Write) -> std::io::Result<()> {
     let options = bincode::DefaultOptions::new().with_fixint_encoding().with_big_endian().with_no_limit();
-    options.serialize_into(&mut to, table).map_err(io_error::<R>)
+    options.serialize_into(&mut writer, table).map_err(io_error::<R>)
 }
 
 /// Reads the body of a section of that many bytes.
 ///
 /// # Errors
 /// If the reader fails, or it is not such a body.
-pub(crate) fn read_body<R: Record>(from: impl std::io::Read, bytes: u64) -> std::io::Result<R> {
+pub(crate) fn read_body<R: Record>(reader: impl std::io::Read, bytes: u64) -> std::io::Result<R> {
     let options = bincode::DefaultOptions::new().with_fixint_encoding().with_big_endian().with_limit(bytes);
-    options.deserialize_from(from).map_err(io_error::<R>)
+    options.deserialize_from(reader).map_err(io_error::<R>)
 }
 
 #[expect(clippy::boxed_local, reason = "it is what bincode's errors are")]
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_comes_back_and_a_damaged_one_does_not() {
+    fn record_round_trips_and_corruption_is_detected() {
         let bytes = encode(&crew()).unwrap();
         assert_eq!(decode::<Crew>(&bytes).unwrap(), crew());
         for at in 0..bytes.len() {
@@ -470,45 +470,47 @@ mod tests {
             decode::<Crew>(&bytes[..at]).expect_err("a cut record");
         }
         let longer = [bytes.as_slice(), b"x"].concat();
-        assert_eq!(decode::<Crew>(&longer), Err(CodecError::Rest { name: "crew", bytes: 1 }));
+        assert_eq!(decode::<Crew>(&longer), Err(CodecError::TrailingBytes { name: "crew", bytes: 1 }));
         let two = [bytes.clone(), bytes].concat();
         let mut rest = two.as_slice();
-        assert_eq!(decode_first::<Crew>(&mut rest).unwrap(), crew());
-        assert_eq!(decode_first::<Crew>(&mut rest).unwrap(), crew());
+        assert_eq!(decode_prefix::<Crew>(&mut rest).unwrap(), crew());
+        assert_eq!(decode_prefix::<Crew>(&mut rest).unwrap(), crew());
         assert!(rest.is_empty());
     }
 
     #[test]
-    fn an_old_version_is_read_and_an_unknown_one_is_told_with_what_it_takes() {
+    fn old_version_decodes_and_unsupported_version_is_reported() {
         let old = encode(&OldCrew("zygites".into())).unwrap();
         assert_eq!(decode::<Crew>(&old).unwrap(), Crew { name: "zygites".into(), oars: Vec::new() });
         let oldest = encode(&OldestCrew("thalamites".into())).unwrap();
-        let told = decode::<Crew>(&oldest).unwrap_err();
+        let error = decode::<Crew>(&oldest).unwrap_err();
         assert_eq!(
-            told.to_string(),
+            error.to_string(),
             "crew (kind 0x01fe) has version 1, this build reads 2 to 3; it takes an older build"
         );
-        let told = decode::<OldCrew>(&encode(&crew()).unwrap()).unwrap_err();
-        assert!(told.is_foreign() && told.to_string().contains("has version 3, this build reads 2 to 2"));
+        let error = decode::<OldCrew>(&encode(&crew()).unwrap()).unwrap_err();
+        assert!(
+            error.is_unsupported() && error.to_string().contains("has version 3, this build reads 2 to 2")
+        );
     }
 
     #[test]
-    fn a_group_of_an_old_level_is_written_what_all_of_its_members_read() {
+    fn older_feature_level_gets_the_older_version() {
         assert_eq!(encode_at(&crew(), 1).unwrap(), encode(&OldCrew("thranites".into())).unwrap());
         assert_eq!(encode_at(&crew(), 2).unwrap(), encode(&crew()).unwrap());
     }
 
     #[test]
-    fn what_exceeds_the_limit_of_its_kind_is_an_error_with_both_numbers() {
+    fn oversized_record_is_rejected() {
         let large = Crew { oars: vec![0; 200], ..crew() };
         let before = vec![7];
         let mut bytes = before.clone();
         let error = encode_into(&large, &mut bytes).unwrap_err();
         assert_eq!((bytes, &error), (before, &CodecError::TooLarge { name: "crew", bytes: 237, limit: 100 }));
         // A lying length is refused before anything is allocated.
-        let mut lying = encode(&crew()).unwrap();
-        lying[BODY_BYTES_AT..CRC_AT].copy_from_slice(&u32::MAX.to_be_bytes());
-        assert!(matches!(decode::<Crew>(&lying), Err(CodecError::TooLarge { .. })));
+        let mut forged = encode(&crew()).unwrap();
+        forged[BODY_BYTES_AT..CRC_AT].copy_from_slice(&u32::MAX.to_be_bytes());
+        assert!(matches!(decode::<Crew>(&forged), Err(CodecError::TooLarge { .. })));
         decode_body::<Vec<u8>>("bytes", &u64::MAX.to_be_bytes(), 1 << 20).unwrap_err();
     }
 }

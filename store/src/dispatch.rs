@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use protocol::message::{self, MessageView, properties, sys_flag};
 
-use crate::commitlog::{ENTRY_HEAD_BYTES, ReadError, StoredEntry, is_queued};
-use crate::consume_queue::{Queues, Unit};
+use crate::commitlog::{ENTRY_HEADER_BYTES, ReadError, StoredEntry, is_queued};
+use crate::consume_queue::{QueueUnit, Queues};
 use crate::key_index::KeyIndex;
 use crate::{CommitlogOffset, QueueOffset};
 
@@ -29,7 +29,7 @@ pub enum DispatchError {
     #[error(
         "message {found} of queue {topic}-{queue_id} at commitlog offset {offset}, but the queue's next is {expected}"
     )]
-    Place {
+    QueueOffset {
         /// Where its unit begins.
         offset: CommitlogOffset,
         /// Its topic.
@@ -60,23 +60,23 @@ pub fn dispatch_units(
     index: &KeyIndex,
     on_unit: &mut dyn FnMut(&MessageView<'_>, QueueOffset, CommitlogOffset),
 ) -> Result<(), DispatchError> {
-    let torn = |source| ReadError::Damaged { log_index: entry.head.log_index, source };
-    let units = entry.units().map_err(torn)?;
-    take_in(&units, payload_offset(entry)..entry.head.end(), queues, index, on_unit)
+    let damaged = |source| ReadError::Damaged { log_index: entry.header.log_index, source };
+    let units = entry.units().map_err(damaged)?;
+    dispatch_payload(&units, payload_offset(entry)..entry.header.end(), queues, index, on_unit)
 }
 
-/// Takes in units that lie at `place.start`, in an entry that ends at `place.end`.
-pub(crate) fn take_in(
+/// Takes in units that lie at `range.start`, in an entry that ends at `range.end`.
+pub(crate) fn dispatch_payload(
     units: &[u8],
-    place: Range<CommitlogOffset>,
+    range: Range<CommitlogOffset>,
     queues: &Queues,
     index: &KeyIndex,
     on_unit: &mut dyn FnMut(&MessageView<'_>, QueueOffset, CommitlogOffset),
 ) -> Result<(), DispatchError> {
-    let mut offset = place.start;
+    let mut offset = range.start;
     for unit in message::walk(units) {
-        let wrong = |source| DispatchError::Unit { offset, source };
-        let view = message::parse(unit.map_err(wrong)?).map_err(wrong)?;
+        let invalid = |source| DispatchError::Unit { offset, source };
+        let view = message::parse(unit.map_err(invalid)?).map_err(invalid)?;
         let queue_offset = QueueOffset(view.queue_offset as u64);
         if is_queued(view.sys_flag) {
             let (topic, queue_id) = (view.topic, view.queue_id as u32);
@@ -84,7 +84,7 @@ pub(crate) fn take_in(
             let expected = queue.as_ref().map_or(QueueOffset(0), |queue| queue.max());
             if queue_offset != expected {
                 let (topic, found) = (topic.to_owned(), queue_offset);
-                return Err(DispatchError::Place { offset, topic, queue_id, found, expected });
+                return Err(DispatchError::QueueOffset { offset, topic, queue_id, found, expected });
             }
             let unit = queue_unit(&view, offset);
             match queue {
@@ -93,21 +93,21 @@ pub(crate) fn take_in(
             }
         }
         let store_timestamp_ms = view.store_timestamp_ms as u64;
-        queues.note_store_timestamp(store_timestamp_ms);
+        queues.record_store_timestamp(store_timestamp_ms);
         if sys_flag::transaction(view.sys_flag) != sys_flag::TRANSACTION_ROLLBACK {
             put_keys(&view, offset, store_timestamp_ms, index);
         }
         on_unit(&view, queue_offset, offset);
         offset = offset.plus(view.unit_bytes() as u64);
     }
-    queues.note_covered(place.end);
-    index.note_covered(place.end);
+    queues.advance_covered(range.end);
+    index.advance_covered(range.end);
     Ok(())
 }
 
 /// What the consume queue keeps of a message.
-pub(crate) fn queue_unit(view: &MessageView<'_>, offset: CommitlogOffset) -> Unit {
-    Unit { offset, size: view.unit_bytes() as u32, tag_hash: message::queue_code(view) }
+pub(crate) fn queue_unit(view: &MessageView<'_>, offset: CommitlogOffset) -> QueueUnit {
+    QueueUnit { offset, size: view.unit_bytes() as u32, tag_hash: message::queue_code(view) }
 }
 
 /// The unique key, then each part of the keys property.
@@ -127,7 +127,7 @@ pub(crate) fn put_keys(
 
 /// Whether what is left of a damaged entry says of each of its messages where it belongs: all of them are there, at the
 /// place they say, and each is the next one of its queue. Only bodies, tags and keys may be wrong then.
-pub fn is_placed(entry: &StoredEntry, queues: &Queues) -> bool {
+pub fn has_valid_positions(entry: &StoredEntry, queues: &Queues) -> bool {
     let Ok(units) = entry.units() else { return false };
     let mut offset = payload_offset(entry);
     let mut next: BTreeMap<(String, u32), u64> = BTreeMap::new();
@@ -150,10 +150,10 @@ pub fn is_placed(entry: &StoredEntry, queues: &Queues) -> bool {
         offset = offset.plus(view.unit_bytes() as u64);
         count += 1;
     }
-    count == entry.head.unit_count
+    count == entry.header.unit_count
 }
 
 /// Where the payload of an entry lies.
 pub fn payload_offset(entry: &StoredEntry) -> CommitlogOffset {
-    entry.head.offset.plus(ENTRY_HEAD_BYTES as u64)
+    entry.header.offset.plus(ENTRY_HEADER_BYTES as u64)
 }

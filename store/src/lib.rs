@@ -17,14 +17,14 @@ mod testing;
 
 pub use backlog::Backlog;
 pub use checkpoint::{
-    Checkpoint, CheckpointDir, CheckpointError, CheckpointInfo, Checkpoints, Keep, Receiving, SealState,
-    SectionWriter, Sections, Unnamed,
+    Checkpoint, CheckpointDir, CheckpointError, CheckpointInfo, CheckpointKind, Checkpoints,
+    IncomingCheckpoint, SealState, SectionWriter, Sections, StagedCheckpoint,
 };
 pub use commitlog::{
-    AppendError, BadEntry, CommitLog, Damage, Digest, Done, Draft, EFFECT_HEAD_BYTES, ENTRY_HEAD_BYTES,
-    Effect, EffectList, EntryError, EntryHead, EntryKind, EntryPlace, FlushMode, Helpers, LAYOUT_VERSION,
-    LogEnds, LogOptions, LogReader, OpenError, Pending, ReadError, Recovery, RepairError, Run, SealError,
-    SegmentInfo, StoredEntry, Stretch, StretchError,
+    AppendError, BadEntry, CommitLog, Damage, Digest, DraftEntry, EFFECT_OVERHEAD_BYTES, ENTRY_HEADER_BYTES,
+    Effect, EffectList, EncodedEntries, EntryError, EntryHeader, EntryKind, EntryPosition, FlushCallback,
+    FlushMode, LAYOUT_VERSION, LogEnds, LogOptions, LogRange, LogRangeError, LogReader, OpenError,
+    PendingEntry, ReadError, Recovery, RepairError, SealError, SegmentInfo, StoredEntry, WorkerMode,
 };
 pub use offset::{CommitlogOffset, LogPoint, QueueOffset};
 pub mod codec;
@@ -32,16 +32,16 @@ mod consume_queue;
 mod dispatch;
 mod key_index;
 mod lock;
-mod queue_check;
+mod queue_repair;
 mod restore;
 mod search;
 pub mod slot;
 
-pub use consume_queue::{ConsumeQueue, QueueEnds, QueueInfo, QueueOptions, Queues, UNIT_BYTES, Unit};
-pub use dispatch::{DispatchError, dispatch_units, is_placed, payload_offset};
+pub use consume_queue::{ConsumeQueue, QueueEnds, QueueInfo, QueueOptions, QueueUnit, Queues, UNIT_BYTES};
+pub use dispatch::{DispatchError, dispatch_units, has_valid_positions, payload_offset};
 pub use key_index::{KeyIndex, LastUpdate};
 pub use lock::{DirLock, LockError};
-pub use queue_check::{belongs, check_queues, mend_around};
+pub use queue_repair::{check_queues, repair_around, unit_matches};
 pub use restore::restore;
 pub use search::{Boundary, SearchError, offset_by_time, store_timestamp};
 pub use slot::{SlotError, SlotFile};

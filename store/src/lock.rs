@@ -34,7 +34,7 @@ impl DirLock {
     ///
     /// # Errors
     /// If somebody else has it, or the disk fails.
-    pub fn take(disk: &dyn Disk, dir: &Path) -> Result<Self, LockError> {
+    pub fn acquire(disk: &dyn Disk, dir: &Path) -> Result<Self, LockError> {
         let io_error = |source| LockError::Io { dir: dir.to_path_buf(), source };
         disk.create_dir_all(dir).map_err(io_error)?;
         match disk.lock(&dir.join("lock")).map_err(io_error)? {

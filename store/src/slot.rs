@@ -6,7 +6,7 @@
 //!
 //! So a slot that is damaged was not torn, it has rotted, and what it held may have been the last value, reported as
 //! durable. The other slot is a value that was once true; nobody can tell whether it still is. [`SlotFile::open`] gives
-//! it, and says so by [`SlotFile::has_lost_a_slot`]: who opens must take the value for one of the past (a node
+//! it, and says so by [`SlotFile::has_damaged_slot`]: who opens must take the value for one of the past (a node
 //! raises its fence) and make that durable *before* the next write, which heals the file. Damaged is a slot that
 //! fails its checksum or lies in the other's place, and one that is blank although it must have been written: slot 1
 //! is blank only in a file of an older build, while slot 0 holds number 0. A longer value can be torn, and is then told as damaged too: to wait
@@ -16,7 +16,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use platform::{Disk, DiskFile, OpenMode};
 
 const MAGIC_AT: usize = 0;
@@ -60,11 +60,11 @@ pub struct SlotFile {
     /// Of the newest slot; it lies in slot `sequence % 2`.
     sequence: u64,
     value: Vec<u8>,
-    has_lost_a_slot: bool,
+    has_damaged_slot: bool,
 }
 
 /// What lies in one slot.
-enum Found<'a> {
+enum SlotState<'a> {
     Intact { sequence: u64, value: &'a [u8] },
     Blank,
     Damaged,
@@ -90,21 +90,21 @@ impl SlotFile {
             read => read.map_err(io_error)?,
         }
         let (first, second) = bytes.split_at(SLOT_BYTES);
-        let slots = [look_at(first, 0), look_at(second, 1)];
+        let slots = [inspect_slot(first, 0), inspect_slot(second, 1)];
         let intact = slots.iter().filter_map(|slot| match slot {
-            Found::Intact { sequence, value } => Some((*sequence, *value)),
-            Found::Blank | Found::Damaged => None,
+            SlotState::Intact { sequence, value } => Some((*sequence, *value)),
+            SlotState::Blank | SlotState::Damaged => None,
         });
         let Some((sequence, value)) = intact.max_by_key(|(sequence, _)| *sequence) else {
             return Err(SlotError::Damaged { path });
         };
         let value = value.to_vec();
-        let has_lost_a_slot = slots.iter().any(|slot| match slot {
-            Found::Intact { .. } => false,
-            Found::Blank => sequence > 0,
-            Found::Damaged => true,
-        }) && !is_planted("rotten-vote-trusted");
-        if has_lost_a_slot {
+        let has_damaged_slot = slots.iter().any(|slot| match slot {
+            SlotState::Intact { .. } => false,
+            SlotState::Blank => sequence > 0,
+            SlotState::Damaged => true,
+        }) && !is_active("rotten-vote-trusted");
+        if has_damaged_slot {
             tracing::error!(path = %path.display(), sequence, "a slot is damaged: what is left may be older than what was last written");
         }
         // A process that was killed before its sync, or whose sync failed, may have left this in the page cache only,
@@ -114,7 +114,7 @@ impl SlotFile {
         let slot = slot_bytes(sequence, &value);
         file.write_all_at(&[IoSlice::new(&slot)], sequence % 2 * SLOT_BYTES as u64).map_err(io_error)?;
         file.sync_data().and_then(|()| disk.sync_dir(parent)).map_err(io_error)?;
-        Ok(Self { path, file, sequence, value, has_lost_a_slot })
+        Ok(Self { path, file, sequence, value, has_damaged_slot })
     }
 
     /// The value last written; empty if none ever was.
@@ -123,8 +123,8 @@ impl SlotFile {
     }
 
     /// A slot was damaged when the file was opened, so that the value may be older than the one last written.
-    pub fn has_lost_a_slot(&self) -> bool {
-        self.has_lost_a_slot
+    pub fn has_damaged_slot(&self) -> bool {
+        self.has_damaged_slot
     }
 
     /// The file.
@@ -196,11 +196,11 @@ fn slot_bytes(sequence: u64, value: &[u8]) -> Vec<u8> {
     slot
 }
 
-fn look_at(slot: &[u8], place: u64) -> Found<'_> {
+fn inspect_slot(slot: &[u8], slot_index: u64) -> SlotState<'_> {
     match parse_slot(slot) {
-        Some((sequence, value)) if sequence % 2 == place => Found::Intact { sequence, value },
-        None if slot.iter().all(|byte| *byte == 0) => Found::Blank,
-        Some(_) | None => Found::Damaged,
+        Some((sequence, value)) if sequence % 2 == slot_index => SlotState::Intact { sequence, value },
+        None if slot.iter().all(|byte| *byte == 0) => SlotState::Blank,
+        Some(_) | None => SlotState::Damaged,
     }
 }
 
@@ -225,27 +225,27 @@ mod tests {
 
     /// S18: the one before is given, but not without a word.
     #[test]
-    fn the_last_value_is_read_back_and_a_damaged_slot_is_told() {
+    fn last_value_round_trips_and_a_damaged_slot_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("vote");
         let open = || SlotFile::open(&OsDisk, &path).unwrap();
         let mut slots = open();
-        assert_eq!((slots.value(), slots.has_lost_a_slot()), (&b""[..], false));
+        assert_eq!((slots.value(), slots.has_damaged_slot()), (&b""[..], false));
         for n in 0..5_u8 {
             slots.write(&[n; 40], n % 2 == 0).unwrap();
             let read = open();
-            assert_eq!((read.value(), read.has_lost_a_slot()), (&[n; 40][..], false));
+            assert_eq!((read.value(), read.has_damaged_slot()), (&[n; 40][..], false));
         }
         let newest = slots.sequence % 2 * SLOT_BYTES as u64;
-        for (at, mended) in [(3, MAGIC.to_be_bytes()[3]), (9, 0), (19, 40), (30, 4)] {
-            slots.file.write_all_at(&[IoSlice::new(&[mended ^ 1])], newest + at).unwrap();
+        for (at, original) in [(3, MAGIC.to_be_bytes()[3]), (9, 0), (19, 40), (30, 4)] {
+            slots.file.write_all_at(&[IoSlice::new(&[original ^ 1])], newest + at).unwrap();
             let read = open();
-            assert_eq!((read.value(), read.has_lost_a_slot()), (&[3; 40][..], true), "a bit of byte {at}");
-            slots.file.write_all_at(&[IoSlice::new(&[mended])], newest + at).unwrap();
-            assert!(!open().has_lost_a_slot(), "byte {at} mended");
+            assert_eq!((read.value(), read.has_damaged_slot()), (&[3; 40][..], true), "a bit of byte {at}");
+            slots.file.write_all_at(&[IoSlice::new(&[original])], newest + at).unwrap();
+            assert!(!open().has_damaged_slot(), "byte {at} mended");
         }
         slots.file.write_all_at(&[IoSlice::new(&[0; SLOT_BYTES])], newest).unwrap();
-        assert!(open().has_lost_a_slot(), "it was written, and is blank");
+        assert!(open().has_damaged_slot(), "it was written, and is blank");
         let other = (slots.sequence + 1) % 2 * SLOT_BYTES as u64;
         slots.file.write_all_at(&[IoSlice::new(b"x")], other + 30).unwrap();
         assert!(matches!(SlotFile::open(&OsDisk, &path), Err(SlotError::Damaged { .. })));
@@ -259,12 +259,12 @@ mod tests {
             let slots = SlotFile::open(&OsDisk, &path).unwrap();
             slots.file.write_all_at(&[IoSlice::new(b"x")], slot * SLOT_BYTES as u64 + 8).unwrap();
             let slots = SlotFile::open(&OsDisk, &path).unwrap();
-            assert_eq!((slots.value(), slots.has_lost_a_slot()), (&b""[..], true));
+            assert_eq!((slots.value(), slots.has_damaged_slot()), (&b""[..], true));
         }
     }
 
     #[test]
-    fn the_next_write_heals_the_file() {
+    fn next_write_repairs_the_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("vote");
         let mut slots = SlotFile::open(&OsDisk, &path).unwrap();
@@ -272,9 +272,9 @@ mod tests {
         slots.write(b"two", true).unwrap();
         slots.file.write_all_at(&[IoSlice::new(b"x")], slots.sequence % 2 * SLOT_BYTES as u64 + 21).unwrap();
         let mut slots = SlotFile::open(&OsDisk, &path).unwrap();
-        assert_eq!((slots.value(), slots.has_lost_a_slot()), (&b"one"[..], true));
+        assert_eq!((slots.value(), slots.has_damaged_slot()), (&b"one"[..], true));
         slots.write(b"three", true).unwrap();
         let slots = SlotFile::open(&OsDisk, &path).unwrap();
-        assert_eq!((slots.value(), slots.has_lost_a_slot()), (&b"three"[..], false));
+        assert_eq!((slots.value(), slots.has_damaged_slot()), (&b"three"[..], false));
     }
 }

@@ -11,8 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::Record;
 use crate::{
-    CheckpointError, Checkpoints, CommitLog, CommitlogOffset, Done, Draft, EffectList, EntryKind, FlushMode,
-    Helpers, LogOptions, LogPoint, OpenError, Recovery, SealState, Unnamed,
+    CheckpointError, Checkpoints, CommitLog, CommitlogOffset, DraftEntry, EffectList, EntryKind,
+    FlushCallback, FlushMode, LogOptions, LogPoint, OpenError, Recovery, SealState, StagedCheckpoint,
+    WorkerMode,
 };
 
 /// The wall clock of [`platform`] begins here.
@@ -27,7 +28,7 @@ pub(crate) fn platform(disk: Arc<dyn Disk>) -> (Platform, Arc<ManualClock>) {
 
 /// Small segments, and no threads.
 pub(crate) fn options(dir: &str, flush: FlushMode) -> LogOptions {
-    LogOptions { segment_bytes: 4096, flush, helpers: Helpers::Inline, ..LogOptions::new(dir) }
+    LogOptions { segment_bytes: 4096, flush, worker_mode: WorkerMode::Inline, ..LogOptions::new(dir) }
 }
 
 /// Opens log and checkpoints in `/log`.
@@ -62,8 +63,8 @@ pub(crate) fn unit(topic: &str, queue_id: u32, body: &[u8], properties: &str, sy
 }
 
 /// A draft of units, one part each.
-pub(crate) fn units(log_index: u64, term: u64, units: Vec<BytesMut>) -> Draft {
-    Draft {
+pub(crate) fn units(log_index: u64, term: u64, units: Vec<BytesMut>) -> DraftEntry {
+    DraftEntry {
         log_index,
         term,
         kind: EntryKind::Units,
@@ -74,8 +75,8 @@ pub(crate) fn units(log_index: u64, term: u64, units: Vec<BytesMut>) -> Draft {
 }
 
 /// A draft of a command.
-pub(crate) fn command(log_index: u64, term: u64, payload: &[u8]) -> Draft {
-    Draft {
+pub(crate) fn command(log_index: u64, term: u64, payload: &[u8]) -> DraftEntry {
+    DraftEntry {
         log_index,
         term,
         kind: EntryKind::Command,
@@ -86,13 +87,13 @@ pub(crate) fn command(log_index: u64, term: u64, payload: &[u8]) -> Draft {
 }
 
 /// A callback, and where its result arrives.
-pub(crate) fn done() -> (Done, Receiver<std::io::Result<()>>) {
-    let (tell, told) = sync_channel(1);
-    (Box::new(move |result| tell.send(result).unwrap()), told)
+pub(crate) fn done() -> (FlushCallback, Receiver<std::io::Result<()>>) {
+    let (sender, receiver) = sync_channel(1);
+    (Box::new(move |result| sender.send(result).unwrap()), receiver)
 }
 
 /// A callback that is not waited for.
-pub(crate) fn ignore() -> Done {
+pub(crate) fn ignore() -> FlushCallback {
     Box::new(|_| {})
 }
 
@@ -105,12 +106,12 @@ pub(crate) fn seed(fallback: u64) -> u64 {
 
 /// Results of callbacks in the order they came.
 #[derive(Clone, Default)]
-pub(crate) struct Told(Arc<Mutex<Vec<(u64, bool)>>>);
+pub(crate) struct CallbackLog(Arc<Mutex<Vec<(u64, bool)>>>);
 
-impl Told {
-    pub(crate) fn done(&self, id: u64) -> Done {
-        let told = self.0.clone();
-        Box::new(move |result| told.lock().unwrap().push((id, result.is_ok())))
+impl CallbackLog {
+    pub(crate) fn done(&self, id: u64) -> FlushCallback {
+        let results = self.0.clone();
+        Box::new(move |result| results.lock().unwrap().push((id, result.is_ok())))
     }
 
     pub(crate) fn all(&self) -> Vec<(u64, bool)> {
@@ -142,7 +143,7 @@ pub(crate) fn checkpoint(
     next_offset: CommitlogOffset,
     seal: &SealState,
     blob: &[u8],
-) -> Result<Unnamed, CheckpointError> {
+) -> Result<StagedCheckpoint, CheckpointError> {
     checkpoints.dir().write(last, next_offset, seal, |sections| sections.put(&Blob(blob.to_vec())))
 }
 

@@ -38,13 +38,13 @@ pub(crate) enum Command {
     Proxy(ProxyArgs),
     /// Ask and set what operators need, with RocketMQ's verbs (mqadmin)
     #[command(disable_help_flag = true)]
-    Admin(Forwarded),
+    Admin(ForwardedArgs),
     /// Break a group on purpose, and judge whether it kept its promises
     #[command(disable_help_flag = true)]
-    Chaos(Forwarded),
+    Chaos(ForwardedArgs),
     /// Measure how fast a broker is, ours or RocketMQ's, and what this machine allows
     #[command(disable_help_flag = true)]
-    Bench(Forwarded),
+    Bench(ForwardedArgs),
     /// Carry the store of a node over that a build of format version 1 wrote
     Migrate(MigrateArgs),
     /// Print a sample: a property file, a systemd unit, a wrapper script, completions for a shell; without a name, which there are
@@ -76,7 +76,7 @@ pub(crate) struct MigrateArgs {
 
 /// What another crate takes apart, `--help` included.
 #[derive(Debug, Args)]
-pub(crate) struct Forwarded {
+pub(crate) struct ForwardedArgs {
     /// Verb and options; --help tells them
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ARGS")]
     pub args: Vec<OsString>,
@@ -237,24 +237,24 @@ pub(crate) struct BrokerArgs {
 
 impl BrokerArgs {
     /// Options and arguments that stand in RocketMQ's command lines and change nothing here, a sentence each.
-    pub(crate) fn ignored(&self) -> Vec<String> {
-        let mut said = Vec::new();
+    pub(crate) fn ignored_warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
         if self.enable_proxy {
-            said.push("--enable-proxy has no effect: there is no gRPC proxy here".to_owned());
+            warnings.push("--enable-proxy has no effect: there is no gRPC proxy here".to_owned());
         }
         if let Some(file) = &self.proxy_config {
-            said.push(format!("-pc {} has no effect: there is no gRPC proxy here", file.display()));
+            warnings.push(format!("-pc {} has no effect: there is no gRPC proxy here", file.display()));
         }
         if let Some(mode) = &self.proxy_mode {
-            said.push(format!("-pm {mode} has no effect: there is no gRPC proxy here"));
+            warnings.push(format!("-pm {mode} has no effect: there is no gRPC proxy here"));
         }
-        said.extend(self.rest.iter().map(|arg| match arg.split_once('=') {
+        warnings.extend(self.rest.iter().map(|arg| match arg.split_once('=') {
             Some(_) => {
                 format!("{arg} on the command line is ignored, as in RocketMQ; --set {arg} is not")
             }
             None => format!("{arg} on the command line is ignored"),
         }));
-        said
+        warnings
     }
 }
 
@@ -264,7 +264,7 @@ fn with_examples(examples: &str) -> String {
 }
 
 /// Puts the subcommand in that the program's file name stands for.
-pub(crate) fn by_file_name(args: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+pub(crate) fn expand_aliases(args: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut args: Vec<_> = args.into_iter().collect();
     let name = args.first().and_then(|name| Path::new(name).file_stem()).and_then(OsStr::to_str);
     let subcommand = match name {
@@ -277,7 +277,7 @@ pub(crate) fn by_file_name(args: impl IntoIterator<Item = OsString>) -> Vec<OsSt
         args.insert(1, subcommand.into());
     }
     if args.get(1).is_some_and(|subcommand| subcommand == "broker") {
-        args.iter_mut().skip(2).for_each(spell_out);
+        args.iter_mut().skip(2).for_each(expand_short_option);
     }
     args
 }
@@ -289,7 +289,7 @@ pub(crate) fn admin_name(program: Option<&OsStr>) -> &'static str {
 }
 
 /// Options of two letters behind one dash, which RocketMQ's script has and nobody else.
-fn spell_out(arg: &mut OsString) {
+fn expand_short_option(arg: &mut OsString) {
     let long = match arg.to_str() {
         Some("-pc") => "--proxyConfigPath",
         Some("-pm") => "--proxyMode",
@@ -305,12 +305,12 @@ mod tests {
     use clap::CommandFactory;
 
     fn parse(line: &str) -> Result<Cli, clap::error::ErrorKind> {
-        let args = by_file_name(line.split(' ').map(OsString::from));
+        let args = expand_aliases(line.split(' ').map(OsString::from));
         Cli::try_parse_from(args).map_err(|error| error.kind())
     }
 
     #[test]
-    fn the_command_line_is_sound() {
+    fn clap_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
@@ -337,19 +337,21 @@ mod tests {
 
     /// S27: the command lines of RocketMQ's own compose files ended with status 2.
     #[test]
-    fn the_lines_of_rocketmqs_compose_files_are_understood() {
-        let said = |line: &str| match parse(line).unwrap().command {
-            Command::Broker(args) => (args.config.clone(), args.namesrv_addrs.clone(), args.ignored()),
+    fn accepts_command_lines_from_rocketmq_compose_files() {
+        let parse_broker = |line: &str| match parse(line).unwrap().command {
+            Command::Broker(args) => {
+                (args.config.clone(), args.namesrv_addrs.clone(), args.ignored_warnings())
+            }
             other => panic!("{other:?}"),
         };
-        let (config, addrs, ignored) = said("mqbroker -n a:1 -c f autoCreateTopicEnable=true");
+        let (config, addrs, ignored) = parse_broker("mqbroker -n a:1 -c f autoCreateTopicEnable=true");
         assert_eq!((config.as_deref(), addrs.as_deref()), (Some(Path::new("f")), Some("a:1")));
         assert_eq!(
             ignored,
             ["autoCreateTopicEnable=true on the command line is ignored, as in RocketMQ; \
               --set autoCreateTopicEnable=true is not"]
         );
-        let (config, addrs, ignored) = said("mqbroker -n a:1 -c f -pc proxy.json --enable-proxy");
+        let (config, addrs, ignored) = parse_broker("mqbroker -n a:1 -c f -pc proxy.json --enable-proxy");
         assert_eq!((config.as_deref(), addrs.as_deref()), (Some(Path::new("f")), Some("a:1")));
         assert_eq!(
             ignored,
@@ -358,7 +360,7 @@ mod tests {
                 "-pc proxy.json has no effect: there is no gRPC proxy here"
             ]
         );
-        let (config, _, ignored) = said("trireme broker -bc f -pm local");
+        let (config, _, ignored) = parse_broker("trireme broker -bc f -pm local");
         assert_eq!((config.as_deref(), ignored.len()), (Some(Path::new("f")), 1));
         let Command::Namesrv(args) = parse("mqnamesrv -n a:1 -c f").unwrap().command else { panic!() };
         assert_eq!((args.namesrv_addrs.as_deref(), args.print_all), (Some("a:1"), false));
@@ -372,7 +374,7 @@ mod tests {
             panic!()
         };
         assert_eq!((args.nodes.as_deref(), args.set.len()), (Some("1"), 2));
-        for wrong in [
+        for invalid in [
             "up --nodes 2",
             "up --port-offset 30000",
             "up --port-offset -1",
@@ -380,7 +382,7 @@ mod tests {
             "up extra",
             "row",
         ] {
-            assert!(parse(&format!("trireme {wrong}")).is_err(), "{wrong}");
+            assert!(parse(&format!("trireme {invalid}")).is_err(), "{invalid}");
         }
     }
 }

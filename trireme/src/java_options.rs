@@ -12,7 +12,7 @@ use settings::{Entry, Notice, Place, Properties, Reader, Vocabulary};
 use crate::property_file;
 
 /// The variables that RocketMQ's scripts and the JVM take options from. Later ones win.
-const VARIABLES: [&str; 5] =
+const JAVA_OPTION_VARS: [&str; 5] =
     ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "JAVA_OPT", "JAVA_OPT_EXT", "_JAVA_OPTIONS"];
 const TLS_FILE: &str = "tls.config.file";
 /// RocketMQ reads this file if `tls.config.file` is not set.
@@ -42,9 +42,9 @@ pub(crate) fn merge(
         others.into_iter().filter(|entry| deserves_warning(entry)).map(describe).collect();
     let mut notices = Vec::new();
 
-    let mut named = properties.clone();
-    add_fallbacks(&mut named, tls_options.iter().copied());
-    if let Some(path) = Reader::new(named, Vocabulary::default(), home).optional_path(TLS_FILE) {
+    let mut combined = properties.clone();
+    add_fallbacks(&mut combined, tls_options.iter().copied());
+    if let Some(path) = Reader::new(combined, Vocabulary::default(), home).optional_path(TLS_FILE) {
         let file = property_file::read(disk, Some(&path)).context(TLS_FILE)?;
         let (settings, others): (Vec<_>, Vec<_>) = file.entries().iter().partition(|entry| is_tls(entry));
         if settings.is_empty() && !others.is_empty() {
@@ -60,7 +60,7 @@ pub(crate) fn merge(
 
     // With -Dtls.server.mode=enforcing, RocketMQ's broker also speaks TLS to its name servers.
     if let Some(mode) = options.get("tls.server.mode").filter(|mode| mode.value == "enforcing")
-        && properties.get(&mode.key).is_some_and(|in_force| in_force.value == mode.value)
+        && properties.get(&mode.key).is_some_and(|effective| effective.value == mode.value)
     {
         properties.set_fallback("tls.enable", "true", mode.place.clone());
     }
@@ -74,7 +74,7 @@ pub(crate) fn merge(
 
 fn from_environment() -> Properties {
     let mut options = Properties::new();
-    for variable in VARIABLES {
+    for variable in JAVA_OPTION_VARS {
         // Compose files often leave quotes in the value.
         let text = std::env::var_os(variable).unwrap_or_default().to_string_lossy().replace(['"', '\''], "");
         for option in text.split_whitespace().filter_map(|word| word.strip_prefix("-D")) {
@@ -125,10 +125,12 @@ fn check_not_weakened(properties: &Properties) -> anyhow::Result<()> {
             (Place::Line { file, .. }, Place::Line { file: other, .. }) => file != other,
             _ => true,
         };
-        if let Some(lost) = properties.entries().iter().find(|entry| is_strict(entry) && overrides(entry)) {
+        if let Some(overridden) =
+            properties.entries().iter().find(|entry| is_strict(entry) && overrides(entry))
+        {
             bail!(
                 "{name} is {strict:?} in {} but {:?} in {}; remove one of them",
-                lost.place,
+                overridden.place,
                 weak.value,
                 weak.place
             );

@@ -10,28 +10,28 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
 /// Environment variables that say what is logged, the first one set wins.
-const FILTERS: [&str; 2] = ["TRIREME_LOG", "RUST_LOG"];
+const FILTER_VARS: [&str; 2] = ["TRIREME_LOG", "RUST_LOG"];
 /// Each change of state once. What openraft tells at info is the working of each election, several lines a step, and its warnings repeat several times a second
 /// while a peer is down, which the node itself says once. It stands before what is asked for, which may overrule it.
-const OPENRAFT: &str = "openraft=error";
-const DEFAULT: &str = "info";
+const OPENRAFT_FILTER: &str = "openraft=error";
+const DEFAULT_FILTER: &str = "info";
 /// How long the end of a process waits for whoever reads its last words.
-const LAST_WORDS_WITHIN: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts logging: what changes and what is wrong, unless the environment says otherwise. Colours only on a
 /// terminal.
 ///
 /// # Errors
 /// A filter that cannot be read.
-pub(crate) fn start() -> anyhow::Result<()> {
-    let asked = FILTERS.iter().find_map(|name| {
+pub(crate) fn init() -> anyhow::Result<()> {
+    let directives = FILTER_VARS.iter().find_map(|name| {
         let filter = std::env::var(name).ok().filter(|filter| !filter.trim().is_empty())?;
         Some((name, filter))
     });
-    let filter = match asked {
-        None => filter(DEFAULT)?,
-        Some((name, asked)) => filter(&asked).map_err(|error| {
-            anyhow::anyhow!("{name}={asked} is not a filter such as info or broker=debug: {error}")
+    let filter = match directives {
+        None => filter(DEFAULT_FILTER)?,
+        Some((name, directives)) => filter(&directives).map_err(|error| {
+            anyhow::anyhow!("{name}={directives} is not a filter such as info or broker=debug: {error}")
         })?,
     };
     tracing_subscriber::fmt()
@@ -42,13 +42,13 @@ pub(crate) fn start() -> anyhow::Result<()> {
     Ok(())
 }
 
-fn filter(asked: &str) -> Result<EnvFilter, tracing_subscriber::filter::ParseError> {
-    EnvFilter::try_new(format!("{OPENRAFT},{asked}"))
+fn filter(directives: &str) -> Result<EnvFilter, tracing_subscriber::filter::ParseError> {
+    EnvFilter::try_new(format!("{OPENRAFT_FILTER},{directives}"))
 }
 
 /// A failed assertion in one task or thread ends the process: a group survives a crashed node, and does not survive
 /// one that lives on half. It does not wait for a standard error that nobody reads.
-pub(crate) fn die_of_panics() {
+pub(crate) fn abort_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();
         let (name, trace) = (thread.name().unwrap_or("unnamed"), Backtrace::capture());
@@ -57,15 +57,15 @@ pub(crate) fn die_of_panics() {
             _ => String::new(),
         };
         Sink::stderr().line(&format!("thread '{name}' {panic}{trace}"));
-        last_words();
+        flush();
         std::process::abort();
     }));
 }
 
 /// Lets what was logged and printed get out, if anybody reads it.
-pub(crate) fn last_words() {
+pub(crate) fn flush() {
     for sink in [Sink::stderr(), Sink::stdout()] {
-        sink.flush(LAST_WORDS_WITHIN);
+        sink.flush(FLUSH_TIMEOUT);
     }
 }
 
@@ -77,14 +77,14 @@ mod tests {
     /// hundreds of lines a second are not.
     #[test]
     fn debug_means_our_own_crates_unless_openraft_is_named() {
-        for (asked, ours, rafts) in [
+        for (directives, max_level, openraft) in [
             ("debug", LevelFilter::DEBUG, "openraft=error"),
             ("info", LevelFilter::INFO, "openraft=error"),
             ("info,openraft=debug", LevelFilter::DEBUG, "openraft=debug"),
         ] {
-            let filter = filter(asked).unwrap();
-            assert_eq!(filter.max_level_hint(), Some(ours), "{asked}");
-            assert!(filter.to_string().contains(rafts), "{filter}");
+            let filter = filter(directives).unwrap();
+            assert_eq!(filter.max_level_hint(), Some(max_level), "{directives}");
+            assert!(filter.to_string().contains(openraft), "{filter}");
         }
         assert!(tracing::level_filters::STATIC_MAX_LEVEL >= LevelFilter::DEBUG);
         assert!(filter("broker=loud").is_err());

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use broker::config::Machine;
 
 /// Looks around.
-pub(crate) fn look() -> Machine {
+pub(crate) fn detect() -> Machine {
     Machine {
         host_name: rustix::system::uname().nodename().to_string_lossy().into_owned(),
         home: home(),
@@ -25,7 +25,7 @@ pub(crate) fn home() -> PathBuf {
 /// The source address of local connections to `local`, an address of this machine. It is not always `local` itself: Linux
 /// reaches 127.0.0.2 from 127.0.0.1, and a secondary address from the primary one.
 pub(crate) fn source_address(local: IpAddr) -> IpAddr {
-    let ask = || -> io::Result<IpAddr> {
+    let probe = || -> io::Result<IpAddr> {
         let target = UdpSocket::bind((local, 0))?;
         let any =
             if local.is_ipv4() { IpAddr::V4(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
@@ -34,19 +34,19 @@ pub(crate) fn source_address(local: IpAddr) -> IpAddr {
         Ok(socket.local_addr()?.ip())
     };
     // An address that cannot be bound is reported when the ports are checked.
-    ask().unwrap_or(local)
+    probe().unwrap_or(local)
 }
 
 /// The address by which others reach this machine: the one it would send from, else any that is not the loopback,
 /// else the loopback.
 fn local_ip() -> IpAddr {
-    sends_from()
-        .or_else(|| routed_here(&std::fs::read_to_string("/proc/net/fib_trie").unwrap_or_default()))
+    outbound_ip()
+        .or_else(|| first_local_ip(&std::fs::read_to_string("/proc/net/fib_trie").unwrap_or_default()))
         .unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
 }
 
 /// Asks the routing table. "Connecting" a datagram socket sends nothing; the address is one kept for documents.
-fn sends_from() -> Option<IpAddr> {
+fn outbound_ip() -> Option<IpAddr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
     socket.connect("192.0.2.1:9").ok()?;
     let ip = socket.local_addr().ok()?.ip();
@@ -55,7 +55,7 @@ fn sends_from() -> Option<IpAddr> {
 
 /// The first local address of Linux' routing trie, for a machine without a default route. There an address line
 /// is followed by what it is: `|-- 10.0.0.7`, then `/32 host LOCAL`.
-fn routed_here(fib_trie: &str) -> Option<IpAddr> {
+fn first_local_ip(fib_trie: &str) -> Option<IpAddr> {
     let lines: Vec<_> = fib_trie.lines().map(str::trim).collect();
     lines.windows(2).filter(|pair| pair[1].ends_with("host LOCAL")).find_map(|pair| {
         let ip: Ipv4Addr = pair[0].strip_prefix("|-- ")?.parse().ok()?;
@@ -79,7 +79,7 @@ mod tests {
     fn the_routing_trie_names_local_addresses() {
         let trie = "Main:\n  +-- 0.0.0.0/0 3 0 5\n     |-- 10.0.0.0\n        /24 link UNICAST\n     \
                     |-- 127.0.0.1\n        /32 host LOCAL\n     |-- 10.0.0.7\n        /32 host LOCAL\n";
-        assert_eq!(routed_here(trie), Some("10.0.0.7".parse().unwrap()));
-        assert_eq!(routed_here(""), None);
+        assert_eq!(first_local_ip(trie), Some("10.0.0.7".parse().unwrap()));
+        assert_eq!(first_local_ip(""), None);
     }
 }

@@ -6,10 +6,10 @@ mod java_options;
 mod log;
 mod machine;
 mod migrate;
+mod parent_watch;
 mod property_file;
 mod samples;
 mod serve;
-mod tied;
 mod up;
 
 use std::process::ExitCode;
@@ -24,8 +24,8 @@ use cli::{Cli, Command};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let cli = Cli::parse_from(cli::by_file_name(std::env::args_os()));
-    let done = match &cli.command {
+    let cli = Cli::parse_from(cli::expand_aliases(std::env::args_os()));
+    let result = match &cli.command {
         Command::Up(args) => up::run(args),
         Command::Namesrv(args) => serve::namesrv(args),
         Command::Broker(args) => serve::broker(args),
@@ -44,10 +44,10 @@ fn main() -> ExitCode {
             Ok(ExitCode::SUCCESS)
         }
     };
-    let status = done.unwrap_or_else(|error| {
+    let status = result.unwrap_or_else(|error| {
         Sink::stderr().line(&format!("trireme: {error:#}"));
         ExitCode::FAILURE
     });
-    log::last_words();
+    log::flush();
     status
 }

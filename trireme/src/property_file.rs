@@ -16,8 +16,8 @@ pub(crate) fn read(disk: &dyn Disk, path: Option<&Path>) -> anyhow::Result<Prope
         let file = disk.open(path, OpenMode::Read)?;
         let bytes = file.len()?;
         if bytes > CONFIG_BYTES_MAX {
-            let why = format!("{bytes} bytes exceed the limit of {CONFIG_BYTES_MAX} bytes");
-            return Err(std::io::Error::new(std::io::ErrorKind::FileTooLarge, why));
+            let reason = format!("{bytes} bytes exceed the limit of {CONFIG_BYTES_MAX} bytes");
+            return Err(std::io::Error::new(std::io::ErrorKind::FileTooLarge, reason));
         }
         let mut text = vec![0; bytes as usize];
         file.read_exact_at(&mut text, 0)?;

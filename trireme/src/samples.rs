@@ -51,7 +51,7 @@ const WRAPPERS: [(&str, &str); 3] = [("mqbroker", "broker"), ("mqnamesrv", "name
 pub(crate) const CALLED_AS: &str = "TRIREME_CALLED_AS";
 
 /// Where completions stand among them.
-const COMPLETIONS: &str = "completions/";
+const COMPLETIONS_PREFIX: &str = "completions/";
 
 /// Prints one sample, or tells which there are.
 ///
@@ -72,14 +72,15 @@ fn list() -> String {
     let samples = SAMPLES.iter().map(|(name, about, _)| ((*name).to_owned(), (*about).to_owned()));
     let wrappers = WRAPPERS.map(|(name, _)| (name.to_owned(), format!("wrapper script for `sh {name}`")));
     let shells = [Shell::Bash, Shell::Zsh, Shell::Fish];
-    let shells = shells.map(|shell| (format!("{COMPLETIONS}{shell}"), format!("completions for {shell}")));
+    let shells =
+        shells.map(|shell| (format!("{COMPLETIONS_PREFIX}{shell}"), format!("completions for {shell}")));
     let lines: Vec<_> =
         samples.chain(wrappers).chain(shells).map(|(name, about)| format!("{name:<26}{about}")).collect();
     lines.join("\n")
 }
 
 fn sample(name: &str) -> Option<String> {
-    if let Some(shell) = name.strip_prefix(COMPLETIONS) {
+    if let Some(shell) = name.strip_prefix(COMPLETIONS_PREFIX) {
         return completions(shell.parse().ok()?);
     }
     if let Some((name, subcommand)) = WRAPPERS.iter().find(|(known, _)| *known == name) {

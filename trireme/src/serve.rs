@@ -11,10 +11,10 @@ use settings::{Notice, Place, Properties};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::{BrokerArgs, NamesrvArgs, ProxyArgs};
-use crate::{java_options, log, machine, property_file, tied};
+use crate::{java_options, log, machine, parent_watch, property_file};
 
 /// A server that has not stopped by then is ended the hard way. Longer than its own deadlines.
-const STOPS_WITHIN: Duration = Duration::from_secs(30);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// `trireme broker`, `mqbroker`.
 pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
@@ -23,18 +23,18 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
     if let Some(addrs) = &args.namesrv_addrs {
         properties.set("namesrvAddr", addrs, Place::CommandLine);
     }
-    override_with(&mut properties, &args.set)?;
-    let file_names: Vec<_> = properties.entries().iter().filter(|entry| entry.is_of_file()).collect();
-    let file_names: BTreeSet<_> = file_names.iter().map(|entry| entry.key.clone()).collect();
+    apply_overrides(&mut properties, &args.set)?;
+    let file_keys: Vec<_> = properties.entries().iter().filter(|entry| entry.is_from_file()).collect();
+    let file_keys: BTreeSet<_> = file_keys.iter().map(|entry| entry.key.clone()).collect();
     let mut notices = java_options::merge(&*platform.disk, &mut properties, &machine::home())?;
-    let config = broker::BrokerConfig::read(properties, &machine::look())?;
+    let config = broker::BrokerConfig::read(properties, &machine::detect())?;
     if let Some(path) = &args.config {
-        knows_one(&file_names, &config.notices)
+        check_any_key_known(&file_keys, &config.notices)
             .with_context(|| format!("{} is not a broker's configuration", path.display()))?;
     }
     notices.extend(settings::summarize(&config.notices));
     if args.print_all || args.print_important {
-        warn_on_terminal(&notices);
+        print_notices(&notices);
         if let Err(error) =
             broker::check_store(&*platform.disk, &config.storage.root, &config.storage.commitlog)
         {
@@ -44,15 +44,18 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
         check_certificates(&config, &platform).context("cannot speak TLS")?;
         return Ok(ExitCode::SUCCESS);
     }
-    log::start()?;
-    tell(&notices);
-    for said in args.ignored() {
-        tracing::warn!("{said}");
+    log::init()?;
+    log_notices(&notices);
+    for warning in args.ignored_warnings() {
+        tracing::warn!("{warning}");
     }
-    let stops_within =
-        if config.failover.drain_on_stop { broker::DRAINED_WITHIN + STOPS_WITHIN } else { STOPS_WITHIN };
+    let shutdown_timeout = if config.failover.drain_on_stop {
+        broker::DRAINED_WITHIN + SHUTDOWN_TIMEOUT
+    } else {
+        SHUTDOWN_TIMEOUT
+    };
     let run = async |platform, shutdown| Ok(broker::run(config, platform, shutdown).await?);
-    serve(platform, stops_within, run)
+    serve(platform, shutdown_timeout, run)
 }
 
 /// `trireme namesrv`, `mqnamesrv`.
@@ -60,26 +63,26 @@ pub(crate) fn namesrv(args: &NamesrvArgs) -> anyhow::Result<ExitCode> {
     let platform = Platform::os();
     let mut properties = property_file::read(&*platform.disk, args.config.as_deref())?;
     let empty_file = args.config.as_ref().filter(|_| properties.entries().is_empty());
-    override_with(&mut properties, &args.set)?;
+    apply_overrides(&mut properties, &args.set)?;
     let mut notices = java_options::merge(&*platform.disk, &mut properties, &machine::home())?;
     notices.extend(empty_file.map(|path| Notice::Warning(format!("{} sets no property", path.display()))));
-    let (config, of_file) = namesrv::Config::read(properties, &machine::home().display().to_string())?;
-    notices.extend(settings::summarize(&of_file));
+    let (config, file_notices) = namesrv::Config::read(properties, &machine::home().display().to_string())?;
+    notices.extend(settings::summarize(&file_notices));
     if args.print_all {
-        warn_on_terminal(&notices);
-        config.in_force.iter().for_each(|one| println!("{one}"));
+        print_notices(&notices);
+        config.effective.iter().for_each(|property| println!("{property}"));
         tls::Server::new(config.tls, &platform).context("cannot speak TLS")?;
         return Ok(ExitCode::SUCCESS);
     }
-    log::start()?;
-    tell(&notices);
+    log::init()?;
+    log_notices(&notices);
     if let Some(addrs) = &args.namesrv_addrs {
         tracing::warn!("-n {addrs} is ignored: a name server asks no other");
     }
     for arg in &args.rest {
         tracing::warn!("{arg} on the command line is ignored");
     }
-    serve(platform, STOPS_WITHIN, async |platform, mut shutdown| {
+    serve(platform, SHUTDOWN_TIMEOUT, async |platform, mut shutdown| {
         let stop = async move {
             // An error says that the sender is gone, which means the same.
             let _ = shutdown.wait_for(|stop| *stop).await;
@@ -106,27 +109,25 @@ pub(crate) fn proxy(args: &ProxyArgs) -> anyhow::Result<ExitCode> {
             properties.set(key, value, Place::CommandLine);
         }
     }
-    override_with(&mut properties, &args.set)?;
+    apply_overrides(&mut properties, &args.set)?;
     if let Ok(addrs) = std::env::var("NAMESRV_ADDR") {
         properties.set_fallback("namesrvAddr", &addrs, Place::Environment("NAMESRV_ADDR"));
     }
     let (config, notices) = proxy::Config::read(properties, &machine::home())?;
     let notices = settings::summarize(&notices);
     if args.print_all {
-        warn_on_terminal(&notices);
-        config.in_force.iter().for_each(|one| println!("{one}"));
+        print_notices(&notices);
+        config.effective.iter().for_each(|property| println!("{property}"));
         tls::Server::new(config.tls, &platform).context("cannot set up TLS")?;
         let upstream = config.upstream_tls.map(|settings| tls::Client::new(settings, &platform));
         upstream.transpose().context("cannot set up TLS")?;
         return Ok(ExitCode::SUCCESS);
     }
-    log::start()?;
-    tell(&notices);
-    serve(
-        platform,
-        STOPS_WITHIN,
-        async |platform, shutdown| Ok(proxy::run(config, platform, shutdown).await?),
-    )
+    log::init()?;
+    log_notices(&notices);
+    serve(platform, SHUTDOWN_TIMEOUT, async |platform, shutdown| {
+        Ok(proxy::run(config, platform, shutdown).await?)
+    })
 }
 
 /// Loads every certificate that the node would load at its start.
@@ -142,35 +143,35 @@ fn check_certificates(config: &broker::BrokerConfig, platform: &Platform) -> Res
 }
 
 /// A file of which nothing counts is another one than was meant, and the node would start empty and alone.
-fn knows_one(file_names: &BTreeSet<String>, notices: &[Notice]) -> anyhow::Result<()> {
+fn check_any_key_known(file_keys: &BTreeSet<String>, notices: &[Notice]) -> anyhow::Result<()> {
     let unknown = notices.iter().filter_map(|notice| match notice {
         Notice::Unknown { key, .. } => Some(key.as_str()),
         _ => None,
     });
     let unknown: BTreeSet<_> = unknown.collect();
-    if file_names.iter().any(|name| !unknown.contains(name.as_str())) {
+    if file_keys.iter().any(|name| !unknown.contains(name.as_str())) {
         return Ok(());
     }
-    match file_names.first() {
+    match file_keys.first() {
         None => anyhow::bail!(
             "it sets nothing; brokerName, namesrvAddr and storePathRootDir are what most files set"
         ),
         Some(first) => {
-            let count = file_names.len();
+            let count = file_keys.len();
             anyhow::bail!("none of the {count} names it sets is known, the first of them being {first:?}")
         }
     }
 }
 
 /// Applies `--set key=value`.
-fn override_with(properties: &mut Properties, pairs: &[String]) -> anyhow::Result<()> {
+fn apply_overrides(properties: &mut Properties, pairs: &[String]) -> anyhow::Result<()> {
     for pair in pairs {
         properties.set_pair(pair).map_err(|error| anyhow::anyhow!("--set {error}"))?;
     }
     Ok(())
 }
 
-fn tell(notices: &[Notice]) {
+fn log_notices(notices: &[Notice]) {
     for notice in notices {
         if notice.is_warning() {
             tracing::warn!("{notice}");
@@ -181,7 +182,7 @@ fn tell(notices: &[Notice]) {
 }
 
 /// Beside a listing on the standard output, which stays a property file.
-fn warn_on_terminal(notices: &[Notice]) {
+fn print_notices(notices: &[Notice]) {
     for notice in notices {
         eprintln!("{notice}");
     }
@@ -190,39 +191,39 @@ fn warn_on_terminal(notices: &[Notice]) {
 /// Runs `server` until it ends or a signal asks it to.
 fn serve(
     platform: Platform,
-    stops_within: Duration,
+    shutdown_timeout: Duration,
     server: impl AsyncFnOnce(Platform, watch::Receiver<bool>) -> anyhow::Result<()>,
 ) -> anyhow::Result<ExitCode> {
-    log::die_of_panics();
+    log::abort_on_panic();
     raise_file_limit();
     if let Err(error) = broker::time_zone() {
         tracing::warn!(%error, "the time zone of this machine is unknown: deleteWhen and all written times are in UTC");
     }
     let (stop, shutdown) = watch::channel(false);
-    tied::tie(&platform, &stop);
+    parent_watch::install(&platform, &stop);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let ended = runtime.block_on(async {
+    let result = runtime.block_on(async {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
         let server = server(platform, shutdown);
         tokio::pin!(server);
         let name = tokio::select! {
-            ended = &mut server => return ended,
+            result = &mut server => return result,
             _ = interrupt.recv() => "SIGINT",
             _ = terminate.recv() => "SIGTERM",
         };
         tracing::info!(signal = name, "stopping");
         stop.send_replace(true);
         tokio::select! {
-            ended = tokio::time::timeout(stops_within, &mut server) => {
-                ended.unwrap_or_else(|_| Err(anyhow::anyhow!("not stopped within {stops_within:?}")))
+            result = tokio::time::timeout(shutdown_timeout, &mut server) => {
+                result.unwrap_or_else(|_| Err(anyhow::anyhow!("not stopped within {shutdown_timeout:?}")))
             }
             _ = interrupt.recv() => Err(anyhow::anyhow!("interrupted while stopping")),
         }
     });
     // Tasks that hang in a blocking call must not keep a process that has stopped.
     runtime.shutdown_timeout(Duration::from_secs(1));
-    ended.inspect(|()| tracing::info!("stopped")).map(|()| ExitCode::SUCCESS)
+    result.inspect(|()| tracing::info!("stopped")).map(|()| ExitCode::SUCCESS)
 }
 
 /// A broker has a file a queue and a socket a client; the usual soft limit of 1,024 is a shell's.

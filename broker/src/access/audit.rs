@@ -8,12 +8,12 @@ use protocol::{Command, RequestCode as code};
 use settings::Properties;
 use tracing::info;
 
-use crate::access::asked::asked;
-use crate::access::judge::{authenticate, printable};
+use crate::access::authorize::{authenticate, printable};
 use crate::access::requests::acl_subject;
+use crate::access::resources::requested;
 use crate::node::Node;
 use crate::request::Request;
-use crate::request::needs::Needs;
+use crate::request::permissions::RequiredPermissions;
 use crate::state::Action;
 
 /// Resources, rules or properties that one line lists.
@@ -22,14 +22,16 @@ const LISTED_MAX: usize = 16;
 /// Logs a request for a change that only operators make: once, at the node that the client is connected to.
 ///
 /// `user` is present only if that user signed the request. A name without a valid signature is logged as `claimed`.
-pub fn log_change(node: &Node, needs: Needs, request: &Request) {
-    let changes = |action: &Action| matches!(action, Action::Create | Action::Update | Action::Delete);
-    if request.origin.connection().is_none() || !needs.iter().any(|need| need.1.iter().all(changes)) {
+pub fn log_change(node: &Node, permissions: RequiredPermissions, request: &Request) {
+    let is_write = |action: &Action| matches!(action, Action::Create | Action::Update | Action::Delete);
+    if request.origin.connection().is_none()
+        || !permissions.iter().any(|permission| permission.1.iter().all(is_write))
+    {
         return;
     }
     let user = authenticate(node, request).ok().map(|user| printable(&user.name));
     let claimed = request.ext.get(ACCESS_KEY).filter(|_| user.is_none()).map(printable);
-    let resources = asked(needs, &with_resource_fields(request), &node.config.identity.cluster);
+    let resources = requested(permissions, &with_resource_fields(request), &node.config.identity.cluster);
     let what = list(resources.ok().flatten().iter().flatten().map(ToString::to_string));
     let subject = subject(request).as_deref().map(printable);
     let change = Some(list(details(request))).filter(|change| !change.is_empty());

@@ -6,24 +6,24 @@
 //!
 //! | file | has |
 //! |---|---|
-//! | `asked.rs` | which resources a request is about |
-//! | `judge.rs` | who asks, and whether it is allowed |
+//! | `resources.rs` | which resources a request is about |
+//! | `authorize.rs` | who asks, and whether it is allowed |
 //! | `policy.rs` | whether the rules of a user allow that |
 //! | `push.rs` | whether a client may receive what the broker sends unasked |
 //! | `audit.rs` | the audit line of an administrative request |
 //! | `report.rs` | who is refused, or would be |
 //! | `users.rs` | how users are made and changed |
 //! | `requests.rs` | the requests for that: codes 3001 to 3010 |
-//! | `named_user.rs` | the user that the configuration names |
+//! | `bootstrap_user.rs` | the user that the configuration names |
 
-pub mod asked;
 mod audit;
-pub mod judge;
-pub mod named_user;
+pub mod authorize;
+pub mod bootstrap_user;
 pub mod policy;
 pub mod push;
 pub mod report;
 pub mod requests;
+pub mod resources;
 pub mod users;
 
 use std::sync::Arc;
@@ -35,39 +35,48 @@ use protocol::{Command, RequestCode, names};
 
 use crate::config::AccessMode;
 use crate::node::Node;
-use crate::request::needs::Needs;
-use crate::request::{Guard, Origin, Refusal, Request};
+use crate::request::permissions::RequiredPermissions;
+use crate::request::{Origin, PermissionGuard, Rejection, Request};
 use crate::state::{Action, User};
-use asked::{Asked, asked};
-use judge::{Denied, authenticate, authorize, enabled_user, judge};
-use report::{Caller, Report};
+use authorize::{AccessDenied, authenticate, authorize, authorize_request, enabled_user};
+use report::{AccessReport, Caller};
+use resources::{ResourceAccess, requested};
 
 pub use audit::log_change;
 
 /// Topics in which the broker keeps messages of other topics.
-const WAITING_TOPICS: [&str; 4] =
+const HOLDING_TOPICS: [&str; 4] =
     [names::SCHEDULE_TOPIC, names::TIMER_TOPIC, names::HALF_TOPIC, names::TRANS_CHECK_MAX_TIME_TOPIC];
 
 /// Whether the client may have this done. What is returned asks again, for requests that wait before they are answered.
 ///
 /// # Errors
 /// If not.
-pub fn permit(node: &Arc<Node>, needs: Needs, request: &Request) -> Result<Option<Guard>, Refusal> {
-    let user = check(node, needs, request)?;
-    let is_guarded = may_wait(request.code) && request.origin.connection().is_some();
-    Ok(is_guarded.then(|| guard(node, needs, request, user)))
+pub fn permit(
+    node: &Arc<Node>,
+    permissions: RequiredPermissions,
+    request: &Request,
+) -> Result<Option<PermissionGuard>, Rejection> {
+    let user = check(node, permissions, request)?;
+    let is_guarded = is_long_poll(request.code) && request.origin.connection().is_some();
+    Ok(is_guarded.then(|| guard(node, permissions, request, user)))
 }
 
 /// Permits the sends of one read of a socket. Most have the user and the topic of the one before, and need only their signature checked.
 #[derive(Default)]
-pub struct Sends(Option<(Key, Arc<User>, i32, String)>);
+pub struct SendAuthCache(Option<(Key, Arc<User>, i32, String)>);
 
-impl Sends {
+impl SendAuthCache {
     /// As [`permit`].
     ///
     /// # Errors
     /// If the client may not send this.
-    pub fn permit(&mut self, node: &Node, needs: Needs, request: &Request) -> Result<(), Refusal> {
+    pub fn permit(
+        &mut self,
+        node: &Node,
+        permissions: RequiredPermissions,
+        request: &Request,
+    ) -> Result<(), Rejection> {
         if let Some((key, user, code, topic)) = &mut self.0
             && (request.code, SendRequest::topic_of(request)) == (*code, Some(topic.as_str()))
             && request.ext.get(ACCESS_KEY) == Some(&user.name)
@@ -75,7 +84,7 @@ impl Sends {
         {
             return Ok(());
         }
-        self.0 = check(node, needs, request)?.and_then(|user| {
+        self.0 = check(node, permissions, request)?.and_then(|user| {
             Some((Key::new(&user.password.0), user, request.code, SendRequest::topic_of(request)?.to_owned()))
         });
         Ok(())
@@ -83,33 +92,44 @@ impl Sends {
 }
 
 /// `None` if the request passes without a user that is allowed to make it.
-fn check(node: &Node, needs: Needs, request: &Request) -> Result<Option<Arc<User>>, Refusal> {
+fn check(
+    node: &Node,
+    permissions: RequiredPermissions,
+    request: &Request,
+) -> Result<Option<Arc<User>>, Rejection> {
     let live = node.live();
     // Another node has asked this of its own client.
     let Origin::Client(connection) = &request.origin else { return Ok(None) };
     if live.access.mode == AccessMode::Off {
         return Ok(None);
     }
-    match judge(node, &live.access, needs, request, connection.peer().ip()) {
+    match authorize_request(node, &live.access, permissions, request, connection.peer().ip()) {
         Ok(user) => Ok(user),
         Err(denied) => {
-            let missing = all_denied(node, needs, request, &denied);
-            node.own::<Report>().note(node, &Caller::of(request), missing);
+            let denials = collect_denials(node, permissions, request, &denied);
+            node.own::<AccessReport>().record(node, &Caller::of(request), denials);
             if live.access.mode == AccessMode::Enforce { Err(denied.into()) } else { Ok(None) }
         }
     }
 }
 
 /// Everything that a denied request lacks, so that one round of `accessReport --fix` allows it.
-fn all_denied(node: &Node, needs: Needs, request: &Request, first: &Denied) -> Vec<(Option<Asked>, Denied)> {
-    let asked = asked(needs, request, &node.config.identity.cluster).ok().flatten().unwrap_or_default();
-    if let Denied::Rules { user, from, .. } = first
+fn collect_denials(
+    node: &Node,
+    permissions: RequiredPermissions,
+    request: &Request,
+    first: &AccessDenied,
+) -> Vec<(Option<ResourceAccess>, AccessDenied)> {
+    let requested =
+        requested(permissions, request, &node.config.identity.cluster).ok().flatten().unwrap_or_default();
+    if let AccessDenied::Rules { user, from, .. } = first
         && let Ok(user) = enabled_user(node, user)
     {
-        let denied = |asked| authorize(&user, &asked, *from).err().map(|denied| (Some(asked), denied));
-        return asked.into_iter().filter_map(denied).take(report::ROWS_SHOWN_MAX).collect();
+        let denied =
+            |requested| authorize(&user, &requested, *from).err().map(|denied| (Some(requested), denied));
+        return requested.into_iter().filter_map(denied).take(report::ROWS_SHOWN_MAX).collect();
     }
-    vec![(asked.into_iter().next(), first.clone())]
+    vec![(requested.into_iter().next(), first.clone())]
 }
 
 /// Whether the client may do one of `actions` with a stored message that it named by its offset. The topic in the request proves
@@ -122,31 +142,35 @@ pub fn permit_message(
     request: &Request,
     actions: &'static [Action],
     unit: &[u8],
-) -> Result<(), Refusal> {
+) -> Result<(), Rejection> {
     let access = &node.live().access;
     if access.mode == AccessMode::Off || !access.checks_rules(request.code) {
         return Ok(());
     }
-    let view = message::parse(unit).map_err(|_| Denied::Unreadable)?;
-    let (caller, asked) = (Caller::of(request), Asked::of_topic(real_topic(&view), actions));
-    let judged = enabled_user(node, caller.user).and_then(|user| {
-        authorize(&user, &asked, caller.from.ip()).inspect_err(|denied| {
+    let view = message::parse(unit).map_err(|_| AccessDenied::Malformed)?;
+    let (caller, requested) = (Caller::of(request), ResourceAccess::topic(real_topic(&view), actions));
+    let decision = enabled_user(node, caller.user).and_then(|user| {
+        authorize(&user, &requested, caller.from.ip()).inspect_err(|denied| {
             // In `observe` a request with a bad signature gets here too. It must not suggest a rule for that user.
             if authenticate(node, request).is_ok() {
-                node.own::<Report>().note(node, &caller, vec![(Some(asked.clone()), denied.clone())]);
+                node.own::<AccessReport>().record(
+                    node,
+                    &caller,
+                    vec![(Some(requested.clone()), denied.clone())],
+                );
             }
         })
     });
-    if access.mode == AccessMode::Enforce { Ok(judged?) } else { Ok(()) }
+    if access.mode == AccessMode::Enforce { Ok(decision?) } else { Ok(()) }
 }
 
 /// The topic whose rules protect a stored message.
 pub fn real_topic<'a>(view: &'a MessageView<'_>) -> &'a str {
-    let real_topic = view.property(properties::REAL_TOPIC).filter(|_| WAITING_TOPICS.contains(&view.topic));
+    let real_topic = view.property(properties::REAL_TOPIC).filter(|_| HOLDING_TOPICS.contains(&view.topic));
     real_topic.unwrap_or(view.topic)
 }
 
-fn may_wait(request_code: i32) -> bool {
+fn is_long_poll(request_code: i32) -> bool {
     matches!(
         request_code,
         RequestCode::PULL_MESSAGE
@@ -157,7 +181,12 @@ fn may_wait(request_code: i32) -> bool {
 }
 
 /// Checks a held request again before it is answered, unless it was allowed for `user` and that user is unchanged.
-fn guard(node: &Arc<Node>, needs: Needs, request: &Request, user: Option<Arc<User>>) -> Guard {
+fn guard(
+    node: &Arc<Node>,
+    permissions: RequiredPermissions,
+    request: &Request,
+    user: Option<Arc<User>>,
+) -> PermissionGuard {
     // A pull that waits is held by the node, which must not be held by it.
     let node = Arc::downgrade(node);
     let from = request.origin.client().ip();
@@ -170,7 +199,7 @@ fn guard(node: &Arc<Node>, needs: Needs, request: &Request, user: Option<Arc<Use
         let is_unchanged =
             |user: Arc<User>| enabled_user(&node, &user.name).is_ok_and(|now| Arc::ptr_eq(&now, &user));
         if access.mode == AccessMode::Enforce && !user.is_some_and(is_unchanged) {
-            judge(&node, access, needs, &command, from)?;
+            authorize_request(&node, access, permissions, &command, from)?;
         }
         Ok(())
     })

@@ -5,8 +5,8 @@
 
 use std::net::IpAddr;
 
-use crate::access::asked::Asked;
-use crate::state::{Action, Kind, Named, Pattern, Rule, Rules, User};
+use crate::access::resources::ResourceAccess;
+use crate::state::{Action, NamePattern, ResourceKind, ResourcePattern, Rule, Rules, User};
 
 /// What a user's rules say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,8 +18,9 @@ pub enum Decision {
 }
 
 /// What the rules of `user` say about `asked` by a client at `from`.
-pub fn decide(user: &User, asked: &Asked, from: IpAddr) -> Decision {
-    let rule = [&user.rules, &user.defaults].into_iter().find_map(|rules| most_specific(rules, asked, from));
+pub fn decide(user: &User, requested: &ResourceAccess, from: IpAddr) -> Decision {
+    let rule =
+        [&user.rules, &user.defaults].into_iter().find_map(|rules| most_specific(rules, requested, from));
     match rule {
         Some(rule) if rule.is_allowed => Decision::Allowed,
         Some(_) => Decision::Denied,
@@ -27,25 +28,25 @@ pub fn decide(user: &User, asked: &Asked, from: IpAddr) -> Decision {
     }
 }
 
-fn most_specific<'a>(rules: &'a Rules, asked: &Asked, from: IpAddr) -> Option<&'a Rule> {
-    let counts = |rule: &&Rule| {
-        let acts = |action: &Action| *action == Action::All || asked.actions.contains(action);
-        rule.actions.iter().any(acts)
-            && (rule.sources.is_empty() || rule.sources.iter().any(|range| range.has(from)))
+fn most_specific<'a>(rules: &'a Rules, requested: &ResourceAccess, from: IpAddr) -> Option<&'a Rule> {
+    let applies = |rule: &&Rule| {
+        let covers = |action: &Action| *action == Action::All || requested.actions.contains(action);
+        rule.actions.iter().any(covers)
+            && (rule.sources.is_empty() || rule.sources.iter().any(|range| range.contains(from)))
     };
-    let pattern = |name| Pattern { kind: asked.kind, name };
-    let by_name = asked.name.as_ref().and_then(|name| {
-        let literal = rules.get(&pattern(Named::Literal(name.clone()))).filter(counts);
+    let pattern = |name| ResourcePattern { kind: requested.kind, name };
+    let by_name = requested.name.as_ref().and_then(|name| {
+        let literal = rules.get(&pattern(NamePattern::Literal(name.clone()))).filter(applies);
         literal.or_else(|| {
             // Backwards, for a longer prefix stands behind a shorter one.
-            let prefixes = pattern(Named::Prefix(String::new()))..=pattern(Named::Prefix(name.clone()));
-            let is_prefix = |pattern: &Pattern| matches!(&pattern.name, Named::Prefix(prefix) if name.starts_with(prefix));
+            let prefixes = pattern(NamePattern::Prefix(String::new()))..=pattern(NamePattern::Prefix(name.clone()));
+            let is_prefix = |pattern: &ResourcePattern| matches!(&pattern.name, NamePattern::Prefix(prefix) if name.starts_with(prefix));
             let mut prefixes = rules.range(prefixes).rev().filter(|(pattern, _)| is_prefix(pattern));
-            prefixes.find_map(|(_, rule)| Some(rule).filter(counts))
+            prefixes.find_map(|(_, rule)| Some(rule).filter(applies))
         })
     });
-    let wide = [Pattern::all(asked.kind), Pattern::all(Kind::Any)];
-    by_name.or_else(|| wide.iter().find_map(|pattern| rules.get(pattern).filter(counts)))
+    let wildcards = [ResourcePattern::all(requested.kind), ResourcePattern::all(ResourceKind::Any)];
+    by_name.or_else(|| wildcards.iter().find_map(|pattern| rules.get(pattern).filter(applies)))
 }
 
 #[cfg(test)]
@@ -59,33 +60,33 @@ mod tests {
     const ACTIONS: [&[Action]; 3] = [&[Action::Pub], &[Action::Sub, Action::Get], &[Action::List]];
 
     /// RocketMQ's rule as it is written down: gather, sort, take the first.
-    fn slowly(user: &User, asked: &Asked, from: IpAddr) -> Decision {
+    fn reference_decide(user: &User, requested: &ResourceAccess, from: IpAddr) -> Decision {
         for rules in [&user.rules, &user.defaults] {
-            let is_about = |pattern: &Pattern| {
-                let name = asked.name.as_deref();
-                (pattern.kind == Kind::Any || pattern.kind == asked.kind)
+            let matches_resource = |pattern: &ResourcePattern| {
+                let name = requested.name.as_deref();
+                (pattern.kind == ResourceKind::Any || pattern.kind == requested.kind)
                     && match &pattern.name {
-                        Named::All => true,
-                        Named::Prefix(prefix) => name.is_some_and(|name| name.starts_with(prefix)),
-                        Named::Literal(literal) => name == Some(literal),
+                        NamePattern::All => true,
+                        NamePattern::Prefix(prefix) => name.is_some_and(|name| name.starts_with(prefix)),
+                        NamePattern::Literal(literal) => name == Some(literal),
                     }
             };
             let mut matching: Vec<_> = rules
                 .iter()
-                .filter(|(pattern, _)| is_about(pattern))
+                .filter(|(pattern, _)| matches_resource(pattern))
                 .filter(|(_, rule)| {
                     rule.actions.contains(&Action::All)
-                        || asked.actions.iter().any(|action| rule.actions.contains(action))
+                        || requested.actions.iter().any(|action| rule.actions.contains(action))
                 })
                 .filter(|(_, rule)| {
-                    rule.sources.is_empty() || rule.sources.iter().any(|range| range.has(from))
+                    rule.sources.is_empty() || rule.sources.iter().any(|range| range.contains(from))
                 })
                 .collect();
             matching.sort_by_key(|(pattern, _)| match &pattern.name {
-                Named::Literal(_) => 0,
-                Named::Prefix(prefix) => 100 - prefix.len(),
-                Named::All if pattern.kind != Kind::Any => 101,
-                Named::All => 102,
+                NamePattern::Literal(_) => 0,
+                NamePattern::Prefix(prefix) => 100 - prefix.len(),
+                NamePattern::All if pattern.kind != ResourceKind::Any => 101,
+                NamePattern::All => 102,
             });
             if let Some((_, rule)) = matching.first() {
                 return if rule.is_allowed { Decision::Allowed } else { Decision::Denied };
@@ -111,7 +112,7 @@ mod tests {
                 sources: sources.choose_multiple(rng, few).map(|source| source.parse().unwrap()).collect(),
                 is_allowed: rng.random(),
             };
-            (pattern.parse::<Pattern>().unwrap(), rule)
+            (pattern.parse::<ResourcePattern>().unwrap(), rule)
         };
         (0..rng.random_range(0..8)).map(|_| rule(rng)).collect()
     }
@@ -122,15 +123,18 @@ mod tests {
         let mut seen = [0; 3];
         for _ in 0..20_000 {
             let user = User { rules: rules(&mut rng), defaults: rules(&mut rng), ..User::new("u", "p") };
-            let asked = Asked {
+            let requested = ResourceAccess {
                 actions: ACTIONS.choose(&mut rng).unwrap(),
-                kind: *[Kind::Topic, Kind::Group, Kind::Cluster].choose(&mut rng).unwrap(),
+                kind: *[ResourceKind::Topic, ResourceKind::Group, ResourceKind::Cluster]
+                    .choose(&mut rng)
+                    .unwrap(),
                 name: ["a", "b", "ab", "abb", "aba", "ababb"].choose(&mut rng).map(|name| (*name).to_owned()),
             };
-            let asked = if rng.random_ratio(1, 9) { Asked { name: None, ..asked } } else { asked };
+            let requested =
+                if rng.random_ratio(1, 9) { ResourceAccess { name: None, ..requested } } else { requested };
             let from = ["10.1.0.1", "10.9.9.9", "11.0.0.1"].choose(&mut rng).unwrap().parse().unwrap();
-            let decision = decide(&user, &asked, from);
-            assert_eq!(decision, slowly(&user, &asked, from), "{user:?} {asked:?} {from}");
+            let decision = decide(&user, &requested, from);
+            assert_eq!(decision, reference_decide(&user, &requested, from), "{user:?} {requested:?} {from}");
             seen[decision as usize] += 1;
         }
         assert!(seen.iter().all(|count| *count > 1_000), "{seen:?}");

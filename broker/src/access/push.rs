@@ -8,38 +8,38 @@ use std::sync::Arc;
 
 use protocol::{RequestCode, names};
 
-use crate::access::asked::Asked;
-use crate::access::judge::{authorize, enabled_user};
+use crate::access::authorize::{authorize, enabled_user};
+use crate::access::resources::ResourceAccess;
 use crate::config::AccessMode;
 use crate::node::Node;
 use crate::node::clients::{ClientInfo, Requester};
-use crate::state::{Action, Kind, Named, Pattern, Rule, User};
+use crate::state::{Action, NamePattern, ResourceKind, ResourcePattern, Rule, User};
 
 /// Whether a producer may be asked about a half message of `topic`. The check-back carries the whole message.
 pub fn may_check_back(node: &Node, client: &ClientInfo, topic: &str) -> bool {
     is_allowed(node, client.signer.as_ref(), RequestCode::END_TRANSACTION, |user| {
-        authorize(user, &Asked::of_topic(topic, &[Action::Pub]), client.addr.ip()).is_ok()
+        authorize(user, &ResourceAccess::topic(topic, &[Action::Pub]), client.addr.ip()).is_ok()
     })
 }
 
 /// Whether a client may still act as a member of the consumer group `group`.
 pub fn may_be_member(node: &Node, client: &ClientInfo, group: &str) -> bool {
     is_allowed(node, client.signer.as_ref(), RequestCode::HEART_BEAT, |user| {
-        authorize(user, &Asked::of_group(group, &[Action::Sub]), client.addr.ip()).is_ok()
+        authorize(user, &ResourceAccess::group(group, &[Action::Sub]), client.addr.ip()).is_ok()
     })
 }
 
 /// Whether a consumer may be handed a message of `topic`.
 pub fn may_consume(node: &Node, client: &ClientInfo, topic: &str) -> bool {
     is_allowed(node, client.signer.as_ref(), RequestCode::PULL_MESSAGE, |user| {
-        authorize(user, &Asked::of_topic(topic, &[Action::Sub]), client.addr.ip()).is_ok()
+        authorize(user, &ResourceAccess::topic(topic, &[Action::Sub]), client.addr.ip()).is_ok()
     })
 }
 
 /// Whether the client at `from` may receive the replies that are addressed to its client id.
 pub fn may_receive_replies(node: &Node, requester: &Requester, from: IpAddr) -> bool {
     is_allowed(node, requester.signer.as_ref(), RequestCode::SEND_MESSAGE_V2, |user| match &requester.topic {
-        Some(topic) => authorize(user, &Asked::of_topic(topic, &[Action::Pub]), from).is_ok(),
+        Some(topic) => authorize(user, &ResourceAccess::topic(topic, &[Action::Pub]), from).is_ok(),
         // It sent its request over another connection, so the topic is unknown here.
         None => is_producer(user, from),
     })
@@ -49,12 +49,12 @@ pub fn may_receive_replies(node: &Node, requester: &Requester, from: IpAddr) -> 
 fn is_producer(user: &User, from: IpAddr) -> bool {
     let is_auxiliary =
         |topic: &str| topic == names::TRACE_TOPIC || topic.ends_with(names::REPLY_TOPIC_SUFFIX);
-    let allows_sends = |(pattern, rule): (&Pattern, &Rule)| {
-        matches!(pattern.kind, Kind::Topic | Kind::Any)
-            && !matches!(&pattern.name, Named::Literal(topic) if is_auxiliary(topic))
+    let allows_sends = |(pattern, rule): (&ResourcePattern, &Rule)| {
+        matches!(pattern.kind, ResourceKind::Topic | ResourceKind::Any)
+            && !matches!(&pattern.name, NamePattern::Literal(topic) if is_auxiliary(topic))
             && rule.is_allowed
             && rule.actions.iter().any(|action| matches!(action, Action::Pub | Action::All))
-            && (rule.sources.is_empty() || rule.sources.iter().any(|range| range.has(from)))
+            && (rule.sources.is_empty() || rule.sources.iter().any(|range| range.contains(from)))
     };
     user.is_super || user.rules.iter().chain(&user.defaults).any(allows_sends)
 }

@@ -7,61 +7,62 @@ use protocol::command::access::{
 };
 use protocol::{Command, ResponseCode as code, json};
 
-use crate::access::users::{self, PolicyType, UserError, Wanted, has_rules, is_by_super};
+use crate::access::users::{self, PolicyType, UserError, UserUpdate, has_rules, is_signed_by_super_user};
 use crate::node::Node;
-use crate::request::{Answered, Refused, Request, done};
-use crate::state::{Pattern, Rule, RuleError, Rules, User};
+use crate::request::{HandlerResult, Request, RequestError, success};
+use crate::state::{ResourcePattern, Rule, RuleError, Rules, User};
 
 const SUBJECT_PREFIX: &str = "User:";
 
-impl From<UserError> for Refused {
+impl From<UserError> for RequestError {
     fn from(error: UserError) -> Self {
         let code = match error {
             UserError::NotSubmitted(error) => return error.into(),
             UserError::BlankName => code::INVALID_PARAMETER,
-            UserError::MakesSuper => code::SYSTEM_ERROR,
+            UserError::CannotCreateSuper => code::SYSTEM_ERROR,
             _ => code::NO_PERMISSION,
         };
-        Self::no(code, error)
+        Self::rejected(code, error)
     }
 }
 
-fn name_of(request: &Request) -> Result<String, Refused> {
+fn parse_username(request: &Request) -> Result<String, RequestError> {
     let name = UserRequest::read(request)?.username.unwrap_or_default();
     if name.trim().is_empty() { Err(UserError::BlankName.into()) } else { Ok(name) }
 }
 
-fn wanted(request: &Request) -> Result<Wanted, Refused> {
+fn parse_update(request: &Request) -> Result<UserUpdate, RequestError> {
     let info = UserInfo::read(&request.body)?;
-    let either = |text: Option<String>, yes: &str, no: &str| match text.as_deref().map(str::trim) {
+    let parse_flag = |text: Option<String>, yes: &str, no: &str| match text.as_deref().map(str::trim) {
         None | Some("") => Ok(None),
         Some(text) if text.eq_ignore_ascii_case(yes) => Ok(Some(true)),
         Some(text) if text.eq_ignore_ascii_case(no) => Ok(Some(false)),
         Some(_) => Err(()),
     };
-    Ok(Wanted {
+    Ok(UserUpdate {
         password: info.password,
-        is_super: either(info.user_type, "Super", "Normal").map_err(|()| UserError::Type)?,
-        is_enabled: either(info.user_status, "enable", "disable").map_err(|()| UserError::Status)?,
+        is_super: parse_flag(info.user_type, "Super", "Normal").map_err(|()| UserError::InvalidType)?,
+        is_enabled: parse_flag(info.user_status, "enable", "disable")
+            .map_err(|()| UserError::InvalidStatus)?,
     })
 }
 
 /// Code 3001.
-pub async fn create_user(node: Arc<Node>, request: Arc<Request>) -> Answered {
-    users::create(&node, &request, &name_of(&request)?, wanted(&request)?).await?;
-    Ok(done(&request).into())
+pub async fn create_user(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    users::create(&node, &request, &parse_username(&request)?, parse_update(&request)?).await?;
+    Ok(success(&request).into())
 }
 
 /// Code 3002.
-pub async fn update_user(node: Arc<Node>, request: Arc<Request>) -> Answered {
-    users::update(&node, &request, &name_of(&request)?, wanted(&request)?).await?;
-    Ok(done(&request).into())
+pub async fn update_user(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    users::update(&node, &request, &parse_username(&request)?, parse_update(&request)?).await?;
+    Ok(success(&request).into())
 }
 
 /// Code 3003.
-pub async fn delete_user(node: Arc<Node>, request: Arc<Request>) -> Answered {
-    users::delete(&node, &request, &name_of(&request)?).await?;
-    Ok(done(&request).into())
+pub async fn delete_user(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    users::delete(&node, &request, &parse_username(&request)?).await?;
+    Ok(success(&request).into())
 }
 
 /// A password is all that a client needs to be that user: only a super user sees it.
@@ -75,33 +76,33 @@ fn user_info(user: &User, with_password: bool) -> UserInfo {
 }
 
 /// Code 3004; no body if there is no such user.
-pub fn get_user(node: &Arc<Node>, request: &Request) -> Answered {
-    let name = name_of(request)?;
-    let with_password = is_by_super(node, request);
+pub fn get_user(node: &Arc<Node>, request: &Request) -> HandlerResult {
+    let name = parse_username(request)?;
+    let with_password = is_signed_by_super_user(node, request);
     let info = node.group.tables().user(&name).map(|user| user_info(user, with_password));
-    let answer = done(request);
-    Ok(info.map_or(answer.clone(), |info| answer.with_body(info.to_bytes())).into())
+    let response = success(request);
+    Ok(info.map_or(response.clone(), |info| response.with_body(info.to_bytes())).into())
 }
 
 /// Code 3005; no body if there is none.
-pub fn list_users(node: &Arc<Node>, request: &Request) -> Answered {
+pub fn list_users(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let filter = ListUsers::read(request)?.filter.unwrap_or_default();
-    let with_password = is_by_super(node, request);
+    let with_password = is_signed_by_super_user(node, request);
     let tables = node.group.tables();
     let users = tables.users().filter(|user| user.name.contains(&filter));
     let infos: Vec<_> = users.map(|user| user_info(user, with_password)).collect();
-    let answer = done(request);
-    Ok(if infos.is_empty() { answer } else { answer.with_body(json::to_bytes(&infos)) }.into())
+    let response = success(request);
+    Ok(if infos.is_empty() { response } else { response.with_body(json::to_bytes(&infos)) }.into())
 }
 
-fn user_of(subject: Option<&str>) -> Result<String, Refused> {
+fn parse_subject(subject: Option<&str>) -> Result<String, RequestError> {
     let subject = subject.unwrap_or_default().trim();
     let name = match subject.split_once(':') {
         Some((kind, name)) if format!("{kind}:").eq_ignore_ascii_case(SUBJECT_PREFIX) => name.trim(),
         _ => "",
     };
     if name.is_empty() {
-        return Err(Refused::no(code::NO_PERMISSION, "The subject is not of the form User:name."));
+        return Err(RequestError::rejected(code::NO_PERMISSION, "The subject is not of the form User:name."));
     }
     Ok(name.to_owned())
 }
@@ -112,15 +113,15 @@ fn policy_type(text: Option<&str>) -> PolicyType {
 }
 
 /// Codes 3006 and 3007: both set the rules that are named, and leave the others.
-pub async fn set_acl(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn set_acl(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     if request.body.is_empty() {
-        return Err(Refused::no(code::SYSTEM_ERROR, "The body of acl is null"));
+        return Err(RequestError::rejected(code::SYSTEM_ERROR, "The body of acl is null"));
     }
     let acl = AclInfo::read(&request.body)?;
-    let name = user_of(acl_subject(&request, &acl).as_deref())?;
-    let rules = rules_of(&acl.policies)?;
+    let name = parse_subject(acl_subject(&request, &acl).as_deref())?;
+    let rules = parse_rules(&acl.policies)?;
     users::set_rules(&node, &request, &name, rules).await?;
-    Ok(done(&request).into())
+    Ok(success(&request).into())
 }
 
 /// The subject whose rules codes 3006 and 3007 set. As in RocketMQ, the body overrides the header.
@@ -128,7 +129,7 @@ pub fn acl_subject(request: &Command, acl: &AclInfo) -> Option<String> {
     acl.subject.clone().or_else(|| AclRequest::read(request).ok()?.subject)
 }
 
-fn rules_of(policies: &[PolicyInfo]) -> Result<Vec<(PolicyType, Pattern, Rule)>, UserError> {
+fn parse_rules(policies: &[PolicyInfo]) -> Result<Vec<(PolicyType, ResourcePattern, Rule)>, UserError> {
     if policies.is_empty() {
         return Err(UserError::NoPolicies);
     }
@@ -139,13 +140,13 @@ fn rules_of(policies: &[PolicyInfo]) -> Result<Vec<(PolicyType, Pattern, Rule)>,
         }
         for entry in &policy.entries {
             let pattern = entry.resource.as_deref().ok_or(RuleError::Resource)?.parse()?;
-            rules.push((policy_type(policy.policy_type.as_deref()), pattern, rule_of(entry)?));
+            rules.push((policy_type(policy.policy_type.as_deref()), pattern, parse_rule(entry)?));
         }
     }
     Ok(rules)
 }
 
-fn rule_of(entry: &PolicyEntryInfo) -> Result<Rule, UserError> {
+fn parse_rule(entry: &PolicyEntryInfo) -> Result<Rule, UserError> {
     let actions = entry.actions.iter().map(|action| action.parse()).collect::<Result<Vec<_>, _>>()?;
     if actions.is_empty() {
         return Err(RuleError::NoActions.into());
@@ -154,20 +155,20 @@ fn rule_of(entry: &PolicyEntryInfo) -> Result<Rule, UserError> {
     let is_allowed = match entry.decision.as_deref().map(str::trim) {
         Some(decision) if decision.eq_ignore_ascii_case("Allow") => true,
         Some(decision) if decision.eq_ignore_ascii_case("Deny") => false,
-        _ => return Err(UserError::Decision),
+        _ => return Err(UserError::InvalidDecision),
     };
     Ok(Rule { actions, sources: sources.map(str::parse).collect::<Result<_, _>>()?, is_allowed })
 }
 
 /// Code 3008.
-pub async fn delete_acl(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn delete_acl(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = DeleteAcl::read(&request)?;
-    let name = user_of(header.subject.as_deref())?;
+    let name = parse_subject(header.subject.as_deref())?;
     let resource = header.resource.as_deref().filter(|resource| !resource.trim().is_empty());
     let pattern = resource.map(str::parse).transpose().map_err(UserError::Rule)?;
     let policy_type = policy_type(header.policy_type.as_deref());
     users::delete_rules(&node, &request, &name, policy_type, pattern.as_ref()).await?;
-    Ok(done(&request).into())
+    Ok(success(&request).into())
 }
 
 /// The rules about resources that contain `filter`; `None` if there are none.
@@ -191,25 +192,29 @@ fn acl_info(user: &User, filter: &str) -> Option<AclInfo> {
 }
 
 /// Code 3009; no body if nothing is allowed to the user.
-pub fn get_acl(node: &Arc<Node>, request: &Request) -> Answered {
-    let name = user_of(AclRequest::read(request)?.subject.as_deref())?;
+pub fn get_acl(node: &Arc<Node>, request: &Request) -> HandlerResult {
+    let name = parse_subject(AclRequest::read(request)?.subject.as_deref())?;
     let tables = node.group.tables();
     let user = tables.user(&name);
-    let user = user.ok_or_else(|| Refused::no(code::NO_PERMISSION, "The subject is not exist."))?;
-    let answer = done(request);
-    Ok(acl_info(user, "").map_or(answer.clone(), |info| answer.with_body(info.to_bytes())).into())
+    let user =
+        user.ok_or_else(|| RequestError::rejected(code::NO_PERMISSION, "The subject is not exist."))?;
+    let response = success(request);
+    Ok(acl_info(user, "").map_or(response.clone(), |info| response.with_body(info.to_bytes())).into())
 }
 
 /// Code 3010; no body if there is none.
-pub fn list_acls(node: &Arc<Node>, request: &Request) -> Answered {
+pub fn list_acls(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = ListAcls::read(request)?;
     let (subject, resource) =
         (header.subject_filter.unwrap_or_default(), header.resource_filter.unwrap_or_default());
     let tables = node.group.tables();
-    let is_wanted =
+    let matches_filter =
         |user: &User| has_rules(user) && format!("{SUBJECT_PREFIX}{}", user.name).contains(&subject);
-    let infos: Vec<_> =
-        tables.users().filter(|user| is_wanted(user)).filter_map(|user| acl_info(user, &resource)).collect();
-    let answer = done(request);
-    Ok(if infos.is_empty() { answer } else { answer.with_body(json::to_bytes(&infos)) }.into())
+    let infos: Vec<_> = tables
+        .users()
+        .filter(|user| matches_filter(user))
+        .filter_map(|user| acl_info(user, &resource))
+        .collect();
+    let response = success(request);
+    Ok(if infos.is_empty() { response } else { response.with_body(json::to_bytes(&infos)) }.into())
 }

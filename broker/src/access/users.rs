@@ -7,17 +7,17 @@ use raft::Proposal;
 use store::codec;
 use tokio::sync::{Mutex, MutexGuard};
 
-use crate::access::judge::authenticate;
+use crate::access::authorize::authenticate;
 use crate::config::AccessMode;
 use crate::node::Node;
-use crate::node::group::SUBMIT_WITHIN;
+use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::submit::{SubmitError, Ticket, submit_effect};
 use crate::request::Request;
-use crate::state::{Pattern, Rule, RuleError, Rules, SetUser, Tables, User};
+use crate::state::{ResourcePattern, Rule, RuleError, Rules, SetUser, Tables, User};
 
 /// Held while a user is changed: what is decided from the tables must still hold when the change is applied.
 #[derive(Default)]
-pub struct Changing(Mutex<()>);
+pub struct UserChangeLock(Mutex<()>);
 
 /// Why a user is not changed, in RocketMQ's words where it has some.
 #[derive(Debug, thiserror::Error)]
@@ -29,17 +29,17 @@ pub enum UserError {
     #[error("password can not be blank")]
     NoPassword,
     #[error("The user is not exist")]
-    Missing,
+    NotFound,
     #[error("The userType is not Super or Normal")]
-    Type,
+    InvalidType,
     #[error("The userStatus is not enable or disable")]
-    Status,
+    InvalidStatus,
     #[error(
         "The super user can only be create by super user; the first one is made on the machine of a node, over its loopback address, or by initAuthenticationUser"
     )]
-    MakesSuper,
+    CannotCreateSuper,
     #[error("The super user can only be update by super user")]
-    ChangesSuper,
+    CannotUpdateSuper,
     #[error("The last super user stays while access control is on")]
     LastSuper,
     #[error("The subject of User:{0} is not exist.")]
@@ -51,7 +51,7 @@ pub enum UserError {
     #[error("The policy entries is empty.")]
     NoEntries,
     #[error("The decision is null or illegal.")]
-    Decision,
+    InvalidDecision,
     #[error(transparent)]
     Rule(#[from] RuleError),
     #[error(transparent)]
@@ -60,7 +60,7 @@ pub enum UserError {
 
 /// What of a user is set; `None` stays as it is.
 #[derive(Clone, Debug, Default)]
-pub struct Wanted {
+pub struct UserUpdate {
     pub password: Option<String>,
     pub is_super: Option<bool>,
     pub is_enabled: Option<bool>,
@@ -80,26 +80,26 @@ fn rules_of(user: &mut User, policy_type: PolicyType) -> &mut Rules {
     }
 }
 
-async fn turn(node: &Node) -> MutexGuard<'_, ()> {
-    node.own::<Changing>().0.lock().await
+async fn lock_users(node: &Node) -> MutexGuard<'_, ()> {
+    node.own::<UserChangeLock>().0.lock().await
 }
 
 /// Makes a user.
 ///
 /// # Errors
 /// As [`UserError`] says. The same user again is none: tools make it at each node.
-pub async fn create(node: &Node, request: &Request, name: &str, wanted: Wanted) -> Result<(), UserError> {
-    let _turn = turn(node).await;
-    let password = wanted.password.filter(|password| !password.trim().is_empty());
+pub async fn create(node: &Node, request: &Request, name: &str, update: UserUpdate) -> Result<(), UserError> {
+    let _guard = lock_users(node).await;
+    let password = update.password.filter(|password| !password.trim().is_empty());
     let mut user = User::new(name, password.ok_or(UserError::NoPassword)?);
-    user.is_super = wanted.is_super.unwrap_or(false);
-    user.is_enabled = wanted.is_enabled.unwrap_or(true);
-    if let Some(known) = known(node, name) {
-        let is_same = (&known.password, known.is_super) == (&user.password, user.is_super);
+    user.is_super = update.is_super.unwrap_or(false);
+    user.is_enabled = update.is_enabled.unwrap_or(true);
+    if let Some(existing) = existing(node, name) {
+        let is_same = (&existing.password, existing.is_super) == (&user.password, user.is_super);
         return if is_same { Ok(()) } else { Err(UserError::Exists) };
     }
     if user.is_super && !may_change_super(node, request) {
-        return Err(UserError::MakesSuper);
+        return Err(UserError::CannotCreateSuper);
     }
     put(node, request.ticket(), name, Some(user)).await
 }
@@ -108,24 +108,24 @@ pub async fn create(node: &Node, request: &Request, name: &str, wanted: Wanted) 
 ///
 /// # Errors
 /// As [`UserError`] says.
-pub async fn update(node: &Node, request: &Request, name: &str, wanted: Wanted) -> Result<(), UserError> {
-    let _turn = turn(node).await;
-    let known = known(node, name).ok_or(UserError::Missing)?;
-    let mut user = User::clone(&known);
-    if let Some(password) = wanted.password.filter(|password| !password.trim().is_empty()) {
+pub async fn update(node: &Node, request: &Request, name: &str, update: UserUpdate) -> Result<(), UserError> {
+    let _guard = lock_users(node).await;
+    let existing = existing(node, name).ok_or(UserError::NotFound)?;
+    let mut user = User::clone(&existing);
+    if let Some(password) = update.password.filter(|password| !password.trim().is_empty()) {
         user.password.0 = password;
     }
-    user.is_super = wanted.is_super.unwrap_or(user.is_super);
-    user.is_enabled = wanted.is_enabled.unwrap_or(user.is_enabled);
-    if user == *known {
+    user.is_super = update.is_super.unwrap_or(user.is_super);
+    user.is_enabled = update.is_enabled.unwrap_or(user.is_enabled);
+    if user == *existing {
         return Ok(());
     }
-    check_super(node, request, &known)?;
-    if user.is_super && !known.is_super && !may_change_super(node, request) {
-        return Err(UserError::MakesSuper);
+    check_super(node, request, &existing)?;
+    if user.is_super && !existing.is_super && !may_change_super(node, request) {
+        return Err(UserError::CannotCreateSuper);
     }
     if !(user.is_super && user.is_enabled) {
-        check_last(node, &known)?;
+        check_not_last_super_user(node, &existing)?;
     }
     put(node, request.ticket(), name, Some(user)).await
 }
@@ -135,10 +135,10 @@ pub async fn update(node: &Node, request: &Request, name: &str, wanted: Wanted) 
 /// # Errors
 /// As [`UserError`] says.
 pub async fn delete(node: &Node, request: &Request, name: &str) -> Result<(), UserError> {
-    let _turn = turn(node).await;
-    let Some(known) = known(node, name) else { return Ok(()) };
-    check_super(node, request, &known)?;
-    check_last(node, &known)?;
+    let _guard = lock_users(node).await;
+    let Some(existing) = existing(node, name) else { return Ok(()) };
+    check_super(node, request, &existing)?;
+    check_not_last_super_user(node, &existing)?;
     put(node, request.ticket(), name, None).await
 }
 
@@ -150,18 +150,18 @@ pub async fn set_rules(
     node: &Node,
     request: &Request,
     name: &str,
-    rules: Vec<(PolicyType, Pattern, Rule)>,
+    rules: Vec<(PolicyType, ResourcePattern, Rule)>,
 ) -> Result<(), UserError> {
-    let _turn = turn(node).await;
-    let known = known(node, name).ok_or_else(|| UserError::NoSubject(name.to_owned()))?;
-    let mut user = User::clone(&known);
+    let _guard = lock_users(node).await;
+    let existing = existing(node, name).ok_or_else(|| UserError::NoSubject(name.to_owned()))?;
+    let mut user = User::clone(&existing);
     for (policy_type, pattern, rule) in rules {
         rules_of(&mut user, policy_type).insert(pattern, rule);
     }
-    if user == *known {
+    if user == *existing {
         return Ok(());
     }
-    check_super(node, request, &known)?;
+    check_super(node, request, &existing)?;
     put(node, request.ticket(), name, Some(user)).await
 }
 
@@ -174,22 +174,22 @@ pub async fn delete_rules(
     request: &Request,
     name: &str,
     policy_type: PolicyType,
-    pattern: Option<&Pattern>,
+    pattern: Option<&ResourcePattern>,
 ) -> Result<(), UserError> {
-    let _turn = turn(node).await;
-    let Some(known) = known(node, name).filter(|user| has_rules(user)) else {
+    let _guard = lock_users(node).await;
+    let Some(existing) = existing(node, name).filter(|user| has_rules(user)) else {
         // Tools remove it at each node.
-        return if known(node, name).is_some() { Ok(()) } else { Err(UserError::NoAcl) };
+        return if existing(node, name).is_some() { Ok(()) } else { Err(UserError::NoAcl) };
     };
-    let mut user = User::clone(&known);
+    let mut user = User::clone(&existing);
     match pattern {
         Some(pattern) => drop(rules_of(&mut user, policy_type).remove(pattern)),
         None => (user.rules, user.defaults) = (Rules::new(), Rules::new()),
     }
-    if user == *known {
+    if user == *existing {
         return Ok(());
     }
-    check_super(node, request, &known)?;
+    check_super(node, request, &existing)?;
     put(node, request.ticket(), name, Some(user)).await
 }
 
@@ -202,53 +202,58 @@ pub fn has_rules(user: &User) -> bool {
 ///
 /// # Errors
 /// As [`SubmitError`] says.
-pub async fn make_super(node: &Node, term: u64, name: &str, password: &str) -> Result<(), UserError> {
-    let _turn = turn(node).await;
-    let mut user = known(node, name).map_or_else(|| User::new(name, password), |known| User::clone(&known));
+pub async fn ensure_super_user(node: &Node, term: u64, name: &str, password: &str) -> Result<(), UserError> {
+    let _guard = lock_users(node).await;
+    let mut user =
+        existing(node, name).map_or_else(|| User::new(name, password), |existing| User::clone(&existing));
     password.clone_into(&mut user.password.0);
     (user.is_super, user.is_enabled) = (true, true);
     put(node, Ticket::in_term(term), name, Some(user)).await
 }
 
-fn known(node: &Node, name: &str) -> Option<Arc<User>> {
+fn existing(node: &Node, name: &str) -> Option<Arc<User>> {
     node.group.tables().user(name).map(Arc::clone)
 }
 
 async fn put(node: &Node, ticket: Ticket, name: &str, user: Option<User>) -> Result<(), UserError> {
-    let told = SetUser { name: name.to_owned(), user };
-    node.group.check_room_for_user(&told)?;
+    let effect = SetUser { name: name.to_owned(), user };
+    node.group.reserve_space_for_user(&effect)?;
     let level = node.group.views.borrow().group_feature_level;
-    let record = codec::encode_at(&told, level).map_err(|error| SubmitError::Refused(error.to_string()))?;
-    submit_effect(&node.group.raft, ticket, Proposal::command(record), SUBMIT_WITHIN).await?;
+    let record = codec::encode_at(&effect, level).map_err(|error| SubmitError::Refused(error.to_string()))?;
+    submit_effect(&node.group.raft, ticket, Proposal::command(record), SUBMIT_TIMEOUT).await?;
     Ok(())
 }
 
 /// Whether there is a user that may do everything.
-pub fn has_super(tables: &Tables) -> bool {
+pub fn has_super_user(tables: &Tables) -> bool {
     tables.users().any(|user| user.is_super && user.is_enabled)
 }
 
 /// Whether a super user asks. While there is none, a caller on the machine of a node may make the first.
 pub fn may_change_super(node: &Node, request: &Request) -> bool {
-    is_by_super(node, request)
-        || !has_super(&node.group.tables()) && request.origin.client().ip().to_canonical().is_loopback()
+    is_signed_by_super_user(node, request)
+        || !has_super_user(&node.group.tables()) && request.origin.client().ip().to_canonical().is_loopback()
 }
 
 /// Whether a super user has signed the request, whether clients have to or not.
-pub fn is_by_super(node: &Node, request: &Command) -> bool {
+pub fn is_signed_by_super_user(node: &Node, request: &Command) -> bool {
     authenticate(node, request).is_ok_and(|user| user.is_super)
 }
 
-fn check_super(node: &Node, request: &Request, known: &User) -> Result<(), UserError> {
-    if known.is_super && !may_change_super(node, request) { Err(UserError::ChangesSuper) } else { Ok(()) }
+fn check_super(node: &Node, request: &Request, existing: &User) -> Result<(), UserError> {
+    if existing.is_super && !may_change_super(node, request) {
+        Err(UserError::CannotUpdateSuper)
+    } else {
+        Ok(())
+    }
 }
 
 /// Nobody is locked out.
-fn check_last(node: &Node, known: &User) -> Result<(), UserError> {
+fn check_not_last_super_user(node: &Node, existing: &User) -> Result<(), UserError> {
     let is_on = node.live().access.mode != AccessMode::Off;
     let tables = node.group.tables();
     let mut others =
-        tables.users().filter(|user| user.name != known.name && user.is_super && user.is_enabled);
-    let is_last = known.is_super && known.is_enabled && others.next().is_none();
+        tables.users().filter(|user| user.name != existing.name && user.is_super && user.is_enabled);
+    let is_last = existing.is_super && existing.is_enabled && others.next().is_none();
     if is_on && is_last { Err(UserError::LastSuper) } else { Ok(()) }
 }

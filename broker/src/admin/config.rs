@@ -22,13 +22,13 @@ use crate::topics::create;
 const BLACK_LIST: [&str; 3] = ["configBlackList", "brokerConfigPath", "rocketmqHome"];
 
 /// What exportConfigs and exportMetrics read without asking whether it is there.
-const WANTED_BY_TOOLS: &str = "filterServerNums=0\nslaveReadEnable=false\nuseTLS=false\n";
+const TOOL_DEFAULTS: &str = "filterServerNums=0\nslaveReadEnable=false\nuseTLS=false\n";
 
 /// Longer than any value that means something.
 const VALUE_BYTES_MAX: usize = 4_096;
 
 /// This node's values in force, and the role it has now in RocketMQ's words, a line each.
-pub fn in_force(node: &Node) -> String {
+pub fn effective_properties(node: &Node) -> String {
     let (broker_id, _) = registration::broker_id(node);
     let role = if broker_id == 0 { "SYNC_MASTER" } else { "SLAVE" };
     // exportMetrics takes this for the number of processors.
@@ -40,7 +40,7 @@ pub fn in_force(node: &Node) -> String {
             text.push('\n');
         }
     }
-    text.push_str(WANTED_BY_TOOLS);
+    text.push_str(TOOL_DEFAULTS);
     write!(text, "brokerId={broker_id}\nbrokerRole={role}\nclientCallbackExecutorThreads={processors}\n")
         .expect("a String takes all");
     text
@@ -54,11 +54,11 @@ pub enum ConfigError {
     #[error("{name} has a value of {bytes} bytes, above the limit of {VALUE_BYTES_MAX} bytes")]
     TooLong { name: String, bytes: usize },
     #[error("accessMode={0} needs users, which the group has once all of its nodes are upgraded")]
-    NoUsers(String),
+    UsersUnsupported(String),
     #[error(
         "accessMode=enforce would shut everybody out: there is no super user; createUser -t Super makes one"
     )]
-    NoSuper,
+    NoSuperUser,
     #[error(
         "a live brokerIP1 or listenPort sets groupAddress, and {0} would tie all clients to one node of the group: \
          to change a node's own address, edit its file and restart it"
@@ -67,7 +67,7 @@ pub enum ConfigError {
     #[error(transparent)]
     NotSettable(#[from] SetError),
     #[error(transparent)]
-    NotSubmitted(#[from] SubmitError),
+    Submit(#[from] SubmitError),
 }
 
 /// Sets values for the whole group, all of them or none, and takes note of who wanted it.
@@ -96,15 +96,16 @@ pub async fn set(
     if let Some(mode) = properties.get("accessMode") {
         check_mode(node, mode)?;
     }
-    let said = changed(&node.live(), &properties);
-    let is_in_routes = properties.contains_key("brokerPermission") || properties.contains_key(GROUP_ADDRESS);
+    let summary = describe_changes(&node.live(), &properties);
+    let affects_routes =
+        properties.contains_key("brokerPermission") || properties.contains_key(GROUP_ADDRESS);
     let client = request.origin.client();
-    let facts = json!({"by": client.to_string(), "set": properties});
+    let details = json!({"by": client.to_string(), "set": properties});
     let change = Change::SetProperties { properties, now_ms: node.now_ms() };
     node.group.submit_with(request.ticket(), vec![change]).await?;
-    node.events.note("configuration", format!("{client} set {said}, for the whole group"), facts);
-    if is_in_routes {
-        create::tell_name_servers(node).await;
+    node.events.record("configuration", format!("{client} set {summary}, for the whole group"), details);
+    if affects_routes {
+        create::publish_routes(node).await;
     }
     Ok(())
 }
@@ -122,19 +123,23 @@ fn check_not_a_member(node: &Node, address: String) -> Result<(), ConfigError> {
 fn check_mode(node: &Node, mode: &str) -> Result<(), ConfigError> {
     let has_users = node.group.views.borrow().group_feature_level >= USERS_SINCE;
     if mode != AccessMode::Off.name() && !has_users {
-        return Err(ConfigError::NoUsers(mode.to_owned()));
+        return Err(ConfigError::UsersUnsupported(mode.to_owned()));
     }
-    if mode == AccessMode::Enforce.name() && !users::has_super(&node.group.tables()) {
-        return Err(ConfigError::NoSuper);
+    if mode == AccessMode::Enforce.name() && !users::has_super_user(&node.group.tables()) {
+        return Err(ConfigError::NoSuperUser);
     }
     Ok(())
 }
 
 /// What is set over what, for the events.
-fn changed(before: &BrokerConfig, set: &BTreeMap<String, String>) -> String {
-    let one = |(name, value): (&String, &String)| {
-        let was = before.in_force().iter().find(|one| one.name == name).map_or("unset", |one| &one.value);
-        format!("{name}={value} (was {was})")
+fn describe_changes(before: &BrokerConfig, set: &BTreeMap<String, String>) -> String {
+    let describe = |(name, value): (&String, &String)| {
+        let previous = before
+            .effective()
+            .iter()
+            .find(|property| property.name == name)
+            .map_or("unset", |property| &property.value);
+        format!("{name}={value} (was {previous})")
     };
-    set.iter().map(one).collect::<Vec<_>>().join(", ")
+    set.iter().map(describe).collect::<Vec<_>>().join(", ")
 }

@@ -7,7 +7,7 @@ use store::codec::{self, Record};
 use store::{QueueOffset, ReadError};
 
 use crate::node::Node;
-use crate::state::Sink;
+use crate::state::SectionSink;
 
 /// FNV-1a, 64 bits: no secret depends on it, and it needs no table.
 struct Fingerprint(u64);
@@ -23,7 +23,7 @@ impl Fingerprint {
         }
     }
 
-    fn text(&self) -> String {
+    fn to_hex(&self) -> String {
         format!("{:016x}", self.0)
     }
 }
@@ -39,7 +39,7 @@ impl io::Write for Fingerprint {
     }
 }
 
-impl Sink for Fingerprint {
+impl SectionSink for Fingerprint {
     fn put<R: Record>(&mut self, table: &R) -> io::Result<()> {
         codec::write_body(table, self)
     }
@@ -114,20 +114,20 @@ pub fn digest(node: &Node, from: Option<u64>, upto: Option<u64>) -> Result<Diges
         // A queue dropped since it was listed has nothing to show.
         let Some(queue) = node.group.queues.get(&topic, queue_id) else { continue };
         let mut fingerprint = Fingerprint::new();
-        let mut at = min;
-        while at < max {
-            let units = queue.read(at, 4_096)?;
+        let mut offset = min;
+        while offset < max {
+            let units = queue.read(offset, 4_096)?;
             if units.is_empty() {
-                return Err(DigestError::QueueEndsEarly { topic, queue_id, at, max });
+                return Err(DigestError::QueueEndsEarly { topic, queue_id, at: offset, max });
             }
             for unit in &units {
                 fingerprint.add(&unit.offset.0.to_be_bytes());
                 fingerprint.add(&unit.size.to_be_bytes());
                 fingerprint.add(&unit.tag_hash.to_be_bytes());
             }
-            at.0 += units.len() as u64;
+            offset.0 += units.len() as u64;
         }
-        let (min, max, units) = (min.0, max.0, fingerprint.text());
+        let (min, max, units) = (min.0, max.0, fingerprint.to_hex());
         queues.push(QueueDigest { topic, queue_id, min, max, units });
     }
     let mut tables = Fingerprint::new();
@@ -140,6 +140,6 @@ pub fn digest(node: &Node, from: Option<u64>, upto: Option<u64>) -> Result<Diges
         bytes: log.end_offset.0 - log.first_offset.0,
         commitlog_min: node.group.log.ends().min.0,
         queues,
-        tables: tables.text(),
+        tables: tables.to_hex(),
     })
 }

@@ -14,50 +14,50 @@ use crate::admin::runtime;
 use crate::consumer::rates;
 use crate::housekeeping::retention;
 use crate::node::Node;
-use crate::request::{Answered, Origin, Refused, Request, Told, done};
+use crate::request::{HandlerResult, Origin, Request, RequestError, Response, success};
 use crate::stats::Rate;
 
 /// Code 26: this node's values in force.
-pub fn config(node: &Arc<Node>, request: &Request) -> Told {
+pub fn config(node: &Arc<Node>, request: &Request) -> Response {
     let version = String::from_utf8_lossy(&DataVersion::default().to_bytes()).into_owned();
     let header = GetBrokerConfigResponse { version };
-    done(request).with_header(&header).with_body(config::in_force(node)).into()
+    success(request).with_header(&header).with_body(config::effective_properties(node)).into()
 }
 
 /// Code 25: sets values for the whole group.
-pub async fn update_config(node: Arc<Node>, request: Arc<Request>) -> Answered {
-    let wanted = Properties::parse(&request.body, "updateBrokerConfig");
-    let wanted = wanted.map_err(|_| Refused::no(code::SYSTEM_ERROR, "string2Properties error"))?;
+pub async fn update_config(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    let parsed = Properties::parse(&request.body, "updateBrokerConfig");
+    let parsed = parsed.map_err(|_| RequestError::rejected(code::SYSTEM_ERROR, "string2Properties error"))?;
     let properties: BTreeMap<String, String> =
-        wanted.entries().iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect();
+        parsed.entries().iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect();
     config::set(&node, &request, properties).await?;
-    Ok(done(&request).into())
+    Ok(success(&request).into())
 }
 
-impl From<ConfigError> for Refused {
+impl From<ConfigError> for RequestError {
     fn from(error: ConfigError) -> Self {
         let code = match error {
-            ConfigError::NotSubmitted(error) => return error.into(),
+            ConfigError::Submit(error) => return error.into(),
             ConfigError::BlackListed => code::NO_PERMISSION,
             ConfigError::TooLong { .. }
-            | ConfigError::NoUsers(_)
-            | ConfigError::NoSuper
+            | ConfigError::UsersUnsupported(_)
+            | ConfigError::NoSuperUser
             | ConfigError::MemberAddress(_)
             | ConfigError::NotSettable(_) => code::SYSTEM_ERROR,
         };
-        Self::no(code, error)
+        Self::rejected(code, error)
     }
 }
 
 /// Code 28.
-pub fn runtime_info(node: &Arc<Node>, request: &Request) -> Told {
+pub fn runtime_info(node: &Arc<Node>, request: &Request) -> Response {
     let table = KvTable { table: runtime::table(node) };
-    done(request).with_body(table.to_bytes()).into()
+    success(request).with_body(table.to_bytes()).into()
 }
 
 /// Code 315: the sum over the group's nodes for a client, this node's share for a peer. A pair never counted is answered without a log
 /// line: dashboards ask for thousands.
-pub async fn stats(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn stats(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = ViewBrokerStats::read(&request)?;
     let item = |rate: Rate| BrokerStatsItem { avgpt: 0.0, sum: rate.sum as i64, tps: rate.per_second };
     let mut data = node.stats.find(&header.stats_name, &header.stats_key).map(|counter| {
@@ -73,24 +73,24 @@ pub async fn stats(node: Arc<Node>, request: Arc<Request>) -> Answered {
     }
     let data = data.ok_or_else(|| {
         let remark = format!("The stats <{}> <{}> not exist", header.stats_name, header.stats_key);
-        Refused::no(code::SYSTEM_ERROR, remark)
+        RequestError::rejected(code::SYSTEM_ERROR, remark)
     })?;
-    Ok(done(&request).with_body(data.to_bytes()).into())
+    Ok(success(&request).with_body(data.to_bytes()).into())
 }
 
 /// Code 907.
-pub fn ha_status(node: &Arc<Node>, request: &Request) -> Told {
-    done(request).with_body(runtime::ha_status(node).to_bytes()).into()
+pub fn ha_status(node: &Arc<Node>, request: &Request) -> Response {
+    success(request).with_body(runtime::ha_status(node).to_bytes()).into()
 }
 
 /// Code 329: retention looks now, on this node, at any hour.
-pub async fn delete_expired(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn delete_expired(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let expired = retention::expire(&node, true).await;
-    expired.map_err(|error| Refused::no(code::SYSTEM_ERROR, error))?;
-    Ok(done(&request).into())
+    expired.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
+    Ok(success(&request).into())
 }
 
 /// Codes 306 and 316: queues and topics are kept in step with the log all the time.
-pub fn nothing_to_do(_node: &Arc<Node>, request: &Request) -> Told {
-    done(request).into()
+pub fn no_op(_node: &Arc<Node>, request: &Request) -> Response {
+    success(request).into()
 }

@@ -6,7 +6,7 @@ use protocol::VERSION;
 use protocol::command::admin::{HaConnectionInfo, HaStatus};
 
 use crate::node::Node;
-use crate::node::who_answers::role_name;
+use crate::node::leader::role_name;
 use crate::stats::{Counter, name as stat};
 use crate::timer;
 
@@ -23,7 +23,7 @@ pub fn table(node: &Node) -> BTreeMap<String, String> {
     let put_bytes = node.stats.total(stat::TOPIC_PUT_SIZE);
     let ends = node.group.log.ends();
     let view = node.group.raft.view();
-    let (disk_ratio, capacity) = disk(node);
+    let (disk_ratio, capacity) = disk_usage(node);
     let earliest = node.group.earliest_store_time().unwrap_or(0);
     let average = if puts.total() == 0 { 0.0 } else { put_bytes as f64 / puts.total() as f64 };
     let (stats, days) = (&node.stats, node.stats.days());
@@ -36,20 +36,20 @@ pub fn table(node: &Node) -> BTreeMap<String, String> {
     put("trireme", env!("CARGO_PKG_VERSION").into());
     put("brokerActive", view.is_ready().to_string());
     put("bootTimestamp", node.started_ms.to_string());
-    put("runtime", runtime(node.now_ms().saturating_sub(node.started_ms) / 1_000));
+    put("runtime", format_uptime(node.now_ms().saturating_sub(node.started_ms) / 1_000));
     put("msgPutTotalYesterdayMorning", days.yesterday.put.to_string());
     put("msgPutTotalTodayMorning", days.today.put.to_string());
     put("msgPutTotalTodayNow", puts.total().to_string());
     put("msgGetTotalYesterdayMorning", days.yesterday.got.to_string());
     put("msgGetTotalTodayMorning", days.today.got.to_string());
     put("msgGetTotalTodayNow", gets.total().to_string());
-    put("putTps", three_rates(&[&puts]));
-    put("getTotalTps", three_rates(&[&stats.found, &stats.missed]));
-    put("getFoundTps", three_rates(&[&stats.found]));
-    put("getMissTps", three_rates(&[&stats.missed]));
+    put("putTps", format_rates(&[&puts]));
+    put("getTotalTps", format_rates(&[&stats.read_hits, &stats.read_misses]));
+    put("getFoundTps", format_rates(&[&stats.read_hits]));
+    put("getMissTps", format_rates(&[&stats.read_misses]));
     // Tools of version 4 spell it with one r.
     for name in ["getTransferredTps", "getTransferedTps"] {
-        put(name, three_rates(&[&gets]));
+        put(name, format_rates(&[&gets]));
     }
     for (pool, capacity) in POOLS {
         put(&format!("{pool}ThreadPoolQueueSize"), "0".into());
@@ -74,17 +74,17 @@ pub fn table(node: &Node) -> BTreeMap<String, String> {
     put("putMessageFailedTimes", "0".into());
     put("putMessageSizeTotal", put_bytes.to_string());
     put("putMessageAverageSize", format!("{average:.1}"));
-    put("putMessageDistributeTime", stats.put_times.shown());
-    put("getMessageEntireTimeMax", stats.longest_look_ms().to_string());
-    put("putLatency99", format!("{}.00", stats.put_times.within_ms(990)));
-    put("putLatency999", format!("{}.00", stats.put_times.within_ms(999)));
+    put("putMessageDistributeTime", stats.put_times.format_buckets());
+    put("getMessageEntireTimeMax", stats.longest_read_ms().to_string());
+    put("putLatency99", format!("{}.00", stats.put_times.percentile_ms(990)));
+    put("putLatency999", format!("{}.00", stats.put_times.percentile_ms(999)));
     // What RocketMQ says where it has no such pool: none can run out.
     put("remainTransientStoreBufferNumbs", i32::MAX.to_string());
     put("remainHowManyDataToFlush", format!("{} B", ends.appended.0.saturating_sub(ends.flushed.0)));
     put("remainHowManyDataToCommit", "0 B".into());
     put("timerReadBehind", "0".into());
     put("timerOffsetBehind", "0".into());
-    put("timerCongestNum", timer::waiting(node).to_string());
+    put("timerCongestNum", timer::pending_count(node).to_string());
     put("timerEnqueueTps", format!("{:.1}", stats.per_second(stat::TIMER_ENQUEUE_NUMS, 10)));
     put("timerDequeueTps", format!("{:.1}", stats.per_second(stat::TIMER_DEQUEUE_NUMS, 10)));
     put("raftRole", role_name(view.role).into());
@@ -95,18 +95,18 @@ pub fn table(node: &Node) -> BTreeMap<String, String> {
     table
 }
 
-fn three_rates(counters: &[&Counter]) -> String {
-    let [short, middle, long] =
-        [10, 60, 600].map(|secs| counters.iter().map(|counter| counter.last(secs).per_second).sum::<f64>());
+fn format_rates(counters: &[&Counter]) -> String {
+    let [short, middle, long] = [10, 60, 600]
+        .map(|secs| counters.iter().map(|counter| counter.rate_over(secs).per_second).sum::<f64>());
     format!("{short:.2} {middle:.2} {long:.2}")
 }
 
-fn runtime(secs: u64) -> String {
+fn format_uptime(secs: u64) -> String {
     let (days, hours, minutes) = (secs / 86_400, secs / 3_600 % 24, secs / 60 % 60);
     format!("[ {days} days, {hours} hours, {minutes} minutes, {} seconds ]", secs % 60)
 }
 
-fn disk(node: &Node) -> (String, String) {
+fn disk_usage(node: &Node) -> (String, String) {
     let Ok(space) = node.platform.disk.space(&node.config.storage.root) else {
         return ("-1".into(), "unknown".into());
     };
@@ -123,8 +123,8 @@ pub fn ha_status(node: &Node) -> HaStatus {
     let view = node.group.raft.view();
     let end = node.group.log.ends().committed.0 as i64;
     let end_of = |index: Option<u64>| {
-        let place = index.and_then(|index| node.group.log.position(index).ok().flatten());
-        place.map_or(0, |place| place.offset.plus(u64::from(place.entry_bytes)).0 as i64)
+        let position = index.and_then(|index| node.group.log.position(index).ok().flatten());
+        position.map_or(0, |position| position.offset.plus(u64::from(position.entry_bytes)).0 as i64)
     };
     let ha_connection_info: Vec<_> = view
         .peers

@@ -15,13 +15,13 @@ use crate::node::Node;
 use crate::node::submit::{SubmitError, Ticket};
 use crate::pop::error::PopError;
 use crate::pop::propose;
-use crate::request::Refusal;
+use crate::request::Rejection;
 use crate::state::{Change, RequestMode, SetPopMode};
 use crate::topics::create;
-use crate::topics::unmade;
+use crate::topics::defaults;
 
 /// How long a name server may take to tell a topic's queues on other broker groups.
-const ROUTE_WITHIN: Duration = Duration::from_secs(1);
+const ROUTE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The mode of a group that pulls, by RocketMQ's name.
 pub const PULL: &str = "PULL";
 /// The mode of a group that pops.
@@ -32,23 +32,23 @@ const QUEUES_MAX: i32 = 65_536;
 const ANY_QUEUE: i32 = -1;
 
 /// Which queues of a topic a client has, and how it gets at them; `None` for a strategy that is not known here.
-pub async fn assigned(node: &Node, asked: &QueryAssignment) -> Option<(Vec<MessageQueue>, &'static str)> {
-    let queues = queues(node, &asked.topic).await;
-    if asked.message_model == "BROADCASTING" {
+pub async fn assign(node: &Node, query: &QueryAssignment) -> Option<(Vec<MessageQueue>, &'static str)> {
+    let queues = readable_queues(node, &query.topic).await;
+    if query.message_model == "BROADCASTING" {
         return Some((queues, PULL));
     }
-    let clients = node.clients().consumers.client_ids(&asked.consumer_group);
-    let strategy = Strategy::from_name(&asked.strategy_name)?;
-    let share = node.group.tables().pop_share(&asked.topic, &asked.consumer_group);
+    let clients = node.clients().consumers.client_ids(&query.consumer_group);
+    let strategy = Strategy::from_name(&query.strategy_name)?;
+    let share = node.group.tables().pop_share(&query.topic, &query.consumer_group);
     Some(match share {
-        None => (strategy.allocate(&asked.client_id, &queues, &clients), PULL),
-        Some(share) => (shared(strategy, &asked.client_id, &queues, &clients, share), POP),
+        None => (strategy.allocate(&query.client_id, &queues, &clients), PULL),
+        Some(share) => (assign_shared(strategy, &query.client_id, &queues, &clients, share), POP),
     })
 }
 
 /// The queues of a client that pops: its own, and those of the next `share` clients; any queue of each broker group where that
 /// is everybody's.
-fn shared(
+fn assign_shared(
     strategy: Strategy,
     client_id: &str,
     queues: &[MessageQueue],
@@ -69,36 +69,37 @@ fn shared(
 }
 
 /// The readable queues of a topic on all broker groups, sorted; those of this one where no name server tells more.
-async fn queues(node: &Node, topic: &str) -> Vec<MessageQueue> {
-    let own = node
+async fn readable_queues(node: &Node, topic: &str) -> Vec<MessageQueue> {
+    let local_count = node
         .group
         .tables()
         .topic(topic)
         .filter(|topic| topic.is_readable())
         .map_or(0, |topic| topic.read_queue_nums);
-    let mut queues: Vec<_> = (0..own).map(|queue_id| node.group.message_queue(topic, queue_id)).collect();
+    let mut queues: Vec<_> =
+        (0..local_count).map(|queue_id| node.group.message_queue(topic, queue_id)).collect();
     for addr in &node.config.network.namesrv_addrs {
-        let ask = Command::request_of_broker(RequestCode::GET_ROUTEINFO_BY_TOPIC).with("topic", topic);
-        let told = match node.client.call(addr, ask, ROUTE_WITHIN).await {
-            Ok(told) if told.code == code::SUCCESS => TopicRouteData::read(&told.body).ok(),
+        let request = Command::request_of_broker(RequestCode::GET_ROUTEINFO_BY_TOPIC).with("topic", topic);
+        let response = match node.client.call(addr, request, ROUTE_TIMEOUT).await {
+            Ok(response) if response.code == code::SUCCESS => TopicRouteData::read(&response.body).ok(),
             Ok(_) => None,
             Err(error) => {
                 debug!(namesrv = addr, %error, "no route for an assignment");
                 None
             }
         };
-        let Some(route) = told else { continue };
+        let Some(route) = response else { continue };
         for data in route
             .queue_datas
             .iter()
             .filter(|data| data.broker_name != node.group.name() && perm::is_readable(data.perm))
         {
-            let of_data = |queue_id| MessageQueue {
+            let to_queue = |queue_id| MessageQueue {
                 topic: topic.to_owned(),
                 broker_name: data.broker_name.clone(),
                 queue_id,
             };
-            queues.extend((0..data.read_queue_nums.min(QUEUES_MAX)).map(of_data));
+            queues.extend((0..data.read_queue_nums.min(QUEUES_MAX)).map(to_queue));
         }
         break;
     }
@@ -112,36 +113,36 @@ pub enum SetModeError {
     #[error("retry topic is not allowed to set mode")]
     RetryTopic,
     #[error("topic[{0}] not exist")]
-    NoTopic(String),
+    UnknownTopic(String),
     /// The group does not exist, and may not be made.
     #[error(transparent)]
-    NoGroup(#[from] Refusal),
+    UnknownGroup(#[from] Rejection),
     #[error("mode {0} is neither {PULL} nor {POP}")]
-    Unknown(String),
+    InvalidMode(String),
     #[error(transparent)]
-    NotProposed(#[from] PopError),
+    Propose(#[from] PopError),
     #[error(transparent)]
-    NotSubmitted(#[from] SubmitError),
+    Submit(#[from] SubmitError),
 }
 
 /// Sets how a group gets at a topic; makes the group where it does not exist.
 ///
 /// # Errors
 /// As [`SetModeError`] says.
-pub async fn set_mode(node: &Node, asked: SetMessageRequestMode) -> Result<(), SetModeError> {
-    let SetMessageRequestMode { topic, consumer_group: group, mode, pop_share_queue_num } = asked;
+pub async fn set_mode(node: &Node, request: SetMessageRequestMode) -> Result<(), SetModeError> {
+    let SetMessageRequestMode { topic, consumer_group: group, mode, pop_share_queue_num } = request;
     if names::group_of_retry_topic(&topic).is_some() {
         return Err(SetModeError::RetryTopic);
     }
     if node.group.tables().topic(&topic).is_none() {
-        return Err(SetModeError::NoTopic(topic));
+        return Err(SetModeError::UnknownTopic(topic));
     }
     let is_known = node.group.tables().group(&group).is_some();
-    let new_groups = if is_known { Vec::new() } else { vec![unmade::new_group(&group, &node.live())?] };
+    let new_groups = if is_known { Vec::new() } else { vec![defaults::new_group(&group, &node.live())?] };
     let share = match &*mode {
         PULL => None,
         POP => Some(pop_share_queue_num),
-        _ => return Err(SetModeError::Unknown(mode)),
+        _ => return Err(SetModeError::InvalidMode(mode)),
     };
     create::create(node, Vec::new(), new_groups).await?;
     if share.is_some() || node.group.tables().pop_share(&topic, &group).is_some() {
@@ -163,12 +164,16 @@ mod tests {
         let clients: Vec<_> = (0..clients).map(|client| format!("c{client}")).collect();
         let queue = |queue_id| MessageQueue { topic: "T".into(), broker_name: "b".into(), queue_id };
         let queues: Vec<_> = (0..queues).map(queue).collect();
-        let of = |client: &String| shared(Strategy::Average, client, &queues, &clients, share);
-        clients.iter().map(|client| of(client).iter().map(|queue| queue.queue_id).collect()).collect()
+        let assigned_to =
+            |client: &String| assign_shared(Strategy::Average, client, &queues, &clients, share);
+        clients
+            .iter()
+            .map(|client| assigned_to(client).iter().map(|queue| queue.queue_id).collect())
+            .collect()
     }
 
     #[test]
-    fn who_pops_has_any_queue_or_shares_some() {
+    fn pop_clients_get_any_queue_or_a_shared_subset() {
         assert_eq!(shares(2, 4, 0), [[-1], [-1]]);
         assert_eq!(shares(3, 3, 2), [[-1], [-1], [-1]], "all share all");
         assert_eq!(shares(4, 4, 1), [[0, 1], [1, 2], [2, 3], [3, 0]]);

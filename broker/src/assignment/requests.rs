@@ -10,46 +10,46 @@ use serde_json::{Map, Value, json};
 use crate::assignment::{self, POP, PULL, SetModeError};
 use crate::clients::view;
 use crate::node::Node;
-use crate::request::{Answered, Refused, Request, Told, done};
+use crate::request::{HandlerResult, Request, RequestError, Response, success};
 use crate::state::RequestMode;
 
 /// Code 400: which queues of a topic a client has.
-pub async fn query_assignment(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn query_assignment(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let query = QueryAssignment::read(&request.body)?;
     let assigned = match view::defer_to_leader(&node, &request).await {
-        Ok(None) => assignment::assigned(&node, &query).await,
+        Ok(None) => assignment::assign(&node, &query).await,
         Ok(Some(response)) => return Ok(response.into()),
         Err(_) => None,
     };
     // The client keeps what it has.
-    let Some((queues, mode)) = assigned else { return Ok(done(&request).with_body("{}").into()) };
+    let Some((queues, mode)) = assigned else { return Ok(success(&request).with_body("{}").into()) };
     let assigned = |message_queue| Assignment { message_queue, mode: mode.into() };
     let message_queue_assignments = queues.into_iter().map(assigned).collect();
-    Ok(done(&request).with_body(Assignments { message_queue_assignments }.to_bytes()).into())
+    Ok(success(&request).with_body(Assignments { message_queue_assignments }.to_bytes()).into())
 }
 
 /// Code 401: how a group gets at a topic.
-pub async fn set_mode(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn set_mode(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     assignment::set_mode(&node, SetMessageRequestMode::read(&request.body)?).await?;
-    Ok(done(&request).into())
+    Ok(success(&request).into())
 }
 
-impl From<SetModeError> for Refused {
+impl From<SetModeError> for RequestError {
     fn from(error: SetModeError) -> Self {
         let code = match error {
-            SetModeError::NotSubmitted(error) => return error.into(),
-            SetModeError::NoGroup(refusal) => return refusal.into(),
+            SetModeError::Submit(error) => return error.into(),
+            SetModeError::UnknownGroup(rejection) => return rejection.into(),
             SetModeError::RetryTopic => code::NO_PERMISSION,
-            SetModeError::NoTopic(_) => code::TOPIC_NOT_EXIST,
-            SetModeError::Unknown(_) => code::INVALID_PARAMETER,
-            SetModeError::NotProposed(_) => code::SERVICE_NOT_AVAILABLE,
+            SetModeError::UnknownTopic(_) => code::TOPIC_NOT_EXIST,
+            SetModeError::InvalidMode(_) => code::INVALID_PARAMETER,
+            SetModeError::Propose(_) => code::SERVICE_NOT_AVAILABLE,
         };
-        Self::no(code, error)
+        Self::rejected(code, error)
     }
 }
 
 /// Code 402.
-pub fn all_modes(node: &Arc<Node>, request: &Request) -> Told {
+pub fn all_modes(node: &Arc<Node>, request: &Request) -> Response {
     let tables = node.group.tables();
     let pulls = tables.request_modes().iter().flat_map(|(topic, groups)| {
         groups.iter().map(move |(group, RequestMode::Pull)| (&**topic, &**group, PULL, 0))
@@ -57,8 +57,8 @@ pub fn all_modes(node: &Arc<Node>, request: &Request) -> Told {
     let pops = tables.pop_shares().map(|(topic, group, share)| (topic, group, POP, share));
     let mut topics: BTreeMap<&str, Map<String, Value>> = BTreeMap::new();
     for (topic, group, mode, share) in pulls.chain(pops) {
-        let set = json!({"consumerGroup": group, "mode": mode, "popShareQueueNum": share, "topic": topic});
-        topics.entry(topic).or_default().insert(group.to_owned(), set);
+        let entry = json!({"consumerGroup": group, "mode": mode, "popShareQueueNum": share, "topic": topic});
+        topics.entry(topic).or_default().insert(group.to_owned(), entry);
     }
-    done(request).with_body(json!({"messageRequestModeMap": topics}).to_string()).into()
+    success(request).with_body(json!({"messageRequestModeMap": topics}).to_string()).into()
 }

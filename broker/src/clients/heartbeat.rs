@@ -8,54 +8,54 @@ use protocol::{Command, RequestCode, names};
 use remoting::Connection;
 use tracing::{debug, info};
 
-use crate::access::judge::authenticate;
+use crate::access::authorize::authenticate;
 use crate::access::push::may_be_member;
 use crate::clients::notify::notify;
 use crate::clients::sync;
 use crate::node::Node;
-use crate::node::clients::{ClientInfo, ConnectionId, ConsumerBeat, Departure, Endpoint, Role};
+use crate::node::clients::{ClientInfo, ConnectionId, ConsumerHeartbeat, Departure, Endpoint, Role};
 use crate::state::{GroupConfig, TopicConfig};
 use crate::topics::create;
-use crate::topics::unmade;
+use crate::topics::defaults;
 
 /// Groups and retry topics that a heartbeat needs and that do not exist.
-pub struct Missing {
+pub struct MissingResources {
     groups: Vec<GroupConfig>,
     topics: Vec<TopicConfig>,
 }
 
-impl Missing {
-    pub fn is_nothing(&self) -> bool {
+impl MissingResources {
+    pub fn is_empty(&self) -> bool {
         self.groups.is_empty() && self.topics.is_empty()
     }
 }
 
-pub fn missing(node: &Node, beat: &HeartbeatData) -> Missing {
+pub fn find_missing(node: &Node, beat: &HeartbeatData) -> MissingResources {
     let tables = node.group.tables();
     let (mut groups, mut topics) = (Vec::new(), Vec::new());
     for consumer in &beat.consumer_data_set {
-        let known = tables.group(&consumer.group_name);
-        let group = match known {
+        let existing = tables.group(&consumer.group_name);
+        let group = match existing {
             Some(group) => group.clone(),
-            None => match unmade::new_group(&consumer.group_name, &node.live()) {
+            None => match defaults::new_group(&consumer.group_name, &node.live()) {
                 Ok(group) => group,
                 Err(_) => continue, // skipped silently, as on RocketMQ
             },
         };
         let retry = names::retry_topic(&group.name);
         if tables.topic(&retry).is_none() {
-            topics.push(unmade::retry_topic(&retry, consumer.unit_mode, group.retry_queue_nums.max(1)));
+            topics.push(defaults::retry_topic(&retry, consumer.unit_mode, group.retry_queue_nums.max(1)));
         }
-        if known.is_none() {
+        if existing.is_none() {
             groups.push(group);
         }
     }
-    Missing { groups, topics }
+    MissingResources { groups, topics }
 }
 
 /// Makes what is missing, and has the name servers know of it, because the client asks them next. Where no leader serves
 /// the client is taken in all the same; its next heartbeat tries again.
-pub async fn make(node: &Node, missing: Missing, client: &ClientInfo) {
+pub async fn create_missing(node: &Node, missing: MissingResources, client: &ClientInfo) {
     if let Err(error) = create::create(node, missing.topics, missing.groups).await {
         debug!(client = client.client_id, %error, "group or retry topic not created");
     }
@@ -76,7 +76,7 @@ pub fn client_info(node: &Node, connection: &Connection, client_id: String, requ
 
 /// Registers a client and notifies the groups that it changes. If it changes one, this returns only once the other nodes know,
 /// because the client may ask any of them next. Returns whether the client is to send its subscriptions in full next time.
-pub async fn take_in(node: &Node, connection: &Connection, beat: &HeartbeatData, info: &ClientInfo) -> bool {
+pub async fn register(node: &Node, connection: &Connection, beat: &HeartbeatData, info: &ClientInfo) -> bool {
     let now_ms = sync::now_ms(node);
     let mut to_notify = BTreeSet::new();
     let mut affects_consumers = false;
@@ -87,22 +87,22 @@ pub async fn take_in(node: &Node, connection: &Connection, beat: &HeartbeatData,
         if connection.is_closed() {
             return true;
         }
-        clients.addresses.heard(connection.id(), &info.client_id);
-        clients.addresses.signed(connection.id(), info.signer.clone(), None);
+        clients.addresses.record_heartbeat(connection.id(), &info.client_id);
+        clients.addresses.record_signer(connection.id(), info.signer.clone(), None);
         for producer in &beat.producer_data_set {
             clients.register_producer(&producer.group_name, info, now_ms);
         }
         for consumer in &beat.consumer_data_set {
             let group = &consumer.group_name;
             if beat.heartbeat_fingerprint != 0 {
-                let before = clients.fingerprints.insert(group.clone(), beat.heartbeat_fingerprint);
-                is_sub_change |= before.is_some_and(|before| before != beat.heartbeat_fingerprint);
+                let previous = clients.fingerprints.insert(group.clone(), beat.heartbeat_fingerprint);
+                is_sub_change |= previous.is_some_and(|previous| previous != beat.heartbeat_fingerprint);
                 // A node that never saw the full form needs it, else every pull of the group would fail.
                 is_sub_change |= beat.without_sub && !clients.consumers.has_subscriptions(group);
             }
             let subscriptions: Vec<_> = subscriptions_of(consumer);
             let change = clients.register_consumer(
-                &ConsumerBeat {
+                &ConsumerHeartbeat {
                     group,
                     consume_type: consumer.consume_type,
                     message_model: consumer.message_model,
@@ -130,7 +130,7 @@ pub async fn take_in(node: &Node, connection: &Connection, beat: &HeartbeatData,
 
 /// Notes a connection that works for a consumer group without having sent a heartbeat for it. A stock client does that for up to
 /// 30 s after it reconnects, and this is what keeps it a member meanwhile. The request must have been authorized.
-pub fn note_activity(node: &Node, connection: &Connection, request: &Command) {
+pub fn record_activity(node: &Node, connection: &Connection, request: &Command) {
     let is_consumer_request = matches!(
         request.code,
         RequestCode::PULL_MESSAGE
@@ -143,12 +143,12 @@ pub fn note_activity(node: &Node, connection: &Connection, request: &Command) {
         return;
     }
     let Some(group) = request.ext.get("consumerGroup") else { return };
-    if !node.clients().is_stranger(group, connection.id()) {
+    if !node.clients().is_unregistered(group, connection.id()) {
         return;
     }
     let info = client_info(node, connection, String::new(), request);
     let mut clients = node.clients();
-    if !connection.is_closed() && clients.is_stranger(group, connection.id()) {
+    if !connection.is_closed() && clients.is_unregistered(group, connection.id()) {
         clients.register_unidentified(group, &info, sync::now_ms(node));
     }
 }
@@ -202,7 +202,7 @@ pub fn evict_revoked(node: &Node) {
 }
 
 /// Removes the clients of a connection that has ended. If it was displaced, its consumers stay members for a grace period.
-pub fn closed(node: &Node, connection: &Connection) {
+pub fn on_disconnect(node: &Node, connection: &Connection) {
     let is_shared = sync::is_shared(node);
     let left = {
         let mut clients = node.clients();

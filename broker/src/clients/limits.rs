@@ -4,7 +4,7 @@ use protocol::ResponseCode as code;
 use protocol::command::heartbeat::HeartbeatData;
 
 use crate::filter;
-use crate::request::Refusal;
+use crate::request::Rejection;
 
 /// The same limit as for the holder of a queue lock.
 const CLIENT_ID_BYTES_MAX: usize = 1_024;
@@ -15,19 +15,19 @@ const GROUPS_MAX: usize = 4_096;
 ///
 /// # Errors
 /// The first limit that it exceeds.
-pub fn check(beat: &HeartbeatData) -> Result<(), Refusal> {
+pub fn check(beat: &HeartbeatData) -> Result<(), Rejection> {
     let bytes = beat.client_id.len();
     if bytes > CLIENT_ID_BYTES_MAX {
         let remark = format!("client id of {bytes} bytes exceeds the limit of {CLIENT_ID_BYTES_MAX} bytes");
-        return Err(Refusal::new(code::INVALID_PARAMETER, remark));
+        return Err(Rejection::new(code::INVALID_PARAMETER, remark));
     }
     let groups = beat.producer_data_set.len() + beat.consumer_data_set.len();
     if groups > GROUPS_MAX {
         let remark = format!("heartbeat with {groups} groups exceeds the limit of {GROUPS_MAX} groups");
-        return Err(Refusal::new(code::INVALID_PARAMETER, remark));
+        return Err(Rejection::new(code::INVALID_PARAMETER, remark));
     }
     let mut subscriptions = beat.consumer_data_set.iter().flat_map(|group| &group.subscription_data_set);
     subscriptions
         .try_for_each(filter::check_tags)
-        .map_err(|error| Refusal::new(code::SUBSCRIPTION_PARSE_FAILED, error.to_string()))
+        .map_err(|error| Rejection::new(code::SUBSCRIPTION_PARSE_FAILED, error.to_string()))
 }

@@ -39,7 +39,7 @@ pub async fn send(
 }
 
 /// Sends a peer's request to a client of this node.
-pub async fn answer_peer(node: &Node, request: PushRequest) -> PeerResponse {
+pub async fn handle_peer_request(node: &Node, request: PushRequest) -> PeerResponse {
     let pushed = async {
         // Its users and permissions may be out of date.
         if !node.group.is_caught_up() {
@@ -52,7 +52,7 @@ pub async fn answer_peer(node: &Node, request: PushRequest) -> PeerResponse {
     };
     match pushed.await {
         Ok(Some(frame)) => PeerResponse::Frame(frame.to_vec()),
-        Ok(None) => PeerResponse::Taken,
+        Ok(None) => PeerResponse::Accepted,
         Err(error) => PeerResponse::PushFailed(error),
     }
 }
@@ -101,7 +101,7 @@ async fn send_remote(node: &Node, peer: NodeId, request: PushRequest) -> Result<
     };
     match codec::decode(&response).map_err(no_response)? {
         PeerResponse::Frame(frame) => decode(&frame).map(Some),
-        PeerResponse::Taken => Ok(None),
+        PeerResponse::Accepted => Ok(None),
         PeerResponse::PushFailed(error) => Err(error),
         PeerResponse::Failed(reason) => Err(PushError::NoResponse(reason)),
         // The peer has restarted or was paused.

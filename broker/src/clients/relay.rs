@@ -20,7 +20,7 @@ use crate::node::clients::wire::{Push, PushError};
 /// How long one client may take to answer. Source: RocketMQ `AdminBrokerProcessor.callConsumer`.
 const CLIENT_TIMEOUT_MS: u32 = 10_000;
 /// How long each of a group's clients may take. Source: RocketMQ `Broker2Client.getConsumeStatus`.
-const EACH_CLIENT_TIMEOUT_MS: u32 = 5_000;
+const STATUS_TIMEOUT_MS: u32 = 5_000;
 
 /// Why a client was not asked, or did not answer.
 #[derive(Debug, thiserror::Error)]
@@ -28,7 +28,7 @@ pub enum RelayError {
     #[error("The Consumer <{group}> <{client_id}> not online")]
     NotOnline { group: String, client_id: String },
     #[error("consumer <{group}> <{client_id}> Timeout: {reason}")]
-    NoAnswer { group: String, client_id: String, reason: String },
+    NoResponse { group: String, client_id: String, reason: String },
     #[error("the user of consumer <{client_id}> has no permission to consume from topic {topic}")]
     NotAllowed { client_id: String, topic: String },
     #[error("msgId is missing")]
@@ -42,21 +42,21 @@ pub enum RelayError {
 /// Asks one client of a group, and returns what it answers as it came. `topic` is that of the message in the request, if it has one.
 ///
 /// # Errors
-/// `NotOnline`, `NotAllowed`, `NoAnswer`.
-pub async fn ask(
+/// `NotOnline`, `NotAllowed`, `NoResponse`.
+pub async fn call_consumer(
     node: &Node,
     group: &str,
     client_id: &str,
     topic: Option<String>,
-    asked: Command,
+    request: Command,
 ) -> Result<Command, RelayError> {
     let push = Push::Admin { group: group.to_owned(), topic, timeout_ms: CLIENT_TIMEOUT_MS };
-    call_member(node, group, client_id, &push, &asked).await.map_err(|error| {
+    call_member(node, group, client_id, &push, &request).await.map_err(|error| {
         let (group, client_id) = (group.to_owned(), client_id.to_owned());
         match error {
             PushError::Offline => RelayError::NotOnline { group, client_id },
             PushError::NotAllowed(topic) => RelayError::NotAllowed { client_id, topic },
-            PushError::NoResponse(reason) => RelayError::NoAnswer { group, client_id, reason },
+            PushError::NoResponse(reason) => RelayError::NoResponse { group, client_id, reason },
         }
     })
 }
@@ -87,7 +87,7 @@ async fn call_member(
 }
 
 /// A message that a client is to consume now.
-pub struct ToConsume {
+pub struct DirectMessage {
     /// As it is stored.
     pub unit: Bytes,
     /// The topic that it was sent to.
@@ -101,13 +101,13 @@ pub struct ToConsume {
 /// The message of that offset id, for a client that is online. Reads what may be cold.
 ///
 /// # Errors
-/// As [`RelayError`] says; never `NoAnswer` or `NotAllowed`.
-pub fn to_consume(
+/// As [`RelayError`] says; never `NoResponse` or `NotAllowed`.
+pub fn load_direct_message(
     node: &Node,
     group: &str,
     client_id: &str,
     message_id: Option<&str>,
-) -> Result<ToConsume, RelayError> {
+) -> Result<DirectMessage, RelayError> {
     if !node.clients().consumers.members(group).any(|client| client.client_id == client_id) {
         return Err(RelayError::NotOnline { group: group.to_owned(), client_id: client_id.to_owned() });
     }
@@ -115,7 +115,7 @@ pub fn to_consume(
     let unit = lookup::named_unit(node, offset).ok_or(RelayError::NoMessage)?;
     let view = protocol::message::parse(&unit).map_err(|_| RelayError::NoMessage)?;
     let tables = node.group.tables();
-    Ok(ToConsume {
+    Ok(DirectMessage {
         unit: unit.clone(),
         topic: access::real_topic(&view).to_owned(),
         topic_sys_flag: tables.topic(view.topic).map_or(0, |topic| topic.sys_flag),
@@ -125,26 +125,26 @@ pub fn to_consume(
 
 /// How far each client of a group says it is, or the one that is asked for; those that do not tell are left out. `None`
 /// if the group has no member.
-pub async fn statuses(
+pub async fn query_offsets(
     node: &Arc<Node>,
-    asked: &ConsumerStatus,
+    header: &ConsumerStatus,
 ) -> Option<BTreeMap<String, BTreeMap<MessageQueue, i64>>> {
-    let mut client_ids = node.clients().consumers.client_ids(&asked.group);
+    let mut client_ids = node.clients().consumers.client_ids(&header.group);
     if client_ids.is_empty() {
         return None;
     }
-    if let Some(wanted) = asked.client_addr.as_deref().filter(|client| !client.is_empty()) {
+    if let Some(wanted) = header.client_addr.as_deref().filter(|client| !client.is_empty()) {
         client_ids.retain(|client_id| client_id == wanted);
     }
     let mut calls = JoinSet::new();
     for client_id in client_ids {
-        let question = Command::request_of_broker(RequestCode::GET_CONSUMER_STATUS_FROM_CLIENT)
-            .with("topic", &asked.topic)
-            .with("group", &asked.group);
-        let (node, group) = (Arc::clone(node), asked.group.clone());
-        calls.spawn(platform::of_group(async move {
-            let push = Push::Admin { group: group.clone(), topic: None, timeout_ms: EACH_CLIENT_TIMEOUT_MS };
-            let response = call_member(&node, &group, &client_id, &push, &question).await;
+        let request = Command::request_of_broker(RequestCode::GET_CONSUMER_STATUS_FROM_CLIENT)
+            .with("topic", &header.topic)
+            .with("group", &header.group);
+        let (node, group) = (Arc::clone(node), header.group.clone());
+        calls.spawn(platform::in_current_group(async move {
+            let push = Push::Admin { group: group.clone(), topic: None, timeout_ms: STATUS_TIMEOUT_MS };
+            let response = call_member(&node, &group, &client_id, &push, &request).await;
             (client_id, response)
         }));
     }

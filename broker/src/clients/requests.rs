@@ -20,99 +20,105 @@ use crate::access;
 use crate::clients::relay::{self, RelayError};
 use crate::clients::{heartbeat, limits, sync, view};
 use crate::filter::is_sql;
-use crate::filter::{self, FilterError, kept};
+use crate::filter::{self, FilterError, replicated};
 use crate::node::Node;
 use crate::node::clients::ClientInfo;
-use crate::node::who_answers::LEADER_WITHIN;
-use crate::request::place::{Heard, ask_leader};
-use crate::request::{Answered, Origin, Refused, Request, Told, done};
+use crate::node::leader::LEADER_TIMEOUT;
+use crate::request::execute::{LeaderQuery, query_leader};
+use crate::request::{HandlerResult, Origin, Request, RequestError, Response, success};
 use crate::state::Action;
 
 /// Code 34. What a heartbeat brings into being (a group, its retry
 /// topic) is committed and known to the name servers before the answer, because the client asks for it next.
-pub async fn heartbeat(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn heartbeat(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let beat = HeartbeatData::read(&request.body)?;
     limits::check(&beat)?;
     let Origin::Client(connection) = &request.origin else {
-        return Err(Refused::no(code::SYSTEM_ERROR, "a heartbeat is not forwarded"));
+        return Err(RequestError::rejected(code::SYSTEM_ERROR, "a heartbeat is not forwarded"));
     };
     let info = heartbeat::client_info(&node, connection, beat.client_id.clone(), &request);
     // At once, if it can be: what the client says next may be that it leaves.
-    let missing = heartbeat::missing(&node, &beat);
-    if !missing.is_nothing() {
-        heartbeat::make(&node, missing, &info).await;
+    let missing = heartbeat::find_missing(&node, &beat);
+    if !missing.is_empty() {
+        heartbeat::create_missing(&node, missing, &info).await;
     }
-    let is_sub_change = heartbeat::take_in(&node, connection, &beat, &info).await;
-    if kept::concerns(&node, &beat) {
-        kept::keep(&node, &beat).await;
+    let is_sub_change = heartbeat::register(&node, connection, &beat, &info).await;
+    if replicated::involves_sql(&node, &beat) {
+        replicated::replicate(&node, &beat).await;
     }
-    Ok(done(&request).with(IS_SUPPORT_HEART_BEAT_V2, true).with(IS_SUB_CHANGE, is_sub_change).into())
+    Ok(success(&request).with(IS_SUPPORT_HEART_BEAT_V2, true).with(IS_SUB_CHANGE, is_sub_change).into())
 }
 
 /// Code 35. Its fields are looked at one by one: a client that names no group leaves none.
-pub fn unregister(node: &Arc<Node>, request: &Request) -> Told {
+pub fn unregister(node: &Arc<Node>, request: &Request) -> Response {
     if let Origin::Client(connection) = &request.origin {
         let [client_id, producers, consumers] =
             ["clientID", "producerGroup", "consumerGroup"].map(|name| request.ext.get(name));
         heartbeat::unregister(node, connection.id(), client_id, producers, consumers);
     }
-    done(request).into()
+    success(request).into()
 }
 
 /// Code 38. All clients of a group must get the same list, so that they divide the same queues.
-pub async fn consumer_list(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn consumer_list(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let group = GetConsumerList::read(&request)?.consumer_group;
     // The Go client takes an error for "no consumers" and gives up its queues. It keeps them if the connection ends.
-    if let Some(response) = view::defer_to_leader(&node, &request).await.map_err(|_| Refused::HangUp)? {
+    if let Some(response) =
+        view::defer_to_leader(&node, &request).await.map_err(|_| RequestError::Disconnect)?
+    {
         return Ok(response.into());
     }
     // Without a shared registry the leader's table counts. This node's own is better than none.
     if !sync::is_shared(&node)
         && !node.group.is_ready()
-        && let Heard::Leader(reply) =
-            ask_leader(&node, &request.origin, &request, LEADER_WITHIN, |_| true).await
+        && let LeaderQuery::Response(reply) =
+            query_leader(&node, &request.origin, &request, LEADER_TIMEOUT, |_| true).await
         && reply.code == code::SUCCESS
     {
         return Ok(reply.into());
     }
     let consumer_id_list = node.clients().consumers.client_ids(&group);
     if consumer_id_list.is_empty() {
-        return Err(Refused::no(code::SYSTEM_ERROR, format!("no consumer for this group, {group}")));
+        return Err(RequestError::rejected(
+            code::SYSTEM_ERROR,
+            format!("no consumer for this group, {group}"),
+        ));
     }
-    Ok(done(&request).with_body(ConsumerList { consumer_id_list }.to_bytes()).into())
+    Ok(success(&request).with_body(ConsumerList { consumer_id_list }.to_bytes()).into())
 }
 
 /// Code 46: whether the broker can filter as the client wants.
-pub fn check_config(node: &Arc<Node>, request: &Request) -> Answered {
-    let wanted = match CheckClientConfig::read(&request.body) {
+pub fn check_config(node: &Arc<Node>, request: &Request) -> HandlerResult {
+    let config = match CheckClientConfig::read(&request.body) {
         Err(_) if request.body.is_empty() => CheckClientConfig::default(),
-        wanted => wanted?,
+        config => config?,
     };
-    if let Some(data) = wanted.subscription_data.filter(|data| is_sql(Some(&data.expression_type))) {
+    if let Some(data) = config.subscription_data.filter(|data| is_sql(Some(&data.expression_type))) {
         filter::compile(node, &data.expression_type, data.expression())?;
     }
-    Ok(done(request).into())
+    Ok(success(request).into())
 }
 
-impl From<FilterError> for Refused {
+impl From<FilterError> for RequestError {
     fn from(error: FilterError) -> Self {
         let code = match error {
-            FilterError::SwitchedOff => code::SYSTEM_ERROR,
+            FilterError::Disabled => code::SYSTEM_ERROR,
             _ => code::SUBSCRIPTION_PARSE_FAILED,
         };
-        Self::no(code, error)
+        Self::rejected(code, error)
     }
 }
 
 /// Code 203.
-pub async fn consumer_connections(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn consumer_connections(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     if let Some(response) = view::defer_to_leader(&node, &request).await? {
         return Ok(response.into());
     }
     let group = GetConsumerConnections::read(&request)?.consumer_group;
     let view = node.clients().consumers.view(&group);
-    let not_online =
-        || Refused::no(code::CONSUMER_NOT_ONLINE, format!("the consumer group[{group}] not online"));
+    let not_online = || {
+        RequestError::rejected(code::CONSUMER_NOT_ONLINE, format!("the consumer group[{group}] not online"))
+    };
     let view = view.ok_or_else(not_online)?;
     let body = ConsumerConnection {
         connection_set: view.clients.iter().map(connection_json).collect(),
@@ -121,7 +127,7 @@ pub async fn consumer_connections(node: Arc<Node>, request: Arc<Request>) -> Ans
         message_model: view.message_model.unwrap_or_default(),
         subscription_table: view.subscriptions,
     };
-    Ok(done(&request).with_body(body.to_bytes()).into())
+    Ok(success(&request).with_body(body.to_bytes()).into())
 }
 
 fn connection_json(client: &ClientInfo) -> ConnectionJson {
@@ -140,7 +146,7 @@ fn distinct<'a>(clients: impl Iterator<Item = &'a ClientInfo>) -> impl Iterator<
 }
 
 /// Code 204.
-pub async fn producer_connections(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn producer_connections(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     if let Some(response) = view::defer_to_leader(&node, &request).await? {
         return Ok(response.into());
     }
@@ -148,14 +154,17 @@ pub async fn producer_connections(node: Arc<Node>, request: Arc<Request>) -> Ans
     let connection_set: Vec<_> =
         distinct(node.clients().producers.clients(&group)).map(connection_json).collect();
     if connection_set.is_empty() {
-        return Err(Refused::no(code::SYSTEM_ERROR, format!("the producer group[{group}] not exist")));
+        return Err(RequestError::rejected(
+            code::SYSTEM_ERROR,
+            format!("the producer group[{group}] not exist"),
+        ));
     }
     let body = ProducerConnection { connection_set };
-    Ok(done(&request).with_body(body.to_bytes()).into())
+    Ok(success(&request).with_body(body.to_bytes()).into())
 }
 
 /// Code 328.
-pub async fn all_producers(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn all_producers(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     if let Some(response) = view::defer_to_leader(&node, &request).await? {
         return Ok(response.into());
     }
@@ -175,41 +184,41 @@ pub async fn all_producers(node: Arc<Node>, request: Arc<Request>) -> Answered {
             (group.to_owned(), infos.collect())
         })
         .collect();
-    Ok(done(&request).with_body(ProducerTable { data }.to_bytes()).into())
+    Ok(success(&request).with_body(ProducerTable { data }.to_bytes()).into())
 }
 
 /// Code 345: what a group wants of a topic.
-pub async fn subscription(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn subscription(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     if let Some(response) = view::defer_to_leader(&node, &request).await? {
         return Ok(response.into());
     }
     let header = TopicGroupRequest::read(&request)?;
     let subscription_data = node.clients().consumers.subscription(&header.group, &header.topic).cloned();
     let body = CheckedGroup { group: header.group, subscription_data, topic: header.topic };
-    Ok(done(&request).with_body(body.to_bytes()).into())
+    Ok(success(&request).with_body(body.to_bytes()).into())
 }
 
 /// Code 307: what a client is doing, by its own word.
-pub async fn running_info(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn running_info(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = GetConsumerRunningInfo::read(&request)?;
     if let Some(response) = view::defer_to_leader(&node, &request).await? {
         return Ok(response.into());
     }
-    ask_client(&node, &header.consumer_group, &header.client_id, None, relayed(&request), &request).await
+    relay_to_client(&node, &header.consumer_group, &header.client_id, None, relayed(&request), &request).await
 }
 
 /// Code 309: a client consumes one message now.
-pub async fn consume_directly(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn consume_directly(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = ConsumeMessageDirectly::read(&request)?;
     let (group, client_id) = (header.consumer_group, header.client_id.unwrap_or_default());
-    let consumed = relay::to_consume(&node, &group, &client_id, header.msg_id.as_deref())?;
-    access::permit_message(&node, &request, &[Action::Sub], &consumed.unit)?;
-    let asked = relayed(&request)
-        .with_body(consumed.unit)
+    let message = relay::load_direct_message(&node, &group, &client_id, header.msg_id.as_deref())?;
+    access::permit_message(&node, &request, &[Action::Sub], &message.unit)?;
+    let relayed_request = relayed(&request)
+        .with_body(message.unit)
         .with("brokerName", node.group.name())
-        .with("topicSysFlag", consumed.topic_sys_flag)
-        .with("groupSysFlag", consumed.group_sys_flag);
-    ask_client(&node, &group, &client_id, Some(consumed.topic), asked, &request).await
+        .with("topicSysFlag", message.topic_sys_flag)
+        .with("groupSysFlag", message.group_sys_flag);
+    relay_to_client(&node, &group, &client_id, Some(message.topic), relayed_request, &request).await
 }
 
 /// What the client gets: the request's own fields, also those that are not known here. The operator's signature is removed: it does not
@@ -223,47 +232,47 @@ fn relayed(request: &Command) -> Command {
 }
 
 /// The client's answer goes back as it came, byte for byte.
-async fn ask_client(
+async fn relay_to_client(
     node: &Node,
     group: &str,
     client_id: &str,
     topic: Option<String>,
-    asked: Command,
+    relayed_request: Command,
     request: &Command,
-) -> Answered {
-    let response = relay::ask(node, group, client_id, topic, asked).await?;
+) -> HandlerResult {
+    let response = relay::call_consumer(node, group, client_id, topic, relayed_request).await?;
     let mut reply = Command::response_to(request, response.code).with_body(response.body);
     reply.remark = response.remark;
     reply.ext = response.ext;
     Ok(reply.into())
 }
 
-impl From<RelayError> for Refused {
+impl From<RelayError> for RequestError {
     fn from(error: RelayError) -> Self {
         let code = match error {
-            RelayError::NoAnswer { .. } => code::CONSUME_MSG_TIMEOUT,
+            RelayError::NoResponse { .. } => code::CONSUME_MSG_TIMEOUT,
             RelayError::NotAllowed { .. } => code::NO_PERMISSION,
             RelayError::NotOnline { .. }
             | RelayError::NoMessageId
             | RelayError::BadMessageId(_)
             | RelayError::NoMessage => code::SYSTEM_ERROR,
         };
-        Self::no(code, error)
+        Self::rejected(code, error)
     }
 }
 
 /// Code 223: how far the clients of a group say they are.
-pub async fn consumer_status(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn consumer_status(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = ConsumerStatus::read(&request)?;
     if let Some(response) = view::defer_to_leader(&node, &request).await? {
         return Ok(response.into());
     }
-    let statuses = relay::statuses(&node, &header).await;
-    let nobody = || {
+    let statuses = relay::query_offsets(&node, &header).await;
+    let no_consumers = || {
         let remark = format!("No Any Consumer online in the consumer group: [{}]", header.group);
-        Refused::no(code::SYSTEM_ERROR, remark)
+        RequestError::rejected(code::SYSTEM_ERROR, remark)
     };
-    let consumer_table = statuses.ok_or_else(nobody)?;
+    let consumer_table = statuses.ok_or_else(no_consumers)?;
     let body = ConsumerStatusBody { consumer_table, ..ConsumerStatusBody::default() };
-    Ok(done(&request).with_body(body.to_bytes()).into())
+    Ok(success(&request).with_body(body.to_bytes()).into())
 }

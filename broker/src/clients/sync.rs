@@ -62,7 +62,7 @@ pub async fn run(node: Arc<Node>, stopping: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(TICK, stopping);
     while ticks.next().await {
         for peer in peers(&node).into_iter().filter(|peer| mirrored.insert(*peer)) {
-            tasks.spawn(platform::of_group(mirror(Arc::clone(&node), peer)));
+            tasks.spawn(platform::in_current_group(mirror(Arc::clone(&node), peer)));
         }
         let changed = node.clients().expire(now_ms(&node));
         for group in changed {
@@ -118,7 +118,7 @@ async fn poll(node: &Node, peer: NodeId, request: SyncRequest) -> Result<SyncRes
 }
 
 /// Answers a peer's poll.
-pub async fn answer_peer(node: &Node, peer: NodeId, request: SyncRequest) -> PeerResponse {
+pub async fn handle_poll(node: &Node, peer: NodeId, request: SyncRequest) -> PeerResponse {
     let (acked, mut versions) = {
         let mut clients = node.clients();
         (clients.acknowledge(peer, request), clients.versions())

@@ -9,10 +9,10 @@ use tokio::time::sleep;
 use crate::clients::sync;
 use crate::node::Node;
 use crate::node::clients::Leadership;
-use crate::node::who_answers::LEADER_WITHIN;
-use crate::request::forward::FORWARD_WITHIN;
-use crate::request::place::{Heard, ask_leader};
-use crate::request::{Refused, Request};
+use crate::node::leader::LEADER_TIMEOUT;
+use crate::request::execute::{LeaderQuery, query_leader};
+use crate::request::forward::FORWARD_TIMEOUT;
+use crate::request::{Request, RequestError};
 
 /// How long a node waits for its own registry before it asks the leader.
 const LOCAL_WAIT: Duration = Duration::from_millis(200);
@@ -37,20 +37,20 @@ pub fn is_complete(node: &Node) -> bool {
 ///
 /// # Errors
 /// If no complete registry is available in time.
-pub async fn defer_to_leader(node: &Node, request: &Request) -> Result<Option<Command>, Refused> {
+pub async fn defer_to_leader(node: &Node, request: &Request) -> Result<Option<Command>, RequestError> {
     if !sync::is_shared(node) {
         return Ok(None);
     }
     while !is_complete(node) {
-        let waited = node.monotonic().saturating_sub(request.since);
-        if waited >= FORWARD_WITHIN {
+        let waited = node.monotonic().saturating_sub(request.received_at);
+        if waited >= FORWARD_TIMEOUT {
             let remark = "this node cannot reach the nodes that hold the group's other clients; try again";
-            return Err(Refused::no(code::SERVICE_NOT_AVAILABLE, remark));
+            return Err(RequestError::rejected(code::SERVICE_NOT_AVAILABLE, remark));
         }
         if waited >= LOCAL_WAIT {
-            let is_answer = |response: &Command| response.code != code::SERVICE_NOT_AVAILABLE;
-            if let Heard::Leader(response) =
-                ask_leader(node, &request.origin, request, LEADER_WITHIN, is_answer).await
+            let is_final = |response: &Command| response.code != code::SERVICE_NOT_AVAILABLE;
+            if let LeaderQuery::Response(response) =
+                query_leader(node, &request.origin, request, LEADER_TIMEOUT, is_final).await
             {
                 return Ok(Some(response));
             }

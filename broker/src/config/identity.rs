@@ -23,7 +23,7 @@ impl Identity {
         let broker_name = reader.text("brokerName", &machine.host_name);
         for (name, value) in [("brokerClusterName", &cluster), ("brokerName", &broker_name)] {
             if value.is_empty() || value.chars().any(char::is_control) {
-                reader.refuse_value(name, "a name of at least one character");
+                reader.reject_value(name, "a name of at least one character");
             }
         }
         // A DLedger node writes -1 back into its file until it knows its role.
@@ -37,9 +37,9 @@ impl Identity {
         }
         let roles = [("ASYNC_MASTER", false), ("SYNC_MASTER", false), ("SLAVE", true)];
         let is_role = |written: &str| roles.iter().any(|(role, _)| *role == written);
-        if reader.written("brokerRole").is_some_and(|written| !is_role(written)) {
+        if reader.raw_value("brokerRole").is_some_and(|written| !is_role(written)) {
             // RocketMQ ignores other words, and people have all kinds of them there.
-            reader.instead("brokerRole", "ASYNC_MASTER".into(), "ASYNC_MASTER or SYNC_MASTER".into());
+            reader.adjust("brokerRole", "ASYNC_MASTER".into(), "ASYNC_MASTER or SYNC_MASTER".into());
         } else {
             reader.one_of("brokerRole", &false, &roles);
         }
@@ -52,13 +52,13 @@ impl Identity {
 /// `SLAVE` is harmless in a group, where RocketMQ's followers write it back into their files. A standalone node with it
 /// would be a second, empty master.
 pub(super) fn check_role(reader: &mut Reader, is_group: bool) {
-    if reader.written("brokerRole") != Some("SLAVE") {
+    if reader.raw_value("brokerRole") != Some("SLAVE") {
         return;
     }
     if is_group {
-        reader.has_no_effect("brokerRole");
+        reader.note_no_effect("brokerRole");
     } else {
-        reader.refuse(
+        reader.reject(
             &["brokerRole"],
             "there are no masters and slaves here; three nodes with enableDLegerCommitLog=true replicate",
         );

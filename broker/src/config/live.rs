@@ -43,7 +43,7 @@ pub const CHANGEABLE: [&str; 23] = [
 const ACCESS_MODE: &str = "accessMode";
 
 /// What errors name as the place of a property that was set while the node runs.
-const PLACE: &str = "updateBrokerConfig";
+const SOURCE_NAME: &str = "updateBrokerConfig";
 
 /// Why properties were not set. Nothing changes then.
 #[derive(Debug, thiserror::Error)]
@@ -58,13 +58,13 @@ pub enum SetError {
     },
     /// Known, but only read at the start.
     #[error("{key} cannot be changed while the broker runs: set it in the broker's file and restart")]
-    Fixed { key: String },
+    Immutable { key: String },
     /// A value that a file could hold only because the start replaces it with the nearest allowed one.
     #[error("{key} = \"{value}\" is refused; allowed is {allowed}")]
     OutOfRange { key: String, value: String, allowed: String },
     /// Values that are not allowed.
     #[error(transparent)]
-    Refused(#[from] settings::Refusals),
+    Invalid(#[from] settings::SettingErrors),
 }
 
 /// The configuration in force. Shared; reading costs no lock.
@@ -86,21 +86,21 @@ impl LiveConfig {
         self.current.load()
     }
 
-    /// Whether `wanted` may be set over what is in force, given what was set before.
+    /// Whether `requested` may be set over what is in force, given what was set before.
     ///
     /// # Errors
     /// As [`SetError`] says.
     pub fn check(
         &self,
-        before: &BTreeMap<String, String>,
-        wanted: &BTreeMap<String, String>,
+        existing: &BTreeMap<String, String>,
+        requested: &BTreeMap<String, String>,
     ) -> Result<(), SetError> {
-        if let Some(key) = wanted.keys().find(|key| !CHANGEABLE.contains(&key.as_str())) {
-            let alone = BTreeMap::from([(key.clone(), String::new())]);
-            let notices = if self.base.in_force().iter().any(|known| known.name == key) {
+        if let Some(key) = requested.keys().find(|key| !CHANGEABLE.contains(&key.as_str())) {
+            let probe = BTreeMap::from([(key.clone(), String::new())]);
+            let notices = if self.base.effective().iter().any(|known| known.name == key) {
                 Vec::new()
             } else {
-                over(&self.base, &alone)?.notices
+                with_overrides(&self.base, &probe)?.notices
             };
             let unknown = notices.into_iter().find_map(|notice| match notice {
                 Notice::Unknown { key: unknown, nearest, .. } if unknown == *key => Some(nearest),
@@ -108,15 +108,15 @@ impl LiveConfig {
             });
             return Err(match unknown {
                 Some(nearest) => SetError::Unknown { key: key.clone(), nearest },
-                None => SetError::Fixed { key: key.clone() },
+                None => SetError::Immutable { key: key.clone() },
             });
         }
-        let mut all = before.clone();
-        all.extend(wanted.clone());
+        let mut all = existing.clone();
+        all.extend(requested.clone());
         // The caller would see success for a value that is not in force.
-        for notice in over(&self.base, &all)?.notices {
-            if let Notice::Instead { key, value, allowed, .. } = notice
-                && wanted.contains_key(&key)
+        for notice in with_overrides(&self.base, &all)?.notices {
+            if let Notice::Adjusted { key, value, allowed, .. } = notice
+                && requested.contains_key(&key)
             {
                 return Err(SetError::OutOfRange { key, value, allowed });
             }
@@ -131,17 +131,17 @@ impl LiveConfig {
         let (mut applied, mut conflicts) = (BTreeMap::new(), Vec::new());
         for (name, value) in properties {
             applied.insert(name.clone(), value.clone());
-            match over(&self.base, &applied) {
-                Ok(with_it) => {
+            match with_overrides(&self.base, &applied) {
+                Ok(updated) => {
                     info!(name, value, "set by updateBrokerConfig");
-                    config = with_it;
+                    config = updated;
                 }
                 Err(refusals) => {
                     applied.remove(name);
                     let outcome = if name == ACCESS_MODE { "applies anyway" } else { "is ignored here" };
-                    let why = refusals.to_string().replace('\n', "; ");
+                    let reason = refusals.to_string().replace('\n', "; ");
                     let alarm = format!(
-                        "the group's {name}={value} conflicts with this node's file and {outcome}: {why}"
+                        "the group's {name}={value} conflicts with this node's file and {outcome}: {reason}"
                     );
                     error!("{alarm}");
                     conflicts.push(alarm);
@@ -151,7 +151,7 @@ impl LiveConfig {
         if let Some(value) = properties.get(ACCESS_MODE) {
             // A newer build may have set a mode that this one does not know.
             config.access.mode = AccessMode::from_name(value.trim()).unwrap_or(AccessMode::Enforce);
-            for listed in config.in_force.iter_mut().filter(|one| one.name == ACCESS_MODE) {
+            for listed in config.effective.iter_mut().filter(|entry| entry.name == ACCESS_MODE) {
                 config.access.mode.name().clone_into(&mut listed.value);
             }
         }
@@ -165,13 +165,13 @@ impl LiveConfig {
     }
 }
 
-fn over(
+fn with_overrides(
     base: &BrokerConfig,
     properties: &BTreeMap<String, String>,
-) -> Result<BrokerConfig, settings::Refusals> {
+) -> Result<BrokerConfig, settings::SettingErrors> {
     let mut all = base.properties.clone();
-    for (number, (key, value)) in properties.iter().enumerate() {
-        all.set(key, value, Place::Line { file: PLACE.into(), line: number + 1 });
+    for (index, (key, value)) in properties.iter().enumerate() {
+        all.set(key, value, Place::Line { file: SOURCE_NAME.into(), line: index + 1 });
     }
     BrokerConfig::read(all, &base.machine)
 }
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_set_while_it_runs_wins_over_the_file() {
+    fn runtime_value_overrides_the_file() {
         let live = live("traceOn=true\nbrokerPermission=6");
         live.refresh(&set("brokerPermission", "4"));
         assert_eq!(live.current().identity.permission, 4);
@@ -204,9 +204,9 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_says_why() {
+    fn errors_explain_the_rejection() {
         let live = live("");
-        for (name, value, why) in [
+        for (name, value, reason) in [
             ("brokerPermission", "abc", "brokerPermission = \"abc\" is refused; allowed is 2 or 4 or 6"),
             ("brokerPermision", "4", "is no known property; did you mean brokerPermission?"),
             ("httpPort", "1", "httpPort cannot be changed while the broker runs"),
@@ -217,7 +217,7 @@ mod tests {
             ("messageDelayLevel", "1s", "messageDelayLevel cannot be changed while the broker runs"),
         ] {
             let error = live.check(&BTreeMap::new(), &set(name, value)).unwrap_err().to_string();
-            assert!(error.contains(why), "{error}");
+            assert!(error.contains(reason), "{error}");
         }
         live.check(&BTreeMap::new(), &set("fileReservedTime", "48")).unwrap();
     }
@@ -227,7 +227,7 @@ mod tests {
         let config = live("");
         let current = config.current();
         for name in CHANGEABLE {
-            assert!(current.in_force().iter().any(|one| one.name == name), "{name}");
+            assert!(current.effective().iter().any(|entry| entry.name == name), "{name}");
         }
     }
 

@@ -6,7 +6,7 @@ use settings::Reader;
 const DELAY_LEVELS: &str = "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h";
 /// Beside its body a message has properties and fields of at most this many bytes, and so has its log entry.
 /// Source: RocketMQ `MessageExtEncoder` (64 KiB over the body).
-const BESIDE_BODY_BYTES: u64 = 64 * 1024;
+const MESSAGE_OVERHEAD_BYTES: u64 = 64 * 1024;
 /// Larger frames are refused by every RocketMQ endpoint. Source: RocketMQ `NettyDecoder`.
 const FRAME_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
@@ -67,7 +67,7 @@ pub struct Messages {
     pub property_filter: bool,
     /// `popInflightMessageThreshold`: most messages of one queue that the consumers of a group may have popped and not
     /// acknowledged. Default 10,000.
-    pub pop_held_max: u64,
+    pub pop_inflight_max: u64,
     /// `traceOn`, told to clients in each answer: whether they may trace. Default true.
     pub trace_on: bool,
     /// `traceTopicEnable`: whether the trace topic is made at start. Default false.
@@ -78,7 +78,7 @@ pub struct Messages {
 
 /// Known, checked and shown, and nothing here goes by them: offsets are in the log within a tenth of a second, sends
 /// are turned away by the bytes that wait, and the rest belongs to what is not built yet.
-const WITHOUT_EFFECT: &[&str] = &["flushConsumerOffsetInterval", "waitTimeMillsInSendQueue"];
+const IGNORED: &[&str] = &["flushConsumerOffsetInterval", "waitTimeMillsInSendQueue"];
 
 /// A hundred years.
 const TIMER_DELAY_S_MAX: u64 = 3_155_760_000;
@@ -88,12 +88,12 @@ impl Messages {
         let body_bytes_max = reader.bounded_integer(
             "maxMessageSize",
             4_194_304,
-            1..=FRAME_BYTES_MAX - 2 * BESIDE_BODY_BYTES,
+            1..=FRAME_BYTES_MAX - 2 * MESSAGE_OVERHEAD_BYTES,
             "bytes",
         );
-        let needed = body_bytes_max + BESIDE_BODY_BYTES;
+        let needed = body_bytes_max + MESSAGE_OVERHEAD_BYTES;
         if needed > segment_bytes {
-            reader.refuse(
+            reader.reject(
                 &["maxMessageSize", "mappedFileSizeCommitLog"],
                 format!(
                     "a message of up to {needed} bytes does not fit into a segment of {segment_bytes} bytes"
@@ -164,13 +164,18 @@ impl Messages {
                 "s",
             ) as u32,
             property_filter: reader.bool("enablePropertyFilter", true),
-            pop_held_max: reader.bounded_integer("popInflightMessageThreshold", 10_000, 32..=1_000_000, ""),
+            pop_inflight_max: reader.bounded_integer(
+                "popInflightMessageThreshold",
+                10_000,
+                32..=1_000_000,
+                "",
+            ),
             trace_on: reader.bool("traceOn", true),
             trace_topic: reader.bool("traceTopicEnable", false),
             trace_topic_name: reader.text("msgTraceTopicName", "RMQ_SYS_TRACE_TOPIC"),
         };
-        for name in WITHOUT_EFFECT {
-            reader.has_no_effect(name);
+        for name in IGNORED {
+            reader.note_no_effect(name);
         }
         messages
     }
@@ -179,9 +184,9 @@ impl Messages {
 fn read_delay_levels(reader: &mut Reader) -> Vec<u64> {
     let default = DELAY_LEVELS.to_owned();
     let allowed = "times such as 1s 5m 2h 1d, separated by blanks";
-    let is_sound =
+    let is_valid =
         |text: &str| !text.is_empty() && text.split_whitespace().all(|level| level_ms(level).is_some());
-    let parse = |text: &str| is_sound(text).then(|| text.to_owned());
+    let parse = |text: &str| is_valid(text).then(|| text.to_owned());
     let levels = reader.parsed("messageDelayLevel", default, allowed, parse, Clone::clone);
     levels.split_whitespace().filter_map(level_ms).collect()
 }

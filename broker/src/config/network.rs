@@ -10,9 +10,9 @@ use tls::TrustedProxies;
 use super::{Failover, Machine, Quorum};
 
 /// Old clients send to this many ports below `listenPort` (RocketMQ's VIP channel).
-const VIP_PORTS_BELOW: u16 = 2;
+const VIP_PORT_OFFSET: u16 = 2;
 /// Our HTTP port is this many above `listenPort` unless set; 1 above is RocketMQ's HA port.
-const HTTP_PORTS_ABOVE: u16 = 2;
+const HTTP_PORT_OFFSET: u16 = 2;
 
 /// The name of the property.
 pub(crate) const GROUP_ADDRESS: &str = "groupAddress";
@@ -60,29 +60,29 @@ impl Network {
         let namesrv_addrs = read_namesrv_addrs(reader);
         let any = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
         let bind = reader.ip("bindAddress", any);
-        let lowest = u64::from(VIP_PORTS_BELOW) + 1;
+        let lowest = u64::from(VIP_PORT_OFFSET) + 1;
         let port = reader.integer("listenPort", 10911, lowest..=65535, "") as u16;
         let default_ip = machine.local_ip.to_string();
         let advertised_host = reader.text("brokerIP1", &default_ip);
         let ha_host = reader.text("brokerIP2", &default_ip);
         for (name, host) in [("brokerIP1", &advertised_host), ("brokerIP2", &ha_host)] {
             if host.parse::<IpAddr>().is_err() && Endpoint::parse(&format!("{host}:1")).is_none() {
-                reader.refuse_value(name, "an address or a host name, without a port");
+                reader.reject_value(name, "an address or a host name, without a port");
             }
         }
         let ha_default = u64::from(port.saturating_add(1));
         let ha_port = reader.integer("haListenPort", ha_default, 0..=65535, "") as u16;
-        let http_default = u64::from(port.checked_add(HTTP_PORTS_ABOVE).unwrap_or(0));
+        let http_default = u64::from(port.checked_add(HTTP_PORT_OFFSET).unwrap_or(0));
         let http_port = reader.integer("httpPort", http_default, 0..=65535, "") as u16;
         let http_ip = reader.ip("httpAddress", bind);
         let store_ip = advertised_host.parse().unwrap_or(machine.local_ip);
         let network = Self {
             namesrv_addrs,
             listen: SocketAddr::new(bind, port),
-            vip_listen: SocketAddr::new(bind, port.saturating_sub(VIP_PORTS_BELOW)),
+            vip_listen: SocketAddr::new(bind, port.saturating_sub(VIP_PORT_OFFSET)),
             second_listen: failover.second_name.then(|| {
                 let second = port.saturating_add(1);
-                [second, second - VIP_PORTS_BELOW].map(|port| SocketAddr::new(bind, port))
+                [second, second - VIP_PORT_OFFSET].map(|port| SocketAddr::new(bind, port))
             }),
             http_listen: (http_port > 0).then(|| SocketAddr::new(http_ip, http_port)),
             store_host: SocketAddr::new(store_ip, port),
@@ -95,7 +95,7 @@ impl Network {
             heartbeat_interval_ms: reader.integer("brokerHeartbeatInterval", 1_000, 100..=60_000, "ms"),
             idle_close_s: reader.integer("serverChannelMaxIdleTimeSeconds", 120, 1..=86_400, "s"),
         };
-        reader.has_no_effect("brokerHeartbeatInterval");
+        reader.note_no_effect("brokerHeartbeatInterval");
         check_ports(reader, &network, quorum);
         network
     }
@@ -162,10 +162,12 @@ fn read_namesrv_addrs(reader: &mut Reader) -> Vec<String> {
 /// RocketMQ takes any number and moves it into its range; so do we, and say so.
 fn read_register_period(reader: &mut Reader) -> u64 {
     const MS: std::ops::RangeInclusive<u64> = 10_000..=60_000;
-    let written = reader.integer("registerNameServerPeriod", 30_000, 0..=u64::from(u32::MAX), "ms");
-    let period = written.clamp(*MS.start(), *MS.end());
-    if period != written {
-        reader.warn(format!("registerNameServerPeriod = {written} ms counts as {period} ms, as in RocketMQ"));
+    let configured = reader.integer("registerNameServerPeriod", 30_000, 0..=u64::from(u32::MAX), "ms");
+    let period = configured.clamp(*MS.start(), *MS.end());
+    if period != configured {
+        reader.warn(format!(
+            "registerNameServerPeriod = {configured} ms counts as {period} ms, as in RocketMQ"
+        ));
         reader.derive("registerNameServerPeriod", period.to_string());
     }
     period
@@ -186,15 +188,15 @@ fn check_ports(reader: &mut Reader, network: &Network, quorum: &Quorum) {
             quorum.is_group.then_some(quorum.listen),
         ),
     ];
-    for (at, (what, names, addr)) in listeners.iter().enumerate() {
-        for (other_what, other_names, other_addr) in &listeners[..at] {
+    for (index, (label, names, addr)) in listeners.iter().enumerate() {
+        for (other_label, other_names, other_addr) in &listeners[..index] {
             if let (Some(addr), Some(other)) = (addr, other_addr)
                 && addr.port() == other.port()
                 && (addr.ip() == other.ip() || addr.ip().is_unspecified() || other.ip().is_unspecified())
             {
                 let mut names = [*other_names, *names].concat();
                 names.dedup();
-                reader.refuse(&names, format!("{other_what} and {what} are both port {}", addr.port()));
+                reader.reject(&names, format!("{other_label} and {label} are both port {}", addr.port()));
             }
         }
     }

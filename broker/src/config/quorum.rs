@@ -59,22 +59,22 @@ impl Quorum {
         let self_id = reader.text("dLegerSelfId", "");
         let preferred = reader.optional_text("preferredLeaderId");
         if reader.safety_switch("enableControllerMode", false) {
-            let why =
+            let reason =
                 if is_group { "these exclude each other" } else { "controller mode does not exist here" };
-            reader.refuse(
+            reader.reject(
                 &["enableControllerMode", "enableDLegerCommitLog"],
-                format!("{why}; a group elects its leader by itself with enableDLegerCommitLog=true"),
+                format!("{reason}; a group elects its leader by itself with enableDLegerCommitLog=true"),
             );
         }
         reader.bool("enableBatchPush", false);
-        reader.has_no_effect("enableBatchPush");
+        reader.note_no_effect("enableBatchPush");
         let timing = read_timing(reader);
         let peer_secret = reader.secret("peerSecret", "peerSecretFile").map(PeerSecret::new);
         let is_optional = reader.bool("peerSecretOptional", false) && peer_secret.is_some();
         let checks_certificates =
             reader.one_of("peerTls", &false, &[("secret", false), ("certificates", true)]);
         if checks_certificates && peer_secret.is_none() {
-            reader.refuse(&["peerTls"], "nodes speak TLS if they share a peerSecret");
+            reader.reject(&["peerTls"], "nodes speak TLS if they share a peerSecret");
         }
         let hold_feature_level = reader.safety_switch("holdFeatureLevel", false);
         if is_group {
@@ -85,20 +85,20 @@ impl Quorum {
                     "dLegerPeers is set but enableDLegerCommitLog is false: NOTHING IS REPLICATED, this node runs alone",
                 );
             } else if reader.is_set("dLegerPeers") {
-                reader.refuse(
+                reader.reject(
                     &["dLegerPeers"],
                     "enableDLegerCommitLog is not set, so nothing would be replicated; set it to true, or to false for a \
                      node that is to run alone",
                 );
             }
-            let alone = Peer { id: "n0".to_owned(), node_id: 1, endpoint: None };
-            return Self::of(false, group, &[alone], "n0", None, timing);
+            let standalone = Peer { id: "n0".to_owned(), node_id: 1, endpoint: None };
+            return Self::new(false, group, &[standalone], "n0", None, timing);
         }
-        let mut quorum = Self::of(true, group, &peers, &self_id, preferred.as_deref(), timing);
+        let mut quorum = Self::new(true, group, &peers, &self_id, preferred.as_deref(), timing);
         match peer_secret {
             // Whoever cannot prove himself is not heard, on whatever address.
             Some(_) if !quorum.listen.ip().is_loopback() => {
-                quorum.listen = SocketAddr::new(everywhere(quorum.listen.ip()), quorum.listen.port());
+                quorum.listen = SocketAddr::new(wildcard(quorum.listen.ip()), quorum.listen.port());
             }
             Some(_) => {}
             None if peers.len() < 2 || peers.iter().all(Peer::is_on_loopback) => {}
@@ -121,7 +121,7 @@ impl Quorum {
         quorum
     }
 
-    fn of(
+    fn new(
         is_group: bool,
         group: String,
         peers: &[Peer],
@@ -129,14 +129,14 @@ impl Quorum {
         preferred: Option<&str>,
         timing: [u64; 3],
     ) -> Self {
-        let me = peers.iter().find(|peer| peer.id == self_id);
+        let local = peers.iter().find(|peer| peer.id == self_id);
         Self {
             is_group,
             group,
-            node_id: me.map_or(1, |me| me.node_id),
+            node_id: local.map_or(1, |local| local.node_id),
             self_id: self_id.to_owned(),
             members: peers.iter().map(|peer| (peer.node_id, peer.addr())).collect(),
-            listen: listen_addr(me.and_then(|me| me.endpoint.as_ref())),
+            listen: listen_addr(local.and_then(|local| local.endpoint.as_ref())),
             peer_secret: None,
             peer_secret_is_optional: false,
             checks_certificates: false,
@@ -171,7 +171,7 @@ impl Peer {
     }
 
     fn is_on_loopback(&self) -> bool {
-        let ip = self.endpoint.as_ref().and_then(literal);
+        let ip = self.endpoint.as_ref().and_then(literal_ip);
         self.endpoint.is_none() || ip.is_some_and(|ip| ip.is_loopback())
     }
 
@@ -195,17 +195,17 @@ fn read_peers(reader: &mut Reader) -> Vec<Peer> {
         let parts = text.split(';').map(str::trim).filter(|part| !part.is_empty());
         parts.map(Peer::parse).collect::<Option<Vec<_>>>()
     };
-    let write = |peers: &Vec<Peer>| {
+    let render = |peers: &Vec<Peer>| {
         let parts: Vec<_> = peers.iter().map(|peer| format!("{}-{}", peer.id, peer.addr())).collect();
         parts.join(";")
     };
-    let peers = reader.parsed("dLegerPeers", Vec::new(), &allowed, parse, write);
-    for (at, peer) in peers.iter().enumerate() {
-        if peers[..at].iter().any(|other| other.node_id == peer.node_id) {
-            reader.refuse_value("dLegerPeers", format!("each number once, but {} is there again", peer.id));
+    let peers = reader.parsed("dLegerPeers", Vec::new(), &allowed, parse, render);
+    for (index, peer) in peers.iter().enumerate() {
+        if peers[..index].iter().any(|other| other.node_id == peer.node_id) {
+            reader.reject_value("dLegerPeers", format!("each number once, but {} is there again", peer.id));
         }
-        if peers[..at].iter().any(|other| other.endpoint == peer.endpoint) {
-            reader.refuse_value(
+        if peers[..index].iter().any(|other| other.endpoint == peer.endpoint) {
+            reader.reject_value(
                 "dLegerPeers",
                 format!("each address once, but {} is there again", peer.addr()),
             );
@@ -219,7 +219,7 @@ fn read_timing(reader: &mut Reader) -> [u64; 3] {
     let min = reader.integer("raftElectionTimeoutMsMin", 140, 20..=TIMING_MS_MAX, "ms");
     let max = reader.integer("raftElectionTimeoutMsMax", 260, 21..=TIMING_MS_MAX, "ms");
     if heartbeat * 2 > min || min >= max {
-        reader.refuse(
+        reader.reject(
             &["raftHeartbeatMs", "raftElectionTimeoutMsMin", "raftElectionTimeoutMsMax"],
             format!(
                 "twice the heartbeat ({heartbeat} ms) must not exceed the lower election timeout ({min} ms), \
@@ -233,7 +233,7 @@ fn read_timing(reader: &mut Reader) -> [u64; 3] {
 fn check_group(reader: &mut Reader, peers: &[Peer], self_id: &str, preferred: Option<&str>) {
     for name in ["dLegerPeers", "dLegerSelfId"] {
         if !reader.is_set(name) {
-            reader.refuse(&["enableDLegerCommitLog"], format!("a group needs {name} too"));
+            reader.reject(&["enableDLegerCommitLog"], format!("a group needs {name} too"));
         }
     }
     if peers.is_empty() {
@@ -242,10 +242,10 @@ fn check_group(reader: &mut Reader, peers: &[Peer], self_id: &str, preferred: Op
     let ids: Vec<_> = peers.iter().map(|peer| peer.id.as_str()).collect();
     let allowed = format!("an id of dLegerPeers: {}", ids.join(", "));
     if reader.is_set("dLegerSelfId") && !ids.contains(&self_id) {
-        reader.refuse_value("dLegerSelfId", allowed.as_str());
+        reader.reject_value("dLegerSelfId", allowed.as_str());
     }
     if preferred.is_some_and(|preferred| !ids.contains(&preferred)) {
-        reader.refuse_value("preferredLeaderId", allowed);
+        reader.reject_value("preferredLeaderId", allowed);
     }
     if peers.len().is_multiple_of(2) {
         let (nodes, fewer) = (peers.len(), peers.len() - 1);
@@ -254,7 +254,7 @@ fn check_group(reader: &mut Reader, peers: &[Peer], self_id: &str, preferred: Op
 }
 
 /// The address that a host is, if it is not a name.
-fn literal(endpoint: &Endpoint) -> Option<IpAddr> {
+fn literal_ip(endpoint: &Endpoint) -> Option<IpAddr> {
     if endpoint.host == "localhost" {
         Some(IpAddr::V4(Ipv4Addr::LOCALHOST))
     } else {
@@ -262,7 +262,7 @@ fn literal(endpoint: &Endpoint) -> Option<IpAddr> {
     }
 }
 
-fn everywhere(ip: IpAddr) -> IpAddr {
+fn wildcard(ip: IpAddr) -> IpAddr {
     match ip {
         IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
@@ -270,11 +270,11 @@ fn everywhere(ip: IpAddr) -> IpAddr {
 }
 
 /// On the address that the others know; a name may stand for any address of this machine.
-fn listen_addr(me: Option<&Endpoint>) -> SocketAddr {
-    match me {
+fn listen_addr(local: Option<&Endpoint>) -> SocketAddr {
+    match local {
         None => SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0),
         Some(endpoint) => {
-            let ip = literal(endpoint).unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+            let ip = literal_ip(endpoint).unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
             SocketAddr::new(ip, endpoint.port)
         }
     }

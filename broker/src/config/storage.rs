@@ -97,7 +97,7 @@ impl Storage {
             ),
             busy_bytes_per_core: reader.bounded_integer("busyBytesPerCore", 8 << 20, 0..=1 << 40, "bytes"),
         };
-        read_without_effect(reader);
+        read_ignored(reader);
         storage
     }
 }
@@ -105,7 +105,7 @@ impl Storage {
 fn read_path(reader: &mut Reader, name: &'static str, default: &Path) -> PathBuf {
     let path = reader.path(name, default);
     if path.as_os_str().is_empty() {
-        reader.refuse_value(name, "a directory");
+        reader.reject_value(name, "a directory");
     }
     path
 }
@@ -124,14 +124,14 @@ fn check_single_directory(reader: &mut Reader, commitlog: &Path, root: &Path) {
     if OsDisk.exists(commitlog) {
         reader.warn_about(name, "is one directory with a comma in its name, not a list of directories");
     } else {
-        reader.refuse_value(name, "one directory; to use several disks, combine them with LVM or RAID");
+        reader.reject_value(name, "one directory; to use several disks, combine them with LVM or RAID");
     }
 }
 
 fn read_segment_bytes(reader: &mut Reader) -> u64 {
     let bytes = reader.integer("mappedFileSizeCommitLog", 1 << 30, 65_536..=2 << 30, "bytes");
     if !bytes.is_multiple_of(PAGE_BYTES) {
-        reader.refuse_value("mappedFileSizeCommitLog", format!("a multiple of {PAGE_BYTES} bytes"));
+        reader.reject_value("mappedFileSizeCommitLog", format!("a multiple of {PAGE_BYTES} bytes"));
     }
     bytes
 }
@@ -139,7 +139,7 @@ fn read_segment_bytes(reader: &mut Reader) -> u64 {
 /// `04` or `04;16`. An hour that never comes is left out, as RocketMQ never deletes at it.
 fn read_hours(reader: &mut Reader) -> Vec<u8> {
     const ALLOWED: &str = "hours from 00 to 23, separated by ;";
-    let write = |hours: &Vec<u8>| {
+    let render = |hours: &Vec<u8>| {
         let hours: Vec<_> = hours.iter().map(|hour| format!("{hour:02}")).collect();
         hours.join(";")
     };
@@ -147,19 +147,19 @@ fn read_hours(reader: &mut Reader) -> Vec<u8> {
         let hours = text.split(';').map(str::trim).filter(|hour| !hour.is_empty());
         hours.map(|hour| hour.parse::<u32>().ok()).collect::<Option<Vec<u32>>>()
     };
-    let written = reader.written("deleteWhen").and_then(parse).unwrap_or_default();
-    let hours: Vec<u8> = written.iter().filter(|hour| **hour < 24).map(|hour| *hour as u8).collect();
-    if hours.len() < written.len() {
-        let taken = if hours.is_empty() { "never".to_owned() } else { write(&hours) };
-        reader.instead("deleteWhen", taken, ALLOWED.to_owned());
+    let configured = reader.raw_value("deleteWhen").and_then(parse).unwrap_or_default();
+    let hours: Vec<u8> = configured.iter().filter(|hour| **hour < 24).map(|hour| *hour as u8).collect();
+    if hours.len() < configured.len() {
+        let effective = if hours.is_empty() { "never".to_owned() } else { render(&hours) };
+        reader.adjust("deleteWhen", effective, ALLOWED.to_owned());
         return hours;
     }
     let parse = |text: &str| parse(text).map(|hours| hours.into_iter().map(|hour| hour as u8).collect());
-    reader.parsed("deleteWhen", vec![4], ALLOWED, parse, write)
+    reader.parsed("deleteWhen", vec![4], ALLOWED, parse, render)
 }
 
 /// Names about how Java's store is built inside. Ours is built differently, and checks every checksum anyway.
-fn read_without_effect(reader: &mut Reader) {
+fn read_ignored(reader: &mut Reader) {
     for (name, default) in [
         ("checkCRCOnRecover", true),
         // Messages can always be found by key.
@@ -168,12 +168,12 @@ fn read_without_effect(reader: &mut Reader) {
         ("warmMapedFileEnable", false),
     ] {
         reader.bool(name, default);
-        reader.has_no_effect(name);
+        reader.note_no_effect(name);
     }
     for (name, default) in
         [("maxHashSlotNum", 5_000_000), ("maxIndexNum", 20_000_000), ("osPageCacheBusyTimeOutMills", 1_000)]
     {
         reader.integer(name, default, 0..=u64::from(u32::MAX), "");
-        reader.has_no_effect(name);
+        reader.note_no_effect(name);
     }
 }

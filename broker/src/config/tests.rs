@@ -6,7 +6,7 @@ use platform::Disk;
 
 use super::*;
 
-fn read(text: &str) -> Result<BrokerConfig, Refusals> {
+fn read(text: &str) -> Result<BrokerConfig, SettingErrors> {
     let properties = Properties::parse(text.as_bytes(), "b.conf").unwrap();
     BrokerConfig::read(properties, &Machine::loopback("/home/rocketmq"))
 }
@@ -18,21 +18,21 @@ fn warnings(config: &BrokerConfig) -> Vec<String> {
 const SECRET: &str = "three banks of oars";
 
 /// A sound group node; the test's own lines follow and win.
-fn group(more: &str) -> String {
+fn group(extra: &str) -> String {
     format!(
         "brokerName=g\nnamesrvAddr=h:9876\nenableDLegerCommitLog=true\n\
          dLegerPeers=n0-a:40911;n1-b:40911;n2-c:40911\ndLegerSelfId=n1\n\
-         peerSecret={SECRET}\n{more}"
+         peerSecret={SECRET}\n{extra}"
     )
 }
 
 /// The same without a secret.
-fn open_group(more: &str) -> String {
-    group(more).replace(&format!("peerSecret={SECRET}\n"), "")
+fn open_group(extra: &str) -> String {
+    group(extra).replace(&format!("peerSecret={SECRET}\n"), "")
 }
 
 #[test]
-fn the_fast_try_files_of_rocketmq_are_accepted_as_they_are() {
+fn accepts_rocketmq_dledger_samples_unchanged() {
     let files: [&[u8]; 3] = [
         include_bytes!("../../../conf/dledger/broker-n0.conf"),
         include_bytes!("../../../conf/dledger/broker-n1.conf"),
@@ -42,9 +42,12 @@ fn the_fast_try_files_of_rocketmq_are_accepted_as_they_are() {
         let properties = Properties::parse(file, "broker.conf").unwrap();
         let config = BrokerConfig::read(properties, &Machine::loopback("/root")).unwrap();
         assert_eq!(warnings(&config), [""; 0]);
-        let said: Vec<_> = config.notices.iter().map(ToString::to_string).collect();
-        assert_eq!(said.len(), 1, "{said:?}");
-        assert!(said[0].contains("sendMessageThreadPoolNums is accepted and has no effect"), "{said:?}");
+        let message: Vec<_> = config.notices.iter().map(ToString::to_string).collect();
+        assert_eq!(message.len(), 1, "{message:?}");
+        assert!(
+            message[0].contains("sendMessageThreadPoolNums is accepted and has no effect"),
+            "{message:?}"
+        );
 
         assert_eq!(config.identity.cluster, "RaftCluster");
         assert_eq!(config.identity.broker_name, "RaftNode00");
@@ -71,7 +74,7 @@ fn the_fast_try_files_of_rocketmq_are_accepted_as_they_are() {
 }
 
 #[test]
-fn our_own_samples_are_accepted_and_want_a_secret_at_most() {
+fn shipped_samples_warn_only_about_the_peer_secret() {
     for (number, file) in [
         &include_bytes!("../../../conf/broker-a-n0.conf")[..],
         include_bytes!("../../../conf/broker-a-n1.conf"),
@@ -92,7 +95,7 @@ fn our_own_samples_are_accepted_and_want_a_secret_at_most() {
 }
 
 #[test]
-fn without_a_file_there_is_a_group_of_one_with_safe_defaults() {
+fn defaults_give_a_safe_standalone_node() {
     let machine = Machine {
         host_name: "oar".to_owned(),
         local_ip: "10.1.2.3".parse().unwrap(),
@@ -117,8 +120,8 @@ fn without_a_file_there_is_a_group_of_one_with_safe_defaults() {
 }
 
 #[test]
-fn every_bad_value_is_told_at_once_with_file_line_key_and_what_is_allowed() {
-    let refusals = read(
+fn reports_every_invalid_value_with_its_location() {
+    let errors = read(
         "namesrvAddr=nowhere\nlistenPort=2\nflushDiskType=SYNC\nmessageDelayLevel=1s 5x\ndeleteWhen=4 Uhr\n\
          brokerPermission=7\nbindAddress=all\nmaxMessageSize=4MB",
     )
@@ -134,14 +137,14 @@ fn every_bad_value_is_told_at_once_with_file_line_key_and_what_is_allowed() {
         r#"b.conf line 4: messageDelayLevel = "1s 5x" is refused; allowed is times such as 1s 5m 2h 1d, separated by blanks"#,
     ];
     for line in expected {
-        assert!(refusals.to_string().lines().any(|said| said == line), "{line}\nis not in\n{refusals}");
+        assert!(errors.to_string().lines().any(|actual| actual == line), "{line}\nis not in\n{errors}");
     }
-    assert_eq!(refusals.refusals.len(), 8, "{refusals}");
+    assert_eq!(errors.errors.len(), 8, "{errors}");
 }
 
 /// RocketMQ starts with all of these, and people's files have them.
 #[test]
-fn what_does_no_harm_within_its_bounds_is_bounded_with_a_warning() {
+fn clamps_harmless_values_with_a_warning() {
     let written = "diskMaxUsedSpaceRatio=100\ndeleteWhen=40\nbrokerRole=ASYNC_FLUSH\nmaxMessageSize=67108864\n\
                    flushIntervalCommitLog=100000";
     let config = read(written).unwrap();
@@ -163,8 +166,8 @@ fn what_does_no_harm_within_its_bounds_is_bounded_with_a_warning() {
 }
 
 #[test]
-fn what_cannot_stand_together_is_refused() {
-    for (text, said) in [
+fn rejects_invalid_combinations() {
+    for (text, expected) in [
         (group("enableControllerMode=true"), "these exclude each other"),
         ("enableControllerMode=true".to_owned(), "controller mode does not exist here"),
         (group("dLegerSelfId=n3"), "allowed is an id of dLegerPeers: n0, n1, n2"),
@@ -216,14 +219,14 @@ fn what_cannot_stand_together_is_refused() {
             "line 1: enableDLegerCommitLog = \"tru\" is refused; allowed is true or false",
         ),
     ] {
-        let refusals = read(&text).map(|_| ()).expect_err(&text).to_string();
-        assert!(refusals.contains(said), "{text}\nsays\n{refusals}\nwithout\n{said}");
+        let errors = read(&text).map(|_| ()).expect_err(&text).to_string();
+        assert!(errors.contains(expected), "{text}\nsays\n{errors}\nwithout\n{expected}");
     }
 }
 
 #[test]
-fn what_is_odd_but_possible_is_a_warning() {
-    for (text, said) in [
+fn warns_about_suspicious_values() {
+    for (text, expected) in [
         (group("lisenPort=1"), "lisenPort is no known property and does nothing; did you mean listenPort?"),
         (group("enableAcl=false"), "did you mean aclEnable?"),
         (group("flushDiskType=ASYNC_FLUSH"), "acknowledged before they are on disk"),
@@ -242,12 +245,15 @@ fn what_is_odd_but_possible_is_a_warning() {
         let warnings = warnings(&config);
         // A line of the group that is set again is a warning of its own.
         let other = warnings.iter().filter(|warning| !warning.contains("is set again")).collect::<Vec<_>>();
-        assert!(other.len() == 1 && other[0].contains(said), "{text}\nsays\n{warnings:?}\nwithout\n{said}");
+        assert!(
+            other.len() == 1 && other[0].contains(expected),
+            "{text}\nsays\n{warnings:?}\nwithout\n{expected}"
+        );
     }
 }
 
 #[test]
-fn hosts_may_hold_dashes_and_be_names_or_addresses() {
+fn peer_hosts_may_be_names_with_dashes_or_addresses() {
     for (peer, member, listen) in [
         ("n0-broker-0.broker-svc:40911", "broker-0.broker-svc:40911", "0.0.0.0:40911"),
         ("n0-10.0.0.7:40911", "10.0.0.7:40911", "10.0.0.7:40911"),
@@ -265,7 +271,7 @@ fn hosts_may_hold_dashes_and_be_names_or_addresses() {
 }
 
 #[test]
-fn aliases_of_the_right_spelling_work() {
+fn accepts_the_dledger_spelling() {
     let text = group("").replace("DLeger", "DLedger").replace("dLeger", "dLedger");
     let config = read(&text).unwrap();
     assert_eq!(config.quorum.node_id, 2);
@@ -276,7 +282,7 @@ fn aliases_of_the_right_spelling_work() {
 }
 
 #[test]
-fn the_listing_is_a_property_file_that_says_the_same() {
+fn listing_round_trips() {
     // All but the secret.
     let text = group("storePathRootDir=/data/with\\\\backslash\nlistenPort=20911\nhttpPort=0");
     let config = read(&text.replace(&format!("peerSecret={SECRET}\n"), "")).unwrap();
@@ -284,7 +290,7 @@ fn the_listing_is_a_property_file_that_says_the_same() {
     for line in
         ["listenPort=20911", "brokerName=g", "dLegerSelfId=n1", "flushDiskType=SYNC_FLUSH", "httpPort=0"]
     {
-        assert!(listing.lines().any(|said| said == line), "{line}\nis not in\n{listing}");
+        assert!(listing.lines().any(|actual| actual == line), "{line}\nis not in\n{listing}");
     }
     assert!(config.network.http_listen.is_none());
     let again = read(&listing).unwrap();
@@ -297,30 +303,31 @@ fn the_listing_is_a_property_file_that_says_the_same() {
 }
 
 #[test]
-fn nodes_that_check_certificates_need_a_secret_and_one_to_show() {
-    let refused = read(&group("peerTls=certificates")).unwrap_err().to_string();
-    assert!(refused.contains("tls.server.trustCertPath"), "{refused}");
+fn peer_certificates_require_a_secret_and_a_certificate() {
+    let error = read(&group("peerTls=certificates")).unwrap_err().to_string();
+    assert!(error.contains("tls.server.trustCertPath"), "{error}");
     let files = "tls.server.certPath=n0.pem\ntls.server.keyPath=n0.key\ntls.server.trustCertPath=ca.pem\n";
     let all = group(&format!("peerTls=certificates\n{files}"));
     assert!(read(&all).unwrap().quorum.checks_certificates);
-    let refused = read(&all.replace(&format!("peerSecret={SECRET}\n"), "")).unwrap_err().to_string();
-    assert!(refused.contains("share a peerSecret"), "{refused}");
+    let error = read(&all.replace(&format!("peerSecret={SECRET}\n"), "")).unwrap_err().to_string();
+    assert!(error.contains("share a peerSecret"), "{error}");
 }
 
 /// S19: the secret is read, kept to itself, and wanted where strangers can come.
 #[test]
-fn the_peer_secret_is_never_shown_and_its_absence_is_told() {
+fn peer_secret_is_never_printed_and_warns_when_missing() {
     let unset = group("").replace(&format!("peerSecret={SECRET}\n"), "");
-    let told =
-        |config: &BrokerConfig| warnings(config).iter().any(|said| said.contains("peerSecret is not set"));
-    assert!(told(&read(&unset).unwrap()));
+    let warns = |config: &BrokerConfig| {
+        warnings(config).iter().any(|warning| warning.contains("peerSecret is not set"))
+    };
+    assert!(warns(&read(&unset).unwrap()));
     let config = read(&group("")).unwrap();
-    assert!(config.quorum.peer_secret.is_some() && !told(&config));
+    assert!(config.quorum.peer_secret.is_some() && !warns(&config));
     assert!(!config.listing().contains(SECRET) && !format!("{:?}", config.quorum).contains(SECRET));
-    let refused = read(&format!("{unset}peerSecret=oars")).unwrap_err().to_string();
-    assert!(refused.contains("4 characters") && refused.contains("at least 16"), "{refused}");
-    let refused = read(&format!("{unset}peerSecretFile=/nowhere/secret")).unwrap_err().to_string();
-    assert!(refused.contains("a file that can be read"), "{refused}");
+    let error = read(&format!("{unset}peerSecret=oars")).unwrap_err().to_string();
+    assert!(error.contains("4 characters") && error.contains("at least 16"), "{error}");
+    let error = read(&format!("{unset}peerSecretFile=/nowhere/secret")).unwrap_err().to_string();
+    assert!(error.contains("a file that can be read"), "{error}");
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("secret");
     let file = platform::OsDisk.open(&path, platform::OpenMode::CreateNew).unwrap();
@@ -332,7 +339,7 @@ fn the_peer_secret_is_never_shown_and_its_absence_is_told() {
 }
 
 #[test]
-fn a_security_setting_that_cannot_be_read_is_refused() {
+fn rejects_unparsable_security_settings() {
     for name in [
         "authenticationEnabled",
         "authorizationEnabled",
@@ -344,8 +351,8 @@ fn a_security_setting_that_cannot_be_read_is_refused() {
         "tls.client.authServer",
     ] {
         for value in ["true #note", "yes", "1", "\"true\"", "true;", "ture", ""] {
-            let refusals = read(&format!("{name}={value}")).unwrap_err().to_string();
-            assert!(refusals.contains(&format!("line 1: {name} = ")), "{refusals}");
+            let errors = read(&format!("{name}={value}")).unwrap_err().to_string();
+            assert!(errors.contains(&format!("line 1: {name} = ")), "{errors}");
         }
         for value in ["false #note", "no", "0", "FALSE"] {
             read(&format!("{name}={value}")).unwrap();
@@ -365,11 +372,8 @@ fn a_security_setting_that_cannot_be_read_is_refused() {
         "-Dtls.server.mode=enforcing",
         "registerSecrte=three banks of oars",
     ] {
-        let refusals = read(line).unwrap_err().to_string();
-        assert!(
-            refusals.contains("looks like the security setting") && !refusals.contains("oars"),
-            "{refusals}"
-        );
+        let errors = read(line).unwrap_err().to_string();
+        assert!(errors.contains("looks like the security setting") && !errors.contains("oars"), "{errors}");
     }
     let swallowed = read("storePathRootDir=/data\\\nauthenticationEnabled=true").unwrap_err().to_string();
     assert!(swallowed.contains("backslash"), "{swallowed}");
@@ -393,8 +397,8 @@ fn the_home_directory_is_expanded_and_other_placeholders_are_reported() {
         ("storePathCommitLog=/d1,/d2", "one directory"),
         ("listenPort=10911 # default", "a comment needs a line of its own"),
     ] {
-        let refusals = read(line).unwrap_err().to_string();
-        assert!(refusals.contains(reason), "{refusals}");
+        let errors = read(line).unwrap_err().to_string();
+        assert!(errors.contains(reason), "{errors}");
     }
     for (line, reason) in [
         ("brokerClusterName=a #note", "includes the comment"),

@@ -8,26 +8,26 @@ use tokio::sync::oneshot;
 
 use crate::lookup::store_time_at;
 use crate::node::Node;
-use crate::node::offset_buffer::Stored;
+use crate::node::offset_buffer::StoreOutcome;
 use crate::node::submit::SubmitError;
-use crate::pop::waits::Waits;
+use crate::pop::waiters::PopWaiters;
 use crate::state::{Change, OffsetRow, TopicConfig};
 
 /// A group has no offset on a queue, and the client is to decide itself where it begins.
 #[derive(Debug, thiserror::Error)]
-pub enum NotFound {
+pub enum OffsetNotFound {
     #[error("Not found, do not set to zero, maybe this group boot first")]
-    NotEvenZero,
+    DefaultDeclined,
     #[error("Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first")]
-    FirstMessageGone,
+    FirstMessagePurged,
 }
 
 /// Where a group goes on in a queue, as applied: only a leader that is ready may say so.
 ///
 /// # Errors
-/// `NotFound`, where the group has none and does not begin at the first message.
-pub fn of_consumer(node: &Node, asked: &QueryConsumerOffset) -> Result<i64, NotFound> {
-    let (group, topic, queue_id) = (&asked.consumer_group, &asked.topic, asked.queue_id);
+/// `OffsetNotFound`, where the group has none and does not begin at the first message.
+pub fn query(node: &Node, header: &QueryConsumerOffset) -> Result<i64, OffsetNotFound> {
+    let (group, topic, queue_id) = (&header.consumer_group, &header.topic, header.queue_id);
     let tables = node.group.tables();
     let stored = tables
         .pending_reset(group, topic, queue_id)
@@ -36,42 +36,42 @@ pub fn of_consumer(node: &Node, asked: &QueryConsumerOffset) -> Result<i64, NotF
     // where that message is still to come: told "none stored", it would ask for the end next, and skip what is
     // sent in between. The queue of a topic that was deleted and made again has its first message where it began anew.
     let min = node.group.queue_ends(topic, queue_id).0;
-    let begins_at_first = tables.topic(topic).is_some() && min <= tables.begin(topic, queue_id);
+    let starts_at_min = tables.topic(topic).is_some() && min <= tables.queue_start(topic, queue_id);
     match stored {
         Some(offset) if offset >= 0 => Ok(offset),
-        _ if asked.set_zero_if_not_found == Some(false) => Err(NotFound::NotEvenZero),
-        _ if begins_at_first => Ok(min),
-        _ => Err(NotFound::FirstMessageGone),
+        _ if header.set_zero_if_not_found == Some(false) => Err(OffsetNotFound::DefaultDeclined),
+        _ if starts_at_min => Ok(min),
+        _ => Err(OffsetNotFound::FirstMessagePurged),
     }
 }
 
 /// Tells when the offset asked for is stored, if a newer one than the tables hold was taken in here.
-pub fn on_its_way(node: &Node, asked: &QueryConsumerOffset) -> Option<oneshot::Receiver<Stored>> {
+pub fn pending_commit(node: &Node, header: &QueryConsumerOffset) -> Option<oneshot::Receiver<StoreOutcome>> {
     let term = node.group.serving_term()?;
-    node.group.offsets.settled(term, &asked.consumer_group, &asked.topic, asked.queue_id)
+    node.group.offsets.wait_for_pending(term, &header.consumer_group, &header.topic, header.queue_id)
 }
 
 /// Why a consumer offset is not stored.
 #[derive(Debug, thiserror::Error)]
-pub enum NotStored {
+pub enum StoreOffsetError {
     #[error("this node does not lead")]
     NotLeader,
     #[error("commitOffset {0} is negative")]
     Negative(i64),
     #[error("Group {0} not exist!")]
-    NoGroup(String),
+    UnknownGroup(String),
     #[error("Topic {0} not exist!")]
-    NoTopic(String),
+    UnknownTopic(String),
     #[error("queueId {queue_id} is none of the {queues} queues of {topic}")]
-    NoQueue { queue_id: i32, queues: i32, topic: String },
+    UnknownQueue { queue_id: i32, queues: i32, topic: String },
     /// Whoever tells it lost the queue, and consumes in order.
     #[error("queue {queue_id} of {topic} is locked by client {holder}, who tells how far the group is")]
     Locked { queue_id: i32, topic: String, holder: String },
     /// An operator set another one, which the consumer has not been moved to yet.
     #[error("Offset has been previously reset")]
-    Reset,
+    ResetPending,
     #[error(transparent)]
-    NoRoom(SubmitError),
+    TableFull(SubmitError),
     #[error("the consumer offset was not acknowledged by a majority")]
     Unknown,
 }
@@ -79,9 +79,9 @@ pub enum NotStored {
 /// Gathers how far a consumer is, for which it does not wait. Taken in this node's term, or not at all.
 ///
 /// # Errors
-/// As [`NotStored`] says; never `Unknown`.
-pub fn gather(node: &Node, told: UpdateConsumerOffset) -> Result<(), NotStored> {
-    let (term, row) = accept(node, told)?;
+/// As [`StoreOffsetError`] says; never `Unknown`.
+pub fn buffer(node: &Node, header: UpdateConsumerOffset) -> Result<(), StoreOffsetError> {
+    let (term, row) = validate(node, header)?;
     node.group.offsets.store(term, row);
     Ok(())
 }
@@ -89,44 +89,44 @@ pub fn gather(node: &Node, told: UpdateConsumerOffset) -> Result<(), NotStored> 
 /// Takes in how far a consumer is, in this node's term or not at all. What is returned is done when it is committed.
 ///
 /// # Errors
-/// As [`NotStored`] says.
+/// As [`StoreOffsetError`] says.
 pub fn store(
     node: &Node,
-    told: UpdateConsumerOffset,
-) -> Result<impl Future<Output = Result<(), NotStored>> + use<>, NotStored> {
-    let (term, row) = accept(node, told)?;
+    header: UpdateConsumerOffset,
+) -> Result<impl Future<Output = Result<(), StoreOffsetError>> + use<>, StoreOffsetError> {
+    let (term, row) = validate(node, header)?;
     let applied = node.group.offsets.store_and_wait(term, row);
     Ok(async {
-        match applied.await.unwrap_or(Stored::Unknown) {
-            Stored::Yes => Ok(()),
-            Stored::No => Err(NotStored::NotLeader),
-            Stored::Unknown => Err(NotStored::Unknown),
+        match applied.await.unwrap_or(StoreOutcome::Unknown) {
+            StoreOutcome::Applied => Ok(()),
+            StoreOutcome::NotApplied => Err(StoreOffsetError::NotLeader),
+            StoreOutcome::Unknown => Err(StoreOffsetError::Unknown),
         }
     })
 }
 
 /// What is to be stored, in which term.
-fn accept(node: &Node, told: UpdateConsumerOffset) -> Result<(u64, OffsetRow), NotStored> {
-    let UpdateConsumerOffset { consumer_group: group, topic, queue_id, commit_offset: queue_offset } = told;
-    let term = node.group.serving_term().ok_or(NotStored::NotLeader)?;
+fn validate(node: &Node, header: UpdateConsumerOffset) -> Result<(u64, OffsetRow), StoreOffsetError> {
+    let UpdateConsumerOffset { consumer_group: group, topic, queue_id, commit_offset: queue_offset } = header;
+    let term = node.group.serving_term().ok_or(StoreOffsetError::NotLeader)?;
     if queue_offset < 0 {
-        return Err(NotStored::Negative(queue_offset));
+        return Err(StoreOffsetError::Negative(queue_offset));
     }
     let tables = node.group.tables();
     if tables.group(&group).is_none() {
-        return Err(NotStored::NoGroup(group));
+        return Err(StoreOffsetError::UnknownGroup(group));
     }
-    let Some(known) = tables.topic(&topic) else { return Err(NotStored::NoTopic(topic)) };
-    if !has_queue(node, known, queue_id) {
-        let queues = known.read_queue_nums.max(known.write_queue_nums);
-        return Err(NotStored::NoQueue { queue_id, queues, topic });
+    let Some(config) = tables.topic(&topic) else { return Err(StoreOffsetError::UnknownTopic(topic)) };
+    if !has_queue(node, config, queue_id) {
+        let queues = config.read_queue_nums.max(config.write_queue_nums);
+        return Err(StoreOffsetError::UnknownQueue { queue_id, queues, topic });
     }
     if tables.pending_reset(&group, &topic, queue_id).is_some() {
-        return Err(NotStored::Reset);
+        return Err(StoreOffsetError::ResetPending);
     }
     drop(tables);
     let row = OffsetRow { group, topic, queue_id, queue_offset };
-    node.group.check_room_for_offset(&row).map_err(NotStored::NoRoom)?;
+    node.group.reserve_space_for_offset(&row).map_err(StoreOffsetError::TableFull)?;
     Ok((term, row))
 }
 
@@ -162,55 +162,55 @@ pub fn earliest_store_time(node: &Node, topic: &str, queue_id: i32) -> Option<i6
 #[derive(Debug, thiserror::Error)]
 pub enum ResetError {
     #[error("Topic {0} does not exist")]
-    NoTopic(String),
+    UnknownTopic(String),
     #[error("Group {0} does not exist")]
-    NoGroup(String),
+    UnknownGroup(String),
     #[error("queueId {queue_id} is none of the queues of {topic}")]
-    NoQueue { queue_id: i32, topic: String },
+    UnknownQueue { queue_id: i32, topic: String },
     #[error("Target offset {offset} not in consume queue range [{min}-{max}]")]
     OutOfRange { offset: i64, min: i64, max: i64 },
     #[error(transparent)]
-    NotSearched(#[from] SearchError),
+    Search(#[from] SearchError),
 }
 
 /// What an operator wants a group's offsets to be; [`reset`] sets them. Reads what may be cold.
 ///
 /// # Errors
 /// As [`ResetError`] says.
-pub fn rows_to_reset(node: &Node, asked: &ResetOffset) -> Result<Vec<OffsetRow>, ResetError> {
+pub fn rows_to_reset(node: &Node, header: &ResetOffset) -> Result<Vec<OffsetRow>, ResetError> {
     let queue_nums = {
         let tables = node.group.tables();
-        let Some(topic) = tables.topic(&asked.topic) else {
-            return Err(ResetError::NoTopic(asked.topic.clone()));
+        let Some(topic) = tables.topic(&header.topic) else {
+            return Err(ResetError::UnknownTopic(header.topic.clone()));
         };
-        if tables.group(&asked.group).is_none() {
-            return Err(ResetError::NoGroup(asked.group.clone()));
+        if tables.group(&header.group).is_none() {
+            return Err(ResetError::UnknownGroup(header.group.clone()));
         }
-        if let Some(queue_id) = asked.queue_id.filter(|id| *id >= 0 && !has_queue(node, topic, *id)) {
-            return Err(ResetError::NoQueue { queue_id, topic: asked.topic.clone() });
+        if let Some(queue_id) = header.queue_id.filter(|id| *id >= 0 && !has_queue(node, topic, *id)) {
+            return Err(ResetError::UnknownQueue { queue_id, topic: header.topic.clone() });
         }
         topic.read_queue_nums
     };
-    let asked_queue = asked.queue_id.filter(|queue_id| *queue_id >= 0);
-    let asked_offset = asked.offset.filter(|offset| *offset >= 0);
-    let queues = match asked_queue {
+    let requested_queue = header.queue_id.filter(|queue_id| *queue_id >= 0);
+    let requested_offset = header.offset.filter(|offset| *offset >= 0);
+    let queues = match requested_queue {
         Some(queue_id) => queue_id..queue_id + 1,
         None => 0..queue_nums,
     };
     let mut rows = Vec::new();
     for queue_id in queues {
-        let (min, max) = node.group.queue_ends(&asked.topic, queue_id);
-        let queue_offset = match asked_offset {
-            Some(offset) if asked_queue.is_some() => {
+        let (min, max) = node.group.queue_ends(&header.topic, queue_id);
+        let queue_offset = match requested_offset {
+            Some(offset) if requested_queue.is_some() => {
                 if offset < min || offset > max + 1 {
                     return Err(ResetError::OutOfRange { offset, min, max });
                 }
                 offset
             }
-            _ if asked.timestamp_ms < 0 => max,
-            _ => by_time(node, &asked.topic, queue_id, asked.timestamp_ms, Boundary::Lower)?,
+            _ if header.timestamp_ms < 0 => max,
+            _ => by_time(node, &header.topic, queue_id, header.timestamp_ms, Boundary::Lower)?,
         };
-        let (group, topic) = (asked.group.clone(), asked.topic.clone());
+        let (group, topic) = (header.group.clone(), header.topic.clone());
         rows.push(OffsetRow { group, topic, queue_id, queue_offset });
     }
     Ok(rows)
@@ -226,7 +226,7 @@ pub async fn reset(node: &Node, rows: Vec<OffsetRow>) -> Result<(), SubmitError>
     let change = Change::ResetOffsets { rows: rows.clone(), now_ms: node.now_ms() };
     node.group.submit(change).await?;
     for row in rows {
-        node.own::<Arc<Waits>>().wake_one(&row.topic, &row.group, row.queue_id);
+        node.own::<Arc<PopWaiters>>().wake_one(&row.topic, &row.group, row.queue_id);
     }
     Ok(())
 }

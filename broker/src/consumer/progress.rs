@@ -11,32 +11,32 @@ use protocol::names::{self, NameError};
 use crate::lookup::store_time_at;
 use crate::node::Node;
 use crate::node::submit::SubmitError;
-use crate::state::{Change, OffsetRow, Popped, PoppedQueue};
+use crate::state::{Change, OffsetRow, PopQueueState, PoppedQueue};
 use crate::stats::name as stat;
 
 /// How far one group is. Reads what may be cold.
-pub fn of_group(node: &Node, asked: &GetConsumeStats) -> ConsumeStats {
+pub fn group_stats(node: &Node, header: &GetConsumeStats) -> ConsumeStats {
     let mut stats = ConsumeStats::default();
-    for topic in asked_topics(node, asked) {
-        let of_topic = of_topic(node, &asked.consumer_group, &topic);
-        stats.consume_tps += of_topic.consume_tps;
-        stats.offset_table.extend(of_topic.offset_table);
+    for topic in requested_topics(node, header) {
+        let stats_of_topic = stats_of_topic(node, &header.consumer_group, &topic);
+        stats.consume_tps += stats_of_topic.consume_tps;
+        stats.offset_table.extend(stats_of_topic.offset_table);
     }
     stats
 }
 
-fn asked_topics(node: &Node, asked: &GetConsumeStats) -> BTreeSet<String> {
-    if let Some(list) = asked.topic_list.as_deref().filter(|list| !list.is_empty()) {
+fn requested_topics(node: &Node, header: &GetConsumeStats) -> BTreeSet<String> {
+    if let Some(list) = header.topic_list.as_deref().filter(|list| !list.is_empty()) {
         return list.split(';').filter(|topic| !topic.is_empty()).map(str::to_owned).collect();
     }
-    match asked.topic.as_deref().filter(|topic| !topic.is_empty()) {
-        Some(topic) => subscribed(node, &asked.consumer_group, BTreeSet::from([topic.to_owned()])),
-        None => topics_of(node, &asked.consumer_group),
+    match header.topic.as_deref().filter(|topic| !topic.is_empty()) {
+        Some(topic) => subscribed(node, &header.consumer_group, BTreeSet::from([topic.to_owned()])),
+        None => consumed_topics(node, &header.consumer_group),
     }
 }
 
 /// Topics that a group has offsets on; while it is online, those of them that it subscribes to.
-fn topics_of(node: &Node, group: &str) -> BTreeSet<String> {
+fn consumed_topics(node: &Node, group: &str) -> BTreeSet<String> {
     let topics = node.group.tables().topics_consumed_by(group).map(str::to_owned).collect();
     subscribed(node, group, topics)
 }
@@ -55,18 +55,18 @@ fn subscribed(node: &Node, group: &str, mut topics: BTreeSet<String>) -> BTreeSe
 }
 
 /// Nothing for a topic that does not exist.
-fn of_topic(node: &Node, group: &str, topic: &str) -> ConsumeStats {
+fn stats_of_topic(node: &Node, group: &str, topic: &str) -> ConsumeStats {
     let mut stats = ConsumeStats::default();
     let queues = node.group.tables().topic(topic).map(|topic| topic.read_queue_nums);
     for queue_id in 0..queues.unwrap_or(0) {
         let (min, broker_offset) = node.group.queue_ends(topic, queue_id);
         // Deleted messages are not lag: the group resumes at the min offset.
-        let consumer_offset = stored(node, group, topic, queue_id).unwrap_or(0).max(min);
+        let consumer_offset = latest_offset(node, group, topic, queue_id).unwrap_or(0).max(min);
         let last_timestamp = store_time_at(node, topic, queue_id, consumer_offset - 1).unwrap_or(0);
-        let pulled = node.clients().pulled.get((group, topic, queue_id));
+        let pulled = node.clients().pull_offsets.get((group, topic, queue_id));
         let pull_offset = pulled.unwrap_or(0).max(consumer_offset);
         // What consumers have popped and not acknowledged is behind the group's offset, and not done.
-        let consumer_offset = consumer_offset - held(node, group, topic, queue_id);
+        let consumer_offset = consumer_offset - unacked_count(node, group, topic, queue_id);
         let offsets = OffsetWrapper { broker_offset, consumer_offset, last_timestamp, pull_offset };
         stats.offset_table.insert(node.group.message_queue(topic, queue_id), offsets);
     }
@@ -76,32 +76,32 @@ fn of_topic(node: &Node, group: &str, topic: &str) -> ConsumeStats {
 }
 
 /// How many messages of a queue the group's consumers have popped and not acknowledged.
-fn held(node: &Node, group: &str, topic: &str, queue_id: i32) -> i64 {
+fn unacked_count(node: &Node, group: &str, topic: &str, queue_id: i32) -> i64 {
     let queue = PoppedQueue { group: group.to_owned(), topic: topic.to_owned(), queue_id };
     let tables = node.group.tables();
-    tables.popped(&queue).map_or(0, Popped::held_behind_offset)
+    tables.popped(&queue).map_or(0, PopQueueState::leases_below_offset)
 }
 
 /// The newest consumer offset that the group stored, in the tables or on its way there.
-fn stored(node: &Node, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
-    let buffered = node.group.offset_on_its_way(group, topic, queue_id);
+fn latest_offset(node: &Node, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
+    let buffered = node.group.pending_offset(group, topic, queue_id);
     let stored = buffered.or_else(|| node.group.tables().consumer_offset(group, topic, queue_id));
     stored.filter(|offset| *offset >= 0)
 }
 
 /// How far all groups are, on all topics or on the ordered ones only. Reads what may be cold.
-pub fn of_broker(node: &Node, only_ordered: bool) -> BrokerConsumeStats {
+pub fn broker_stats(node: &Node, only_ordered: bool) -> BrokerConsumeStats {
     let groups: Vec<String> = node.group.tables().groups().map(|group| group.name.clone()).collect();
     let mut all = BrokerConsumeStats {
         broker_addr: node.config.network.advertised_addr(),
         ..BrokerConsumeStats::default()
     };
     for group in groups {
-        let mut topics = topics_of(node, &group);
+        let mut topics = consumed_topics(node, &group);
         topics.retain(|topic| {
             node.group.tables().topic(topic).is_some_and(|topic| topic.order || !only_ordered)
         });
-        let stats: Vec<_> = topics.iter().map(|topic| of_topic(node, &group, topic)).collect();
+        let stats: Vec<_> = topics.iter().map(|topic| stats_of_topic(node, &group, topic)).collect();
         for offsets in stats.iter().flat_map(|stats| stats.offset_table.values()) {
             all.total_diff += offsets.broker_offset - offsets.consumer_offset;
             all.total_inflight_diff += offsets.pull_offset - offsets.consumer_offset;
@@ -117,16 +117,16 @@ pub fn time_spans(node: &Node, topic: &str, group: &str) -> Option<Vec<QueueTime
     let queues = node.group.tables().topic(topic).map(|topic| topic.write_queue_nums)?;
     let now_ms = node.now_ms() as i64;
     let span = |queue_id| {
-        let at = |offset| store_time_at(node, topic, queue_id, offset);
+        let time_at = |offset| store_time_at(node, topic, queue_id, offset);
         let (min, max) = node.group.queue_ends(topic, queue_id);
-        let next = stored(node, group, topic, queue_id).unwrap_or(0);
-        let first = at(min).unwrap_or(-1);
+        let next = latest_offset(node, group, topic, queue_id).unwrap_or(0);
+        let first = time_at(min).unwrap_or(-1);
         QueueTimeSpan {
             message_queue: node.group.message_queue(topic, queue_id),
             min_time_stamp: first,
-            max_time_stamp: at(max - 1).unwrap_or(-1),
-            consume_time_stamp: if next > 0 { at(next - 1).unwrap_or(-1) } else { first },
-            delay_time: if next < max { at(next.max(min)).map_or(0, |time| now_ms - time) } else { 0 },
+            max_time_stamp: time_at(max - 1).unwrap_or(-1),
+            consume_time_stamp: if next > 0 { time_at(next - 1).unwrap_or(-1) } else { first },
+            delay_time: if next < max { time_at(next.max(min)).map_or(0, |time| now_ms - time) } else { 0 },
         }
     };
     Some((0..queues).map(span).collect())
@@ -134,24 +134,24 @@ pub fn time_spans(node: &Node, topic: &str, group: &str) -> Option<Vec<QueueTime
 
 /// For each queue that a group has an offset on, the least offset of all other groups, or the greatest
 /// number there is where that is not behind the group's own.
-pub fn corrections(node: &Node, asked: &QueryCorrectionOffset) -> BTreeMap<i32, i64> {
-    let left_out: BTreeSet<&str> =
-        asked.filter_groups.as_deref().unwrap_or_default().split(',').map(str::trim).collect();
+pub fn corrections(node: &Node, header: &QueryCorrectionOffset) -> BTreeMap<i32, i64> {
+    let excluded: BTreeSet<&str> =
+        header.filter_groups.as_deref().unwrap_or_default().split(',').map(str::trim).collect();
     let tables = node.group.tables();
-    let mut least: BTreeMap<i32, i64> = BTreeMap::new();
-    for group in tables.groups_consuming(&asked.topic).filter(|group| !left_out.contains(group)) {
-        for (queue_id, offset) in tables.consumer_offsets(group, &asked.topic) {
-            if offset >= node.group.queue_ends(&asked.topic, queue_id).0 {
-                let least = least.entry(queue_id).or_insert(offset);
-                *least = offset.min(*least);
+    let mut minimum: BTreeMap<i32, i64> = BTreeMap::new();
+    for group in tables.groups_consuming(&header.topic).filter(|group| !excluded.contains(group)) {
+        for (queue_id, offset) in tables.consumer_offsets(group, &header.topic) {
+            if offset >= node.group.queue_ends(&header.topic, queue_id).0 {
+                let minimum = minimum.entry(queue_id).or_insert(offset);
+                *minimum = offset.min(*minimum);
             }
         }
     }
     let correction = |(queue_id, own): (i32, i64)| {
-        let least = *least.get(&queue_id)?;
+        let least = *minimum.get(&queue_id)?;
         Some((queue_id, if least > own { i64::MAX } else { least }))
     };
-    let own = tables.consumer_offsets(&asked.compare_group, &asked.topic);
+    let own = tables.consumer_offsets(&header.compare_group, &header.topic);
     own.filter_map(correction).collect()
 }
 
@@ -159,36 +159,37 @@ pub fn corrections(node: &Node, asked: &QueryCorrectionOffset) -> BTreeMap<i32, 
 #[derive(Debug, thiserror::Error)]
 pub enum CloneError {
     #[error(transparent)]
-    BadName(#[from] NameError),
+    InvalidName(#[from] NameError),
     #[error(transparent)]
-    NotSubmitted(#[from] SubmitError),
+    Submit(#[from] SubmitError),
 }
 
 /// Another group gets the offsets of this one.
 ///
 /// # Errors
 /// As [`CloneError`] says.
-pub async fn clone_offsets(node: &Node, asked: &CloneGroupOffset) -> Result<(), CloneError> {
-    names::validate_group(&asked.dest_group)?;
-    let rows = rows_to_clone(node, asked);
+pub async fn clone_offsets(node: &Node, header: &CloneGroupOffset) -> Result<(), CloneError> {
+    names::validate_group(&header.dest_group)?;
+    let rows = rows_to_clone(node, header);
     node.group.submit(Change::StoreOffsets { rows, now_ms: node.now_ms() }).await?;
     Ok(())
 }
 
-fn rows_to_clone(node: &Node, asked: &CloneGroupOffset) -> Vec<OffsetRow> {
-    let topics = match asked.topic.as_deref().filter(|topic| !topic.trim().is_empty()) {
+fn rows_to_clone(node: &Node, header: &CloneGroupOffset) -> Vec<OffsetRow> {
+    let topics = match header.topic.as_deref().filter(|topic| !topic.trim().is_empty()) {
         Some(topic) => BTreeSet::from([topic.to_owned()]),
-        None if asked.offline => {
-            node.group.tables().topics_consumed_by(&asked.src_group).map(str::to_owned).collect()
+        None if header.offline => {
+            node.group.tables().topics_consumed_by(&header.src_group).map(str::to_owned).collect()
         }
-        None => topics_of(node, &asked.src_group),
+        None => consumed_topics(node, &header.src_group),
     };
     let mut rows = Vec::new();
     for topic in topics.into_iter().filter(|topic| node.group.tables().topic(topic).is_some()) {
-        let queues: Vec<_> = node.group.tables().consumer_offsets(&asked.src_group, &topic).collect();
+        let queues: Vec<_> = node.group.tables().consumer_offsets(&header.src_group, &topic).collect();
         for (queue_id, queue_offset) in queues {
-            let queue_offset = stored(node, &asked.src_group, &topic, queue_id).unwrap_or(queue_offset);
-            let (group, topic) = (asked.dest_group.clone(), topic.clone());
+            let queue_offset =
+                latest_offset(node, &header.src_group, &topic, queue_id).unwrap_or(queue_offset);
+            let (group, topic) = (header.dest_group.clone(), topic.clone());
             rows.push(OffsetRow { group, topic, queue_id, queue_offset });
         }
     }

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use crate::node::Node;
 use crate::request::Request;
-use crate::request::forward::ask_node;
+use crate::request::forward::query_node;
 use crate::stats::name as stat;
 
 /// Time limit for all queries to one peer. What it has not reported by then is left out.
@@ -48,8 +48,8 @@ pub async fn add_peers(
         sum: a.sum.saturating_add(b.sum),
         tps: a.tps + b.tps,
     };
-    let of_peers = query_peers(node, request, vec![query]).await.into_iter().map(|(_, data)| data);
-    local.into_iter().chain(of_peers).reduce(|a, b| BrokerStatsData {
+    let peer_values = query_peers(node, request, vec![query]).await.into_iter().map(|(_, data)| data);
+    local.into_iter().chain(peer_values).reduce(|a, b| BrokerStatsData {
         stats_day: add(a.stats_day, b.stats_day),
         stats_hour: add(a.stats_hour, b.stats_hour),
         stats_minute: add(a.stats_minute, b.stats_minute),
@@ -67,26 +67,26 @@ async fn query_peers(
     let mut tasks = JoinSet::new();
     for peer in reachable_peers(node) {
         let (node, queries) = (Arc::clone(node), Arc::clone(&queries));
-        tasks.spawn(platform::of_group(async move {
-            let mut found = Vec::new();
+        tasks.spawn(platform::in_current_group(async move {
+            let mut results = Vec::new();
             for (index, query) in queries.iter().enumerate() {
                 let query = Command::request(RequestCode::VIEW_BROKER_STATS_DATA).with_header(query);
                 let timeout = deadline.saturating_sub(node.monotonic());
-                let Some(response) = ask_node(&node.group, peer, client, &query, timeout).await else {
+                let Some(response) = query_node(&node.group, peer, client, &query, timeout).await else {
                     break;
                 };
                 if response.code == ResponseCode::SUCCESS {
-                    found.extend(BrokerStatsData::read(&response.body).map(|data| (index, data)));
+                    results.extend(BrokerStatsData::read(&response.body).map(|data| (index, data)));
                 }
             }
-            found
+            results
         }));
     }
-    let mut found = Vec::new();
-    while let Some(of_peer) = tasks.join_next().await {
-        found.extend(of_peer.unwrap_or_default());
+    let mut results = Vec::new();
+    while let Some(peer_results) = tasks.join_next().await {
+        results.extend(peer_results.unwrap_or_default());
     }
-    found
+    results
 }
 
 fn reachable_peers(node: &Node) -> Vec<NodeId> {

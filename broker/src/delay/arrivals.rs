@@ -9,15 +9,15 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::delay::attention::Attention;
+use crate::delay::freshness::FreshnessTracker;
 
 /// The delay divided by this is the time between two marks, where looks are closer: it bounds their number, and
 /// what it makes a record late by.
-const MARKS_A_DELAY: u32 = 4_096;
+const MARKS_PER_DELAY: u32 = 4_096;
 
 /// Both clocks at one moment.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Moment {
+pub struct ClockReading {
     /// Since the process started.
     pub monotonic: Duration,
     /// Since the epoch.
@@ -28,7 +28,7 @@ pub struct Moment {
 #[derive(Clone, Copy, Debug)]
 struct Mark {
     end: u64,
-    at: Moment,
+    seen_at: ClockReading,
     /// They came just before it. Otherwise they may be older.
     is_fresh: bool,
 }
@@ -39,13 +39,13 @@ pub struct Arrivals {
     delay: Duration,
     /// By `end`, ascending.
     marks: VecDeque<Mark>,
-    attention: Attention,
+    tracker: FreshnessTracker,
 }
 
 impl Arrivals {
     /// Of a level with this delay.
     pub fn new(delay: Duration) -> Self {
-        Self { delay, marks: VecDeque::new(), attention: Attention::default() }
+        Self { delay, marks: VecDeque::new(), tracker: FreshnessTracker::default() }
     }
 
     /// Of the level.
@@ -53,23 +53,24 @@ impl Arrivals {
         self.delay
     }
 
-    /// The level's queue ends at `end` now, and everything below `next` is delivered. `is_level`: this node has
+    /// The level's queue ends at `end` now, and everything below `next` is delivered. `is_caught_up`: this node has
     /// applied what its group has committed.
-    pub fn look(&mut self, now: Moment, end: u64, next: u64, is_level: bool) {
-        let is_fresh = self.attention.look(now.monotonic, is_level);
+    pub fn observe(&mut self, now: ClockReading, end: u64, next: u64, is_caught_up: bool) {
+        let is_fresh = self.tracker.poll(now.monotonic, is_caught_up);
         while self.marks.front().is_some_and(|mark| mark.end <= next) {
             self.marks.pop_front();
         }
         // What is due needs no times of its own.
-        while self.marks.get(1).is_some_and(|mark| mark.at.monotonic + self.delay <= now.monotonic) {
+        while self.marks.get(1).is_some_and(|mark| mark.seen_at.monotonic + self.delay <= now.monotonic) {
             self.marks.pop_front();
         }
-        let (known, spacing) = (self.marks.back(), self.delay / MARKS_A_DELAY);
-        let is_new = end > known.map_or(next, |mark| mark.end);
-        let is_apart = known
-            .is_none_or(|mark| mark.is_fresh != is_fresh || now.monotonic >= mark.at.monotonic + spacing);
-        if is_new && is_apart {
-            self.marks.push_back(Mark { end, at: now, is_fresh });
+        let (last, spacing) = (self.marks.back(), self.delay / MARKS_PER_DELAY);
+        let is_new = end > last.map_or(next, |mark| mark.end);
+        let is_spaced = last.is_none_or(|mark| {
+            mark.is_fresh != is_fresh || now.monotonic >= mark.seen_at.monotonic + spacing
+        });
+        if is_new && is_spaced {
+            self.marks.push_back(Mark { end, seen_at: now, is_fresh });
         }
     }
 
@@ -77,9 +78,10 @@ impl Arrivals {
     /// due. `None` if [`Arrivals::look`] has not seen it yet.
     pub fn remaining(&self, offset: u64, store_ms: i64, now: Duration) -> Option<Duration> {
         let mark = self.marks.get(self.marks.partition_point(|mark| mark.end <= offset))?;
-        let age_ms = if mark.is_fresh { 0 } else { (mark.at.wall_ms as i64).saturating_sub(store_ms).max(0) };
+        let age_ms =
+            if mark.is_fresh { 0 } else { (mark.seen_at.wall_ms as i64).saturating_sub(store_ms).max(0) };
         let age = Duration::from_millis(age_ms as u64).min(self.delay);
-        Some((mark.at.monotonic + self.delay).saturating_sub(age).saturating_sub(now))
+        Some((mark.seen_at.monotonic + self.delay).saturating_sub(age).saturating_sub(now))
     }
 }
 
@@ -95,8 +97,8 @@ mod tests {
         }
     }
 
-    fn at(monotonic_s: u64, wall_s: u64) -> Moment {
-        Moment { monotonic: Duration::from_secs(monotonic_s), wall_ms: wall_s * 1_000 }
+    fn at(monotonic_s: u64, wall_s: u64) -> ClockReading {
+        ClockReading { monotonic: Duration::from_secs(monotonic_s), wall_ms: wall_s * 1_000 }
     }
 
     fn secs(secs: u64) -> Duration {
@@ -104,20 +106,20 @@ mod tests {
     }
 
     /// A node that has looked once a second since 0 and was level with its group.
-    fn level(wall_s: impl Fn(u64) -> u64) -> Arrivals {
+    fn caught_up_arrivals(wall_s: impl Fn(u64) -> u64) -> Arrivals {
         let mut arrivals = Arrivals::new(DELAY);
         for second in 0..=5 {
-            arrivals.look(at(second, wall_s(second)), 0, 0, true);
+            arrivals.observe(at(second, wall_s(second)), 0, 0, true);
         }
         arrivals
     }
 
     #[test]
-    fn s8_a_record_seen_coming_is_due_after_its_delay_whatever_wall_clocks_do() {
+    fn an_observed_record_is_due_after_its_delay_regardless_of_wall_clocks() {
         // The clock is set back by 600 s, and store times are 60 s ahead, and 1,000 s behind.
         for store_s in [5_000, 5_060, 4_000] {
-            let mut arrivals = level(|second| 5_000 + second);
-            arrivals.look(at(6, 4_406), 1, 0, true);
+            let mut arrivals = caught_up_arrivals(|second| 5_000 + second);
+            arrivals.observe(at(6, 4_406), 1, 0, true);
             assert!(!arrivals.is_due(0, store_s * 1_000, secs(15)), "early, stored at {store_s}");
             assert!(arrivals.is_due(0, store_s * 1_000, secs(16)), "late, stored at {store_s}");
             assert!(!arrivals.is_due(1, store_s * 1_000, secs(99)), "not seen yet");
@@ -125,9 +127,9 @@ mod tests {
     }
 
     #[test]
-    fn s8_what_was_there_before_is_due_by_its_store_time_and_at_the_latest_after_its_delay() {
+    fn an_older_record_is_due_by_its_store_time_but_within_its_delay() {
         let mut arrivals = Arrivals::new(DELAY);
-        arrivals.look(at(100, 5_000), 3, 0, true);
+        arrivals.observe(at(100, 5_000), 3, 0, true);
         let due = |store_s: i64, now_s| arrivals.is_due(2, store_s * 1_000, secs(now_s));
         assert!(due(4_000, 100), "long due");
         assert!(!due(4_997, 106) && due(4_997, 107), "3 s old");
@@ -135,27 +137,27 @@ mod tests {
     }
 
     #[test]
-    fn s8_a_node_that_catches_up_or_was_away_goes_by_store_times() {
-        let mut arrivals = level(|second| 5_000 + second);
-        arrivals.look(at(6, 5_006), 1, 0, false);
+    fn a_lagging_or_paused_node_uses_store_times() {
+        let mut arrivals = caught_up_arrivals(|second| 5_000 + second);
+        arrivals.observe(at(6, 5_006), 1, 0, false);
         assert!(arrivals.is_due(0, 4_990_000, secs(6)), "it was behind");
-        arrivals.look(at(7, 5_007), 2, 0, true);
+        arrivals.observe(at(7, 5_007), 2, 0, true);
         assert!(arrivals.is_due(1, 4_990_000, secs(7)), "it has only just caught up");
-        let mut arrivals = level(|second| 5_000 + second);
-        arrivals.look(at(60, 5_060), 1, 0, true);
+        let mut arrivals = caught_up_arrivals(|second| 5_000 + second);
+        arrivals.observe(at(60, 5_060), 1, 0, true);
         assert!(arrivals.is_due(0, 5_010_000, secs(60)), "it was stopped for a minute");
     }
 
     #[test]
-    fn marks_go_when_their_records_are_delivered_or_due_and_do_not_grow_without_bound() {
-        let mut arrivals = level(|second| 5_000 + second);
+    fn marks_are_bounded_and_dropped_once_delivered_or_due() {
+        let mut arrivals = caught_up_arrivals(|second| 5_000 + second);
         for n in 0..200_000_u64 {
             let now = Duration::from_secs(6) + Duration::from_millis(n);
-            arrivals.look(Moment { monotonic: now, wall_ms: 0 }, n + 1, 0, true);
+            arrivals.observe(ClockReading { monotonic: now, wall_ms: 0 }, n + 1, 0, true);
         }
-        assert!(arrivals.marks.len() <= MARKS_A_DELAY as usize + 2, "{} marks", arrivals.marks.len());
+        assert!(arrivals.marks.len() <= MARKS_PER_DELAY as usize + 2, "{} marks", arrivals.marks.len());
         assert!(arrivals.is_due(0, i64::MAX, secs(206)) && !arrivals.is_due(199_000, 0, secs(206)));
-        arrivals.look(at(207, 0), 200_000, 200_000, true);
+        arrivals.observe(at(207, 0), 200_000, 200_000, true);
         assert!(arrivals.marks.is_empty());
     }
 }

@@ -11,7 +11,7 @@
 //! (`to_timer.rs`). The same effect records that.
 
 mod arrivals;
-pub mod attention;
+pub mod freshness;
 mod to_timer;
 
 use std::io;
@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use platform::watch;
 use protocol::message::{self, MessageView, UnitError, UnitFields, properties};
 use protocol::names;
@@ -29,15 +29,15 @@ use store::codec::{self, CodecError, EFFECTS_SINCE};
 use tracing::{debug, error, info, warn};
 
 use crate::node::Node;
-use crate::pull::stored::{self, LookError, Tested};
-use crate::state::old_form;
+use crate::pull::verify::{self, QueueReadError, VerifiedEntry};
+use crate::state::legacy_delivery;
 use crate::state::{Change, LevelDelivered, Tables};
 use crate::stats::name as stat;
-use arrivals::{Arrivals, Moment};
+use arrivals::{Arrivals, ClockReading};
 
 /// How often the levels are looked at. Source: RocketMQ `ScheduleMessageService.DELAY_FOR_A_WHILE`, halved, because
 /// a record may come just after one look and be due just after another.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Messages of one level delivered as one entry.
 const BATCH_MESSAGES: usize = 64;
 /// More than a delivery's effect takes in an entry.
@@ -45,7 +45,7 @@ const EFFECT_BYTES: usize = 128;
 /// Levels in which messages are looked for that the configuration does not have: RocketMQ has 18.
 const LEVELS_MAX: usize = 64;
 /// After a failure a level is tried again after this time.
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The delay level a message asks for; 0 for none.
 pub fn level(properties: &str) -> i32 {
@@ -57,12 +57,12 @@ pub fn level(properties: &str) -> i32 {
 /// If the message asks for a delay, notes in its properties where it really goes, and returns the level: its
 /// queue in the schedule topic is one less. A level above the last one is the last one.
 pub fn delay(properties: &mut String, topic: &str, queue_id: i32, levels_ms: &[u64]) -> Option<i32> {
-    let asked = level(properties);
-    if asked <= 0 || levels_ms.is_empty() {
+    let requested = level(properties);
+    if requested <= 0 || levels_ms.is_empty() {
         return None;
     }
-    let level = asked.min(levels_ms.len() as i32);
-    if level != asked {
+    let level = requested.min(levels_ms.len() as i32);
+    if level != requested {
         properties::set(properties, properties::DELAY_TIME_LEVEL, &level.to_string());
     }
     properties::set(properties, properties::REAL_TOPIC, topic);
@@ -77,19 +77,23 @@ pub async fn deliver(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let arrivals: Vec<_> =
         delays_ms.map(|delay_ms| Arrivals::new(Duration::from_millis(*delay_ms))).collect();
     let arrivals = Arc::new(Mutex::new(arrivals));
-    let looking = async {
-        let mut led_at = None;
+    let tracking = async {
+        let mut leader_seen_at = None;
         loop {
-            look(&node, &mut led_at, &mut arrivals.lock().unwrap_or_else(PoisonError::into_inner));
-            tokio::time::sleep(LOOK).await;
+            track_arrivals(
+                &node,
+                &mut leader_seen_at,
+                &mut arrivals.lock().unwrap_or_else(PoisonError::into_inner),
+            );
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     let delivering = async {
-        let mut levels: Vec<Level> = Vec::new();
+        let mut levels: Vec<DelayLevel> = Vec::new();
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let level_count = arrivals.lock().unwrap_or_else(PoisonError::into_inner).len();
-            levels.extend((levels.len()..level_count).map(|n| Level::new(n as i32 + 1)));
+            levels.extend((levels.len()..level_count).map(|n| DelayLevel::new(n as i32 + 1)));
             for level in &mut levels {
                 level.deliver(&node, &arrivals).await;
             }
@@ -97,49 +101,49 @@ pub async fn deliver(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     };
     tokio::select! {
         biased;
-        () = looking => {}
+        () = tracking => {}
         () = delivering => {}
         _ = shutdown.wait_for(|stop| *stop) => {}
     }
 }
 
-/// `led_at`: see [`attention::is_level`].
-fn look(node: &Node, led_at: &mut Option<Duration>, arrivals: &mut Vec<Arrivals>) {
+/// `leader_seen_at`: see [`freshness::is_level`].
+fn track_arrivals(node: &Node, leader_seen_at: &mut Option<Duration>, arrivals: &mut Vec<Arrivals>) {
     // Messages may wait in levels that the configuration has no longer. They come after the time of its last one.
     let has_queue = |n: &usize| node.group.queues.get(names::SCHEDULE_TOPIC, *n as u32).is_some();
     if let Some(last) = (arrivals.len()..LEVELS_MAX).rev().find(has_queue) {
         let delay = arrivals.last().map_or(Duration::ZERO, Arrivals::delay);
         arrivals.resize_with(last + 1, || Arrivals::new(delay));
     }
-    let now = Moment { monotonic: node.monotonic(), wall_ms: node.now_ms() };
-    let is_level = attention::is_level(node, led_at, now.monotonic);
+    let now = ClockReading { monotonic: node.monotonic(), wall_ms: node.now_ms() };
+    let is_caught_up = freshness::is_up_to_date(node, leader_seen_at, now.monotonic);
     for (n, arrivals) in arrivals.iter_mut().enumerate() {
         let Some(queue) = node.group.queues.get(names::SCHEDULE_TOPIC, n as u32) else { continue };
         let next = node.group.tables().delay_progress(n as i32 + 1).max(0) as u64;
-        arrivals.look(now, queue.max().0, next, is_level);
+        arrivals.observe(now, queue.max().0, next, is_caught_up);
     }
 }
 
 /// One delay level, as this node delivers it.
-struct Level {
+struct DelayLevel {
     number: i32,
     /// In this term a proposal's outcome is unknown, so that what is next is unknown too: the next leader knows,
     /// which may be this node again.
-    unsure_in: Option<u64>,
+    unresolved_term: Option<u64>,
     /// Tried again at this time.
-    not_before: Duration,
+    retry_at: Duration,
     /// The next batch is one record, because more were too large.
-    one_by_one: bool,
+    is_single_record: bool,
 }
 
 /// What is to be proposed.
-enum Due {
+enum DueBatch {
     /// Messages of a level.
     Messages(Proposal),
     /// A record that can never be delivered.
     Undeliverable { offset: i64, reason: Undeliverable },
     /// All up to this record are for topics that were deleted since.
-    Gone { last: i64 },
+    TopicDeleted { last: i64 },
 }
 
 /// Why a record can never be delivered.
@@ -148,37 +152,38 @@ enum Undeliverable {
     #[error("it has no REAL_TOPIC")]
     NoRealTopic,
     /// Too high for the form that older members of the group read.
-    #[error("its offset {0} is above {max}", max = old_form::OFFSET_MAX)]
+    #[error("its offset {0} is above {max}", max = legacy_delivery::OFFSET_MAX)]
     OffsetTooHigh(i64),
     #[error(transparent)]
-    NoUnit(#[from] UnitError),
+    Malformed(#[from] UnitError),
     #[error("delivered it has {bytes} bytes, an entry at most {limit}")]
     TooLarge { bytes: usize, limit: usize },
     #[error("{0}, and on every other node")]
-    Lost(LookError),
+    Lost(QueueReadError),
 }
 
 /// Why it is not known what is due.
 #[derive(Debug, thiserror::Error)]
-enum DueError {
+enum ReadDueError {
     #[error(transparent)]
     Queue(#[from] io::Error),
     #[error(transparent)]
-    Record(#[from] LookError),
+    Record(#[from] QueueReadError),
     #[error(transparent)]
-    NoUnit(#[from] UnitError),
+    Malformed(#[from] UnitError),
     #[error(transparent)]
     Effect(#[from] CodecError),
 }
 
-impl Level {
+impl DelayLevel {
     fn new(level: i32) -> Self {
-        Self { number: level, unsure_in: None, not_before: Duration::ZERO, one_by_one: false }
+        Self { number: level, unresolved_term: None, retry_at: Duration::ZERO, is_single_record: false }
     }
 
     async fn deliver(&mut self, node: &Arc<Node>, arrivals: &Arc<Mutex<Vec<Arrivals>>>) {
-        while node.monotonic() >= self.not_before {
-            let Some(term) = node.group.serving_term().filter(|term| self.unsure_in != Some(*term)) else {
+        while node.monotonic() >= self.retry_at {
+            let Some(term) = node.group.serving_term().filter(|term| self.unresolved_term != Some(*term))
+            else {
                 return;
             };
             if !has_more(node, self.number) {
@@ -187,30 +192,32 @@ impl Level {
             // Everything is read after the term was: nothing older than it can be decided on.
             let reading = {
                 let (node, arrivals, level) = (Arc::clone(node), Arc::clone(arrivals), self.number);
-                let count_max = if self.one_by_one { 1 } else { BATCH_MESSAGES };
+                let count_max = if self.is_single_record { 1 } else { BATCH_MESSAGES };
                 let tasks = node.platform.tasks.clone();
-                tasks.off_thread(move || due(&node, &arrivals, level, count_max).map_err(io::Error::other))
+                tasks.spawn_blocking(move || {
+                    next_batch(&node, &arrivals, level, count_max).map_err(io::Error::other)
+                })
             };
             match reading.await {
                 Ok(None) => return,
-                Ok(Some(due)) => self.propose(node, term, due).await,
+                Ok(Some(batch)) => self.propose(node, term, batch).await,
                 Err(error) => {
                     warn!(level = self.number, %error, "delayed messages not read; trying again");
-                    self.not_before = node.monotonic() + AGAIN;
+                    self.retry_at = node.monotonic() + RETRY_DELAY;
                 }
             }
         }
     }
 
-    async fn propose(&mut self, node: &Node, term: u64, due: Due) {
+    async fn propose(&mut self, node: &Node, term: u64, batch: DueBatch) {
         let level = self.number;
-        let aside = match due {
-            Due::Messages(proposal) => Ok(proposal),
-            Due::Gone { last } => {
+        let encoded = match batch {
+            DueBatch::Messages(proposal) => Ok(proposal),
+            DueBatch::TopicDeleted { last } => {
                 info!(level, through = last, "delayed messages of topics that were deleted are passed over");
-                codec::encode(&Change::SetDelayedAside { level, offset: last }).map(Proposal::command)
+                codec::encode(&Change::SkipDelayed { level, offset: last }).map(Proposal::command)
             }
-            Due::Undeliverable { offset, reason } => {
+            DueBatch::Undeliverable { offset, reason } => {
                 error!(
                     level,
                     offset,
@@ -219,28 +226,28 @@ impl Level {
                     names::SCHEDULE_TOPIC
                 );
                 node.stats.counter(stat::DELAY_SET_ASIDE_NUMS, &level.to_string()).add(1);
-                codec::encode(&Change::SetDelayedAside { level, offset }).map(Proposal::command)
+                codec::encode(&Change::SkipDelayed { level, offset }).map(Proposal::command)
             }
         };
-        let proposal = match aside {
+        let proposal = match encoded {
             Ok(proposal) => proposal.with_priority(Priority::Release),
             Err(error) => {
                 error!(level, %error, "delayed messages are not set aside");
-                self.not_before = node.monotonic() + AGAIN;
+                self.retry_at = node.monotonic() + RETRY_DELAY;
                 return;
             }
         };
         let count = proposal.unit_count;
         match node.group.raft.propose_in_term(term, proposal).await {
             Ok(receipt) => {
-                self.one_by_one = false;
+                self.is_single_record = false;
                 debug!(level, count, log_index = receipt.log_index, "delayed messages delivered");
             }
-            Err(ProposeError::Unknown) => self.unsure_in = Some(term),
-            Err(ProposeError::TooLarge { .. }) if count > 1 => self.one_by_one = true,
+            Err(ProposeError::Unknown) => self.unresolved_term = Some(term),
+            Err(ProposeError::TooLarge { .. }) if count > 1 => self.is_single_record = true,
             Err(error) => {
                 debug!(level, %error, "delayed messages not delivered; trying again");
-                self.not_before = node.monotonic() + LOOK;
+                self.retry_at = node.monotonic() + POLL_INTERVAL;
             }
         }
     }
@@ -252,20 +259,20 @@ fn has_more(node: &Node, level: i32) -> bool {
     queue.is_some_and(|queue| queue.max().0 as i64 > node.group.tables().delay_progress(level))
 }
 
-fn due(
+fn next_batch(
     node: &Node,
     arrivals: &Mutex<Vec<Arrivals>>,
     level: i32,
     count_max: usize,
-) -> Result<Option<Due>, DueError> {
+) -> Result<Option<DueBatch>, ReadDueError> {
     let Some(queue) = node.group.queues.get(names::SCHEDULE_TOPIC, (level - 1) as u32) else {
         return Ok(None);
     };
     let first = node.group.tables().delay_progress(level).max(queue.min().0 as i64);
-    let (mut payload, mut count, mut gone) = (BytesMut::new(), 0, None);
+    let (mut payload, mut count, mut last_deleted) = (BytesMut::new(), 0, None);
     let has_marks = node.group.views.borrow().group_feature_level < EFFECTS_SINCE;
     let units = queue.read(QueueOffset(first as u64), count_max)?;
-    let mut tested = Tested::default();
+    let mut last_verified = VerifiedEntry::default();
     let (limits, batch_bytes) = (node.group.release_limits(), node.group.release_batch_bytes());
     for (n, unit) in units.iter().enumerate() {
         if unit.offset >= limits.deliver_below
@@ -274,14 +281,14 @@ fn due(
             break;
         }
         let offset = first + n as i64;
-        let place = QueueOffset(offset as u64);
-        let record = match stored::message(&node.group, &queue, place, unit, &mut tested) {
+        let queue_offset = QueueOffset(offset as u64);
+        let record = match verify::read_message(&node.group, &queue, queue_offset, unit, &mut last_verified) {
             Ok(record) => record,
-            Err(error) if count == 0 && gone.is_none() => {
+            Err(error) if count == 0 && last_deleted.is_none() => {
                 // No record stands in the way of the others forever.
-                if stored::is_lost(&node.group, unit) {
+                if verify::is_lost(&node.group, unit) {
                     let reason = Undeliverable::Lost(error);
-                    return Ok(Some(Due::Undeliverable { offset, reason }));
+                    return Ok(Some(DueBatch::Undeliverable { offset, reason }));
                 }
                 return Err(error.into());
             }
@@ -289,21 +296,21 @@ fn due(
         };
         let view = message::parse(&record)?;
         // They may be passed over before they are due, but with nothing else in one entry.
-        if is_gone(&view, &node.group.tables(), level, offset) {
+        if is_topic_deleted(&view, &node.group.tables(), level, offset) {
             if count > 0 {
                 break;
             }
-            gone = Some(offset);
+            last_deleted = Some(offset);
             continue;
         }
-        if gone.is_some() {
+        if last_deleted.is_some() {
             break;
         }
         let remaining = {
             let arrivals = arrivals.lock().unwrap_or_else(PoisonError::into_inner);
             arrivals[(level - 1) as usize].remaining(offset as u64, view.store_timestamp_ms, node.monotonic())
         };
-        if remaining != Some(Duration::ZERO) && !is_planted("delivery-early") {
+        if remaining != Some(Duration::ZERO) && !is_active("delivery-early") {
             let to_move = remaining.filter(|_| unit.offset < limits.move_below);
             if !to_move.is_some_and(|remaining| to_timer::append(node, &view, remaining, &mut payload)) {
                 break;
@@ -323,7 +330,7 @@ fn due(
         });
         if let Err(reason) = outcome {
             if count == 0 {
-                return Ok(Some(Due::Undeliverable { offset, reason }));
+                return Ok(Some(DueBatch::Undeliverable { offset, reason }));
             }
             payload.truncate(before);
             break;
@@ -331,20 +338,20 @@ fn due(
         count += 1;
     }
     if count == 0 {
-        return Ok(gone.map(|last| Due::Gone { last }));
+        return Ok(last_deleted.map(|last| DueBatch::TopicDeleted { last }));
     }
     let mut proposal = Proposal::units(payload, count);
-    if !has_marks && !is_planted("delivery-not-noted") {
+    if !has_marks && !is_active("delivery-not-noted") {
         let effect = codec::encode(&LevelDelivered { level, from: first, count });
         proposal = proposal.with_effect(effect?);
     }
-    Ok(Some(Due::Messages(proposal)))
+    Ok(Some(DueBatch::Messages(proposal)))
 }
 
 /// Whether the topic that a record waits for was deleted since, or the one that a message to be consumed again is from.
-fn is_gone(view: &MessageView<'_>, tables: &Tables, level: i32, offset: i64) -> bool {
+fn is_topic_deleted(view: &MessageView<'_>, tables: &Tables, level: i32, offset: i64) -> bool {
     let topics = [properties::REAL_TOPIC, properties::RETRY_TOPIC].map(|name| view.property(name));
-    topics.into_iter().flatten().any(|topic| tables.is_delayed_gone(topic, level, offset))
+    topics.into_iter().flatten().any(|topic| tables.is_delayed_cancelled(topic, level, offset))
 }
 
 /// S14: a topic may have fewer queues by now than when its message was sent; consumers read no others.
@@ -363,10 +370,10 @@ fn deliver_record(
     let queue_id = view.property(properties::REAL_QUEUE_ID).and_then(|id| id.parse().ok()).unwrap_or(0);
     let queue_id = readable_queue(tables, topic, queue_id);
     let prepared_transaction_offset = match mark {
-        Some((_, offset)) if offset > old_form::OFFSET_MAX => {
+        Some((_, offset)) if offset > legacy_delivery::OFFSET_MAX => {
             return Err(Undeliverable::OffsetTooHigh(offset));
         }
-        Some((level, offset)) => old_form::mark(level, offset),
+        Some((level, offset)) => legacy_delivery::mark(level, offset),
         None => 0,
     };
     // The properties are the record's own, so that what was accepted can be delivered. Level, topic and queue stay
@@ -388,7 +395,7 @@ mod tests {
     const LEVELS: [u64; 3] = [1_000, 5_000, 10_000];
 
     #[test]
-    fn a_message_that_asks_for_a_delay_notes_where_it_really_goes() {
+    fn a_delayed_message_records_its_real_topic_and_queue() {
         let mut properties = String::from("DELAY\u{1}2\u{2}");
         assert_eq!(delay(&mut properties, "T", 3, &LEVELS), Some(2));
         assert_eq!(properties::get(&properties, "REAL_TOPIC"), Some("T"));
@@ -396,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_above_the_last_is_the_last_and_none_is_none() {
+    fn high_levels_are_clamped_and_invalid_ones_ignored() {
         let mut above = String::from("DELAY\u{1}99\u{2}");
         assert_eq!(delay(&mut above, "T", 0, &LEVELS), Some(3));
         assert_eq!(level(&above), 3);
@@ -409,7 +416,7 @@ mod tests {
     /// record is the same, field by field and property by property. Their order in the text is the record's own in both.
     #[test]
     #[expect(clippy::disallowed_methods, reason = "a test reads recorded bytes")]
-    fn a_delivered_message_is_what_a_java_broker_delivers() {
+    fn delivered_messages_match_those_of_a_java_broker() {
         let mut compared = 0;
         for store in ["broker-5.3.3", "broker-4.9.7"] {
             let path =
@@ -423,26 +430,30 @@ mod tests {
                 let names = ["UNIQ_KEY", properties::DELAY_TIME_LEVEL];
                 (names.map(|name| unit.property(name).unwrap_or_default().to_owned()), unit.reconsume_times)
             };
-            for (at, record) in units.iter().enumerate() {
+            for (index, record) in units.iter().enumerate() {
                 if record.topic != names::SCHEDULE_TOPIC {
                     continue;
                 }
                 let topic = record.property(properties::REAL_TOPIC).unwrap();
-                let theirs = units[at..].iter().find(|unit| unit.topic == topic && key(unit) == key(record));
-                let Some(theirs) = theirs else { continue };
+                let expected =
+                    units[index..].iter().find(|unit| unit.topic == topic && key(unit) == key(record));
+                let Some(expected) = expected else { continue };
                 let mut delivered = BytesMut::new();
                 deliver_record(record, &Tables::default(), None, &mut delivered).unwrap();
-                let ours = message::parse(&delivered).unwrap();
-                assert_eq!(ours.properties, theirs.properties);
+                let actual = message::parse(&delivered).unwrap();
+                assert_eq!(actual.properties, expected.properties);
                 assert_eq!(
-                    (ours.topic, ours.queue_id, ours.flag),
-                    (theirs.topic, theirs.queue_id, theirs.flag)
+                    (actual.topic, actual.queue_id, actual.flag),
+                    (expected.topic, expected.queue_id, expected.flag)
                 );
-                assert_eq!((ours.sys_flag, ours.reconsume_times), (theirs.sys_flag, theirs.reconsume_times));
-                assert_eq!(ours.born_timestamp_ms, theirs.born_timestamp_ms);
-                assert_eq!((ours.born_host, ours.store_host), (theirs.born_host, theirs.store_host));
-                assert_eq!(ours.prepared_transaction_offset, theirs.prepared_transaction_offset);
-                assert_eq!(ours.body, theirs.body);
+                assert_eq!(
+                    (actual.sys_flag, actual.reconsume_times),
+                    (expected.sys_flag, expected.reconsume_times)
+                );
+                assert_eq!(actual.born_timestamp_ms, expected.born_timestamp_ms);
+                assert_eq!((actual.born_host, actual.store_host), (expected.born_host, expected.store_host));
+                assert_eq!(actual.prepared_transaction_offset, expected.prepared_transaction_offset);
+                assert_eq!(actual.body, expected.body);
                 compared += 1;
             }
         }
@@ -450,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn s14_a_message_comes_into_a_queue_that_is_read() {
+    fn messages_are_delivered_to_a_readable_queue() {
         let mut tables = Tables::default();
         assert_eq!(readable_queue(&tables, "T", 9), 9, "a topic that is gone");
         let topics = vec![TopicConfig::new("T", 4, 6)];

@@ -8,28 +8,28 @@ use serde_json::json;
 use tracing::info;
 
 use crate::node::Node;
-use crate::node::events::split::Split;
+use crate::node::events::failover::FailoverTimings;
 use crate::stats::name as stat;
 use raft::node_name;
 
 /// A part that takes longer is not waited for.
-const PART_WITHIN: Duration = Duration::from_secs(30);
+const PHASE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often is looked for the first acknowledgement.
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// What was seen on the way to the lead; times are monotonic.
 #[derive(Debug, Default)]
-pub(crate) struct Way {
+pub(crate) struct FailoverTimer {
     /// Who led last, and when it was last heard.
-    heard: Option<(NodeId, Duration)>,
+    last_contact: Option<(NodeId, Duration)>,
     /// Since when nobody leads.
-    missed: Option<Duration>,
+    leader_lost: Option<Duration>,
     elected: Option<Duration>,
 }
 
 /// The parts of a change of leader that Raft decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Taken {
+pub(crate) struct Takeover {
     /// Who led before; `None` where this process has not seen anybody lead.
     pub from: Option<NodeId>,
     /// From the last word of the old leader until it was missed.
@@ -39,28 +39,28 @@ pub(crate) struct Taken {
     /// Until it could serve.
     pub ready: Duration,
     /// When that was.
-    pub at: Duration,
+    pub ready_at: Duration,
 }
 
-impl Way {
+impl FailoverTimer {
     /// One look at a view, with whether it was ready at the look before and is now; the parts, when this node has just
     /// become ready in a term that it was elected in since it was ready last.
-    pub(crate) fn look(
+    pub(crate) fn observe(
         &mut self,
-        me: NodeId,
+        local_id: NodeId,
         before: &View,
         view: &View,
         [was_ready, is_ready]: [bool; 2],
         now: Duration,
-    ) -> Option<Taken> {
+    ) -> Option<Takeover> {
         match view.leader {
-            Some(leader) if leader != me => {
+            Some(leader) if leader != local_id => {
                 let peer = view.peers.iter().find(|peer| peer.id == leader);
                 let age = Duration::from_millis(peer.and_then(|peer| peer.last_contact_ms).unwrap_or(0));
-                *self = Self { heard: Some((leader, now.saturating_sub(age))), ..Self::default() };
+                *self = Self { last_contact: Some((leader, now.saturating_sub(age))), ..Self::default() };
             }
             None => {
-                self.missed.get_or_insert(now);
+                self.leader_lost.get_or_insert(now);
                 self.elected = None;
             }
             Some(_) => {}
@@ -72,50 +72,51 @@ impl Way {
             return None;
         }
         let elected = self.elected?;
-        let missed = self.missed.unwrap_or(elected).min(elected);
-        let heard = self.heard.map_or(missed, |(_, heard)| heard.min(missed));
-        let from = self.heard.map(|(leader, _)| leader);
+        let leader_lost = self.leader_lost.unwrap_or(elected).min(elected);
+        let last_contact =
+            self.last_contact.map_or(leader_lost, |(_, last_contact)| last_contact.min(leader_lost));
+        let from = self.last_contact.map(|(leader, _)| leader);
         *self = Self::default();
-        let part = Duration::saturating_sub;
-        Some(Taken {
+        let between = Duration::saturating_sub;
+        Some(Takeover {
             from,
-            detect: part(missed, heard),
-            elect: part(elected, missed),
-            ready: part(now, elected),
-            at: now,
+            detect: between(leader_lost, last_contact),
+            elect: between(elected, leader_lost),
+            ready: between(now, elected),
+            ready_at: now,
         })
     }
 }
 
 /// Waits for the parts that follow, and tells all of them.
-pub(crate) async fn tell(node: Arc<Node>, term: u64, taken: Taken) {
+pub(crate) async fn report(node: Arc<Node>, term: u64, takeover: Takeover) {
     let puts = node.stats.total(stat::BROKER_PUT_NUMS);
     let registered = async {
-        node.registrar.refresh(PART_WITHIN).await;
+        node.registrar.refresh(PHASE_TIMEOUT).await;
         node.monotonic()
     };
     let acked = async {
-        let looked = async {
+        let first_put = async {
             while node.stats.total(stat::BROKER_PUT_NUMS) == puts {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             node.monotonic()
         };
-        tokio::time::timeout(PART_WITHIN, looked).await.ok()
+        tokio::time::timeout(PHASE_TIMEOUT, first_put).await.ok()
     };
     let (registered, acked) = tokio::join!(registered, acked);
-    *node.events.last_failover.lock().unwrap_or_else(PoisonError::into_inner) = Some(Split {
-        detect: taken.detect,
-        elect: taken.elect,
-        ready: taken.ready,
-        registered: registered.saturating_sub(taken.at),
-        first_ack: acked.map(|at| at.saturating_sub(taken.at)),
+    *node.events.last_failover.lock().unwrap_or_else(PoisonError::into_inner) = Some(FailoverTimings {
+        detect: takeover.detect,
+        elect: takeover.elect,
+        ready: takeover.ready,
+        registered: registered.saturating_sub(takeover.ready_at),
+        first_ack: acked.map(|at| at.saturating_sub(takeover.ready_at)),
     });
-    let ms = |part: Duration| part.as_millis() as u64;
-    let registered_ms = ms(registered.saturating_sub(taken.at));
-    let first_ack_ms = acked.map(|at| ms(at.saturating_sub(taken.at)));
-    let from = taken.from.map(node_name);
-    let (detect_ms, elect_ms, ready_ms) = (ms(taken.detect), ms(taken.elect), ms(taken.ready));
+    let ms = |phase: Duration| phase.as_millis() as u64;
+    let registered_ms = ms(registered.saturating_sub(takeover.ready_at));
+    let first_ack_ms = acked.map(|at| ms(at.saturating_sub(takeover.ready_at)));
+    let from = takeover.from.map(node_name);
+    let (detect_ms, elect_ms, ready_ms) = (ms(takeover.detect), ms(takeover.elect), ms(takeover.ready));
     let away_ms = detect_ms + elect_ms + ready_ms;
     info!(
         group = node.group.name(),
@@ -127,11 +128,11 @@ pub(crate) async fn tell(node: Arc<Node>, term: u64, taken: Taken) {
         from.as_ref().map_or_else(String::new, |from| format!(" over from {from}")),
         first_ack_ms.map_or_else(String::new, |ms| format!(", first send acknowledged after {ms} ms")),
     );
-    let facts = json!({
+    let fields = json!({
         "term": term, "from": from, "detectMs": detect_ms, "electMs": elect_ms, "readyMs": ready_ms,
         "registeredMs": registered_ms, "firstAckMs": first_ack_ms,
     });
-    node.events.note("failover", text, facts);
+    node.events.record("failover", text, fields);
 }
 
 #[cfg(test)]
@@ -147,8 +148,8 @@ mod tests {
     }
 
     #[test]
-    fn a_failover_is_split_into_its_parts() {
-        let mut way = Way::default();
+    fn splits_a_failover_into_phases() {
+        let mut timer = FailoverTimer::default();
         let at = Duration::from_millis;
         let views = [
             (1_000, view(Role::Follower, Some(2), 10), false),
@@ -158,15 +159,16 @@ mod tests {
             (1_345, view(Role::Leader, Some(1), 355), true),
         ];
         let (mut before, mut was_ready) = (View::default(), false);
-        let mut taken = Vec::new();
+        let mut takeovers = Vec::new();
         for (ms, view, is_ready) in views {
-            taken.extend(way.look(1, &before, &view, [was_ready, is_ready], at(ms)));
+            takeovers.extend(timer.observe(1, &before, &view, [was_ready, is_ready], at(ms)));
             (before, was_ready) = (view, is_ready);
         }
-        let expected = Taken { from: Some(2), detect: at(310), elect: at(40), ready: at(5), at: at(1_345) };
-        assert_eq!(taken, [expected]);
+        let expected =
+            Takeover { from: Some(2), detect: at(310), elect: at(40), ready: at(5), ready_at: at(1_345) };
+        assert_eq!(takeovers, [expected]);
         // The same leader, without a lease for a moment, takes nothing over.
-        assert_eq!(way.look(1, &before, &before, [true, false], at(1_900)), None);
-        assert_eq!(way.look(1, &before, &before, [false, true], at(1_950)), None);
+        assert_eq!(timer.observe(1, &before, &before, [true, false], at(1_900)), None);
+        assert_eq!(timer.observe(1, &before, &before, [false, true], at(1_950)), None);
     }
 }

@@ -4,7 +4,7 @@
 //! few and the client looks once more; an expression is evaluated here only. So the group's expressions are replicated, and
 //! a pull that finds no heartbeat at its node goes by them. Where there are none either, it gets nothing.
 
-pub mod kept;
+pub mod replicated;
 
 use std::sync::Arc;
 
@@ -52,13 +52,13 @@ fn check_tag_count(count: usize) -> Result<(), TagsError> {
 pub enum FilterError {
     /// `enablePropertyFilter` is off. The words are RocketMQ's.
     #[error("The broker does not support consumer to filter message by SQL92")]
-    SwitchedOff,
+    Disabled,
     /// Neither tags nor SQL.
     #[error("there is no expression type {0}, only TAG and SQL92")]
     UnknownType(String),
     /// The expression is none.
     #[error(transparent)]
-    NotSql(#[from] SqlError),
+    Syntax(#[from] SqlError),
 }
 
 /// The filter that an expression of that type, which is not tags, stands for.
@@ -67,7 +67,7 @@ pub enum FilterError {
 /// As [`FilterError`] says.
 pub fn compile(node: &Node, kind: &str, expression: &str) -> Result<Arc<Expression>, FilterError> {
     if !node.live().messages.property_filter {
-        return Err(FilterError::SwitchedOff);
+        return Err(FilterError::Disabled);
     }
     if kind != SQL92 {
         return Err(FilterError::UnknownType(kind.chars().take(32).collect()));

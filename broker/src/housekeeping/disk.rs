@@ -11,14 +11,14 @@ use raft::{NodeId, node_name};
 use store::CommitlogOffset;
 use tracing::{error, info, warn};
 
-use crate::housekeeping::needed::backlogs;
 use crate::housekeeping::relocate;
+use crate::housekeeping::retention_pins::backlogs;
 use crate::node::Node;
 use crate::node::reserve::DiskCheck;
 use crate::node::ticks::Ticks;
 
 /// How often the room on the disk is looked at.
-const DISK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a leader whose log is growing asks its followers whether their disks are full.
 const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const FOLLOWER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -38,7 +38,7 @@ const GROWTH_BYTES: u64 = 192;
 /// Watches the disks and relocates messages that pin old segments, until shutdown. A fast producer fills a disk in seconds.
 pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let own_disk = async {
-        let mut ticks = Ticks::new(DISK, shutdown.clone());
+        let mut ticks = Ticks::new(CHECK_INTERVAL, shutdown.clone());
         while ticks.next().await {
             if let Err(error) = check_disk(&node).await {
                 let path = node.config.storage.commitlog.display();
@@ -94,12 +94,12 @@ async fn release_bytes(node: &Arc<Node>, available_bytes: u64) -> u64 {
     }
     let segment_bytes = node.config.storage.segment_bytes;
     let growth = GROWTH_BYTES * backlogs.iter().map(|backlog| backlog.count).sum::<u64>();
-    if available_bytes >= segment_bytes + growth && node.group.log.room_left().is_none() {
+    if available_bytes >= segment_bytes + growth && node.group.log.remaining_capacity().is_none() {
         return segment_bytes + growth;
     }
     let reader = Arc::clone(node);
     let estimate = move || backlogs.iter().map(|backlog| backlog.estimate_bytes(&reader)).sum();
-    let bytes: io::Result<u64> = node.platform.tasks.off_thread(estimate).await;
+    let bytes: io::Result<u64> = node.platform.tasks.spawn_blocking(estimate).await;
     bytes.unwrap_or(segment_bytes).min(segment_bytes) + growth
 }
 
@@ -114,13 +114,14 @@ async fn watch_followers(node: &Node, shutdown: watch::Receiver<bool>) {
             continue;
         }
         let voters = if position.is_some() { group.raft.view().voters } else { Vec::new() };
-        let mut refusals = Vec::new();
+        let mut rejections = Vec::new();
         for follower in voters.iter().filter(|id| **id != group.node_id()) {
-            refusals.extend(group.raft.may_lead(*follower, FOLLOWER_TIMEOUT).await.err());
+            rejections.extend(group.raft.may_lead(*follower, FOLLOWER_TIMEOUT).await.err());
         }
-        let is_any_full = refusals.iter().any(|refusal| refusal.reason.contains(&full_reason(refusal.node)));
+        let is_any_full =
+            rejections.iter().any(|rejection| rejection.reason.contains(&full_reason(rejection.node)));
         // A follower that is silent or unfit for another reason is not known to have space.
-        let is_blocked = is_any_full && voters.len() - refusals.len() <= voters.len() / 2;
+        let is_blocked = is_any_full && voters.len() - rejections.len() <= voters.len() / 2;
         reserve.is_reached_by_follower.store(is_any_full, Ordering::Relaxed);
         if reserve.is_reached_by_quorum.swap(is_blocked, Ordering::Relaxed) != is_blocked {
             if is_blocked {
@@ -169,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sends_stop_when_the_next_segments_have_no_room() {
+    fn sends_stop_when_the_next_segments_do_not_fit() {
         let space = |total_bytes, available_bytes| Space { total_bytes, available_bytes };
         assert!(is_full(space(100 << 30, 1 << 30), 1 << 30, 0));
         assert!(!is_full(space(100 << 30, 20 << 30), 1 << 30, 0));
@@ -197,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn use_of_the_disk_is_rounded_up() {
+    fn used_percent_rounds_up() {
         assert_eq!(used_percent(Space { total_bytes: 1_000, available_bytes: 749 }), 26);
         assert_eq!(used_percent(Space { total_bytes: 0, available_bytes: 0 }), 0);
     }

@@ -9,12 +9,12 @@ use tracing::warn;
 
 use crate::node::Node;
 use crate::node::clients::ConnectionId;
+use crate::node::leader::LEADER_TIMEOUT;
 use crate::node::routes::Routes;
-use crate::node::who_answers::LEADER_WITHIN;
 
 /// How long a connection stays open on such a node. Admission rejects its pulls and sends first, which matters because several clients
 /// wait out an unanswered request even if the connection closes. It also paces clients that are sent back to this node.
-const GRACE: Duration = LEADER_WITHIN.saturating_add(Duration::from_millis(300));
+const GRACE: Duration = LEADER_TIMEOUT.saturating_add(Duration::from_millis(300));
 /// A node that has just started is about to catch up, and holds requests until then.
 const STARTUP: Duration = Duration::from_secs(5);
 
@@ -33,7 +33,7 @@ impl Displacer {
     /// Closes the connections whose grace period has ended. Call it several times per second.
     pub(super) fn tick(&mut self, node: &Node) {
         let now = node.monotonic();
-        let Some(reason) = why_displace(node).filter(|_| now >= self.started + STARTUP) else {
+        let Some(reason) = displace_reason(node).filter(|_| now >= self.started + STARTUP) else {
             *self = Self::new(self.started);
             return;
         };
@@ -52,7 +52,7 @@ impl Displacer {
 }
 
 /// Why clients would be better off at another node. During an election they would not.
-fn why_displace(node: &Node) -> Option<String> {
+fn displace_reason(node: &Node) -> Option<String> {
     let reason = node.group.why_behind()?;
     let has_peers = !node.group.views.borrow().peers.is_empty();
     let has_alternative = node.own::<Routes>().fallback(node.group.node_id(), node.monotonic()).is_some();

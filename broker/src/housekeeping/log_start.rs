@@ -13,7 +13,7 @@ use tracing::{info, warn};
 
 use crate::node::Node;
 use crate::node::deleted_unread;
-use crate::node::group::SUBMIT_WITHIN;
+use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::submit::{self, SubmitError, Ticket};
 use crate::state::AdvanceLogStart;
 
@@ -49,7 +49,7 @@ pub async fn commit(node: &Node, term: u64, start: CommitlogOffset) -> Result<()
     let effect = codec::encode(&AdvanceLogStart { offset: start.0 });
     let effect = effect.map_err(|error| SubmitError::Refused(error.to_string()))?;
     let proposal = Proposal::default().with_effect(effect).with_priority(Priority::Control);
-    submit::submit_effect(&node.group.raft, Ticket::in_term(term), proposal, SUBMIT_WITHIN).await?;
+    submit::submit_effect(&node.group.raft, Ticket::in_term(term), proposal, SUBMIT_TIMEOUT).await?;
     trim(node).await;
     Ok(())
 }
@@ -87,7 +87,7 @@ async fn trim(node: &Node) {
     let (queues, index) = (Arc::clone(&node.group.queues), Arc::clone(&node.group.index));
     // Copied first: consumers skip ahead as soon as a min offset moves.
     let tables = node.group.tables().clone();
-    let trimming = node.platform.tasks.off_thread(move || {
+    let trimming = node.platform.tasks.spawn_blocking(move || {
         let before = queues.list();
         let result = queues.trim_below(start).and_then(|()| index.trim_below(start));
         Ok((deleted_unread::count(&tables, &before, &queues.list()), result))

@@ -23,39 +23,45 @@ use crate::node::Node;
 use crate::state::data_version;
 
 /// How long a name server may take to answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// What a slice of a registration may have, well below what fits a frame.
 const SLICE_BYTES: usize = 4 << 20;
 /// What a topic takes in a registration beside its name, which stands there twice, and its attributes.
 const TOPIC_BYTES: usize = 200;
 /// How soon a name server that did not answer is tried again.
-const RETRY_AFTER: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the connection of a registration is looked at.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs until `shutdown`, then takes the node out of the routes.
 pub async fn run(node: Arc<Node>, client: Arc<Client>, shutdown: watch::Receiver<bool>) {
     let mut tasks = JoinSet::new();
-    for (number, addr) in node.config.network.namesrv_addrs.iter().enumerate() {
+    for (index, addr) in node.config.network.namesrv_addrs.iter().enumerate() {
         let (node, client) = (Arc::clone(&node), Arc::clone(&client));
-        tasks.spawn(platform::of_group(keep_informed(node, client, number, addr.clone(), shutdown.clone())));
+        tasks.spawn(platform::in_current_group(keep_registered(
+            node,
+            client,
+            index,
+            addr.clone(),
+            shutdown.clone(),
+        )));
     }
-    tasks.spawn(platform::of_group(follow_views(Arc::clone(&node), shutdown)));
+    tasks.spawn(platform::in_current_group(follow_views(Arc::clone(&node), shutdown)));
     while tasks.join_next().await.is_some() {}
 }
 
 /// A change of role, readiness or term is a reason to register.
 async fn follow_views(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let mut views = node.group.raft.views();
-    let mut known = None;
+    let mut last = None;
     loop {
-        let standing = {
+        let status = {
             let view = views.borrow_and_update();
             (view.is_ready(), view.term, view.leader.is_some())
         };
-        if known != Some(standing) {
-            known = Some(standing);
-            node.registrar.now();
+        if last != Some(status) {
+            last = Some(status);
+            node.registrar.trigger();
         }
         tokio::select! {
             biased;
@@ -65,61 +71,61 @@ async fn follow_views(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     }
 }
 
-async fn keep_informed(
+async fn keep_registered(
     node: Arc<Node>,
     client: Arc<Client>,
-    number: usize,
+    index: usize,
     addr: String,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let done = &node.registrar.done[number];
-    let mut wanted = node.registrar.wanted.subscribe();
-    let mut was_reached = None;
-    let note = |missing| node.registrar.note(&addr, missing, (node.monotonic(), node.now_ms()));
+    let done = &node.registrar.completed[index];
+    let mut wanted = node.registrar.requested.subscribe();
+    let mut was_registered = None;
+    let record = |error| node.registrar.record_result(&addr, error, (node.monotonic(), node.now_ms()));
     loop {
         let count = *wanted.borrow_and_update();
-        let name = Name::first(&node);
-        let broker_id = name.id;
-        let connection = match register(&node, &client, &addr, &name).await {
+        let registration = Registration::primary(&node);
+        let broker_id = registration.id;
+        let connection = match register(&node, &client, &addr, &registration).await {
             Ok(connection) => {
-                note(None);
-                if was_reached != Some(true) {
+                record(None);
+                if was_registered != Some(true) {
                     info!(namesrv = addr, broker_id, "registered");
                 }
                 Some(connection)
             }
             Err(error) => {
-                note(Some(error.to_string()));
-                if was_reached != Some(false) {
+                record(Some(error.to_string()));
+                if was_registered != Some(false) {
                     warn!(namesrv = addr, reason = %error, "not registered; trying again twice a second");
                 }
                 None
             }
         };
-        let reached = connection.is_some();
-        was_reached = Some(reached);
-        done.send_replace(if reached { count } else { u64::MAX });
+        let is_registered = connection.is_some();
+        was_registered = Some(is_registered);
+        done.send_replace(if is_registered { count } else { u64::MAX });
         let period = Duration::from_millis(node.config.network.register_period_ms);
         tokio::select! {
             biased;
             changed = wanted.changed() => if changed.is_err() { return },
-            () = worn_out(connection.as_deref(), period) => {}
+            () = wait_until_stale(connection.as_deref(), period) => {}
             _ = shutdown.wait_for(|stop| *stop) => break,
         }
     }
     done.send_replace(u64::MAX);
-    if was_reached == Some(true) {
+    if was_registered == Some(true) {
         unregister(&node, &client, &addr).await;
     }
 }
 
 /// Until a registration has to be repeated: its period is over, or the name server is gone. One that starts anew
 /// knows nothing, and every client that asks it is without a route until then.
-pub async fn worn_out(connection: Option<&Connection>, period: Duration) {
-    let Some(connection) = connection else { return tokio::time::sleep(RETRY_AFTER).await };
+pub async fn wait_until_stale(connection: Option<&Connection>, period: Duration) {
+    let Some(connection) = connection else { return tokio::time::sleep(RETRY_INTERVAL).await };
     let deadline = tokio::time::Instant::now() + period;
     while connection.is_open() && tokio::time::Instant::now() < deadline {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -130,26 +136,32 @@ pub fn broker_id(node: &Node) -> (i64, u64) {
 }
 
 /// Under which name a node registers.
-pub struct Name {
+pub struct Registration {
     group: String,
     addr: String,
     id: i64,
     /// Newer registrations have a higher one.
-    state: i64,
+    state_version: i64,
     is_second: bool,
 }
 
-impl Name {
-    fn first(node: &Node) -> Self {
+impl Registration {
+    fn primary(node: &Node) -> Self {
         let (id, term) = broker_id(node);
         let addr = node.config.network.advertised_addr();
-        Self { group: node.group.name().to_owned(), addr, id, state: term as i64, is_second: false }
+        Self { group: node.group.name().to_owned(), addr, id, state_version: term as i64, is_second: false }
     }
 
     /// The group's second name, under which nothing is read.
     pub fn second(node: &Node, version: i64) -> Self {
         let addr = node.config.network.advertised_second_addr();
-        Self { group: names::second_name(node.group.name()), addr, id: 0, state: version, is_second: true }
+        Self {
+            group: names::second_name(node.group.name()),
+            addr,
+            id: 0,
+            state_version: version,
+            is_second: true,
+        }
     }
 
     /// The permission of a topic under this name, of what the broker grants. A read-only topic is registered under the second name
@@ -165,9 +177,9 @@ impl Name {
 #[derive(Debug, thiserror::Error)]
 pub enum RegisterError {
     #[error(transparent)]
-    NotAnswered(#[from] CallError),
+    Call(#[from] CallError),
     #[error("code {code}: {remark}")]
-    Refused { code: i32, remark: String },
+    Rejected { code: i32, remark: String },
 }
 
 /// Tells a name server of the group's topics and of this node, and returns the connection that carries it.
@@ -178,7 +190,7 @@ pub async fn register(
     node: &Node,
     client: &Client,
     addr: &str,
-    name: &Name,
+    registration: &Registration,
 ) -> Result<Arc<Connection>, RegisterError> {
     let (data_version, topics) = {
         let tables = node.group.tables();
@@ -187,22 +199,22 @@ pub async fn register(
             .topics()
             .map(|topic| {
                 let mut config = TopicConfig::from(topic);
-                config.perm = name.permission(config.perm, permission);
+                config.perm = registration.permission(config.perm, permission);
                 (topic.name.clone(), config)
             })
             .collect();
-        (data_version(tables.topic_version(), name.state as u64), topics)
+        (data_version(tables.topic_version(), registration.state_version as u64), topics)
     };
-    let group_address = node.live().network.group_address.clone().filter(|_| !name.is_second);
+    let group_address = node.live().network.group_address.clone().filter(|_| !registration.is_second);
     let group_address = group_address.as_deref().unwrap_or(RegisterBroker::NO_GROUP_ADDRESS);
     let connection = client.connection(addr).await?;
     let slices = slices(topics, SLICE_BYTES);
     // A part tells nothing of what is not in it.
     let is_complete = slices.len() == 1;
-    for (number, slice) in slices.into_iter().enumerate() {
+    for (index, slice) in slices.into_iter().enumerate() {
         let wrapper = TopicConfigWrapper {
             // A name server takes each version once: RocketMQ gives every slice its own too.
-            data_version: DataVersion { timestamp: data_version.timestamp + number as i64, ..data_version },
+            data_version: DataVersion { timestamp: data_version.timestamp + index as i64, ..data_version },
             topic_config_table: slice.into_iter().collect(),
             ..TopicConfigWrapper::default()
         };
@@ -210,11 +222,11 @@ pub async fn register(
             RegisterBrokerBody { filter_server_list: Vec::new(), topic_config_serialize_wrapper: wrapper };
         let (body, crc) = body.encode(false);
         let header = RegisterBroker {
-            broker_name: name.group.clone(),
-            broker_addr: name.addr.clone(),
+            broker_name: registration.group.clone(),
+            broker_addr: registration.addr.clone(),
             cluster_name: node.config.identity.cluster.clone(),
             ha_server_addr: node.config.network.ha_addr.clone(),
-            broker_id: name.id,
+            broker_id: registration.id,
             heartbeat_timeout_ms: None,
             enable_acting_master: Some(false),
             compressed: false,
@@ -230,26 +242,33 @@ pub async fn register(
         let reply = call(node, &connection, request).await?;
         if reply.code != code::SUCCESS {
             let remark = reply.remark.unwrap_or_default();
-            return Err(RegisterError::Refused { code: reply.code, remark });
+            return Err(RegisterError::Rejected { code: reply.code, remark });
         }
-        node.registrar.note_address_support(addr, reply.ext.contains(RegisterBroker::GROUP_ADDRESS));
+        node.registrar.record_address_support(addr, reply.ext.contains(RegisterBroker::GROUP_ADDRESS));
     }
-    debug!(namesrv = addr, name = name.group, id = name.id, state = name.state, "registration answered");
+    debug!(
+        namesrv = addr,
+        name = registration.group,
+        id = registration.id,
+        state = registration.state_version,
+        "registration answered"
+    );
     Ok(connection)
 }
 
 /// Asks a name server, with the proof it wants if this broker can give it. The challenge is asked for by the first request of
 /// a connection, so that a new leader, whose connection is there, loses no time.
 async fn call(node: &Node, connection: &Connection, request: Command) -> Result<Command, CallError> {
-    let ask = async |request| connection.call(request, ANSWER_WITHIN).await;
-    let Some(secret) = &node.config.network.register_secret else { return ask(request).await };
-    let known = node.registrar.challenge_of(connection.id());
-    let first = known.as_ref().map_or_else(|| request.clone(), |known| secret.prove(request.clone(), known));
-    let reply = ask(first).await?;
+    let send = async |request| connection.call(request, RESPONSE_TIMEOUT).await;
+    let Some(secret) = &node.config.network.register_secret else { return send(request).await };
+    let cached = node.registrar.challenge_of(connection.id());
+    let first =
+        cached.as_ref().map_or_else(|| request.clone(), |cached| secret.prove(request.clone(), cached));
+    let reply = send(first).await?;
     match reply.ext.get(CHALLENGE) {
-        Some(challenge) if reply.code != code::SUCCESS && known.as_deref() != Some(challenge) => {
-            node.registrar.learn(connection.id(), challenge);
-            ask(secret.prove(request, challenge)).await
+        Some(challenge) if reply.code != code::SUCCESS && cached.as_deref() != Some(challenge) => {
+            node.registrar.set_challenge(connection.id(), challenge);
+            send(secret.prove(request, challenge)).await
         }
         _ => Ok(reply),
     }
@@ -288,11 +307,11 @@ async fn unregister(node: &Node, client: &Client, addr: &str) {
         broker_id,
     };
     let request = Command::request_of_broker(RequestCode::UNREGISTER_BROKER).with_header(&header);
-    let answered = match client.connection(addr).await {
+    let result = match client.connection(addr).await {
         Ok(connection) => call(node, &connection, request).await.map(drop),
         Err(error) => Err(error),
     };
-    if let Err(error) = answered {
+    if let Err(error) = result {
         warn!(
             namesrv = addr,
             %error, "not unregistered; the name server drops this node when its connection closes"
@@ -333,8 +352,8 @@ mod tests {
             (4, 600, &[2, 2]),
             (6, 1_000_000, &[6]),
         ] {
-            let found: Vec<_> = slices(topics(count), bytes_max).iter().map(Vec::len).collect();
-            assert_eq!(found, lengths, "{count} topics of at most {bytes_max} bytes");
+            let actual: Vec<_> = slices(topics(count), bytes_max).iter().map(Vec::len).collect();
+            assert_eq!(actual, lengths, "{count} topics of at most {bytes_max} bytes");
         }
     }
 }

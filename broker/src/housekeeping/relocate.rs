@@ -1,6 +1,6 @@
 //! Copies open half messages and unacknowledged popped messages out of segments that retention needs to drop.
 //!
-//! Delayed messages and timer messages are moved by `delay/` and `timer/keep.rs`.
+//! Delayed messages and timer messages are moved by `delay/` and `timer/relocate.rs`.
 
 use std::io;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use raft::{Priority, Proposal};
 use store::{CommitlogOffset, codec};
 use tracing::{debug, warn};
 
-use crate::housekeeping::needed::{PinnedQueue, relocatable_below};
+use crate::housekeeping::retention_pins::{PinnedQueue, relocatable_below};
 use crate::node::Node;
 use crate::node::ticks::Ticks;
 use crate::pull::relocated::locate;
-use crate::pull::stored::Tested;
+use crate::pull::verify::VerifiedEntry;
 use crate::state::{COPY_QUEUE, RELOCATION_SINCE, Relocate};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -43,13 +43,13 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
 
 async fn relocate_below(node: &Arc<Node>, term: u64, bound: CommitlogOffset) -> io::Result<()> {
     let reader = Arc::clone(node);
-    for pinned in node.platform.tasks.off_thread(move || relocatable_below(&reader, bound)).await? {
+    for pinned in node.platform.tasks.spawn_blocking(move || relocatable_below(&reader, bound)).await? {
         let (pinned, mut done) = (Arc::new(pinned), 0);
         // The limit shrinks when the disk fills up. The next tick then starts over with the oldest segment.
         while done < pinned.offsets.len() && node.group.release_limits().move_below >= bound {
             let (reader, pinned) = (Arc::clone(node), Arc::clone(&pinned));
             let (proposal, consumed) =
-                node.platform.tasks.off_thread(move || build_batch(&reader, &pinned, done)).await?;
+                node.platform.tasks.spawn_blocking(move || build_batch(&reader, &pinned, done)).await?;
             done += consumed;
             // Copying a message twice is harmless, so an unknown outcome needs no special care.
             if proposal.unit_count > 0
@@ -69,7 +69,7 @@ async fn relocate_below(node: &Arc<Node>, term: u64, bound: CommitlogOffset) -> 
 fn build_batch(node: &Node, pinned: &PinnedQueue, skip: usize) -> io::Result<(Proposal, usize)> {
     let group = &node.group;
     let (mut units, mut offsets, mut consumed) = (BytesMut::new(), Vec::new(), 0);
-    let (batch_bytes, mut tested) = (group.release_batch_bytes(), Tested::default());
+    let (batch_bytes, mut verified) = (group.release_batch_bytes(), VerifiedEntry::default());
     for offset in pinned.offsets.iter().copied().skip(skip).take(BATCH_MESSAGES) {
         let location = locate(group, &pinned.topic, pinned.queue_id, offset)?;
         let bytes = location.as_ref().map_or(0, |location| location.unit.size as usize);
@@ -77,7 +77,7 @@ fn build_batch(node: &Node, pinned: &PinnedQueue, skip: usize) -> io::Result<(Pr
             break;
         }
         consumed += 1;
-        let Some(Ok(record)) = location.map(|location| location.read(group, &mut tested)) else { continue };
+        let Some(Ok(record)) = location.map(|location| location.read(group, &mut verified)) else { continue };
         let before = units.len();
         if wrap(&record, &mut units).is_ok() && group.fits_entry(units.len()) {
             offsets.push(offset);

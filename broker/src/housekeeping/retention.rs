@@ -19,11 +19,11 @@ use tracing::{info, warn};
 
 use crate::housekeeping::disk::used_percent;
 use crate::housekeeping::log_start;
-use crate::housekeeping::needed::{Need, needs_below};
+use crate::housekeeping::retention_pins::{RetentionPin, pins_below};
 use crate::node::Node;
+use crate::node::leader::{LEADER_TIMEOUT, LeaderLocation, locate_leader};
 use crate::node::local_time;
 use crate::node::peer_call::{DeletionCause, DeletionRequest, DeletionResponse, PeerRequest, PeerResponse};
-use crate::node::who_answers::{LEADER_WITHIN, Verdict, who_answers};
 use crate::timer;
 
 /// Above this use of the disk, in percent, segments go whatever their age. Source: RocketMQ
@@ -50,13 +50,13 @@ enum Expiry {
 pub enum ExpireError {
     /// The disk does not tell how full it is, or nobody looked how old what lies there is.
     #[error(transparent)]
-    NotKnown(#[from] io::Error),
+    Io(#[from] io::Error),
     #[error(transparent)]
-    NotPurged(#[from] ChangeError),
+    Purge(#[from] ChangeError),
     #[error("no leader is available, and only the leader can advance the log start")]
     NoLeader,
     #[error("failed to advance the log start: {0}")]
-    NotAdvanced(String),
+    Advance(String),
 }
 
 /// Runs one round of retention for this node's disk. `by_operator` ignores the hour of the day.
@@ -78,8 +78,8 @@ pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
         _ => expired_bound(node, cause).await?,
     };
     let wanted = wanted.unwrap_or_default();
-    let (unpinned, needs) = unpinned_bound(node, wanted)?;
-    tell(node, needs);
+    let (unpinned, pins) = unpinned_bound(node, wanted)?;
+    report_pins(node, pins);
     if !node.group.has_log_start() {
         return Ok(log_start::purge(node, unpinned).await?);
     }
@@ -94,25 +94,27 @@ pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
     let start = if is_full { CommitlogOffset(response.log_start) } else { node.group.log_start() };
     log_start::purge(node, start).await?;
     match response.stalled {
-        Some(reason) if node.group.log.room_left().is_some() && unpinned > node.group.log.ends().min => {
+        Some(reason)
+            if node.group.log.remaining_capacity().is_some() && unpinned > node.group.log.ends().min =>
+        {
             warn!(
                 reason,
                 "no room to append, and the group cannot commit; dropping segments ahead of the log start"
             );
             Ok(log_start::purge(node, unpinned).await?)
         }
-        Some(reason) => Err(ExpireError::NotAdvanced(reason)),
+        Some(reason) => Err(ExpireError::Advance(reason)),
         None => Ok(()),
     }
 }
 
 /// Sends `request` to the leader, which may be this node.
 async fn request_deletion(node: &Node, request: DeletionRequest) -> Result<DeletionResponse, ExpireError> {
-    let failed = |error: &dyn std::fmt::Display| ExpireError::NotAdvanced(error.to_string());
-    let leader = match who_answers(&node.group, LEADER_WITHIN).await {
-        Verdict::Here => return decide(node, node.group.node_id(), request).await,
-        Verdict::There(leader) => leader.node,
-        Verdict::Nobody => return Err(ExpireError::NoLeader),
+    let failed = |error: &dyn std::fmt::Display| ExpireError::Advance(error.to_string());
+    let leader = match locate_leader(&node.group, LEADER_TIMEOUT).await {
+        LeaderLocation::Local => return decide(node, node.group.node_id(), request).await,
+        LeaderLocation::Remote(leader) => leader.node,
+        LeaderLocation::Unknown => return Err(ExpireError::NoLeader),
     };
     let request = codec::encode(&PeerRequest::DeleteSegments(request)).map_err(|error| failed(&error))?;
     let response = node.group.raft.call_peer(leader, Bytes::from(request), DECISION_TIMEOUT).await;
@@ -125,7 +127,7 @@ async fn request_deletion(node: &Node, request: DeletionRequest) -> Result<Delet
 }
 
 /// Answers a follower's request to advance the log start.
-pub async fn answer_peer(node: &Node, from: NodeId, request: DeletionRequest) -> PeerResponse {
+pub async fn handle_peer_request(node: &Node, from: NodeId, request: DeletionRequest) -> PeerResponse {
     match decide(node, from, request).await {
         Ok(response) => PeerResponse::SegmentsDeleted(response),
         Err(ExpireError::NoLeader) => PeerResponse::NotLeader,
@@ -140,7 +142,7 @@ async fn decide(
     request: DeletionRequest,
 ) -> Result<DeletionResponse, ExpireError> {
     let respond = |stalled| DeletionResponse { log_start: node.group.log_start().0, stalled };
-    who_answers(&node.group, LEADER_WITHIN).await;
+    locate_leader(&node.group, LEADER_TIMEOUT).await;
     let Some(term) = node.group.serving_term() else {
         if !node.group.views.borrow().is_leader() {
             return Err(ExpireError::NoLeader);
@@ -167,14 +169,14 @@ async fn decide(
         return Ok(respond(Some(error.to_string())));
     }
     let from = node_name(from);
-    let why = match cause {
+    let reason = match cause {
         DeletionCause::Age => "they are older than fileReservedTime".to_owned(),
         DeletionCause::Operator => format!("deleteExpiredCommitLog was run at {from}"),
         DeletionCause::DiskPressure => format!("the disk of {from} is more than {FORCED_PERCENT} % full"),
     };
-    info!(log_start = start.0, why, "advanced the log start");
-    let text = format!("deleted the segments below commitlog offset {} on all nodes: {why}", start.0);
-    node.events.note("retention", text, json!({"logStart": start.0, "requestedBy": from}));
+    info!(log_start = start.0, reason, "advanced the log start");
+    let text = format!("deleted the segments below commitlog offset {} on all nodes: {reason}", start.0);
+    node.events.record("retention", text, json!({"logStart": start.0, "requestedBy": from}));
     Ok(respond(None))
 }
 
@@ -191,32 +193,32 @@ async fn expired_bound(node: &Node, cause: DeletionCause) -> io::Result<Option<C
     // Reads the disk, possibly a lot of it.
     let bound =
         move || Ok(purge_bound(expiry, &log.segments(), |segment| age(&log, segment, old_before_ms, now_ms)));
-    node.platform.tasks.off_thread(bound).await
+    node.platform.tasks.spawn_blocking(bound).await
 }
 
 /// Lowers `wanted` to the last segment boundary below which nothing is pinned. Also returns the pins.
-fn unpinned_bound(node: &Node, wanted: CommitlogOffset) -> io::Result<(CommitlogOffset, Vec<Need>)> {
+fn unpinned_bound(node: &Node, wanted: CommitlogOffset) -> io::Result<(CommitlogOffset, Vec<RetentionPin>)> {
     // The pins of entries that are not applied yet are unknown.
     let wanted = wanted.min(node.group.applied_end());
     if wanted.0 == 0 {
         return Ok((wanted, Vec::new()));
     }
-    let needs = needs_below(node, wanted)?;
-    let bound = needs.iter().map(|need| need.from).fold(wanted, CommitlogOffset::min);
-    let bound = timer::keep::purge_bound(node, bound)?;
-    Ok((CommitlogOffset(bound.0 - bound.0 % node.group.log.segment_bytes()), needs))
+    let pins = pins_below(node, wanted)?;
+    let bound = pins.iter().map(|pin| pin.from).fold(wanted, CommitlogOffset::min);
+    let bound = timer::relocate::purge_bound(node, bound)?;
+    Ok((CommitlogOffset(bound.0 - bound.0 % node.group.log.segment_bytes()), pins))
 }
 
 /// Logs what old segments are kept for, where that has changed, and keeps it for the alarms.
-fn tell(node: &Node, needs: Vec<Need>) {
-    let now: Vec<String> = needs.into_iter().map(|need| need.what).collect();
-    let mut before = node.group.kept_for.lock().unwrap_or_else(PoisonError::into_inner);
-    match (before.is_empty(), now.is_empty()) {
-        (true, false) => warn!("old segments are kept for {}", now.join("; ")),
+fn report_pins(node: &Node, pins: Vec<RetentionPin>) {
+    let current: Vec<String> = pins.into_iter().map(|pin| pin.description).collect();
+    let mut before = node.group.retention_pins.lock().unwrap_or_else(PoisonError::into_inner);
+    match (before.is_empty(), current.is_empty()) {
+        (true, false) => warn!("old segments are kept for {}", current.join("; ")),
         (false, true) => info!("no old segment is kept for messages that are still needed any more"),
         _ => {}
     }
-    *before = now;
+    *before = current;
 }
 
 fn expiry(used_percent: u64, is_hour: bool, used_percent_max: u64, clean_forcibly: bool) -> Expiry {
@@ -252,7 +254,7 @@ fn purge_bound(
         Expiry::Nothing => 0,
         Expiry::Old => {
             let ages = removable.iter().map(age).take_while(|age| *age != Age::Young);
-            ages.enumerate().filter(|(_, age)| *age == Age::Old).last().map_or(0, |(at, _)| at + 1)
+            ages.enumerate().filter(|(_, age)| *age == Age::Old).last().map_or(0, |(index, _)| index + 1)
         }
         Expiry::Forced => removable.len().min(1),
     };
@@ -261,9 +263,9 @@ fn purge_bound(
 
 fn age(log: &LogReader, segment: &SegmentInfo, old_before_ms: u64, now_ms: u64) -> Age {
     // A leader whose clock is behind stores messages that are old at once.
-    let was_written_lately = log.modified_ms(segment).is_none_or(|ms| ms >= old_before_ms || ms > now_ms);
+    let is_recently_written = log.modified_ms(segment).is_none_or(|ms| ms >= old_before_ms || ms > now_ms);
     match log.last_stored_ms(segment) {
-        Ok(Some(_)) if was_written_lately => Age::Young,
+        Ok(Some(_)) if is_recently_written => Age::Young,
         Ok(Some(stored_ms)) if stored_ms < old_before_ms && stored_ms <= now_ms => Age::Old,
         Ok(Some(_)) => Age::Young,
         Ok(None) => Age::Empty,
@@ -279,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn segments_go_at_their_hour_or_when_the_disk_fills() {
+    fn segments_expire_at_the_configured_hour_or_under_disk_pressure() {
         assert_eq!(expiry(10, false, 75, true), Expiry::Nothing);
         assert_eq!(expiry(10, true, 75, true), Expiry::Old);
         assert_eq!(expiry(76, false, 75, true), Expiry::Old);
@@ -289,7 +291,7 @@ mod tests {
 
     /// S2: what cannot be told is never old.
     #[test]
-    fn a_segment_goes_only_if_its_last_message_is_known_to_be_old() {
+    fn segment_expires_only_if_known_to_be_old() {
         use Age::{Empty, Old, Young};
         let segment = |n: usize| {
             let point = store::LogPoint { term: 1, log_index: n as u64 };

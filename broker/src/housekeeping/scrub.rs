@@ -11,7 +11,7 @@ use tracing::warn;
 use crate::node::Node;
 
 /// Steps a second. The syncs of the log wait behind the reads of a step: a whole second's share held sends up for 20 ms.
-const STEPS: u64 = 16;
+const STEPS_PER_SECOND: u64 = 16;
 /// The scrub is slower by this factor while sends keep the node busy.
 const BUSY_FACTOR: u32 = 4;
 /// Between the end of one scrub and the beginning of the next; also the longest pause between two steps.
@@ -19,8 +19,8 @@ const PAUSE: Duration = Duration::from_secs(10);
 
 /// Scrubs until shutdown.
 pub async fn scrub(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
-    let bytes_a_second = node.config.storage.scrub_bytes_per_second;
-    if bytes_a_second == 0 {
+    let bytes_per_second = node.config.storage.scrub_bytes_per_second;
+    if bytes_per_second == 0 {
         return;
     }
     let (mut next, mut pause) = (CommitlogOffset(0), PAUSE);
@@ -32,14 +32,14 @@ pub async fn scrub(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
         }
         let (log, queues) = (node.group.log.clone(), Arc::clone(&node.group.queues));
         let from = next.max(log.ends().min);
-        let read = node.platform.tasks.off_thread(move || {
-            let at = log.scrub(from, bytes_a_second.div_ceil(STEPS));
-            check_queues(&queues, &log, from, at);
-            Ok(at)
+        let read = node.platform.tasks.spawn_blocking(move || {
+            let end = log.scrub(from, bytes_per_second.div_ceil(STEPS_PER_SECOND));
+            check_queues(&queues, &log, from, end);
+            Ok(end)
         });
         (next, pause) = match read.await {
-            Ok(Some(at)) => {
-                (at, pause_after(at.0.saturating_sub(from.0), bytes_a_second, node.busy_rate().is_some()))
+            Ok(Some(end)) => {
+                (end, pause_after(end.0.saturating_sub(from.0), bytes_per_second, node.busy_rate().is_some()))
             }
             Ok(None) | Err(_) => (CommitlogOffset(0), PAUSE),
         };
@@ -47,8 +47,8 @@ pub async fn scrub(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
 }
 
 /// By the bytes that a step has read: it ends with an entry, however large that is.
-fn pause_after(bytes: u64, bytes_a_second: u64, is_busy: bool) -> Duration {
-    let pause = Duration::from_micros(bytes.saturating_mul(1_000_000) / bytes_a_second);
+fn pause_after(bytes: u64, bytes_per_second: u64, is_busy: bool) -> Duration {
+    let pause = Duration::from_micros(bytes.saturating_mul(1_000_000) / bytes_per_second);
     pause.saturating_mul(if is_busy { BUSY_FACTOR } else { 1 }).min(PAUSE)
 }
 
@@ -57,7 +57,7 @@ fn check_queues(queues: &Queues, log: &LogReader, from: CommitlogOffset, to: Opt
     let from = from.max(log.ends().min);
     match store::check_queues(queues, log, from, to.unwrap_or(log.sealed_end())) {
         Ok(0) => {}
-        Ok(mended) => warn!(from = from.0, mended, "damaged consume queues are mended from the log"),
+        Ok(repaired) => warn!(from = from.0, repaired, "damaged consume queues are mended from the log"),
         // The log's own damage is told by whoever mends it.
         Err(error) => tracing::debug!(from = from.0, %error, "consume queues not compared with the log"),
     }
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_scrub_keeps_its_rate_and_never_stops() {
+    fn pause_matches_the_rate_and_is_bounded() {
         assert_eq!(pause_after(4 << 20, 8 << 20, false), Duration::from_millis(500));
         assert_eq!(pause_after(4 << 20, 8 << 20, true), Duration::from_secs(2));
         assert_eq!(pause_after(u64::MAX, 1, true), PAUSE);

@@ -30,7 +30,7 @@ pub async fn create(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
         if let Err(error) = created {
             warn!(%error, "system topics and groups not created yet");
         } else {
-            node.registrar.now();
+            node.registrar.trigger();
         }
         tokio::select! {
             biased;

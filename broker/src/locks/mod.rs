@@ -6,10 +6,10 @@ use protocol::command::heartbeat::LockBatch;
 use protocol::route::MessageQueue;
 
 use crate::node::Node;
-use crate::node::clients::Place;
+use crate::node::clients::QueueKey;
 use crate::node::submit::SubmitError;
 use crate::request::Request;
-use crate::request::place::client_of;
+use crate::request::execute::client_id_of;
 use crate::state::{Change, LockedQueue, Outcome};
 
 /// Of a group, a client, a topic and a broker group.
@@ -30,7 +30,7 @@ pub enum LockError {
     )]
     TooMany { queues: usize, bytes: usize },
     #[error(transparent)]
-    NotSubmitted(#[from] SubmitError),
+    Submit(#[from] SubmitError),
     #[error("unexpected outcome {0:?}")]
     Unexpected(Outcome),
 }
@@ -39,21 +39,21 @@ pub enum LockError {
 ///
 /// # Errors
 /// As [`LockError`] says.
-pub async fn lock(node: &Node, asked: LockBatch) -> Result<Vec<MessageQueue>, LockError> {
-    let bytes = longest_name(&asked);
+pub async fn lock(node: &Node, batch: LockBatch) -> Result<Vec<MessageQueue>, LockError> {
+    let bytes = longest_name(&batch);
     if bytes > NAME_BYTES_MAX {
         return Err(LockError::NameTooLong { bytes });
     }
     let lock_bytes =
-        |queue: &MessageQueue| queue.topic.len() + queue.broker_name.len() + asked.client_id.len();
-    let (queues, bytes) = (asked.mq_set.len(), asked.mq_set.iter().map(lock_bytes).sum());
+        |queue: &MessageQueue| queue.topic.len() + queue.broker_name.len() + batch.client_id.len();
+    let (queues, bytes) = (batch.mq_set.len(), batch.mq_set.iter().map(lock_bytes).sum());
     if queues > QUEUES_MAX || bytes > LOCKS_BYTES_MAX {
         return Err(LockError::TooMany { queues, bytes });
     }
     let change = Change::Lock {
-        group: asked.consumer_group,
-        client_id: asked.client_id,
-        queues: asked.mq_set.into_iter().map(locked_queue).collect(),
+        group: batch.consumer_group,
+        client_id: batch.client_id,
+        queues: batch.mq_set.into_iter().map(locked_queue).collect(),
         now_ms: node.lock_ms(),
         lease_ms: node.live().messages.lock_lease_ms,
     };
@@ -63,20 +63,20 @@ pub async fn lock(node: &Node, asked: LockBatch) -> Result<Vec<MessageQueue>, Lo
     }
 }
 
-fn longest_name(asked: &LockBatch) -> usize {
-    let queues = asked.mq_set.iter().flat_map(|queue| [&queue.topic, &queue.broker_name]);
-    queues.chain([&asked.consumer_group, &asked.client_id]).map(String::len).max().unwrap_or(0)
+fn longest_name(batch: &LockBatch) -> usize {
+    let queues = batch.mq_set.iter().flat_map(|queue| [&queue.topic, &queue.broker_name]);
+    queues.chain([&batch.consumer_group, &batch.client_id]).map(String::len).max().unwrap_or(0)
 }
 
 /// Gives locks back; those of other clients stay.
 ///
 /// # Errors
 /// As [`SubmitError`] says.
-pub async fn unlock(node: &Node, asked: LockBatch) -> Result<(), SubmitError> {
+pub async fn unlock(node: &Node, batch: LockBatch) -> Result<(), SubmitError> {
     let change = Change::Unlock {
-        group: asked.consumer_group,
-        client_id: asked.client_id,
-        queues: asked.mq_set.into_iter().map(locked_queue).collect(),
+        group: batch.consumer_group,
+        client_id: batch.client_id,
+        queues: batch.mq_set.into_iter().map(locked_queue).collect(),
     };
     node.group.submit(change).await.map(drop)
 }
@@ -85,10 +85,10 @@ pub async fn unlock(node: &Node, asked: LockBatch) -> Result<(), SubmitError> {
 ///
 /// Who lost his lock may not know it yet, and an offset that he tells then would lead the holder past messages, or back
 /// (promise G9). `None` where he is heard: nobody else has the lock, its holder is gone, or nobody knows who speaks.
-pub fn held_by_another(
+pub fn conflicting_holder(
     node: &Node,
     request: &Request,
-    (group, topic, queue_id): Place<'_>,
+    (group, topic, queue_id): QueueKey<'_>,
 ) -> Option<String> {
     let now_ms = node.lock_ms();
     let holder = {
@@ -99,8 +99,8 @@ pub fn held_by_another(
         let (topic, broker_name) = (topic.to_owned(), node.config.identity.broker_name.clone());
         tables.lock_holder(group, &LockedQueue { topic, broker_name, queue_id }, now_ms)?.to_owned()
     };
-    let speaker = client_of(node, request)?;
-    (speaker != holder && node.clients().consumers.client_ids(group).contains(&holder)).then_some(holder)
+    let sender = client_id_of(node, request)?;
+    (sender != holder && node.clients().consumers.client_ids(group).contains(&holder)).then_some(holder)
 }
 
 fn locked_queue(queue: MessageQueue) -> LockedQueue {

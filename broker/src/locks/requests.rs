@@ -7,27 +7,27 @@ use protocol::command::heartbeat::{LockBatch, LockedQueues};
 
 use crate::locks::{self, LockError};
 use crate::node::Node;
-use crate::request::{Answered, Refused, Request, done};
+use crate::request::{HandlerResult, Request, RequestError, success};
 
 /// Code 41: takes or renews locks.
-pub async fn lock(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn lock(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let lock_ok_mq_set = locks::lock(&node, LockBatch::read(&request.body)?).await?;
-    Ok(done(&request).with_body(LockedQueues { lock_ok_mq_set }.to_bytes()).into())
+    Ok(success(&request).with_body(LockedQueues { lock_ok_mq_set }.to_bytes()).into())
 }
 
-impl From<LockError> for Refused {
+impl From<LockError> for RequestError {
     fn from(error: LockError) -> Self {
         let code = match error {
-            LockError::NotSubmitted(error) => return error.into(),
+            LockError::Submit(error) => return error.into(),
             LockError::NameTooLong { .. } | LockError::TooMany { .. } => code::INVALID_PARAMETER,
             LockError::Unexpected(_) => code::SYSTEM_ERROR,
         };
-        Self::no(code, error)
+        Self::rejected(code, error)
     }
 }
 
 /// Code 42: gives locks back.
-pub async fn unlock(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn unlock(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     locks::unlock(&node, LockBatch::read(&request.body)?).await?;
-    Ok(done(&request).into())
+    Ok(success(&request).into())
 }

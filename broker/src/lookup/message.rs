@@ -27,8 +27,8 @@ pub fn unit_at(node: &Node, offset: i64) -> Option<Bytes> {
     let unit = node.group.log.slice(offset, bytes).ok()?;
     let view = message::parse(&unit).ok()?;
     // What only looks like a message does not know its own place.
-    let is_it = view.physical_offset == offset.0 as i64;
-    is_it.then(|| node.group.log.verify(offset, offset.plus(u64::from(bytes))).ok())??;
+    let offset_matches = view.physical_offset == offset.0 as i64;
+    offset_matches.then(|| node.group.log.verify(offset, offset.plus(u64::from(bytes))).ok())??;
     Some(unit)
 }
 
@@ -60,89 +60,89 @@ pub fn store_time_at(node: &Node, topic: &str, queue_id: i32, offset: i64) -> Op
 ///
 /// # Errors
 /// If the key index cannot be read.
-pub fn by_key(node: &Node, asked: &QueryMessage) -> io::Result<Vec<Bytes>> {
-    Ok(look_up(node, asked)?.0)
+pub fn by_key(node: &Node, query: &QueryMessage) -> io::Result<Vec<Bytes>> {
+    Ok(search_by_key(node, query)?.0)
 }
 
 /// The same, and whether any that may have the key could not be read, though the log still has it.
 ///
 /// # Errors
 /// As [`by_key`].
-pub fn look_up(node: &Node, asked: &QueryMessage) -> io::Result<(Vec<Bytes>, bool)> {
-    let most = if asked.is_unique_key {
+pub fn search_by_key(node: &Node, query: &QueryMessage) -> io::Result<(Vec<Bytes>, bool)> {
+    let limit = if query.is_unique_key {
         UNIQUE_MESSAGES_MAX
     } else {
-        usize::try_from(asked.max_num).unwrap_or(0).clamp(1, MESSAGES_MAX)
+        usize::try_from(query.max_num).unwrap_or(0).clamp(1, MESSAGES_MAX)
     };
-    let begin_ms = asked.begin_timestamp_ms.max(0) as u64;
-    let end_ms = asked.end_timestamp_ms.max(0) as u64;
+    let start_ms = query.begin_timestamp_ms.max(0) as u64;
+    let end_ms = query.end_timestamp_ms.max(0) as u64;
     // First, for what moves on from old segments is in the index before they go.
-    let log_begin = node.group.log.ends().min;
-    let mut offsets = node.group.index.query(&asked.topic, &asked.key, most, begin_ms, end_ms)?;
+    let log_start = node.group.log.ends().min;
+    let mut offsets = node.group.index.query(&query.topic, &query.key, limit, start_ms, end_ms)?;
     offsets.sort_unstable();
-    let (mut units, mut is_any_unread) = (Vec::new(), false);
+    let (mut units, mut any_unreadable) = (Vec::new(), false);
     for offset in offsets {
         match unit_at(node, offset.0 as i64) {
-            Some(unit) if is_about(&unit, asked) => units.push(unit),
+            Some(unit) if has_key(&unit, query) => units.push(unit),
             Some(_) => {}
             // The index knows messages for a while that are gone.
-            None => is_any_unread |= offset >= log_begin,
+            None => any_unreadable |= offset >= log_start,
         }
     }
-    Ok((units, is_any_unread))
+    Ok((units, any_unreadable))
 }
 
 /// The index holds hashes: what only collides is sorted out here.
-fn is_about(unit: &[u8], asked: &QueryMessage) -> bool {
+fn has_key(unit: &[u8], query: &QueryMessage) -> bool {
     use message::properties::{KEYS, UNIQ_KEY};
     let Ok(view) = message::parse(unit) else { return false };
-    if view.topic != asked.topic {
+    if view.topic != query.topic {
         return false;
     }
-    let is_unique = view.property(UNIQ_KEY) == Some(asked.key.as_str());
-    is_unique || view.property(KEYS).is_some_and(|keys| keys.split(' ').any(|key| key == asked.key))
+    let is_unique = view.property(UNIQ_KEY) == Some(query.key.as_str());
+    is_unique || view.property(KEYS).is_some_and(|keys| keys.split(' ').any(|key| key == query.key))
 }
 
 /// Why units of a consume queue are not shown.
 #[derive(Debug, thiserror::Error)]
-pub enum QueueLookError {
+pub enum InspectQueueError {
     #[error("{queue_id}@{topic} is not exist!")]
-    NoQueue { queue_id: i32, topic: String },
+    UnknownQueue { queue_id: i32, topic: String },
     #[error("Index {index} of {queue_id}@{topic} is not exist! It is empty.")]
     Empty { index: i64, queue_id: i32, topic: String },
     /// The tool numbers what it gets from the index it asked for: what lies elsewhere would be misnamed.
     #[error("Index {index} of {queue_id}@{topic} is not exist! It begins at {min} and ends before {max}.")]
-    Outside { index: i64, queue_id: i32, topic: String, min: i64, max: i64 },
+    OutOfRange { index: i64, queue_id: i32, topic: String, min: i64, max: i64 },
     #[error(transparent)]
-    NotRead(#[from] io::Error),
+    Read(#[from] io::Error),
 }
 
 /// A look at the units of a consume queue, for people.
 ///
 /// # Errors
-/// As [`QueueLookError`] says.
+/// As [`InspectQueueError`] says.
 pub fn consume_queue(
     node: &Node,
-    asked: &QueryConsumeQueue,
-) -> Result<QueryConsumeQueueBody, QueueLookError> {
-    let (topic, queue_id, index) = (&asked.topic, asked.queue_id, asked.index);
+    query: &QueryConsumeQueue,
+) -> Result<QueryConsumeQueueBody, InspectQueueError> {
+    let (topic, queue_id, index) = (&query.topic, query.queue_id, query.index);
     let Some(queue) = node.group.queues.get(topic, queue_id as u32) else {
-        return Err(QueueLookError::NoQueue { queue_id, topic: topic.clone() });
+        return Err(InspectQueueError::UnknownQueue { queue_id, topic: topic.clone() });
     };
-    let group = asked.consumer_group.as_deref().filter(|group| !group.is_empty());
+    let group = query.consumer_group.as_deref().filter(|group| !group.is_empty());
     let subscription = group.and_then(|group| node.clients().consumers.subscription(group, topic).cloned());
     let (min, max) = (queue.min().0 as i64, queue.max().0 as i64);
     if !(min..max).contains(&index) {
         let topic = topic.clone();
         return Err(if min == max {
-            QueueLookError::Empty { index, queue_id, topic }
+            InspectQueueError::Empty { index, queue_id, topic }
         } else {
-            QueueLookError::Outside { index, queue_id, topic, min, max }
+            InspectQueueError::OutOfRange { index, queue_id, topic, min, max }
         });
     }
-    let count = usize::try_from(asked.count).unwrap_or(0).min(UNITS_MAX);
+    let count = usize::try_from(query.count).unwrap_or(0).min(UNITS_MAX);
     let units = queue.read(QueueOffset(index as u64), count)?;
-    let data = |unit: store::Unit| ConsumeQueueData {
+    let data = |unit: store::QueueUnit| ConsumeQueueData {
         eval: subscription.as_ref().is_some_and(|subscription| subscription.matches(unit.tag_hash)),
         physic_offset: unit.offset.0 as i64,
         physic_size: unit.size as i32,

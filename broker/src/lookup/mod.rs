@@ -3,4 +3,4 @@
 mod message;
 pub mod requests;
 
-pub use message::{by_key, consume_queue, look_up, named_unit, store_time_at, unit_at};
+pub use message::{by_key, consume_queue, named_unit, search_by_key, store_time_at, unit_at};

@@ -10,25 +10,27 @@ use remoting::Reply;
 use crate::access;
 use crate::lookup;
 use crate::node::Node;
-use crate::request::{Answered, Refused, Request, done, refuse};
+use crate::request::{HandlerResult, Request, RequestError, error_response, success};
 use crate::state::Action;
 
 /// A frame, less room for the response header.
 const RESPONSE_BODY_BYTES_MAX: usize = protocol::FRAME_BYTES_MAX - 4_096;
 
 /// Code 33.
-pub fn message_by_id(node: &Arc<Node>, request: &Request) -> Answered {
+pub fn message_by_id(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let offset = ViewMessage::read(request)?.offset;
-    let missing = || Refused::no(code::SYSTEM_ERROR, format!("can not find message by the offset, {offset}"));
+    let missing = || {
+        RequestError::rejected(code::SYSTEM_ERROR, format!("can not find message by the offset, {offset}"))
+    };
     let unit = lookup::named_unit(node, offset).ok_or_else(missing)?;
     access::permit_message(node, request, &[Action::Get], &unit)?;
-    Ok(Reply { head: done(request), chunks: vec![unit] }.into())
+    Ok(Reply { head: success(request), chunks: vec![unit] }.into())
 }
 
 /// Code 12.
-pub fn messages_by_key(node: &Arc<Node>, request: &Request) -> Answered {
+pub fn messages_by_key(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let chunks = lookup::by_key(node, &QueryMessage::read(request)?);
-    let mut chunks = chunks.map_err(|error| Refused::no(code::SYSTEM_ERROR, error))?;
+    let mut chunks = chunks.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
     // Keep the newest messages that fit into one frame.
     let mut bytes: usize = chunks.iter().map(Bytes::len).sum();
     while bytes > RESPONSE_BODY_BYTES_MAX && chunks.len() > 1 {
@@ -41,16 +43,16 @@ pub fn messages_by_key(node: &Arc<Node>, request: &Request) -> Answered {
     };
     let head = if chunks.is_empty() {
         let remark = "can not find message, maybe time range not correct";
-        refuse(request, code::QUERY_NOT_FOUND, remark)
+        error_response(request, code::QUERY_NOT_FOUND, remark)
     } else {
-        done(request)
+        success(request)
     };
     Ok(Reply { head: head.with_header(&response), chunks }.into())
 }
 
 /// Code 321: a look at the units of a consume queue.
-pub fn consume_queue(node: &Arc<Node>, request: &Request) -> Answered {
+pub fn consume_queue(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let body = lookup::consume_queue(node, &QueryConsumeQueue::read(request)?);
-    let body = body.map_err(|error| Refused::no(code::SYSTEM_ERROR, error))?;
-    Ok(done(request).with_body(body.to_bytes()).into())
+    let body = body.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
+    Ok(success(request).with_body(body.to_bytes()).into())
 }

@@ -9,21 +9,21 @@ use protocol::command::heartbeat::ConsumeType;
 use protocol::names;
 use web::metrics::Families;
 
-use super::words::word;
+use super::values::bool_label;
 use crate::node::Node;
-use crate::pull::held::HeldPulls;
-use crate::pull::pace::Paces;
+use crate::pull::throttle::Throttle;
+use crate::pull::types::HeldPulls;
 
 /// All clients speak this protocol.
 const PROTOCOL: (&str, &str) = ("protocol_type", "remoting");
 
-pub(super) fn tell(node: &Node, out: &mut Families<'_>) -> fmt::Result {
+pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     connections(node, out)?;
     out.gauge("rocketmq_held_pulls", "Pulls that wait for a message.", node.own::<Arc<HeldPulls>>().len())?;
     let help = "Requests for old messages that are being read or wait for their turn.";
     out.gauge("rocketmq_cold_reads", help, node.cold_reads())?;
     let help = "Answers to pulls of old messages that gave way to sends.";
-    out.counter("rocketmq_paced_pulls", help, node.own::<Paces>().delayed())?;
+    out.counter("rocketmq_paced_pulls", help, node.own::<Throttle>().delayed())?;
     requests(node, out)
 }
 
@@ -59,7 +59,7 @@ fn connections(node: &Node, out: &mut Families<'_>) -> fmt::Result {
             ("version", version),
             ("consume_mode", mode),
             PROTOCOL,
-            ("is_system", word(names::is_system_group(group))),
+            ("is_system", bool_label(names::is_system_group(group))),
         ];
         (labels, *count)
     });
@@ -81,7 +81,7 @@ fn requests(node: &Node, out: &mut Families<'_>) -> fmt::Result {
             ("protocol_type", "remoting".to_owned()),
             ("request_code", kind.request_name()),
             ("response_code", kind.response_name()),
-            ("is_long_polling", word(kind.is_long_polling).to_owned()),
+            ("is_long_polling", bool_label(kind.is_long_polling).to_owned()),
             ("result", (if kind.is_oneway { "oneway" } else { "success" }).to_owned()),
         ];
         (labels, counts)

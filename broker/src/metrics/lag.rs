@@ -1,17 +1,17 @@
 //! How much consumer groups have not consumed yet, and how old the first of it is.
 //!
-//! The age of a message stands in the log, so telling it costs a read. At most [`LOOKS_MAX`] are made for one scrape; what
+//! The age of a message stands in the log, so telling it costs a read. At most [`READS_MAX`] are made for one scrape; what
 //! was read is known as long as the group stands still, so that the groups which are left out at first have their turn.
 
 use std::collections::HashMap;
 use std::sync::PoisonError;
 
 use crate::lookup::store_time_at;
-use crate::metrics::lag_ages::{First, LagAges, Place};
+use crate::metrics::lag_cache::{LagCache, LagKey, LagKind};
 use crate::node::Node;
 
 /// Reads of the log for one scrape.
-const LOOKS_MAX: usize = 500;
+const READS_MAX: usize = 500;
 
 /// What one group has not consumed of one topic.
 pub(super) struct Lag {
@@ -27,31 +27,35 @@ pub(super) struct Lag {
 }
 
 /// Looks up times, at most this many new ones.
-struct Looks<'a> {
-    before: &'a HashMap<Place, (i64, i64)>,
-    known: HashMap<Place, (i64, i64)>,
-    left: usize,
+struct TimeLookup<'a> {
+    cached: &'a HashMap<LagKey, (i64, i64)>,
+    current: HashMap<LagKey, (i64, i64)>,
+    reads_left: usize,
 }
 
-impl Looks<'_> {
+impl TimeLookup<'_> {
     /// The store time of the message at `offset`: known from the last time, or read.
-    fn time(&mut self, place: Place, offset: i64, read: impl FnOnce() -> Option<i64>) -> Option<i64> {
-        let before = self.before.get(&place).filter(|(known, _)| *known == offset).map(|(_, time)| *time);
-        let time = match before {
+    fn time(&mut self, key: LagKey, offset: i64, read: impl FnOnce() -> Option<i64>) -> Option<i64> {
+        let cached = self
+            .cached
+            .get(&key)
+            .filter(|(cached_offset, _)| *cached_offset == offset)
+            .map(|(_, time)| *time);
+        let time = match cached {
             Some(time) => time,
-            None if self.left == 0 => return None,
+            None if self.reads_left == 0 => return None,
             None => {
-                self.left -= 1;
+                self.reads_left -= 1;
                 read()?
             }
         };
-        self.known.insert(place, (offset, time));
+        self.current.insert(key, (offset, time));
         Some(time)
     }
 }
 
 /// Every group's lag on every topic it has offsets on, by topic and group.
-pub(super) fn of_all(node: &Node) -> Vec<Lag> {
+pub(super) fn compute_all(node: &Node) -> Vec<Lag> {
     let queues = node.group.queues.list().into_iter();
     let ends: HashMap<(String, i32), (i64, i64)> = queues
         .map(|queue| ((queue.topic, queue.queue_id as i32), (queue.min.0 as i64, queue.max.0 as i64)))
@@ -59,8 +63,8 @@ pub(super) fn of_all(node: &Node) -> Vec<Lag> {
     let offsets = node.group.tables().offset_table();
     let term = node.group.views.borrow().term;
     let now_ms = node.now_ms() as i64;
-    let mut ages = node.own::<LagAges>().0.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut looks = Looks { before: &ages, known: HashMap::new(), left: LOOKS_MAX };
+    let mut ages = node.own::<LagCache>().0.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut lookup = TimeLookup { cached: &ages, current: HashMap::new(), reads_left: READS_MAX };
     let mut lags = Vec::new();
     for (key, queues) in &offsets {
         let Some((topic, group)) = key.split_once('@') else { continue };
@@ -80,24 +84,24 @@ pub(super) fn of_all(node: &Node) -> Vec<Lag> {
             if offset >= max {
                 continue;
             }
-            let mut age_ms = |first: i64, which: First| {
+            let mut age_ms = |first: i64, kind: LagKind| {
                 let read = || store_time_at(node, topic, *queue_id, first);
-                let time = looks.time((key.clone(), *queue_id, which), first, read);
+                let time = lookup.time((key.clone(), *queue_id, kind), first, read);
                 time.map(|time| now_ms.saturating_sub(time).max(0))
             };
             let oldest =
                 |one: Option<i64>, other: Option<i64>| one.zip(other).map(|(one, other)| one.max(other));
             lag.messages += max - offset;
-            lag.age_ms = oldest(lag.age_ms, age_ms(offset, First::Unconsumed));
-            let pulled = node.clients().pulled.get((group, topic, *queue_id)).unwrap_or(0).max(offset);
+            lag.age_ms = oldest(lag.age_ms, age_ms(offset, LagKind::Unconsumed));
+            let pulled = node.clients().pull_offsets.get((group, topic, *queue_id)).unwrap_or(0).max(offset);
             if pulled < max {
                 lag.ready += max - pulled;
-                lag.ready_age_ms = oldest(lag.ready_age_ms, age_ms(pulled, First::Ready));
+                lag.ready_age_ms = oldest(lag.ready_age_ms, age_ms(pulled, LagKind::Ready));
             }
         }
         lags.push(lag);
     }
-    *ages = looks.known;
+    *ages = lookup.current;
     lags
 }
 
@@ -106,29 +110,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_have_a_bound_and_every_group_has_its_turn() {
+    fn reads_are_bounded_and_eventually_cover_every_queue() {
         let mut before = HashMap::new();
-        let look = |before: &HashMap<Place, (i64, i64)>| {
-            let mut looks = Looks { before, known: HashMap::new(), left: 2 };
+        let scrape = |before: &HashMap<LagKey, (i64, i64)>| {
+            let mut lookup = TimeLookup { cached: before, current: HashMap::new(), reads_left: 2 };
             let times: Vec<_> = (0..5)
-                .map(|queue| looks.time(("T@CG".into(), queue, First::Unconsumed), 7, || Some(100)))
+                .map(|queue| lookup.time(("T@CG".into(), queue, LagKind::Unconsumed), 7, || Some(100)))
                 .collect();
-            (times.iter().flatten().count(), looks.known)
+            (times.iter().flatten().count(), lookup.current)
         };
-        let mut told = Vec::new();
+        let mut counts = Vec::new();
         for _ in 0..3 {
-            let (count, known) = look(&before);
-            told.push(count);
+            let (count, known) = scrape(&before);
+            counts.push(count);
             before = known;
         }
-        assert_eq!(told, [2, 4, 5]);
+        assert_eq!(counts, [2, 4, 5]);
     }
 
     #[test]
-    fn a_group_that_has_moved_is_looked_at_again() {
-        let before = HashMap::from([(("T@CG".to_owned(), 0, First::Ready), (7, 100))]);
-        let mut looks = Looks { before: &before, known: HashMap::new(), left: 1 };
-        assert_eq!(looks.time(("T@CG".into(), 0, First::Ready), 8, || Some(200)), Some(200));
-        assert_eq!(looks.known[&("T@CG".to_owned(), 0, First::Ready)], (8, 200));
+    fn rereads_after_the_offset_moves() {
+        let before = HashMap::from([(("T@CG".to_owned(), 0, LagKind::Ready), (7, 100))]);
+        let mut lookup = TimeLookup { cached: &before, current: HashMap::new(), reads_left: 1 };
+        assert_eq!(lookup.time(("T@CG".into(), 0, LagKind::Ready), 8, || Some(200)), Some(200));
+        assert_eq!(lookup.current[&("T@CG".to_owned(), 0, LagKind::Ready)], (8, 200));
     }
 }

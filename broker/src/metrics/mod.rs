@@ -5,19 +5,19 @@
 
 mod clients;
 mod lag;
-pub mod lag_ages;
+pub mod lag_cache;
 mod raft;
 mod storage;
 mod timers;
 mod traffic;
-mod words;
+mod values;
 
 use std::fmt;
 use std::sync::Arc;
 
 use web::metrics::{Families, Format};
 
-use crate::events::follow;
+use crate::events::observer;
 use crate::node::Node;
 use ::raft::node_name;
 
@@ -30,23 +30,23 @@ pub fn render(node: &Arc<Node>, format: Format) -> String {
         ("peer_id", node_name(node.group.node_id())),
     ];
     let node = Arc::clone(node);
-    format.write(common, move |families| tell(&node, families))
+    format.write(common, move |families| collect(&node, families))
 }
 
-fn tell(node: &Node, out: &mut Families<'_>) -> fmt::Result {
+fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     let view = node.group.raft.view();
-    raft::tell(node, &view, out)?;
-    let alarms = follow::alarms(node, &view).len();
+    raft::collect(node, &view, out)?;
+    let alarms = observer::alarms(node, &view).len();
     out.gauge("rocketmq_alarms", "What is wrong just now; /status tells it in words.", alarms)?;
     let help = "Log lines that nobody read in time.";
     out.counter("rocketmq_log_lines_lost", help, platform::Sink::stderr().lost())?;
     if let Some(not_after_ms) = node.own::<Arc<tls::Server>>().not_after_ms() {
-        let left_s = (not_after_ms / 1_000) as i64 - (node.now_ms() / 1_000) as i64;
+        let remaining_s = (not_after_ms / 1_000) as i64 - (node.now_ms() / 1_000) as i64;
         let help = "Seconds until the TLS certificate of this node ends; below 0 it has.";
-        out.gauge("rocketmq_tls_certificate_left_seconds", help, left_s)?;
+        out.gauge("rocketmq_tls_certificate_left_seconds", help, remaining_s)?;
     }
-    storage::tell(node, out)?;
-    traffic::tell(node, out)?;
-    timers::tell(node, out)?;
-    clients::tell(node, out)
+    storage::collect(node, out)?;
+    traffic::collect(node, out)?;
+    timers::collect(node, out)?;
+    clients::collect(node, out)
 }

@@ -7,17 +7,17 @@ use std::sync::atomic::Ordering;
 use raft::{Role, View};
 use web::metrics::{Families, NO_LABELS};
 
-use super::words::flag;
+use super::values::flag;
 use crate::node::Node;
 use crate::node::events::peers;
 use crate::node::events::peers::lag_entries;
-use crate::node::who_answers::role_name;
+use crate::node::leader::role_name;
 use ::raft::node_name;
 
-pub(super) fn tell(node: &Node, view: &View, out: &mut Families<'_>) -> fmt::Result {
-    let leads = view.leader == Some(node.group.node_id());
+pub(super) fn collect(node: &Node, view: &View, out: &mut Families<'_>) -> fmt::Result {
+    let is_leader = view.leader == Some(node.group.node_id());
     out.gauge("rocketmq_raft_term", "Newest term known.", view.term)?;
-    out.gauge("rocketmq_raft_leader", "1 if this node leads.", flag(leads))?;
+    out.gauge("rocketmq_raft_leader", "1 if this node leads.", flag(is_leader))?;
     out.gauge("rocketmq_raft_ready", "1 if this node leads and serves.", flag(view.is_ready()))?;
     let help = "1 if this node is caught up with its group; otherwise it serves no client.";
     out.gauge("rocketmq_raft_caught_up", help, flag(view.is_caught_up()))?;
@@ -31,12 +31,11 @@ pub(super) fn tell(node: &Node, view: &View, out: &mut Families<'_>) -> fmt::Res
         Some(([("peer", node_name(peer.id))], lag_entries(&node.events.peers, view, peer)?))
     });
     out.gauges("rocketmq_raft_peer_lag_entries", "Entries a follower lacks, as the leader knows.", lags)?;
-    let answering = view
-        .peers
-        .iter()
-        .filter_map(|peer| Some(([("peer", node_name(peer.id))], flag(peers::answers(view, peer.id)?))));
+    let connected = view.peers.iter().filter_map(|peer| {
+        Some(([("peer", node_name(peer.id))], flag(peers::is_responsive(view, peer.id)?)))
+    });
     let help = "1 if the leader hears of this peer, 0 if not.";
-    out.gauges("rocketmq_raft_peer_connected", help, answering)?;
+    out.gauges("rocketmq_raft_peer_connected", help, connected)?;
     if let Some(ms) = view.quorum_ack_age_ms() {
         let help = "Since a majority last answered, as the leader knows.";
         out.gauge("rocketmq_raft_quorum_ack_age_milliseconds", help, ms)?;
@@ -49,15 +48,16 @@ pub(super) fn tell(node: &Node, view: &View, out: &mut Families<'_>) -> fmt::Res
     out.histograms("rocketmq_raft_append_latency_milliseconds", help, 1_000, times)?;
     let split = *node.events.last_failover.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(split) = split {
-        let parts = [
+        let phases = [
             ("detect", Some(split.detect)),
             ("elect", Some(split.elect)),
             ("ready", Some(split.ready)),
             ("registered", Some(split.registered)),
             ("first_ack", split.first_ack),
         ];
-        let rows =
-            parts.into_iter().filter_map(|(part, took)| Some(([("part", part)], took?.as_millis() as u64)));
+        let rows = phases
+            .into_iter()
+            .filter_map(|(phase, duration)| Some(([("part", phase)], duration?.as_millis() as u64)));
         let help = "How the last change of leader went, told by the node that took over; the last two from ready on.";
         out.gauges("rocketmq_raft_last_failover_milliseconds", help, rows)?;
     }

@@ -4,12 +4,12 @@ use std::fmt;
 
 use web::metrics::{Families, NO_LABELS};
 
-use super::words::flag;
+use super::values::flag;
 use crate::node::Node;
 
 const LABELS: [(&str, &str); 2] = [("storage_type", "local"), ("storage_medium", "disk")];
 
-pub(super) fn tell(node: &Node, out: &mut Families<'_>) -> fmt::Result {
+pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     let ends = node.group.log.ends();
     let unapplied = ends.committed.0.saturating_sub(node.group.applied_end().0);
     for (name, help, value) in [
@@ -29,11 +29,11 @@ pub(super) fn tell(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     let times = [(NO_LABELS, node.group.log.sync_times())];
     out.histograms("rocketmq_storage_fsync_latency_milliseconds", help, 1_000, times)?;
     let damaged = node.group.log.damage();
-    let damaged: u64 = damaged.iter().map(|damage| damage.stretch.end.0 - damage.stretch.start.0).sum();
+    let damaged: u64 = damaged.iter().map(|damage| damage.range.end.0 - damage.range.start.0).sum();
     let help = "Bytes of log that are damaged here, and not mended yet.";
     out.gauge("rocketmq_storage_damaged_bytes", help, damaged)?;
     let help = "Stretches of log mended with another node's bytes.";
-    out.counter("rocketmq_storage_repaired", help, node.group.log.repaired())?;
+    out.counter("rocketmq_storage_repaired", help, node.group.log.repair_count())?;
     let help = "Bytes of consume queues and key index that wait in memory for a file.";
     out.gauge("rocketmq_storage_unwritten_bytes", help, node.group.backlog().bytes)?;
     if let Ok(space) = node.platform.disk.space(&node.config.storage.root) {

@@ -7,9 +7,9 @@ use web::metrics::{Families, NO_LABELS};
 use crate::node::Node;
 use crate::stats::name as stat;
 use crate::timer;
-use crate::timer::notes::Notes;
+use crate::timer::state::TimerState;
 
-pub(super) fn tell(node: &Node, out: &mut Families<'_>) -> fmt::Result {
+pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     for (name, statistic, help) in [
         (
             "rocketmq_timer_enqueue",
@@ -22,12 +22,12 @@ pub(super) fn tell(node: &Node, out: &mut Families<'_>) -> fmt::Result {
         out.counters(name, help, rows)?;
     }
     let help = "Messages that wait for a time of their own.";
-    out.gauge("rocketmq_timing_messages", help, timer::waiting(node))?;
+    out.gauge("rocketmq_timing_messages", help, timer::pending_count(node))?;
     let help = "How long after their time messages were in their queues.";
     out.histograms(
         "rocketmq_timer_late_milliseconds",
         help,
         1,
-        [(NO_LABELS, node.own::<Notes>().late.counts())],
+        [(NO_LABELS, node.own::<TimerState>().lateness.snapshot())],
     )
 }

@@ -8,45 +8,46 @@ use protocol::names;
 use web::metrics::Families;
 
 use super::lag;
-use super::words::word;
+use super::values::bool_label;
 use crate::node::Node;
 use crate::node::deleted_unread::DeletedUnread;
 use crate::stats::name as stat;
 
-pub(super) fn tell(node: &Node, out: &mut Families<'_>) -> fmt::Result {
+pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     topics(node, out)?;
-    got(node, out)?;
+    deliveries(node, out)?;
     creates(node, out)?;
     deleted_unread(node, out)?;
-    if node.group.is_ready() { waiting(node, out) } else { Ok(()) }
+    if node.group.is_ready() { backlogs(node, out) } else { Ok(()) }
 }
 
 /// Every node counts the same deletions, so that the count survives a change of leader.
 fn deleted_unread(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     let totals = node.own::<DeletedUnread>().totals();
-    let rows = totals.iter().map(|(of, count)| (group_labels(&of.topic, &of.group), *count));
+    let rows = totals.iter().map(|(key, count)| (group_labels(&key.topic, &key.group), *count));
     let help = "Messages that retention deleted before the group had read them.";
     out.counters("rocketmq_consumer_deleted_unread_messages", help, rows)
 }
 
 fn topics(node: &Node, out: &mut Families<'_>) -> fmt::Result {
-    let known = |topic: &str| node.group.tables().topic(topic).is_some();
-    let topics: Vec<_> = node.stats.topics_in().into_iter().filter(|(topic, _)| known(topic)).collect();
+    let exists = |topic: &str| node.group.tables().topic(topic).is_some();
+    let topics: Vec<_> =
+        node.stats.all_topic_ingress().into_iter().filter(|(topic, _)| exists(topic)).collect();
     let rows = || {
-        topics.iter().flat_map(|(topic, came_in)| {
-            came_in.types().map(move |(kind, of_type)| {
-                let is_system = word(names::is_system_topic(topic));
+        topics.iter().flat_map(|(topic, ingress)| {
+            ingress.types().map(move |(kind, totals)| {
+                let is_system = bool_label(names::is_system_topic(topic));
                 let labels =
                     [("topic", topic.as_str()), ("message_type", kind.name()), ("is_system", is_system)];
-                (labels, of_type)
+                (labels, totals)
             })
         })
     };
-    let messages = rows().map(|(labels, of_type)| (labels, of_type.messages()));
+    let messages = rows().map(|(labels, totals)| (labels, totals.messages()));
     out.counters("rocketmq_messages_in", "Messages taken in by this node.", messages)?;
-    let bytes = rows().map(|(labels, of_type)| (labels, of_type.bytes()));
+    let bytes = rows().map(|(labels, totals)| (labels, totals.bytes()));
     out.counters("rocketmq_throughput_in", "Bytes taken in by this node.", bytes)?;
-    let sizes = rows().map(|(labels, of_type)| (labels, of_type.sizes()));
+    let sizes = rows().map(|(labels, totals)| (labels, totals.sizes()));
     out.histograms("rocketmq_message_size", "Sizes of the messages taken in by this node.", 1, sizes)?;
     let levels = (1..=node.config.messages.delay_levels_ms.len()).map(|level| {
         let level = level.to_string();
@@ -57,13 +58,13 @@ fn topics(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     out.counters("rocketmq_delayed_set_aside", help, levels)?;
     let (kept, dropped) = {
         let tables = node.group.tables();
-        (tables.sent_keys().count(), tables.sent_keys().dropped())
+        (tables.dedup_keys().count(), tables.dedup_keys().dropped())
     };
     out.gauge("rocketmq_idempotent_keys", "Messages that are known again if they are sent again.", kept)?;
     let help = "Messages that were forgotten before their window was over, for there were too many.";
     out.counter("rocketmq_idempotent_keys_dropped", help, dropped)?;
     let help = "Messages that were sent again, and are stored once.";
-    out.counter("rocketmq_idempotent_repeats", help, node.stats.repeats.total())?;
+    out.counter("rocketmq_idempotent_repeats", help, node.stats.duplicates.total())?;
     for (name, statistic, help) in [
         ("rocketmq_commit_messages", stat::TRANSACTION_COMMIT_NUMS, "Transactions committed at this node."),
         (
@@ -85,7 +86,7 @@ fn topics(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     out.gauge("rocketmq_broker_permission", "brokerPermission: 2 write, 4 read.", permission)
 }
 
-fn got(node: &Node, out: &mut Families<'_>) -> fmt::Result {
+fn deliveries(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     for (name, statistic, help) in [
         ("rocketmq_messages_out", stat::GROUP_GET_NUMS, "Messages given to consumers by this node."),
         ("rocketmq_throughput_out", stat::GROUP_GET_SIZE, "Bytes given to consumers by this node."),
@@ -100,8 +101,8 @@ fn got(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     Ok(())
 }
 
-fn waiting(node: &Node, out: &mut Families<'_>) -> fmt::Result {
-    let lags = lag::of_all(node);
+fn backlogs(node: &Node, out: &mut Families<'_>) -> fmt::Result {
+    let lags = lag::compute_all(node);
     let rows = lags.iter().map(|lag| (group_labels(&lag.topic, &lag.group), lag.messages));
     out.gauges("rocketmq_consumer_lag_messages", "Messages that a group has not consumed yet.", rows)?;
     let rows = lags.iter().filter_map(|lag| Some((group_labels(&lag.topic, &lag.group), lag.age_ms?)));
@@ -112,37 +113,38 @@ fn waiting(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     let rows = lags.iter().filter_map(|lag| Some((group_labels(&lag.topic, &lag.group), lag.ready_age_ms?)));
     let help = "Age of the first message that a group has not been given yet; 0 if there is none.";
     out.gauges("rocketmq_consumer_queueing_latency_milliseconds", help, rows)?;
-    let halves = node.group.tables().halves().by_topic();
-    let rows = halves.iter().map(|(topic, count)| ([("topic", topic)], *count));
+    let half_messages = node.group.tables().half_messages().by_topic();
+    let rows = half_messages.iter().map(|(topic, count)| ([("topic", topic)], *count));
     out.gauges("rocketmq_half_messages", "Half messages that wait for a commit or a rollback.", rows)?;
-    let mut held: BTreeMap<(String, String), usize> = BTreeMap::new();
+    let mut leased: BTreeMap<(String, String), usize> = BTreeMap::new();
     for (queue, popped) in node.group.tables().popped_queues() {
-        *held.entry((queue.topic.clone(), queue.group.clone())).or_default() += popped.lease_count();
+        *leased.entry((queue.topic.clone(), queue.group.clone())).or_default() += popped.lease_count();
     }
-    let rows = held.iter().map(|((topic, group), count)| (group_labels(topic, group), *count));
+    let rows = leased.iter().map(|((topic, group), count)| (group_labels(topic, group), *count));
     let help = "Messages that consumers have popped and not acknowledged.";
     out.gauges("rocketmq_consumer_inflight_messages", help, rows)?;
     let queues = node.group.queues.list();
-    let mut dead: BTreeMap<(&str, &str), u64> = BTreeMap::new();
+    let mut dead_letters: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     for queue in &queues {
         if let Some(group) = queue.topic.strip_prefix(names::DLQ_PREFIX) {
-            *dead.entry((&queue.topic, group)).or_default() += queue.max.0;
+            *dead_letters.entry((&queue.topic, group)).or_default() += queue.max.0;
         }
     }
-    let rows = dead.iter().map(|((topic, group), count)| (group_labels(topic, group), *count));
+    let rows = dead_letters.iter().map(|((topic, group), count)| (group_labels(topic, group), *count));
     let help = "Messages that a group has given up, since the topic of its dead letters exists.";
     out.counters("rocketmq_send_to_dlq_messages", help, rows)
 }
 
 /// Commands that make topics and groups, and how long they took.
 fn creates(node: &Node, out: &mut Families<'_>) -> fmt::Result {
-    for (what, times) in [("topic", &node.stats.topic_creates), ("consumer_group", &node.stats.group_creates)]
+    for (resource, times) in
+        [("topic", &node.stats.topic_creates), ("consumer_group", &node.stats.group_creates)]
     {
         let rows = times.rows().map(|(has_succeeded, is_system, counts)| {
             let status = if has_succeeded { "success" } else { "failure" };
-            ([("invocation_status", status), ("is_system", word(is_system))], counts)
+            ([("invocation_status", status), ("is_system", bool_label(is_system))], counts)
         });
-        let name = format!("rocketmq_{what}_create_execution_time_milliseconds");
+        let name = format!("rocketmq_{resource}_create_execution_time_milliseconds");
         out.histograms(&name, "How long commands that make or change one took.", 1, rows)?;
     }
     Ok(())
@@ -152,7 +154,7 @@ fn group_labels<'a>(topic: &'a str, group: &'a str) -> [(&'static str, &'a str);
     [
         ("consumer_group", group),
         ("topic", topic),
-        ("is_retry", word(topic.starts_with(names::RETRY_PREFIX))),
-        ("is_system", word(names::is_system_topic(topic))),
+        ("is_retry", bool_label(topic.starts_with(names::RETRY_PREFIX))),
+        ("is_system", bool_label(names::is_system_topic(topic))),
     ]
 }

@@ -11,7 +11,7 @@ use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 
 /// How long a majority may take: longer than a heartbeat round, shorter than anybody's patience.
-const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why no majority says who leads.
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +19,7 @@ pub enum ConfirmError {
     #[error(transparent)]
     NotConfirmed(#[from] ReadIndexError),
     #[error(transparent)]
-    NotCalled(#[from] CallError),
+    Call(#[from] CallError),
     /// The leader that was asked could not say, in its own words.
     #[error("{0}")]
     Failed(String),
@@ -28,15 +28,15 @@ pub enum ConfirmError {
     #[error(transparent)]
     Codec(#[from] CodecError),
     #[error(transparent)]
-    NotAView(#[from] serde_json::Error),
+    Json(#[from] serde_json::Error),
 }
 
 /// Asks a majority, then says what it confirmed.
 ///
 /// # Errors
 /// `NotConfirmed`.
-pub async fn confirm_here(node: &Node) -> Result<Leader, ConfirmError> {
-    let confirmed = node.group.raft.read_index(CONFIRM_WITHIN).await?;
+pub async fn confirm_local(node: &Node) -> Result<Leader, ConfirmError> {
+    let confirmed = node.group.raft.read_index(CONFIRM_TIMEOUT).await?;
     Ok(Leader {
         term: confirmed.term,
         leader: Some(node_name(confirmed.leader)),
@@ -51,10 +51,10 @@ pub async fn confirm_here(node: &Node) -> Result<Leader, ConfirmError> {
 ///
 /// # Errors
 /// As [`ConfirmError`] says.
-pub async fn confirm_at(node: &Node, leader: raft::NodeId) -> Result<Leader, ConfirmError> {
+pub async fn confirm_remote(node: &Node, leader: raft::NodeId) -> Result<Leader, ConfirmError> {
     let request = codec::encode(&PeerRequest::ConfirmLeader)?;
-    let answer = node.group.raft.call_peer(leader, Bytes::from(request), CONFIRM_WITHIN).await?;
-    match codec::decode::<PeerResponse>(&answer)? {
+    let response = node.group.raft.call_peer(leader, Bytes::from(request), CONFIRM_TIMEOUT).await?;
+    match codec::decode::<PeerResponse>(&response)? {
         PeerResponse::Confirmed(text) => Ok(serde_json::from_str(&text)?),
         PeerResponse::Failed(reason) => Err(ConfirmError::Failed(reason)),
         other => Err(ConfirmError::Unexpected(other)),

@@ -33,7 +33,7 @@ struct Loss {
     /// Messages since the alarm was raised; 0 while there is no alarm.
     alarmed: u64,
     /// Monotonic time of the latest deletion.
-    at: Duration,
+    last_deleted_at: Duration,
 }
 
 /// The losses of each subscription.
@@ -91,19 +91,19 @@ pub fn record(node: &Node, lost: &BTreeMap<Subscription, u64>) {
     let mut losses = node.own::<DeletedUnread>().lock();
     for (subscription, count) in lost {
         let loss = losses.entry(subscription.clone()).or_default();
-        *loss = Loss { total: loss.total + count, alarmed: loss.alarmed + count, at };
+        *loss = Loss { total: loss.total + count, alarmed: loss.alarmed + count, last_deleted_at: at };
     }
     drop(losses);
     let (listed, others) = largest(lost.iter().map(|(subscription, count)| (subscription, *count)));
     for (subscription, count) in listed {
         let Subscription { group, topic } = subscription;
         warn!(consumer_group = group, topic, count, "retention deleted unread messages");
-        let facts = json!({"consumerGroup": group, "topic": topic, "count": count});
-        node.events.note("unread", describe(subscription, count), facts);
+        let fields = json!({"consumerGroup": group, "topic": topic, "count": count});
+        node.events.record("unread", describe(subscription, count), fields);
     }
     if let Some(text) = describe_others(&others) {
         warn!("{text}");
-        node.events.note("unread", text, json!({"count": others.iter().sum::<u64>()}));
+        node.events.record("unread", text, json!({"count": others.iter().sum::<u64>()}));
     }
 }
 
@@ -113,7 +113,7 @@ pub fn clear_resolved(node: &Node, now: Duration) {
     node.own::<DeletedUnread>().lock().retain(|Subscription { group, topic }, loss| {
         let is_behind = |(queue_id, offset)| (0..node.group.queue_ends(topic, queue_id).0).contains(&offset);
         if loss.alarmed > 0
-            && now.saturating_sub(loss.at) >= ALARM_DURATION_MIN
+            && now.saturating_sub(loss.last_deleted_at) >= ALARM_DURATION_MIN
             && !tables.consumer_offsets(group, topic).any(is_behind)
         {
             loss.alarmed = 0;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use platform::Clock;
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use platform::watch;
 use protocol::route::MessageQueue;
 use raft::{ChangeError, NodeId, PeerHealth, View, node_name};
@@ -16,14 +16,14 @@ use tracing::info;
 use crate::node::offset_buffer::OffsetBuffer;
 use crate::node::reserve::{ReleaseLimits, Reserve};
 use crate::node::submit::{self, SubmitError, Ticket};
-use crate::node::verified::Verified;
-use crate::state::room::Room;
+use crate::node::verified_cache::VerifiedCache;
+use crate::state::size_limits::TableBudget;
 use crate::state::{
     BYTES_MAX, Change, LOG_START_SINCE, OffsetRow, Outcome, Pop, SetFilters, SetUser, Tables,
 };
 
 /// How long a change of the tables may take before whoever asked for it is told that the outcome is unknown.
-pub const SUBMIT_WITHIN: Duration = Duration::from_secs(3);
+pub const SUBMIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// So many entries are looked at for the first message of the log.
 const EARLIEST_ENTRIES_MAX: u64 = 1 << 16;
@@ -44,7 +44,7 @@ pub struct Group {
     /// Reads the commitlog.
     pub log: LogReader,
     /// What consumers have just read of it.
-    pub(crate) verified: Verified,
+    pub(crate) verified: VerifiedCache,
     /// Consume queues, as applied.
     pub queues: Arc<Queues>,
     /// Key index, as applied.
@@ -53,11 +53,11 @@ pub struct Group {
     /// Consumer offsets on their way into the log.
     pub offsets: OffsetBuffer,
     /// What is known of the tables' size.
-    pub(crate) room: Mutex<Room>,
+    pub(crate) budget: Mutex<TableBudget>,
     /// Whether sends are refused for lack of space, and what the remaining space may be used for.
     pub(crate) reserve: Reserve,
     /// Old segments stay, because a half message in them waits for its end.
-    pub(crate) kept_for: Mutex<Vec<String>>,
+    pub(crate) retention_pins: Mutex<Vec<String>>,
     /// Held while something is deleted.
     pub(crate) deletion: tokio::sync::Mutex<()>,
     /// Write-locked while offsets are reset, and read-locked while a consumer takes a reset, which must not clear a newer one.
@@ -119,7 +119,7 @@ impl Group {
 
     /// Why this node is not caught up; `None` if it is.
     pub fn why_behind(&self) -> Option<String> {
-        self.views.borrow().why_behind()
+        self.views.borrow().behind_reason()
     }
 
     /// Whether `node` is a peer to which no client should be sent.
@@ -136,7 +136,7 @@ impl Group {
     }
 
     /// The newest offset that a consumer stored at this leader and that is not in the tables yet.
-    pub fn offset_on_its_way(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
+    pub fn pending_offset(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         self.offsets.get(self.serving_term()?, group, topic, queue_id)
     }
 
@@ -148,7 +148,7 @@ impl Group {
     /// Which waiting messages may be delivered or moved forward now.
     pub(crate) fn release_limits(&self) -> ReleaseLimits {
         let is_full = self.is_disk_full();
-        if is_full && is_planted("no-disk-reserve") {
+        if is_full && is_active("no-disk-reserve") {
             let none = CommitlogOffset(0);
             return ReleaseLimits { deliver_below: none, move_timers_below: none, move_below: none };
         }
@@ -157,7 +157,7 @@ impl Group {
 
     /// The size at which a batch of such messages is closed. It shrinks with the room in the last segment.
     pub(crate) fn release_batch_bytes(&self) -> usize {
-        let room = self.log.room_left().map_or(usize::MAX, |left| left as usize / 4);
+        let room = self.log.remaining_capacity().map_or(usize::MAX, |left| left as usize / 4);
         RELEASE_BATCH_BYTES.min(self.raft.entry_bytes_max() / 2).min(room)
     }
 
@@ -170,9 +170,9 @@ impl Group {
     pub fn is_own_disk_full(&self) -> bool {
         self.reserve.is_reached.load(Ordering::Relaxed)
             || self.reserve.is_overrun(|| self.log.ends().appended)
-            || self.log.room_left().is_some()
-            || self.queues.is_stuck()
-            || self.index.is_stuck()
+            || self.log.remaining_capacity().is_some()
+            || self.queues.is_backlog_full()
+            || self.index.is_backlog_full()
     }
 
     /// When the first message that the log still holds was stored; `None` if it holds none, or that cannot be read.
@@ -185,7 +185,7 @@ impl Group {
     pub fn applied_end(&self) -> CommitlogOffset {
         let applied = self.views.borrow().applied_index;
         match self.log.position(applied) {
-            Ok(Some(place)) => place.offset.plus(u64::from(place.entry_bytes)),
+            Ok(Some(position)) => position.offset.plus(u64::from(position.entry_bytes)),
             Ok(None) | Err(_) => self.log.ends().min,
         }
     }
@@ -200,56 +200,56 @@ impl Group {
     ///
     /// # Errors
     /// `Refused`, with both numbers.
-    pub fn check_room(&self, change: &Change) -> Result<(), SubmitError> {
+    pub fn reserve_space(&self, change: &Change) -> Result<(), SubmitError> {
         let wanted = self.tables().growth(change);
-        self.take_room(wanted)
+        self.reserve_bytes(wanted)
     }
 
     /// Whether the tables have room for an offset of a queue that they have none of; counts it in if so.
     ///
     /// # Errors
     /// `Refused`, with both numbers.
-    pub fn check_room_for_offset(&self, row: &OffsetRow) -> Result<(), SubmitError> {
+    pub fn reserve_space_for_offset(&self, row: &OffsetRow) -> Result<(), SubmitError> {
         let wanted = self.tables().offset_growth(row);
-        self.take_room(wanted)
+        self.reserve_bytes(wanted)
     }
 
     /// Whether the tables have room for what a pop hands out; counts it in if so.
     ///
     /// # Errors
     /// `Refused`, with both numbers.
-    pub fn check_room_for_pop(&self, pop: &Pop) -> Result<(), SubmitError> {
+    pub fn reserve_space_for_pop(&self, pop: &Pop) -> Result<(), SubmitError> {
         let wanted = self.tables().pop_growth(pop);
-        self.take_room(wanted)
+        self.reserve_bytes(wanted)
     }
 
     /// Whether the tables have room for what a group filters by; counts it in if so.
     ///
     /// # Errors
     /// `Refused`, with both numbers.
-    pub fn check_room_for_filters(&self, told: &SetFilters) -> Result<(), SubmitError> {
-        let wanted = self.tables().filter_growth(told);
-        self.take_room(wanted)
+    pub fn reserve_space_for_filters(&self, effect: &SetFilters) -> Result<(), SubmitError> {
+        let wanted = self.tables().filter_growth(effect);
+        self.reserve_bytes(wanted)
     }
 
     /// Whether the tables have room for a user; counts it in if so.
     ///
     /// # Errors
     /// `Refused`, with both numbers.
-    pub fn check_room_for_user(&self, told: &SetUser) -> Result<(), SubmitError> {
-        let wanted = self.tables().user_growth(told);
-        self.take_room(wanted)
+    pub fn reserve_space_for_user(&self, effect: &SetUser) -> Result<(), SubmitError> {
+        let wanted = self.tables().user_growth(effect);
+        self.reserve_bytes(wanted)
     }
 
-    fn take_room(&self, wanted: u64) -> Result<(), SubmitError> {
-        let mut room = self.room.lock().unwrap_or_else(PoisonError::into_inner);
+    fn reserve_bytes(&self, wanted: u64) -> Result<(), SubmitError> {
+        let mut budget = self.budget.lock().unwrap_or_else(PoisonError::into_inner);
         // Measured on a copy: who applies entries must not wait for it.
         let measure = || {
             let tables = self.tables().clone();
             tables.bytes()
         };
-        let promised = room.promise(wanted, BYTES_MAX, self.clock.monotonic(), measure);
-        promised.map_err(|bytes| {
+        let reserved = budget.reserve(wanted, BYTES_MAX, self.clock.monotonic(), measure);
+        reserved.map_err(|bytes| {
             SubmitError::Refused(format!(
                 "topics, groups and offsets take {bytes} bytes, {wanted} more would exceed the limit of {BYTES_MAX} bytes"
             ))
@@ -261,16 +261,16 @@ impl Group {
     /// # Errors
     /// As [`SubmitError`] says.
     pub async fn submit(&self, change: Change) -> Result<Outcome, SubmitError> {
-        let _turn = self.turn_of(std::slice::from_ref(&change)).await;
+        let _guard = self.lock_if_deleting(std::slice::from_ref(&change)).await;
         if self.is_ready() {
-            self.check_room(&change)?;
+            self.reserve_space(&change)?;
         }
-        submit::submit(&self.raft, change, SUBMIT_WITHIN).await
+        submit::submit(&self.raft, change, SUBMIT_TIMEOUT).await
     }
 
     /// To delete a topic or a group all tables are looked through. One log entry takes in one deletion, so that other entries are
     /// applied in between.
-    async fn turn_of(&self, changes: &[Change]) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+    async fn lock_if_deleting(&self, changes: &[Change]) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         let deletes =
             |change: &Change| matches!(change, Change::DeleteTopic { .. } | Change::DeleteGroup { .. });
         if changes.iter().any(deletes) { Some(self.deletion.lock().await) } else { None }
@@ -281,19 +281,19 @@ impl Group {
     /// # Errors
     /// As [`SubmitError`] says.
     pub async fn submit_with(&self, ticket: Ticket, changes: Vec<Change>) -> Result<(), SubmitError> {
-        let _turn = if ticket.number.is_some() { self.turn_of(&changes).await } else { None };
-        if ticket.number.is_none() {
+        let _guard = if ticket.sequence.is_some() { self.lock_if_deleting(&changes).await } else { None };
+        if ticket.sequence.is_none() {
             for change in changes {
                 self.submit(change).await?;
             }
             return Ok(());
         }
-        changes.iter().try_for_each(|change| self.check_room(change))?;
-        submit::submit_with(&self.raft, ticket, &changes, SUBMIT_WITHIN).await.map(drop)
+        changes.iter().try_for_each(|change| self.reserve_space(change))?;
+        submit::submit_with(&self.raft, ticket, &changes, SUBMIT_TIMEOUT).await.map(drop)
     }
 
     /// Whether the log may have numbers by which a node finds what it took from its clients.
-    pub fn has_numbers(&self) -> bool {
+    pub fn supports_sequences(&self) -> bool {
         self.views.borrow().group_feature_level >= NUMBERED_SINCE
     }
 
@@ -301,9 +301,9 @@ impl Group {
     ///
     /// # Errors
     /// As [`ChangeError`] says.
-    pub async fn hand_over(&self, target: NodeId, within: Duration) -> Result<(), ChangeError> {
+    pub async fn transfer_leadership(&self, target: NodeId, timeout: Duration) -> Result<(), ChangeError> {
         let (from, to) = (node_name(self.node_id()), node_name(target));
         info!(group = self.name(), from, to, "handing the lead over");
-        self.raft.transfer_leader(target, within).await
+        self.raft.transfer_leader(target, timeout).await
     }
 }

@@ -22,14 +22,14 @@ pub fn date(wall_ms: u64) -> Date {
 }
 
 /// The time with its distance from UTC: `2026-11-30T23:41:05.123+08:00`.
-pub fn written(wall_ms: u64) -> String {
+pub fn formatted(wall_ms: u64) -> String {
     zoned(wall_ms, TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S%.3f%:z").to_string()
 }
 
 /// A clock beyond the year 9999 stands at its end.
 fn zoned(wall_ms: u64, zone: TimeZone) -> Zoned {
-    let at = i64::try_from(wall_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    at.unwrap_or(Timestamp::MAX).to_zoned(zone)
+    let time = i64::try_from(wall_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    time.unwrap_or(Timestamp::MAX).to_zoned(zone)
 }
 
 #[cfg(test)]
@@ -37,16 +37,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hours_and_days_are_those_of_the_zone() {
+    fn hours_and_dates_follow_the_time_zone() {
         let shanghai = TimeZone::fixed(jiff::tz::offset(8));
-        let at = zoned(1_700_000_000_123, shanghai);
-        assert_eq!((at.hour(), at.date()), (6, jiff::civil::date(2023, 11, 15)));
+        let time = zoned(1_700_000_000_123, shanghai);
+        assert_eq!((time.hour(), time.date()), (6, jiff::civil::date(2023, 11, 15)));
         assert_eq!(zoned(1_700_000_000_123, TimeZone::UTC).hour(), 22);
         assert!(hour(u64::MAX) < 24);
-        let written = written(1_700_000_000_123);
+        let formatted = formatted(1_700_000_000_123);
         assert!(
-            written.contains(":20.123") && written.len() == "2023-11-15T06:13:20.123+08:00".len(),
-            "{written}"
+            formatted.contains(":20.123") && formatted.len() == "2023-11-15T06:13:20.123+08:00".len(),
+            "{formatted}"
         );
         assert!((1969..=1970).contains(&date(0).year()));
     }

@@ -5,21 +5,21 @@ pub mod confirm;
 pub mod deleted_unread;
 pub mod events;
 pub mod group;
-pub mod growth;
+pub mod leader;
 pub mod local_time;
 pub mod offset_buffer;
-pub mod others;
 mod own;
 pub mod peer_call;
-pub mod readers;
+pub mod peer_status;
+pub mod reader_pool;
 pub mod registrar;
 pub mod reserve;
 pub mod routes;
 pub mod second_name;
 pub mod submit;
 pub mod ticks;
-pub mod verified;
-pub mod who_answers;
+pub mod verified_cache;
+pub mod write_rate;
 
 pub use clients::Clients;
 pub use own::Own;
@@ -41,8 +41,8 @@ use crate::config::{BrokerConfig, LiveConfig};
 use crate::node::clients::ConnectionId;
 use crate::node::events::Events;
 use crate::node::group::Group;
-use crate::node::peer_call::About;
-use crate::node::readers::Readers;
+use crate::node::peer_call::PeerInfo;
+use crate::node::reader_pool::ReaderPool;
 use crate::node::registrar::Registrar;
 use crate::state::lock_clock::LockClock;
 use crate::stats::Stats;
@@ -79,9 +79,9 @@ pub struct Node {
     /// By how many milliseconds the wall clock has jumped; 0 while it is believed.
     pub(crate) clock_jumped_ms: AtomicI64,
     /// Turns of pulls that may have to wait for a disk.
-    pub readers: Readers,
+    pub readers: ReaderPool,
     /// Turns of all other requests that may have to.
-    pub lookups: Readers,
+    pub lookups: ReaderPool,
     /// What single features keep.
     pub(crate) own: Own,
     /// SQL92 filters that were compiled.
@@ -93,7 +93,7 @@ pub struct Node {
 impl Node {
     /// By how many bytes a second the log grows, if sends keep this node busy (`busyBytesPerCore`).
     pub fn busy_rate(&self) -> Option<std::num::NonZero<u64>> {
-        self.own::<growth::Growth>().if_busy(self.live().storage.busy_bytes_per_core)
+        self.own::<write_rate::WriteRate>().if_busy(self.live().storage.busy_bytes_per_core)
     }
 
     /// What a feature keeps, by its type.
@@ -131,7 +131,7 @@ impl Node {
         if id == self.group.node_id() {
             return Some(self.config.network.advertised_addr());
         }
-        let about: About = codec::decode(&self.group.raft.about(id)?).ok()?;
+        let about: PeerInfo = codec::decode(&self.group.raft.peer_metadata(id)?).ok()?;
         Some(about.remoting)
     }
 
@@ -147,7 +147,7 @@ impl Node {
 
     /// Requests that read what may not be in memory, or wait for their turn.
     pub fn cold_reads(&self) -> usize {
-        self.readers.waiting() + self.lookups.waiting()
+        self.readers.pending() + self.lookups.pending()
     }
 
     /// How many clients are connected to this node.

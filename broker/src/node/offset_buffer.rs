@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use tokio::sync::{Notify, oneshot};
 use tracing::debug;
 
@@ -20,18 +20,18 @@ use crate::node::submit::SubmitError;
 use crate::state::{Change, OffsetRow, Outcome};
 
 /// How long one-way offsets are gathered.
-pub const GATHER: Duration = Duration::from_millis(100);
+pub const BATCH_DELAY: Duration = Duration::from_millis(100);
 
 type Key = (String, String, i32);
-type Waiter = oneshot::Sender<Stored>;
+type Waiter = oneshot::Sender<StoreOutcome>;
 
 /// What came of an offset that somebody waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stored {
+pub enum StoreOutcome {
     /// It is committed and applied.
-    Yes,
+    Applied,
     /// It certainly is not and will not be.
-    No,
+    NotApplied,
     /// Nobody knows.
     Unknown,
 }
@@ -47,9 +47,9 @@ struct Batch {
 impl Batch {
     /// Makes it one of `term`: what was taken in before is dropped, and whoever waits for it is told. False if it is of a
     /// later term.
-    fn turn_to(&mut self, term: u64) -> bool {
+    fn advance_to(&mut self, term: u64) -> bool {
         if self.term < term {
-            tell(std::mem::take(&mut self.waiters), Stored::No);
+            notify_all(std::mem::take(&mut self.waiters), StoreOutcome::NotApplied);
             self.rows.clear();
             self.term = term;
         }
@@ -63,7 +63,7 @@ impl Batch {
 
 #[derive(Default)]
 struct State {
-    gathering: Batch,
+    pending: Batch,
     /// Proposed and not applied yet.
     proposed: Batch,
 }
@@ -72,78 +72,78 @@ struct State {
 #[derive(Clone, Default)]
 pub struct OffsetBuffer {
     state: Arc<Mutex<State>>,
-    something: Arc<Notify>,
+    non_empty: Arc<Notify>,
     urgent: Arc<Notify>,
 }
 
 impl OffsetBuffer {
     /// Takes in an offset nobody waits for, while this node leads `term`.
     pub fn store(&self, term: u64, row: OffsetRow) {
-        self.take_in(term, row, None);
+        self.insert(term, row, None);
     }
 
     /// Takes in an offset, and tells what came of it.
-    pub fn store_and_wait(&self, term: u64, row: OffsetRow) -> oneshot::Receiver<Stored> {
-        let (told, wait) = oneshot::channel();
-        self.take_in(term, row, Some(told));
+    pub fn store_and_wait(&self, term: u64, row: OffsetRow) -> oneshot::Receiver<StoreOutcome> {
+        let (sender, receiver) = oneshot::channel();
+        self.insert(term, row, Some(sender));
         self.urgent.notify_one();
-        wait
+        receiver
     }
 
-    fn take_in(&self, term: u64, row: OffsetRow, waiter: Option<Waiter>) {
+    fn insert(&self, term: u64, row: OffsetRow, waiter: Option<Waiter>) {
         let mut state = self.lock();
-        if !state.gathering.turn_to(term) {
+        if !state.pending.advance_to(term) {
             drop(state);
-            return tell(waiter.into_iter().collect(), Stored::No);
+            return notify_all(waiter.into_iter().collect(), StoreOutcome::NotApplied);
         }
-        state.gathering.rows.insert((row.group, row.topic, row.queue_id), row.queue_offset);
-        state.gathering.waiters.extend(waiter);
+        state.pending.rows.insert((row.group, row.topic, row.queue_id), row.queue_offset);
+        state.pending.waiters.extend(waiter);
         drop(state);
-        self.something.notify_one();
+        self.non_empty.notify_one();
     }
 
     /// The newest offset taken in for a queue in `term` that is not in the tables yet.
     pub fn get(&self, term: u64, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         let state = self.lock();
-        if state.gathering.rows.is_empty() && state.proposed.rows.is_empty() {
+        if state.pending.rows.is_empty() && state.proposed.rows.is_empty() {
             return None;
         }
         let key = (group.to_owned(), topic.to_owned(), queue_id);
-        state.gathering.get(term, &key).or_else(|| state.proposed.get(term, &key))
+        state.pending.get(term, &key).or_else(|| state.proposed.get(term, &key))
     }
 
     /// Tells what comes of an offset taken in for a queue in `term` that is not in the tables yet, and hurries it;
     /// `None` if there is none.
-    pub fn settled(
+    pub fn wait_for_pending(
         &self,
         term: u64,
         group: &str,
         topic: &str,
         queue_id: i32,
-    ) -> Option<oneshot::Receiver<Stored>> {
+    ) -> Option<oneshot::Receiver<StoreOutcome>> {
         let mut state = self.lock();
-        if state.gathering.rows.is_empty() && state.proposed.rows.is_empty() {
+        if state.pending.rows.is_empty() && state.proposed.rows.is_empty() {
             return None;
         }
         let key = (group.to_owned(), topic.to_owned(), queue_id);
-        let (told, wait) = oneshot::channel();
-        if state.gathering.get(term, &key).is_some() {
-            state.gathering.waiters.push(told);
+        let (sender, receiver) = oneshot::channel();
+        if state.pending.get(term, &key).is_some() {
+            state.pending.waiters.push(sender);
             drop(state);
             self.urgent.notify_one();
         } else if state.proposed.get(term, &key).is_some() {
-            state.proposed.waiters.push(told);
+            state.proposed.waiters.push(sender);
         } else {
             return None;
         }
-        Some(wait)
+        Some(receiver)
     }
 
     /// Forgets what was taken in for these queues: an operator has set them anew.
     pub fn forget(&self, rows: &[OffsetRow]) {
         let mut state = self.lock();
         for row in rows {
-            state.gathering.rows.remove(&(row.group.clone(), row.topic.clone(), row.queue_id));
+            state.pending.rows.remove(&(row.group.clone(), row.topic.clone(), row.queue_id));
         }
     }
 
@@ -156,41 +156,41 @@ impl OffsetBuffer {
         F: Future<Output = Result<Outcome, SubmitError>>,
     {
         loop {
-            self.something.notified().await;
+            self.non_empty.notified().await;
             tokio::select! {
                 biased;
-                () = tokio::time::sleep(GATHER) => {}
+                () = tokio::time::sleep(BATCH_DELAY) => {}
                 () = self.urgent.notified() => {}
             }
-            let Some((term, rows)) = self.take() else { continue };
+            let Some((term, rows)) = self.take_batch() else { continue };
             let count = rows.len();
-            let result = if is_planted("offsets-local-only") {
+            let result = if is_active("offsets-local-only") {
                 Ok(Outcome::Done { changed: true })
             } else {
                 submit(term, Change::StoreOffsets { rows, now_ms: now_ms() }).await
             };
             let waiters = std::mem::take(&mut self.lock().proposed).waiters;
-            let stored = match &result {
-                Ok(_) => Stored::Yes,
-                Err(error) if error.is_none() => Stored::No,
-                Err(_) => Stored::Unknown,
+            let outcome = match &result {
+                Ok(_) => StoreOutcome::Applied,
+                Err(error) if error.is_definite() => StoreOutcome::NotApplied,
+                Err(_) => StoreOutcome::Unknown,
             };
             if let Err(error) = &result {
                 debug!(offsets = count, term, %error, "consumer offsets not stored");
             }
-            tell(waiters, stored);
+            notify_all(waiters, outcome);
         }
     }
 
-    fn take(&self) -> Option<(u64, Vec<OffsetRow>)> {
+    fn take_batch(&self) -> Option<(u64, Vec<OffsetRow>)> {
         let mut state = self.lock();
-        let term = state.gathering.term;
-        let rows = std::mem::take(&mut state.gathering.rows);
-        let waiters = std::mem::take(&mut state.gathering.waiters);
+        let term = state.pending.term;
+        let rows = std::mem::take(&mut state.pending.rows);
+        let waiters = std::mem::take(&mut state.pending.waiters);
         if rows.is_empty() && waiters.is_empty() {
             return None;
         }
-        let mut gathered: Vec<_> = rows
+        let mut batch: Vec<_> = rows
             .iter()
             .map(|((group, topic, queue_id), queue_offset)| OffsetRow {
                 group: group.clone(),
@@ -200,9 +200,9 @@ impl OffsetBuffer {
             })
             .collect();
         // The log does not depend on a hash map's order.
-        gathered.sort_by(|a, b| (&a.group, &a.topic, a.queue_id).cmp(&(&b.group, &b.topic, b.queue_id)));
+        batch.sort_by(|a, b| (&a.group, &a.topic, a.queue_id).cmp(&(&b.group, &b.topic, b.queue_id)));
         state.proposed = Batch { term, rows, waiters };
-        Some((term, gathered))
+        Some((term, batch))
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -210,10 +210,10 @@ impl OffsetBuffer {
     }
 }
 
-fn tell(waiters: Vec<Waiter>, stored: Stored) {
+fn notify_all(waiters: Vec<Waiter>, outcome: StoreOutcome) {
     for waiter in waiters {
         // A client that hung up does not wait any more.
-        let _ = waiter.send(stored);
+        let _ = waiter.send(outcome);
     }
 }
 
@@ -226,91 +226,98 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_newest_offset_a_queue_is_proposed_once_and_read_back_meanwhile() {
+    async fn the_latest_offset_per_queue_is_proposed_once_and_readable_meanwhile() {
         let buffer = OffsetBuffer::default();
         buffer.store(3, row(0, 5));
         buffer.store(3, row(0, 7));
         let applied = buffer.store_and_wait(3, row(1, 2));
         assert_eq!((buffer.get(3, "CG", "T", 0), buffer.get(3, "CG", "T", 1)), (Some(7), Some(2)));
-        let (seen, mut changes) = tokio::sync::mpsc::unbounded_channel();
-        let running = platform::spawn(buffer.clone().run(
+        let (sender, mut changes) = tokio::sync::mpsc::unbounded_channel();
+        let task = platform::spawn(buffer.clone().run(
             || 9,
             move |term, change| {
-                seen.send((term, change)).unwrap();
+                sender.send((term, change)).unwrap();
                 std::future::ready(Ok(Outcome::Done { changed: true }))
             },
         ));
-        assert_eq!(applied.await.unwrap(), Stored::Yes);
+        assert_eq!(applied.await.unwrap(), StoreOutcome::Applied);
         let rows = vec![row(0, 7), row(1, 2)];
         assert_eq!(changes.recv().await.unwrap(), (3, Change::StoreOffsets { rows, now_ms: 9 }));
         assert_eq!(buffer.get(3, "CG", "T", 0), None);
-        running.abort();
+        task.abort();
     }
 
     /// A reader that is told of an offset before it is committed sees it vanish when the lead changes hands.
     #[tokio::test]
-    async fn who_asks_for_an_offset_on_its_way_is_told_when_it_is_stored() {
+    async fn a_reader_of_a_pending_offset_waits_until_it_is_applied() {
         let buffer = OffsetBuffer::default();
-        assert!(buffer.settled(3, "CG", "T", 0).is_none());
+        assert!(buffer.wait_for_pending(3, "CG", "T", 0).is_none());
         buffer.store(3, row(0, 5));
-        assert!(buffer.settled(3, "CG", "T", 1).is_none(), "another queue's");
-        assert!(buffer.settled(4, "CG", "T", 0).is_none(), "another term's");
-        let gathered = buffer.settled(3, "CG", "T", 0).unwrap();
-        let (go, gone) = oneshot::channel();
-        let gone = std::sync::Mutex::new(Some(gone));
+        assert!(buffer.wait_for_pending(3, "CG", "T", 1).is_none(), "another queue's");
+        assert!(buffer.wait_for_pending(4, "CG", "T", 0).is_none(), "another term's");
+        let pending = buffer.wait_for_pending(3, "CG", "T", 0).unwrap();
+        let (release, released) = oneshot::channel();
+        let released = std::sync::Mutex::new(Some(released));
         let (proposed, mut is_proposed) = tokio::sync::mpsc::unbounded_channel();
-        let running = platform::spawn(buffer.clone().run(
+        let task = platform::spawn(buffer.clone().run(
             || 9,
             move |_, _| {
                 proposed.send(()).unwrap();
-                let gone = gone.lock().unwrap().take();
+                let released = released.lock().unwrap().take();
                 async {
-                    gone.unwrap().await.unwrap();
+                    released.unwrap().await.unwrap();
                     Ok(Outcome::Done { changed: true })
                 }
             },
         ));
         is_proposed.recv().await.unwrap();
-        let on_its_way = buffer.settled(3, "CG", "T", 0).unwrap();
-        go.send(()).unwrap();
-        assert_eq!((gathered.await.unwrap(), on_its_way.await.unwrap()), (Stored::Yes, Stored::Yes));
-        assert!(buffer.settled(3, "CG", "T", 0).is_none());
-        running.abort();
+        let in_flight = buffer.wait_for_pending(3, "CG", "T", 0).unwrap();
+        release.send(()).unwrap();
+        assert_eq!(
+            (pending.await.unwrap(), in_flight.await.unwrap()),
+            (StoreOutcome::Applied, StoreOutcome::Applied)
+        );
+        assert!(buffer.wait_for_pending(3, "CG", "T", 0).is_none());
+        task.abort();
     }
 
     #[tokio::test]
-    async fn who_waits_is_told_of_a_refusal() {
+    async fn a_waiter_is_notified_of_a_rejection() {
         let buffer = OffsetBuffer::default();
         let applied = buffer.store_and_wait(1, row(1, 2));
-        let running =
+        let task =
             platform::spawn(buffer.clone().run(|| 9, |_, _| std::future::ready(Err(SubmitError::NoLeader))));
-        assert_eq!(applied.await.unwrap(), Stored::No);
-        running.abort();
+        assert_eq!(applied.await.unwrap(), StoreOutcome::NotApplied);
+        task.abort();
     }
 
     /// S10: an offset of an earlier term never comes behind a newer one that another leader acknowledged.
     #[tokio::test]
-    async fn what_was_taken_in_during_an_earlier_term_is_neither_read_nor_proposed() {
+    async fn offsets_from_an_earlier_term_are_neither_read_nor_proposed() {
         let buffer = OffsetBuffer::default();
         buffer.store(3, row(0, 5));
         let old = buffer.store_and_wait(3, row(1, 5));
         assert_eq!(buffer.get(5, "CG", "T", 0), None, "another leader may know a newer one");
         let new = buffer.store_and_wait(5, row(2, 8));
-        assert_eq!(old.await.unwrap(), Stored::No);
-        assert_eq!(buffer.store_and_wait(3, row(2, 4)).await.unwrap(), Stored::No, "it comes late");
-        let (seen, mut changes) = tokio::sync::mpsc::unbounded_channel();
-        let running = platform::spawn(buffer.clone().run(
+        assert_eq!(old.await.unwrap(), StoreOutcome::NotApplied);
+        assert_eq!(
+            buffer.store_and_wait(3, row(2, 4)).await.unwrap(),
+            StoreOutcome::NotApplied,
+            "it comes late"
+        );
+        let (sender, mut changes) = tokio::sync::mpsc::unbounded_channel();
+        let task = platform::spawn(buffer.clone().run(
             || 9,
             move |term, change| {
-                seen.send((term, change)).unwrap();
+                sender.send((term, change)).unwrap();
                 std::future::ready(Ok(Outcome::Done { changed: true }))
             },
         ));
-        assert_eq!(new.await.unwrap(), Stored::Yes);
+        assert_eq!(new.await.unwrap(), StoreOutcome::Applied);
         assert_eq!(
             changes.recv().await.unwrap(),
             (5, Change::StoreOffsets { rows: vec![row(2, 8)], now_ms: 9 })
         );
-        running.abort();
+        task.abort();
     }
 }

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use store::Stretch;
+use store::LogRange;
 use store::codec::{self, Record};
 
 use crate::node::clients::wire::{PushError, PushRequest, SyncRequest, SyncResponse};
-use crate::state::{Change, ChangeNumber, Outcome};
+use crate::state::{Change, ChangeId, Outcome};
 
 /// A call from one node's broker to another's.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub enum PeerRequest {
     /// Whether the called node leads, as a majority confirms after the call.
     ConfirmLeader,
     /// The bytes of a stretch of the log, as a build of November 2026 asks for them; nobody else does.
-    Stretch(Stretch),
+    LogRange(LogRange),
     /// What is intact of some entries of the log, for the calling node's own are damaged.
     Entries {
         /// Log index of the first one.
@@ -42,16 +42,16 @@ pub enum PeerRequest {
         frame: Vec<u8>,
     },
     /// The same of one that asks for a change, which the calling node finds in the log by its number.
-    ForwardNumbered {
+    ForwardSequenced {
         term: u64,
-        number: ChangeNumber,
+        sequence: ChangeId,
         /// The client's address as the forwarding node sees it.
         client: SocketAddr,
         /// The whole request frame.
         frame: Vec<u8>,
     },
-    /// What the called node says of itself, see [`PeerResponse::Facts`]. Builds of December 2026 do not know it.
-    Facts,
+    /// What the called node says of itself, see [`PeerResponse::Status`]. Builds of December 2026 do not know it.
+    Status,
     /// The called node has the group's second name for some seconds, and registers it with this version.
     TakeSecondName { version: i64 },
     /// Asks the leader to advance the log start. From feature level 9.
@@ -102,7 +102,7 @@ pub enum PeerResponse {
     /// The reply frame to a forwarded request.
     Frame(Vec<u8>),
     /// A forwarded one-way request has been taken in.
-    Taken,
+    Accepted,
     /// What came of a proposed change.
     Outcome(Outcome),
     /// The called node does not lead either; nothing was proposed.
@@ -112,15 +112,15 @@ pub enum PeerResponse {
     /// Whether it happened is unknown, or it failed; the text says why.
     Failed(String),
     /// The bytes of a stretch of the log, as builds of November 2026 asked for; nobody asks any more.
-    Stretch(Vec<u8>),
+    LogRange(Vec<u8>),
     /// The called node leads and refuses the change, in these words; nothing was proposed. A build that does not know this
     /// answer takes the outcome for unknown, as it took every refusal before.
     Refused(String),
     /// Stored entries of the log, as many as there are intact.
     Entries(Vec<Bytes>),
-    Facts {
+    Status {
         /// How long it has run, in milliseconds, by its monotonic clock as the machine has it.
-        running_ms: u64,
+        uptime_ms: u64,
         /// Where its log begins. Only builds below feature level 9 read it.
         log_min: u64,
     },
@@ -128,7 +128,7 @@ pub enum PeerResponse {
     SegmentsDeleted(DeletionResponse),
     /// The response to [`PeerRequest::SyncClients`].
     Clients(SyncResponse),
-    /// A [`PeerRequest::PushToClient`] failed. Otherwise the response is `Frame` or `Taken`.
+    /// A [`PeerRequest::PushToClient`] failed. Otherwise the response is `Frame` or `Accepted`.
     PushFailed(PushError),
 }
 
@@ -148,7 +148,7 @@ impl PeerResponse {
 
 /// What a node tells its peers about itself when they connect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct About {
+pub struct PeerInfo {
     /// `n0` and so on.
     pub name: String,
     /// Where clients reach it.
@@ -157,13 +157,13 @@ pub struct About {
     pub http: String,
 }
 
-impl Record for About {
+impl Record for PeerInfo {
     const KIND: u16 = 0x0306;
     const NAME: &'static str = "about";
     const BYTES_MAX: usize = 64 << 10;
 }
 
-impl About {
+impl PeerInfo {
     /// For the handshake. Addresses that are longer than one can be told without are left out.
     pub fn to_bytes(&self) -> Bytes {
         Bytes::from(codec::encode(self).unwrap_or_default())
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_what_brokers_say_stay_what_they_are() {
+    fn the_encoding_of_peer_calls_is_stable() {
         let change = Change::TakeReset { group: "CG".into(), topic: "T".into(), queue_id: 3 };
         golden(
             &[
@@ -274,7 +274,7 @@ mod tests {
         golden(
             &[
                 PeerResponse::Frame(vec![1, 2, 3]),
-                PeerResponse::Taken,
+                PeerResponse::Accepted,
                 PeerResponse::Outcome(Outcome::Done { changed: true }),
                 PeerResponse::NotLeader,
                 PeerResponse::Confirmed("{}".into()),
@@ -282,8 +282,11 @@ mod tests {
             ],
             &[],
         );
-        let about =
-            About { name: "n1".into(), remoting: "127.0.0.1:10912".into(), http: "127.0.0.1:18081".into() };
+        let about = PeerInfo {
+            name: "n1".into(),
+            remoting: "127.0.0.1:10912".into(),
+            http: "127.0.0.1:18081".into(),
+        };
         golden(&[about], &[]);
     }
 
@@ -302,9 +305,9 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_too_large_for_a_peer_becomes_one_that_says_so() {
-        let told = PeerResponse::Frame(vec![0; 33 << 20]).to_bytes();
-        let Ok(PeerResponse::Failed(reason)) = codec::decode(&told) else { panic!("no failure") };
+    fn an_oversized_reply_becomes_an_error() {
+        let encoded = PeerResponse::Frame(vec![0; 33 << 20]).to_bytes();
+        let Ok(PeerResponse::Failed(reason)) = codec::decode(&encoded) else { panic!("no failure") };
         assert!(reason.contains("exceeds the limit of 33554432 bytes"), "{reason}");
     }
 }

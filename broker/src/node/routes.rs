@@ -11,15 +11,15 @@ use std::time::Duration;
 use raft::{NodeId, PeerHealth, PeerView, View};
 
 /// By then every client has looked at the route.
-pub const LOOKED_WITHIN: Duration = Duration::from_secs(35);
+pub const ROUTE_REFRESH_TIMEOUT: Duration = Duration::from_secs(35);
 /// A node that drains is named to consumers for no longer than this: by then the leader has asked it whether it serves.
-pub const ASKED_WITHIN: Duration = Duration::from_secs(12);
+pub const DRAIN_NOTICE_TIMEOUT: Duration = Duration::from_secs(12);
 /// Behind a `groupAddress`: time for the load balancer to stop sending new connections to a former leader.
 const BALANCER_DELAY: Duration = Duration::from_secs(2);
 /// A follower that serves a queue in another one's place sends its consumer to the leader at this interval, which spreads them anew.
-const SPREAD_ANEW_S: u64 = 60;
+const RESPREAD_INTERVAL_S: u64 = 60;
 /// The broker id of the leader in every route.
-const LEADER: i64 = 0;
+const LEADER_BROKER_ID: i64 = 0;
 
 /// What is known of routes at clients.
 #[derive(Debug, Default)]
@@ -32,13 +32,13 @@ struct State {
     /// The voters other than that leader, in ascending order.
     followers: Vec<NodeId>,
     /// When this node last led, or had the group's second name.
-    led: Option<Duration>,
+    last_led_at: Option<Duration>,
     /// When topic routes last showed the nodes rather than a `groupAddress`.
     listed_at: Option<Duration>,
     /// Whether they show a `groupAddress` now.
     is_behind_address: bool,
     /// Since when this node prepares to be stopped.
-    drains: Option<Duration>,
+    draining_since: Option<Duration>,
     /// Peers that clients can be sent to, in ascending order.
     available: Vec<NodeId>,
     /// Peers that answer, whether they serve or not.
@@ -50,16 +50,16 @@ impl Routes {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes in how node `me` and its group stand at `now`.
-    pub fn note(&self, me: NodeId, view: &View, now: Duration) {
+    /// Takes in how node `self_id` and its group stand at `now`.
+    pub fn update(&self, self_id: NodeId, view: &View, now: Duration) {
         let mut state = self.lock();
         if let Some(leader) = view.leader {
             state.leader = state.leader.filter(|(known, _)| *known == leader).or(Some((leader, now)));
             state.followers = view.voters.iter().copied().filter(|id| *id != leader).collect();
             state.followers.sort_unstable();
         }
-        if view.leader == Some(me) {
-            state.led = Some(now);
+        if view.leader == Some(self_id) {
+            state.last_led_at = Some(now);
         }
         let voters = || view.peers.iter().filter(|peer| view.voters.contains(&peer.id));
         let is_available = |peer: &&PeerView| peer.health.as_ref().is_some_and(PeerHealth::is_available);
@@ -68,7 +68,7 @@ impl Routes {
     }
 
     /// Records whether topic routes show a `groupAddress` at `now`.
-    pub fn note_address(&self, is_behind_address: bool, now: Duration) {
+    pub fn record_address_mode(&self, is_behind_address: bool, now: Duration) {
         let mut state = self.lock();
         state.is_behind_address = is_behind_address;
         if !is_behind_address {
@@ -81,77 +81,81 @@ impl Routes {
         self.lock().available.clone()
     }
 
-    /// The broker id to which this node, `me`, sends consumers while it is not caught up. `None` if no other node would do better.
-    pub fn fallback(&self, me: NodeId, now: Duration) -> Option<i64> {
+    /// The broker id to which this node, `self_id`, sends consumers while it is not caught up. `None` if no other node would do better.
+    pub fn fallback(&self, self_id: NodeId, now: Duration) -> Option<i64> {
         let state = self.lock();
         let (leader, since) = state.leader.unzip();
         let follower = state.available.iter().find(|id| Some(**id) != leader).map(|id| *id as i64);
         if state.available.is_empty() && !state.reachable.is_empty() {
             // An election. Broker id 0 is probably the dead leader, and would keep the consumer until it refreshes its route.
             None
-        } else if leader == Some(me) {
+        } else if leader == Some(self_id) {
             // Clients still find this node under broker id 0.
             follower.or(state.followers.first().map(|id| *id as i64))
-        } else if since.is_some_and(|since| now.saturating_sub(since) >= LOOKED_WITHIN) {
-            Some(LEADER)
+        } else if since.is_some_and(|since| now.saturating_sub(since) >= ROUTE_REFRESH_TIMEOUT) {
+            Some(LEADER_BROKER_ID)
         } else {
-            follower.or(Some(LEADER))
+            follower.or(Some(LEADER_BROKER_ID))
         }
     }
 
     /// Clients find this node under the group's second name.
-    pub fn is_named(&self, now: Duration) {
-        self.lock().led = Some(now);
+    pub fn record_second_name(&self, now: Duration) {
+        self.lock().last_led_at = Some(now);
     }
 
     /// This node is about to be stopped, or is no longer.
-    pub fn drain(&self, drains: bool, now: Duration) {
+    pub fn set_draining(&self, is_draining: bool, now: Duration) {
         let mut state = self.lock();
-        state.drains = drains.then(|| state.drains.unwrap_or(now));
+        state.draining_since = is_draining.then(|| state.draining_since.unwrap_or(now));
     }
 
     /// Whether this node is about to be stopped.
-    pub fn drains(&self) -> bool {
-        self.lock().drains.is_some()
+    pub fn is_draining(&self) -> bool {
+        self.lock().draining_since.is_some()
     }
 
     /// How long some client may still need this node, which is about to be stopped; `None` if it is not.
-    pub fn needed_for(&self, has_readers: bool, now: Duration) -> Option<Duration> {
+    pub fn remaining_drain_time(&self, has_readers: bool, now: Duration) -> Option<Duration> {
         let state = self.lock();
-        let begun = state.drains?;
-        let left = |since: Duration, within: Duration| within.saturating_sub(now.saturating_sub(since));
-        let by_route = state.led.map_or(Duration::ZERO, |led| left(led, LOOKED_WITHIN));
-        let direct = if has_readers { by_route.max(left(begun, ASKED_WITHIN)) } else { by_route };
+        let drain_start = state.draining_since?;
+        let remaining = |since: Duration, period: Duration| period.saturating_sub(now.saturating_sub(since));
+        let by_route = state
+            .last_led_at
+            .map_or(Duration::ZERO, |last_led_at| remaining(last_led_at, ROUTE_REFRESH_TIMEOUT));
+        let direct =
+            if has_readers { by_route.max(remaining(drain_start, DRAIN_NOTICE_TIMEOUT)) } else { by_route };
         if !state.is_behind_address {
             return Some(direct);
         }
         // Only clients whose route predates the address still connect directly.
-        let by_old_route = state.listed_at.map_or(Duration::ZERO, |at| left(at, LOOKED_WITHIN));
-        let by_balancer = state.led.map_or(Duration::ZERO, |led| left(led, BALANCER_DELAY));
+        let by_old_route = state.listed_at.map_or(Duration::ZERO, |at| remaining(at, ROUTE_REFRESH_TIMEOUT));
+        let by_balancer =
+            state.last_led_at.map_or(Duration::ZERO, |last_led_at| remaining(last_led_at, BALANCER_DELAY));
         Some(direct.min(by_old_route).max(by_balancer))
     }
 
-    /// The broker id under which a consumer finds the node to pull from next. `me` is this node, which is caught up.
-    pub fn next_for(&self, me: NodeId, (group, queue_id): (&str, i32), now: Duration) -> i64 {
+    /// The broker id under which a consumer finds the node to pull from next. `self_id` is this node, which is caught up.
+    pub fn suggest_broker(&self, self_id: NodeId, (group, queue_id): (&str, i32), now: Duration) -> i64 {
         let state = self.lock();
-        let Some((leader, since)) = state.leader else { return me as i64 };
-        let is_known = now.saturating_sub(since) >= LOOKED_WITHIN;
-        let leader_id = if is_known { LEADER } else { leader as i64 };
-        let turn = hash(group).wrapping_add(queue_id as u64);
-        let among = |nodes: &[NodeId]| nodes.get((turn % nodes.len().max(1) as u64) as usize).copied();
-        if leader == me {
-            return among(&state.available).map_or(leader_id, |reader| reader as i64);
+        let Some((leader, since)) = state.leader else { return self_id as i64 };
+        let is_route_fresh = now.saturating_sub(since) >= ROUTE_REFRESH_TIMEOUT;
+        let leader_id = if is_route_fresh { LEADER_BROKER_ID } else { leader as i64 };
+        let slot = hash(group).wrapping_add(queue_id as u64);
+        let pick = |nodes: &[NodeId]| nodes.get((slot % nodes.len().max(1) as u64) as usize).copied();
+        if leader == self_id {
+            return pick(&state.available).map_or(leader_id, |reader| reader as i64);
         }
         // A pull that waits at the leader would stall with the leader's death, so no queue goes there without a reason.
-        let is_spread_anew = is_known
-            && among(&state.followers) != Some(me)
-            && now.as_secs().wrapping_add(turn).is_multiple_of(SPREAD_ANEW_S);
-        if state.drains.is_some() {
+        let is_respread_due = is_route_fresh
+            && pick(&state.followers) != Some(self_id)
+            && now.as_secs().wrapping_add(slot).is_multiple_of(RESPREAD_INTERVAL_S);
+        if state.draining_since.is_some() {
             // A client with the new route does not find the leader by its number, and may take this node instead.
-            let other = state.available.iter().find(|id| **id != leader && !is_known);
+            let other = state.available.iter().find(|id| **id != leader && !is_route_fresh);
             return other.map_or(leader_id, |id| *id as i64);
         }
-        if is_spread_anew { leader_id } else { me as i64 }
+        if is_respread_due { leader_id } else { self_id as i64 }
     }
 }
 
@@ -177,55 +181,55 @@ mod tests {
         view
     }
 
-    fn next(routes: &Routes, me: NodeId, now: Duration) -> Vec<i64> {
-        (0..4).map(|queue_id| routes.next_for(me, ("G", queue_id), now)).collect()
+    fn next(routes: &Routes, self_id: NodeId, now: Duration) -> Vec<i64> {
+        (0..4).map(|queue_id| routes.suggest_broker(self_id, ("G", queue_id), now)).collect()
     }
 
     #[test]
-    fn a_leader_spreads_the_queues_of_a_group_over_the_followers_that_have_all() {
+    fn a_leader_spreads_queues_over_caught_up_followers() {
         let routes = Routes::default();
-        routes.note(1, &view(1, vec![peer(2, true), peer(3, true)]), SECOND);
+        routes.update(1, &view(1, vec![peer(2, true), peer(3, true)]), SECOND);
         let spread = next(&routes, 1, 99 * SECOND);
         assert!(spread == [2, 3, 2, 3] || spread == [3, 2, 3, 2], "{spread:?}");
-        routes.note(1, &view(1, vec![peer(2, true), peer(3, false)]), 2 * SECOND);
+        routes.update(1, &view(1, vec![peer(2, true), peer(3, false)]), 2 * SECOND);
         assert_eq!(next(&routes, 1, 99 * SECOND), [2; 4], "the other one lags");
         let full = Some(PeerHealth { is_caught_up: true, unfit: Some("disk full".into()) });
         let peers =
             vec![PeerView { health: full, ..peer(2, true) }, PeerView { health: None, ..peer(3, true) }];
-        routes.note(1, &view(1, peers), 3 * SECOND);
+        routes.update(1, &view(1, peers), 3 * SECOND);
         assert_eq!(next(&routes, 1, 99 * SECOND), [0; 4], "nobody but the leader");
     }
 
     /// With the old route 0 is the dead leader.
     #[test]
-    fn no_consumer_is_sent_to_0_before_every_client_has_looked_at_the_route() {
+    fn broker_id_0_is_not_suggested_until_routes_have_refreshed() {
         let routes = Routes::default();
-        routes.note(1, &view(1, Vec::new()), SECOND);
+        routes.update(1, &view(1, Vec::new()), SECOND);
         assert_eq!(next(&routes, 1, 30 * SECOND), [1; 4]);
         assert_eq!(next(&routes, 1, 40 * SECOND), [0; 4]);
-        routes.note(1, &view(3, vec![peer(2, true), peer(3, true)]), 50 * SECOND);
+        routes.update(1, &view(3, vec![peer(2, true), peer(3, true)]), 50 * SECOND);
         assert_eq!(next(&routes, 1, 60 * SECOND), [1; 4], "a follower that has all goes on");
-        routes.drain(true, 60 * SECOND);
+        routes.set_draining(true, 60 * SECOND);
         assert_eq!(next(&routes, 1, 60 * SECOND), [2; 4], "both routes have that one");
         assert_eq!(next(&routes, 1, 90 * SECOND), [0; 4]);
     }
 
     #[test]
-    fn a_node_is_needed_until_nobody_takes_it_for_the_leader_or_reads_from_it() {
+    fn a_drain_lasts_until_no_client_depends_on_the_node() {
         let routes = Routes::default();
-        routes.note(1, &view(1, Vec::new()), 100 * SECOND);
-        assert_eq!(routes.needed_for(true, 100 * SECOND), None, "it is not to be stopped");
-        routes.drain(true, 100 * SECOND);
-        routes.note(1, &view(2, Vec::new()), 101 * SECOND);
-        assert_eq!(routes.needed_for(false, 105 * SECOND), Some(30 * SECOND));
-        assert_eq!(routes.needed_for(false, 140 * SECOND), Some(Duration::ZERO));
+        routes.update(1, &view(1, Vec::new()), 100 * SECOND);
+        assert_eq!(routes.remaining_drain_time(true, 100 * SECOND), None, "it is not to be stopped");
+        routes.set_draining(true, 100 * SECOND);
+        routes.update(1, &view(2, Vec::new()), 101 * SECOND);
+        assert_eq!(routes.remaining_drain_time(false, 105 * SECOND), Some(30 * SECOND));
+        assert_eq!(routes.remaining_drain_time(false, 140 * SECOND), Some(Duration::ZERO));
         let follower = Routes::default();
-        follower.note(1, &view(2, Vec::new()), 100 * SECOND);
-        follower.drain(true, 100 * SECOND);
-        assert_eq!(follower.needed_for(false, 100 * SECOND), Some(Duration::ZERO));
-        assert_eq!(follower.needed_for(true, 102 * SECOND), Some(10 * SECOND));
-        follower.drain(false, 103 * SECOND);
-        assert!(!follower.drains());
+        follower.update(1, &view(2, Vec::new()), 100 * SECOND);
+        follower.set_draining(true, 100 * SECOND);
+        assert_eq!(follower.remaining_drain_time(false, 100 * SECOND), Some(Duration::ZERO));
+        assert_eq!(follower.remaining_drain_time(true, 102 * SECOND), Some(10 * SECOND));
+        follower.set_draining(false, 103 * SECOND);
+        assert!(!follower.is_draining());
     }
 
     #[test]
@@ -233,20 +237,20 @@ mod tests {
         for (address_set_at, needed_for) in [(None, 2), (Some(10), 2), (Some(90), 25)] {
             let routes = Routes::default();
             if let Some(at) = address_set_at {
-                routes.note_address(false, at * SECOND);
+                routes.record_address_mode(false, at * SECOND);
             }
-            routes.note_address(true, 100 * SECOND);
-            routes.note(1, &view(1, Vec::new()), 100 * SECOND);
-            routes.drain(true, 100 * SECOND);
-            assert_eq!(routes.needed_for(true, 100 * SECOND), Some(needed_for * SECOND));
+            routes.record_address_mode(true, 100 * SECOND);
+            routes.update(1, &view(1, Vec::new()), 100 * SECOND);
+            routes.set_draining(true, 100 * SECOND);
+            assert_eq!(routes.remaining_drain_time(true, 100 * SECOND), Some(needed_for * SECOND));
         }
     }
 
     #[test]
     fn a_follower_sends_back_only_queues_that_the_leader_gives_to_another() {
         let (follower, leader) = (Routes::default(), Routes::default());
-        follower.note(1, &view(2, Vec::new()), SECOND);
-        leader.note(2, &view(2, vec![peer(1, true), peer(3, true)]), SECOND);
+        follower.update(1, &view(2, Vec::new()), SECOND);
+        leader.update(2, &view(2, vec![peer(1, true), peer(3, true)]), SECOND);
         for (queue, reader) in next(&leader, 2, SECOND).into_iter().enumerate() {
             let sent_back = (100..160).filter(|at| next(&follower, 1, *at * SECOND)[queue] == 0).count();
             assert_eq!(sent_back, usize::from(reader != 1));
@@ -258,25 +262,25 @@ mod tests {
     fn a_follower_keeps_its_consumers_during_an_election() {
         let routes = Routes::default();
         let mut view = view(2, Vec::new());
-        routes.note(1, &view, 10 * SECOND);
+        routes.update(1, &view, 10 * SECOND);
         view.leader = None;
-        routes.note(1, &view, 11 * SECOND);
+        routes.update(1, &view, 11 * SECOND);
         assert_eq!(next(&routes, 1, 11 * SECOND), [1; 4]);
         view.peers = vec![peer(3, false)];
-        routes.note(1, &view, 20 * SECOND);
+        routes.update(1, &view, 20 * SECOND);
         assert_eq!(routes.fallback(1, 20 * SECOND), None, "the other follower has no leader either");
     }
 
     #[test]
-    fn a_node_that_is_behind_sends_consumers_to_one_that_is_not() {
+    fn a_lagging_node_redirects_consumers_to_a_caught_up_one() {
         let routes = Routes::default();
         assert_eq!(routes.fallback(1, SECOND), Some(0), "it has not heard from anybody");
-        routes.note(1, &view(2, vec![peer(2, true), peer(3, true)]), SECOND);
+        routes.update(1, &view(2, vec![peer(2, true), peer(3, true)]), SECOND);
         assert_eq!(routes.fallback(1, 2 * SECOND), Some(3), "the old and the new route both have it");
         assert_eq!(routes.fallback(1, 40 * SECOND), Some(0));
-        routes.note(1, &view(2, vec![peer(2, true), peer(3, false)]), 3 * SECOND);
+        routes.update(1, &view(2, vec![peer(2, true), peer(3, false)]), 3 * SECOND);
         assert_eq!(routes.fallback(1, 3 * SECOND), Some(0));
-        routes.note(1, &view(1, Vec::new()), 4 * SECOND);
+        routes.update(1, &view(1, Vec::new()), 4 * SECOND);
         assert_eq!(routes.fallback(1, 99 * SECOND), Some(2), "a leader that is cut off");
     }
 }

@@ -21,15 +21,15 @@ impl Default for SecondName {
 
 impl SecondName {
     /// The leader gives it to this node until `until`, by the monotonic clock.
-    pub fn take(&self, version: i64, until: Duration) {
+    pub fn grant(&self, version: i64, until: Duration) {
         self.until_ms.store(until.as_millis() as u64, Ordering::Relaxed);
-        self.version.send_if_modified(|known| known.replace(version) != Some(version));
+        self.version.send_if_modified(|current| current.replace(version) != Some(version));
     }
 
     /// Lets it go, if the leader has not given it anew in time.
     pub fn expire(&self, now: Duration) {
         if self.until_ms.load(Ordering::Relaxed) <= now.as_millis() as u64 {
-            self.version.send_if_modified(|known| known.take().is_some());
+            self.version.send_if_modified(|current| current.take().is_some());
         }
     }
 
@@ -39,7 +39,7 @@ impl SecondName {
     }
 
     /// Whether this node has it.
-    pub fn is_here(&self) -> bool {
+    pub fn is_held(&self) -> bool {
         self.version.borrow().is_some()
     }
 }
@@ -49,15 +49,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_has_the_name_as_long_as_the_leader_says_so() {
+    fn a_node_holds_the_name_until_its_lease_expires() {
         let (name, second) = (SecondName::default(), Duration::from_secs(1));
-        assert!(!name.is_here());
-        name.take(17, 5 * second);
+        assert!(!name.is_held());
+        name.grant(17, 5 * second);
         assert_eq!(*name.versions().borrow(), Some(17));
-        name.take(17, 6 * second);
+        name.grant(17, 6 * second);
         name.expire(5 * second);
-        assert!(name.is_here());
+        assert!(name.is_held());
         name.expire(6 * second);
-        assert!(!name.is_here());
+        assert!(!name.is_held());
     }
 }

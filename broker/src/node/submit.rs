@@ -7,7 +7,7 @@ use raft::{CallError, Priority, Proposal, ProposeError, Receipt};
 use store::codec::{self, CodecError, MESSAGING_SINCE};
 
 use crate::node::peer_call::{PeerRequest, PeerResponse};
-use crate::state::{Change, ChangeNumber, EndDelayed, Numbered, Outcome};
+use crate::state::{CancelDelayed, Change, ChangeId, NumberedChange, Outcome};
 
 /// A change was not acknowledged.
 #[derive(Debug, thiserror::Error)]
@@ -25,7 +25,7 @@ pub enum SubmitError {
 
 impl SubmitError {
     /// Whether the change certainly did not and will not happen.
-    pub fn is_none(&self) -> bool {
+    pub fn is_definite(&self) -> bool {
         !matches!(self, Self::Unknown(_))
     }
 }
@@ -36,20 +36,20 @@ pub struct Ticket {
     /// In this term or not at all.
     pub term: Option<u64>,
     /// With this number, by which the node that took it finds it there.
-    pub number: Option<ChangeNumber>,
+    pub sequence: Option<ChangeId>,
 }
 
 impl Ticket {
     /// For what no client asked for, decided while this node led `term`.
     pub fn in_term(term: u64) -> Self {
-        Self { term: Some(term), number: None }
+        Self { term: Some(term), sequence: None }
     }
 
     /// The proposal with its number. What applying gives for that is empty, and comes last.
     #[must_use]
     pub fn stamp(self, proposal: Proposal) -> Proposal {
-        let Some(of) = self.number else { return proposal };
-        let numbered = Numbered { of, effects: proposal.effects.len() as u32 };
+        let Some(of) = self.sequence else { return proposal };
+        let numbered = NumberedChange { id: of, effects: proposal.effects.len() as u32 };
         proposal.with_effect(codec::encode(&numbered).expect("three numbers fit a record"))
     }
 }
@@ -61,21 +61,23 @@ impl Ticket {
 /// what is missing, or that nobody minds to come late, goes to the new leader then.
 ///
 /// # Errors
-/// As [`SubmitError`] says, at the latest after `within`.
-pub async fn submit(raft: &raft::Node, change: Change, within: Duration) -> Result<Outcome, SubmitError> {
-    let led = raft.view().is_leader();
-    match submit_here(raft, &change, within).await {
-        Err(SubmitHereError::NotLeader { leader: Some(leader) }) if !led || change.may_come_late() => {
-            submit_at(raft, leader, change, within).await
+/// As [`SubmitError`] says, at the latest after `timeout`.
+pub async fn submit(raft: &raft::Node, change: Change, timeout: Duration) -> Result<Outcome, SubmitError> {
+    let was_leader = raft.view().is_leader();
+    match submit_local(raft, &change, timeout).await {
+        Err(LocalSubmitError::NotLeader { leader: Some(leader) })
+            if !was_leader || change.is_reorderable() =>
+        {
+            submit_remote(raft, leader, change, timeout).await
         }
-        Err(SubmitHereError::NotLeader { .. }) => Err(SubmitError::NoLeader),
-        Err(SubmitHereError::Other(error)) => Err(error),
+        Err(LocalSubmitError::NotLeader { .. }) => Err(SubmitError::NoLeader),
+        Err(LocalSubmitError::Other(error)) => Err(error),
         Ok(outcome) => Ok(outcome),
     }
 }
 
 /// A change was not acknowledged by this node.
-pub enum SubmitHereError {
+pub enum LocalSubmitError {
     /// Nothing was proposed: this node does not lead.
     NotLeader {
         /// Who does, as far as it knows.
@@ -88,16 +90,16 @@ pub enum SubmitHereError {
 /// Proposes `change` on this node only.
 ///
 /// # Errors
-/// As [`SubmitHereError`] says.
-pub async fn submit_here(
+/// As [`LocalSubmitError`] says.
+pub async fn submit_local(
     raft: &raft::Node,
     change: &Change,
-    within: Duration,
-) -> Result<Outcome, SubmitHereError> {
-    let refused = |error: CodecError| SubmitHereError::Other(SubmitError::Refused(error.to_string()));
+    timeout: Duration,
+) -> Result<Outcome, LocalSubmitError> {
+    let rejected = |error: CodecError| LocalSubmitError::Other(SubmitError::Refused(error.to_string()));
     let level = raft.view().group_feature_level;
-    let proposal = with_change(Proposal::default(), change, level).map_err(refused)?;
-    outcome_of(raft.propose(proposal), within).await
+    let proposal = with_change(Proposal::default(), change, level).map_err(rejected)?;
+    await_outcome(raft.propose(proposal), timeout).await
 }
 
 /// Proposes changes together, as the ticket says. Returns the outcome of the first one.
@@ -108,13 +110,13 @@ pub async fn submit_with(
     raft: &raft::Node,
     ticket: Ticket,
     changes: &[Change],
-    within: Duration,
+    timeout: Duration,
 ) -> Result<Outcome, SubmitError> {
     let level = raft.view().group_feature_level;
     let proposal =
         changes.iter().try_fold(Proposal::default(), |proposal, change| with_change(proposal, change, level));
     let proposal = proposal.map_err(|error| SubmitError::Refused(error.to_string()))?;
-    submit_effect(raft, ticket, proposal, within).await
+    submit_effect(raft, ticket, proposal, timeout).await
 }
 
 /// Proposes effects together, as the ticket says. Returns the outcome of the first one.
@@ -125,11 +127,11 @@ pub async fn submit_effect(
     raft: &raft::Node,
     ticket: Ticket,
     proposal: Proposal,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<Outcome, SubmitError> {
-    match outcome_of(raft.propose_in(ticket.term, ticket.stamp(proposal)), within).await {
-        Err(SubmitHereError::NotLeader { .. }) => Err(SubmitError::NoLeader),
-        Err(SubmitHereError::Other(error)) => Err(error),
+    match await_outcome(raft.propose_in(ticket.term, ticket.stamp(proposal)), timeout).await {
+        Err(LocalSubmitError::NotLeader { .. }) => Err(SubmitError::NoLeader),
+        Err(LocalSubmitError::Other(error)) => Err(error),
         Ok(outcome) => Ok(outcome),
     }
 }
@@ -139,7 +141,7 @@ fn with_change(proposal: Proposal, change: &Change, level: u16) -> Result<Propos
     let proposal = proposal.with_effect(codec::encode(change)?);
     match change {
         Change::DeleteTopic { topic, .. } if level >= MESSAGING_SINCE => {
-            Ok(proposal.with_effect(codec::encode(&EndDelayed { topic: topic.clone() })?))
+            Ok(proposal.with_effect(codec::encode(&CancelDelayed { topic: topic.clone() })?))
         }
         // An operator must be able to shorten retention on a full disk.
         Change::SetProperties { .. } => Ok(proposal.with_priority(Priority::Control)),
@@ -147,37 +149,38 @@ fn with_change(proposal: Proposal, change: &Change, level: u16) -> Result<Propos
     }
 }
 
-async fn outcome_of(
+async fn await_outcome(
     proposed: impl Future<Output = Result<Receipt, ProposeError>>,
-    within: Duration,
-) -> Result<Outcome, SubmitHereError> {
-    let receipt = match tokio::time::timeout(within, proposed).await {
+    timeout: Duration,
+) -> Result<Outcome, LocalSubmitError> {
+    let receipt = match tokio::time::timeout(timeout, proposed).await {
         Err(_) => {
-            return Err(SubmitHereError::Other(SubmitError::Unknown(format!(
-                "not applied within {within:?}"
+            return Err(LocalSubmitError::Other(SubmitError::Unknown(format!(
+                "not applied within {timeout:?}"
             ))));
         }
-        Ok(Err(ProposeError::NotLeader { leader })) => return Err(SubmitHereError::NotLeader { leader }),
+        Ok(Err(ProposeError::NotLeader { leader })) => return Err(LocalSubmitError::NotLeader { leader }),
         Ok(Err(error @ ProposeError::Unknown)) => {
-            return Err(SubmitHereError::Other(SubmitError::Unknown(error.to_string())));
+            return Err(LocalSubmitError::Other(SubmitError::Unknown(error.to_string())));
         }
-        Ok(Err(error)) => return Err(SubmitHereError::Other(SubmitError::Refused(error.to_string()))),
+        Ok(Err(error)) => return Err(LocalSubmitError::Other(SubmitError::Refused(error.to_string()))),
         Ok(Ok(receipt)) => receipt,
     };
-    codec::decode(receipt.reply.values.first().map_or(&[][..], |value| value))
-        .map_err(|error| SubmitHereError::Other(SubmitError::Unknown(format!("unreadable outcome: {error}"))))
+    codec::decode(receipt.reply.values.first().map_or(&[][..], |value| value)).map_err(|error| {
+        LocalSubmitError::Other(SubmitError::Unknown(format!("unreadable outcome: {error}")))
+    })
 }
 
-async fn submit_at(
+async fn submit_remote(
     raft: &raft::Node,
     leader: raft::NodeId,
     change: Change,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<Outcome, SubmitError> {
     let request = codec::encode(&PeerRequest::Propose(change));
     let request = request.map_err(|error| SubmitError::Refused(error.to_string()))?;
-    let response = match raft.call_peer(leader, Bytes::from(request), within).await {
-        Err(CallError::NoAnswer { node, reason }) => {
+    let response = match raft.call_peer(leader, Bytes::from(request), timeout).await {
+        Err(CallError::NoResponse { node, reason }) => {
             return Err(SubmitError::Unknown(format!(
                 "no answer from leader {}: {reason}",
                 raft::node_name(node)
@@ -187,14 +190,14 @@ async fn submit_at(
         Err(error) => return Err(SubmitError::Refused(error.to_string())),
         Ok(response) => response,
     };
-    outcome_at_leader(codec::decode(&response))
+    decode_outcome(codec::decode(&response))
 }
 
 /// What came of a change that the leader was asked for.
 ///
 /// # Errors
 /// As the leader says.
-pub fn outcome_at_leader(response: Result<PeerResponse, CodecError>) -> Result<Outcome, SubmitError> {
+pub fn decode_outcome(response: Result<PeerResponse, CodecError>) -> Result<Outcome, SubmitError> {
     match response {
         Ok(PeerResponse::Outcome(outcome)) => Ok(outcome),
         Ok(PeerResponse::Refused(reason)) => Err(SubmitError::Refused(reason)),

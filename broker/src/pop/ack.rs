@@ -14,9 +14,9 @@ use crate::node::Node;
 use crate::node::submit::Ticket;
 use crate::pop::error::PopError;
 use crate::pop::propose;
-use crate::pop::waits::ANY_QUEUE;
-use crate::pop::waits::Waits;
-use crate::state::{Ack, ChangeLease, Ended, GiveBack, Held, PopOutcome, PoppedQueue};
+use crate::pop::waiters::ANY_QUEUE;
+use crate::pop::waiters::PopWaiters;
+use crate::state::{Ack, AckResult, ChangeLease, GiveBack, LeaseHandle, PopOutcome, PoppedQueue};
 
 /// The queue that a popped message lies in. Old clients name the topic that it was sent to, and only the handle tells that
 /// it lies in the retry topic.
@@ -33,10 +33,10 @@ pub fn queue_of(group: &str, topic: &str, queue_id: i32, handle: &Handle) -> Pop
 ///
 /// # Errors
 /// If the handle is none.
-pub fn held_by(asked: &AckRequest) -> Result<(PoppedQueue, Held), <Handle as FromStr>::Err> {
-    let handle: Handle = asked.handle.parse()?;
-    let queue = queue_of(&asked.consumer_group, &asked.topic, asked.queue_id, &handle);
-    Ok((queue, Held { offset: asked.offset, pop_ms: handle.pop_ms }))
+pub fn parse_receipt(header: &AckRequest) -> Result<(PoppedQueue, LeaseHandle), <Handle as FromStr>::Err> {
+    let handle: Handle = header.handle.parse()?;
+    let queue = queue_of(&header.consumer_group, &header.topic, header.queue_id, &handle);
+    Ok((queue, LeaseHandle { offset: header.offset, pop_ms: handle.pop_ms }))
 }
 
 /// Consumers are done with these messages. Returns what became of each, in order; committed when this returns.
@@ -46,74 +46,75 @@ pub fn held_by(asked: &AckRequest) -> Result<(PoppedQueue, Held), <Handle as Fro
 pub async fn ack(
     node: &Node,
     ticket: Ticket,
-    done: Vec<(PoppedQueue, Vec<Held>)>,
-) -> Result<Vec<Vec<Ended>>, PopError> {
-    let ticket = serving(node, ticket)?;
-    let mut ended = Vec::with_capacity(done.len());
+    acks: Vec<(PoppedQueue, Vec<LeaseHandle>)>,
+) -> Result<Vec<Vec<AckResult>>, PopError> {
+    let ticket = pin_to_serving_term(node, ticket)?;
+    let mut results = Vec::with_capacity(acks.len());
     let (mut proposal, mut proposed) = (Proposal::default(), Vec::new());
-    for (queue, held) in done {
-        match known_fates(node, &queue, &held) {
+    for (queue, held) in acks {
+        match final_states(node, &queue, &held) {
             // Nothing for the log.
-            Some(fates) => ended.push(fates),
+            Some(states) => results.push(states),
             None => {
-                let ack = Ack { queue, held, now_ms: node.now_ms() as i64 };
-                proposal = proposal.with_effect(propose::record(node, &ack)?);
-                proposed.push((ended.len(), ack.queue));
-                ended.push(Vec::new());
+                let ack = Ack { queue, handles: held, now_ms: node.now_ms() as i64 };
+                proposal = proposal.with_effect(propose::encode(node, &ack)?);
+                proposed.push((results.len(), ack.queue));
+                results.push(Vec::new());
             }
         }
     }
     if proposed.is_empty() {
-        return Ok(ended);
+        return Ok(results);
     }
     let outcomes = propose::outcomes(node, ticket, proposal).await?;
-    for ((at, queue), outcome) in proposed.into_iter().zip(outcomes) {
-        let PopOutcome::Acked(fates) = outcome else {
+    for ((index, queue), outcome) in proposed.into_iter().zip(outcomes) {
+        let PopOutcome::Acked(states) = outcome else {
             return Err(PopError::Unknown("the outcome is not one of an acknowledgement".into()));
         };
-        ended[at] = fates;
-        freed(node, &queue);
+        results[index] = states;
+        wake_if_unblocked(node, &queue);
     }
-    Ok(ended)
+    Ok(results)
 }
 
 /// The ticket with the term in which this node may take something in.
-fn serving(node: &Node, ticket: Ticket) -> Result<Ticket, PopError> {
-    let serving = node.group.serving_term();
-    let serving = serving.filter(|serving| ticket.term.is_none_or(|term| term == *serving));
-    Ok(Ticket { term: Some(serving.ok_or(PopError::NotLeader)?), ..ticket })
+fn pin_to_serving_term(node: &Node, ticket: Ticket) -> Result<Ticket, PopError> {
+    let serving_term = node.group.serving_term();
+    let serving_term =
+        serving_term.filter(|serving_term| ticket.term.is_none_or(|term| term == *serving_term));
+    Ok(Ticket { term: Some(serving_term.ok_or(PopError::NotLeader)?), ..ticket })
 }
 
 /// What became of these messages, if no consumer has any of them. What a leader answered for is in its tables, and what is
 /// no longer there never comes back under the same handle.
-fn known_fates(node: &Node, queue: &PoppedQueue, held: &[Held]) -> Option<Vec<Ended>> {
+fn final_states(node: &Node, queue: &PoppedQueue, held: &[LeaseHandle]) -> Option<Vec<AckResult>> {
     let tables = node.group.tables();
-    let Some(popped) = tables.popped(queue) else { return Some(vec![Ended::NotHeld; held.len()]) };
-    let is_known = !held.iter().any(|held| popped.has(*held));
-    is_known.then(|| held.iter().map(|held| popped.fate(*held)).collect())
+    let Some(popped) = tables.popped(queue) else { return Some(vec![AckResult::NotHeld; held.len()]) };
+    let is_known = !held.iter().any(|held| popped.is_leased(*held));
+    is_known.then(|| held.iter().map(|held| popped.classify_stale(*held)).collect())
 }
 
-/// A consumer wants another time for a message, counted from now; without `is_try` it has not got to it, and the next one gets it as if it
+/// A consumer wants another time for a message, counted from now; without `counts_as_attempt` it has not got to it, and the next one gets it as if it
 /// had not been handed out. Returns what takes the place of the old one in its handle,
 /// or what became of the message.
 ///
 /// # Errors
 /// As [`PopError`] says.
-pub async fn change(
+pub async fn change_invisible_time(
     node: &Node,
     ticket: Ticket,
     queue: PoppedQueue,
-    held: Held,
+    held: LeaseHandle,
     invisible_ms: i64,
-    is_try: bool,
-) -> Result<Result<i64, Ended>, PopError> {
-    let ticket = serving(node, ticket)?;
-    if let Some(fates) = known_fates(node, &queue, &[held]) {
-        return Ok(Err(fates[0]));
+    counts_as_attempt: bool,
+) -> Result<Result<i64, AckResult>, PopError> {
+    let ticket = pin_to_serving_term(node, ticket)?;
+    if let Some(states) = final_states(node, &queue, &[held]) {
+        return Ok(Err(states[0]));
     }
-    let change = ChangeLease { queue, held, now_ms: node.now_ms() as i64, invisible_ms };
+    let change = ChangeLease { queue, handle: held, now_ms: node.now_ms() as i64, invisible_ms };
     let has_level = node.group.views.borrow().group_feature_level >= GIVE_BACK_SINCE;
-    let outcome = if is_try || !has_level {
+    let outcome = if counts_as_attempt || !has_level {
         propose::one(node, ticket, &change).await
     } else {
         propose::one(node, ticket, &GiveBack(change)).await
@@ -125,10 +126,10 @@ pub async fn change(
 }
 
 /// Messages of a queue are done, and others may come in their stead: who waits for them looks again.
-pub fn freed(node: &Node, queue: &PoppedQueue) {
-    let pops = &node.own::<Arc<Waits>>();
+pub fn wake_if_unblocked(node: &Node, queue: &PoppedQueue) {
+    let waiters = &node.own::<Arc<PopWaiters>>();
     let topic = names::parts_of_pop_retry_topic(&queue.topic).map_or(&*queue.topic, |(_, topic)| topic);
-    if pops.is_empty() || !pops.has(topic, &queue.group) {
+    if waiters.is_empty() || !waiters.has_waiter(topic, &queue.group) {
         return;
     }
     let (_, end) = node.group.queue_ends(&queue.topic, queue.queue_id);
@@ -136,9 +137,9 @@ pub fn freed(node: &Node, queue: &PoppedQueue) {
         let tables = node.group.tables();
         let position = tables.consumer_offset(&queue.group, &queue.topic, queue.queue_id);
         position.is_some_and(|position| position < end)
-            && tables.popped(queue).is_none_or(|popped| popped.is_open_in_order(None, position))
+            && tables.popped(queue).is_none_or(|popped| popped.can_pop_ordered(None, position))
     };
     if is_open {
-        pops.wake_one(topic, &queue.group, ANY_QUEUE);
+        waiters.wake_one(topic, &queue.group, ANY_QUEUE);
     }
 }

@@ -6,13 +6,13 @@ use crate::filter::is_sql;
 use crate::filter::{self, FilterError};
 use crate::node::Node;
 use crate::pop::error::PopError;
-use crate::pull::held::Filter;
-use crate::request::Refusal;
+use crate::pull::types::Filter;
+use crate::request::Rejection;
 use crate::topics::group;
 
 /// Messages wanted by one consumer.
 #[derive(Clone, Debug)]
-pub struct Wanted {
+pub struct PopParams {
     pub group: String,
     pub topic: String,
     /// The queue; below 0 for all of them.
@@ -30,15 +30,15 @@ pub struct Wanted {
     pub attempt: Option<String>,
 }
 
-fn refused<T>(code: i32, remark: String) -> Result<T, PopError> {
-    Err(Refusal::new(code, remark).into())
+fn rejected<T>(code: i32, remark: String) -> Result<T, PopError> {
+    Err(Rejection::new(code, remark).into())
 }
 
 /// Which messages an expression lets through.
 ///
 /// # Errors
 /// If it cannot be read.
-pub fn filter(
+pub fn parse_filter(
     node: &Node,
     topic: &str,
     kind: Option<&str>,
@@ -48,8 +48,8 @@ pub fn filter(
     if let Some(kind) = kind.filter(|kind| is_sql(Some(kind))) {
         return match filter::compile(node, kind, expression) {
             Ok(expression) => Ok(Filter::Sql(expression)),
-            Err(error @ FilterError::SwitchedOff) => refused(code::SYSTEM_ERROR, error.to_string()),
-            Err(error) => refused(
+            Err(error @ FilterError::Disabled) => rejected(code::SYSTEM_ERROR, error.to_string()),
+            Err(error) => rejected(
                 code::SUBSCRIPTION_PARSE_FAILED,
                 format!("parse the consumer's subscription failed: {error}"),
             ),
@@ -59,30 +59,30 @@ pub fn filter(
         Ok(subscription) => Ok(Filter::Tags(subscription)),
         Err(error) => {
             let remark = format!("parse the consumer's subscription failed: {error}");
-            refused(code::SUBSCRIPTION_PARSE_FAILED, remark)
+            rejected(code::SUBSCRIPTION_PARSE_FAILED, remark)
         }
     }
 }
 
-/// Whether `wanted` may be popped; makes its group where that does not exist.
+/// Whether `params` may be popped; makes its group where that does not exist.
 ///
 /// # Errors
 /// The first thing wrong with it.
-pub async fn check(node: &Node, wanted: &Wanted) -> Result<(), PopError> {
-    check_topic(node, wanted)?;
-    if node.group.tables().group(&wanted.group).is_none()
-        && group::find_or_make(node, &wanted.group).await?.is_none()
+pub async fn check(node: &Node, params: &PopParams) -> Result<(), PopError> {
+    check_topic(node, params)?;
+    if node.group.tables().group(&params.group).is_none()
+        && group::get_or_create(node, &params.group).await?.is_none()
     {
-        return Err(PopError::NotAppliedYet);
+        return Err(PopError::GroupNotApplied);
     }
     let tables = node.group.tables();
-    let group = &wanted.group;
-    if !tables.group(group).is_some_and(|known| known.consume_enable) {
-        return refused(code::NO_PERMISSION, format!("subscription group no permission, {group}"));
+    let group = &params.group;
+    if !tables.group(group).is_some_and(|config| config.consume_enable) {
+        return rejected(code::NO_PERMISSION, format!("subscription group no permission, {group}"));
     }
-    if !tables.may_read(group, &wanted.topic) {
-        let remark = format!("the consumer group[{group}] is forbidden for topic[{}]", wanted.topic);
-        return refused(code::NO_PERMISSION, remark);
+    if !tables.may_read(group, &params.topic) {
+        let remark = format!("the consumer group[{group}] is forbidden for topic[{}]", params.topic);
+        return rejected(code::NO_PERMISSION, remark);
     }
     Ok(())
 }
@@ -90,17 +90,17 @@ pub async fn check(node: &Node, wanted: &Wanted) -> Result<(), PopError> {
 /// Bytes of an attempt id, which stays in a table until the next one. Clients have 36.
 const ATTEMPT_BYTES_MAX: usize = 255;
 
-fn check_topic(node: &Node, wanted: &Wanted) -> Result<(), PopError> {
-    let Wanted { topic, queue_id, count, attempt, .. } = wanted;
+fn check_topic(node: &Node, params: &PopParams) -> Result<(), PopError> {
+    let PopParams { topic, queue_id, count, attempt, .. } = params;
     let attempt_bytes = attempt.as_ref().map_or(0, String::len);
     if attempt_bytes > ATTEMPT_BYTES_MAX {
         let remark =
             format!("attemptId of {attempt_bytes} bytes exceeds the limit of {ATTEMPT_BYTES_MAX} bytes");
-        return refused(code::INVALID_PARAMETER, remark);
+        return rejected(code::INVALID_PARAMETER, remark);
     }
     if !perm::is_readable(node.live().identity.permission as i32) {
         let remark = format!("the broker[{}] pop message is forbidden", node.group.name());
-        return refused(code::NO_PERMISSION, remark);
+        return rejected(code::NO_PERMISSION, remark);
     }
     if *count > pop::MESSAGES_MAX {
         let remark = format!(
@@ -108,21 +108,21 @@ fn check_topic(node: &Node, wanted: &Wanted) -> Result<(), PopError> {
             node.group.name(),
             pop::MESSAGES_MAX
         );
-        return refused(code::INVALID_PARAMETER, remark);
+        return rejected(code::INVALID_PARAMETER, remark);
     }
     let tables = node.group.tables();
-    let Some(known) = tables.topic(topic) else {
-        return refused(code::TOPIC_NOT_EXIST, format!("topic[{topic}] not exist, apply first please!"));
+    let Some(config) = tables.topic(topic) else {
+        return rejected(code::TOPIC_NOT_EXIST, format!("topic[{topic}] not exist, apply first please!"));
     };
-    if !known.is_readable() {
-        return refused(code::NO_PERMISSION, format!("the topic[{topic}] peeking message is forbidden"));
+    if !config.is_readable() {
+        return rejected(code::NO_PERMISSION, format!("the topic[{topic}] peeking message is forbidden"));
     }
-    if *queue_id >= known.read_queue_nums {
+    if *queue_id >= config.read_queue_nums {
         let remark = format!(
             "queueId[{queue_id}] is illegal, topic:[{topic}] topicConfig.readQueueNums:[{}]",
-            known.read_queue_nums
+            config.read_queue_nums
         );
-        return refused(code::INVALID_PARAMETER, remark);
+        return rejected(code::INVALID_PARAMETER, remark);
     }
     Ok(())
 }

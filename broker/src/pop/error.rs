@@ -4,39 +4,39 @@ use raft::ProposeError;
 use store::codec::CodecError;
 
 use crate::node::submit::SubmitError;
-use crate::pop::waits::TooMany;
-use crate::request::Refusal;
+use crate::pop::waiters::WaiterLimitError;
+use crate::request::Rejection;
 use crate::topics::group::GroupError;
 
 /// A pop, an acknowledgement or a new time for a message was not taken.
 #[derive(Debug, thiserror::Error)]
 pub enum PopError {
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Rejected(#[from] Rejection),
     /// The group that it makes by its first pop is not there.
     #[error(transparent)]
-    NoGroup(#[from] GroupError),
+    Group(#[from] GroupError),
     #[error("the group is being created")]
-    NotAppliedYet,
+    GroupNotApplied,
     /// Nothing came in time.
     #[error("NO_MESSAGE_IN_QUEUE")]
-    TimeOver,
+    Timeout,
     #[error("the consumer is gone")]
     ConsumerGone,
     #[error(transparent)]
-    TooManyWait(#[from] TooMany),
+    TooManyWaiters(#[from] WaiterLimitError),
     /// Its consumers have to acknowledge some first.
     #[error(
         "consumer group {group} has {held} messages of {topic} that are not acknowledged, and at most {limit} a queue may be"
     )]
-    TooManyHeld { group: String, topic: String, held: usize, limit: usize },
+    TooManyLeases { group: String, topic: String, held: usize, limit: usize },
     /// All consumers of all groups have to acknowledge some first.
     #[error(transparent)]
-    NoRoom(SubmitError),
+    TableFull(SubmitError),
     #[error("too many pops of old messages wait for the disk")]
     TooManyReads,
     #[error("cannot read: {0}")]
-    NotRead(String),
+    Read(String),
     /// Certainly nothing happened.
     #[error("this node does not lead")]
     NotLeader,
@@ -48,13 +48,13 @@ pub enum PopError {
     Unknown(String),
     /// A member of the group cannot read what popping writes into the log.
     #[error("not before every member of the group is upgraded: {0}")]
-    Level(CodecError),
+    FeatureLevel(CodecError),
 }
 
 impl From<CodecError> for PopError {
     fn from(error: CodecError) -> Self {
         match error {
-            CodecError::Level { .. } => Self::Level(error),
+            CodecError::Level { .. } => Self::FeatureLevel(error),
             error => Self::NotProposed(error.to_string()),
         }
     }

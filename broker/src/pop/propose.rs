@@ -14,7 +14,7 @@ use crate::state::PopOutcome;
 ///
 /// # Errors
 /// `Level`, while a member of the group could not read it.
-pub fn record<R: Record>(node: &Node, effect: &R) -> Result<Vec<u8>, PopError> {
+pub fn encode<R: Record>(node: &Node, effect: &R) -> Result<Vec<u8>, PopError> {
     let level = node.group.views.borrow().group_feature_level;
     Ok(codec::encode_at(effect, level)?)
 }
@@ -31,9 +31,9 @@ pub fn outcomes(
     let effects = proposal.effects.len();
     let proposed = node.group.raft.propose_in(ticket.term, ticket.stamp(proposal));
     async move {
-        let within = Duration::from_millis(node.live().storage.sync_flush_timeout_ms);
-        let Ok(outcome) = tokio::time::timeout(within, proposed).await else {
-            return Err(PopError::Unknown(format!("no majority has it after {within:?}")));
+        let timeout = Duration::from_millis(node.live().storage.sync_flush_timeout_ms);
+        let Ok(outcome) = tokio::time::timeout(timeout, proposed).await else {
+            return Err(PopError::Unknown(format!("no majority has it after {timeout:?}")));
         };
         let values = outcome?.reply.values;
         let outcomes =
@@ -47,7 +47,7 @@ pub fn outcomes(
 /// # Errors
 /// As [`outcomes`].
 pub async fn one<R: Record>(node: &Node, ticket: Ticket, effect: &R) -> Result<PopOutcome, PopError> {
-    let proposal = Proposal::command(record(node, effect)?);
+    let proposal = Proposal::command(encode(node, effect)?);
     let mut outcomes = outcomes(node, ticket, proposal).await?;
     outcomes.pop().ok_or_else(|| PopError::Unknown("no outcome".into()))
 }

@@ -16,13 +16,15 @@ use store::codec;
 use crate::node::Node;
 use crate::pop;
 use crate::pop::ack;
-use crate::pop::check::{Wanted, filter};
+use crate::pop::check::{PopParams, parse_filter};
 use crate::pop::error::PopError;
-use crate::pop::told::revive_queue_id;
-use crate::pop::waits::Waits;
-use crate::pull::held::Filter;
-use crate::request::{Answered, Origin, Refusal, Refused, Request, Told, done, refuse};
-use crate::state::{Ended, Held, PopOutcome, PoppedQueue};
+use crate::pop::response::revive_queue_id;
+use crate::pop::waiters::PopWaiters;
+use crate::pull::types::Filter;
+use crate::request::{
+    HandlerResult, Origin, Rejection, Request, RequestError, Response, error_response, success,
+};
+use crate::state::{AckResult, LeaseHandle, PopOutcome, PoppedQueue};
 use crate::topics::group::GroupError;
 
 /// Nobody waits for longer: below the idle time-out of connections.
@@ -32,132 +34,138 @@ const FORWARDED_POLL_MAX: Duration = Duration::from_secs(1);
 /// Limit on the messages that one request acknowledges. Each is a bit in the request and 16 bytes in the log.
 const BATCH_ACK_MESSAGES_MAX: usize = 65_536;
 /// `initMode` of a group that wants all messages.
-const FROM_FIRST: i32 = 0;
+const INIT_MODE_MIN: i32 = 0;
 
 fn deadline(node: &Node, origin: &Origin, poll_ms: i64) -> Duration {
-    let longest = if matches!(origin, Origin::Peer(_)) { FORWARDED_POLL_MAX } else { POLL_MAX };
-    node.monotonic() + Duration::from_millis(poll_ms.max(0) as u64).min(longest)
+    let max_wait = if matches!(origin, Origin::Peer(_)) { FORWARDED_POLL_MAX } else { POLL_MAX };
+    node.monotonic() + Duration::from_millis(poll_ms.max(0) as u64).min(max_wait)
 }
 
 /// Code 200050.
-pub async fn pop(node: Arc<Node>, request: Arc<Request>) -> Answered {
-    let asked = PopRequest::read(&request)?;
-    let filter = filter(&node, &asked.topic, asked.expression_type.as_deref(), asked.expression.as_deref());
+pub async fn pop(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    let header = PopRequest::read(&request)?;
+    let filter =
+        parse_filter(&node, &header.topic, header.expression_type.as_deref(), header.expression.as_deref());
     let filter = match filter {
         Ok(filter) => filter,
-        Err(error) => return Ok(not_popped(&node, &request, &asked, error)),
+        Err(error) => return Ok(pop_error_response(&node, &request, &header, error)),
     };
-    let wanted = Wanted {
-        group: asked.consumer_group.clone(),
-        topic: asked.topic.clone(),
-        queue_id: asked.queue_id,
-        count: asked.max_msg_nums,
-        invisible_ms: asked.invisible_ms.max(0),
-        from_first: asked.init_mode == FROM_FIRST,
+    let params = PopParams {
+        group: header.consumer_group.clone(),
+        topic: header.topic.clone(),
+        queue_id: header.queue_id,
+        count: header.max_msg_nums,
+        invisible_ms: header.invisible_ms.max(0),
+        from_first: header.init_mode == INIT_MODE_MIN,
         filter,
-        is_order: asked.order,
-        attempt: asked.attempt_id.clone().filter(|_| asked.order),
+        is_order: header.order,
+        attempt: header.attempt_id.clone().filter(|_| header.order),
     };
-    let deadline = deadline(&node, &request.origin, asked.poll_ms);
-    let is_there = || request.origin.connection().is_none_or(|connection| connection.is_open());
-    match pop::pop(&node, request.term, &wanted, deadline, is_there).await {
+    let deadline = deadline(&node, &request.origin, header.poll_ms);
+    let is_connected = || request.origin.connection().is_none_or(|connection| connection.is_open());
+    match pop::pop(&node, request.term, &params, deadline, is_connected).await {
         Ok(popped) => {
             let response = PopResponse {
                 pop_ms: popped.pop_ms,
-                invisible_ms: wanted.invisible_ms,
-                revive_queue_id: revive_queue_id(wanted.is_order),
+                invisible_ms: params.invisible_ms,
+                revive_queue_id: revive_queue_id(params.is_order),
                 rest: popped.rest,
                 start_offsets: Some(popped.parts.start_offsets()),
                 offsets: Some(popped.parts.offsets()),
-                order_counts: wanted.is_order.then(|| popped.parts.order_counts()),
+                order_counts: params.is_order.then(|| popped.parts.order_counts()),
             };
-            let head = done(&request).with_header(&response).with_remark("FOUND");
-            Ok(Told { reply: Reply { head, chunks: popped.messages }, was_held: popped.was_held })
+            let head = success(&request).with_header(&response).with_remark("FOUND");
+            Ok(Response { reply: Reply { head, chunks: popped.messages }, was_held: popped.was_held })
         }
-        Err(error) => Ok(not_popped(&node, &request, &asked, error)),
+        Err(error) => Ok(pop_error_response(&node, &request, &header, error)),
     }
 }
 
 /// Java reads the header whatever the code is, and fails where it is not whole.
-fn not_popped(node: &Node, request: &Command, asked: &PopRequest, error: PopError) -> Told {
-    let was_held = matches!(error, PopError::TimeOver);
+fn pop_error_response(
+    node: &Node,
+    request: &Command,
+    request_header: &PopRequest,
+    error: PopError,
+) -> Response {
+    let was_held = matches!(error, PopError::Timeout);
     let header = if was_held {
         PopResponse {
             pop_ms: node.now_ms() as i64,
-            invisible_ms: asked.invisible_ms,
-            revive_queue_id: revive_queue_id(asked.order),
+            invisible_ms: request_header.invisible_ms,
+            revive_queue_id: revive_queue_id(request_header.order),
             start_offsets: Some(String::new()),
             offsets: Some(String::new()),
-            order_counts: asked.order.then(String::new),
+            order_counts: request_header.order.then(String::new),
             ..PopResponse::default()
         }
     } else {
         PopResponse::default()
     };
-    let refused = match Refused::from(error) {
-        Refused::No(refusal) => refuse(request, refusal.code, refusal.remark),
+    let response = match RequestError::from(error) {
+        RequestError::Rejected(rejection) => error_response(request, rejection.code, rejection.remark),
         // It lost the lead: the client asks again at once, and is taken to the next leader. What it may have been given
         // comes again.
-        _ => refuse(request, code::POLLING_TIMEOUT, "another node leads now"),
+        _ => error_response(request, code::POLLING_TIMEOUT, "another node leads now"),
     };
-    Told { reply: refused.with_header(&header).into(), was_held }
+    Response { reply: response.with_header(&header).into(), was_held }
 }
 
-impl From<PopError> for Refused {
+impl From<PopError> for RequestError {
     fn from(error: PopError) -> Self {
         let code = match error {
             PopError::Unknown(reason) => return Self::Unknown(reason),
             PopError::NotLeader => return Self::NotLeader,
-            PopError::Refused(refusal) | PopError::NoGroup(GroupError::Refused(refusal)) => {
-                return refusal.into();
+            PopError::Rejected(rejection) | PopError::Group(GroupError::Rejected(rejection)) => {
+                return rejection.into();
             }
-            PopError::TimeOver | PopError::ConsumerGone | PopError::NotAppliedYet => code::POLLING_TIMEOUT,
-            PopError::TooManyWait(_) | PopError::TooManyHeld { .. } | PopError::NoRoom(_) => {
+            PopError::Timeout | PopError::ConsumerGone | PopError::GroupNotApplied => code::POLLING_TIMEOUT,
+            PopError::TooManyWaiters(_) | PopError::TooManyLeases { .. } | PopError::TableFull(_) => {
                 code::POLLING_FULL
             }
             PopError::TooManyReads => code::SYSTEM_BUSY,
-            PopError::NoGroup(_) | PopError::NotProposed(_) | PopError::Level(_) => {
+            PopError::Group(_) | PopError::NotProposed(_) | PopError::FeatureLevel(_) => {
                 code::SERVICE_NOT_AVAILABLE
             }
-            PopError::NotRead(_) => code::SYSTEM_ERROR,
+            PopError::Read(_) => code::SYSTEM_ERROR,
         };
-        Self::no(code, error)
+        Self::rejected(code, error)
     }
 }
 
 /// Code 200051.
-pub async fn ack(node: Arc<Node>, request: Arc<Request>) -> Answered {
-    let held = ack::held_by(&AckRequest::read(&request)?);
-    let (queue, held) = held.map_err(|error| Refused::no(code::SYSTEM_ERROR, error))?;
+pub async fn ack(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    let held = ack::parse_receipt(&AckRequest::read(&request)?);
+    let (queue, held) = held.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
     check_queue(&node, &queue)?;
-    let ended = ack::ack(&node, request.ticket(), vec![(queue, vec![held])]).await?;
-    Ok(ended_as(&request, &ended.concat()).into())
+    let states = ack::ack(&node, request.ticket(), vec![(queue, vec![held])]).await?;
+    Ok(ack_response(&request, &states.concat()).into())
 }
 
 /// What a consumer is told of an acknowledgement that is in the log.
 pub fn acked(request: &Request, values: &[Bytes]) -> Option<Command> {
     match codec::decode(values.first()?) {
-        Ok(PopOutcome::Acked(ended)) => Some(ended_as(request, &ended)),
+        Ok(PopOutcome::Acked(states)) => Some(ack_response(request, &states)),
         _ => None,
     }
 }
 
-fn ended_as(request: &Command, ended: &[Ended]) -> Command {
-    if ended.contains(&Ended::NotHeld) { not_held(request) } else { done(request) }
+fn ack_response(request: &Command, states: &[AckResult]) -> Command {
+    if states.contains(&AckResult::NotHeld) { lease_ended_response(request) } else { success(request) }
 }
 
 /// What a consumer is told that comes too late, or with an old handle.
-fn not_held(request: &Command) -> Command {
+fn lease_ended_response(request: &Command) -> Command {
     let remark =
         "the consumer does not have this message any more: its time was over, or it has a newer handle";
-    refuse(request, code::NO_MESSAGE, remark)
+    error_response(request, code::NO_MESSAGE, remark)
 }
 
 /// Whether there is such a queue, or a consumer has something of it.
-fn check_queue(node: &Node, queue: &PoppedQueue) -> Result<(), Refusal> {
+fn check_queue(node: &Node, queue: &PoppedQueue) -> Result<(), Rejection> {
     let tables = node.group.tables();
     let Some(topic) = tables.topic(&queue.topic) else {
-        return Err(Refusal::new(code::TOPIC_NOT_EXIST, format!("the topic {} not exist", queue.topic)));
+        return Err(Rejection::new(code::TOPIC_NOT_EXIST, format!("the topic {} not exist", queue.topic)));
     };
     let queues = topic.read_queue_nums;
     if !(0..queues).contains(&queue.queue_id) && tables.popped(queue).is_none() {
@@ -165,33 +173,33 @@ fn check_queue(node: &Node, queue: &PoppedQueue) -> Result<(), Refusal> {
             "queueId[{}] is illegal, topic:[{}] topicConfig.readQueueNums:[{queues}]",
             queue.queue_id, queue.topic
         );
-        return Err(Refusal::new(code::MESSAGE_ILLEGAL, remark));
+        return Err(Rejection::new(code::MESSAGE_ILLEGAL, remark));
     }
     Ok(())
 }
 
 /// Code 200151. What its consumer has no longer is left out, as on RocketMQ.
-pub async fn batch_ack(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn batch_ack(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     if request.body.is_empty() {
-        return Err(Refused::no(code::NO_MESSAGE, "a batch without a body"));
+        return Err(RequestError::rejected(code::NO_MESSAGE, "a batch without a body"));
     }
-    let asked = BatchAckRequest::read(&request.body)?;
-    let marked = |ack: &BatchAck| ack.bits.iter().map(|byte| byte.count_ones() as usize).sum::<usize>();
-    let count: usize = asked.acks.iter().map(marked).sum();
+    let header = BatchAckRequest::read(&request.body)?;
+    let acked_count = |ack: &BatchAck| ack.bits.iter().map(|byte| byte.count_ones() as usize).sum::<usize>();
+    let count: usize = header.acks.iter().map(acked_count).sum();
     if count > BATCH_ACK_MESSAGES_MAX {
         let remark = format!(
             "a batch that acknowledges {count} messages exceeds the limit of {BATCH_ACK_MESSAGES_MAX} messages"
         );
-        return Err(Refused::no(code::INVALID_PARAMETER, remark));
+        return Err(RequestError::rejected(code::INVALID_PARAMETER, remark));
     }
-    let messages = asked.acks.iter().map(messages_of).collect::<Option<Vec<_>>>();
-    let no_flag = || Refused::no(code::SYSTEM_ERROR, "a retry flag is none of 0, 1 and 2");
-    ack::ack(&node, request.ticket(), messages.ok_or_else(no_flag)?).await?;
-    Ok(done(&request).into())
+    let messages = header.acks.iter().map(messages_of).collect::<Option<Vec<_>>>();
+    let invalid_flag = || RequestError::rejected(code::SYSTEM_ERROR, "a retry flag is none of 0, 1 and 2");
+    ack::ack(&node, request.ticket(), messages.ok_or_else(invalid_flag)?).await?;
+    Ok(success(&request).into())
 }
 
 /// `None` for a retry flag that is none.
-fn messages_of(ack: &BatchAck) -> Option<(PoppedQueue, Vec<Held>)> {
+fn messages_of(ack: &BatchAck) -> Option<(PoppedQueue, Vec<LeaseHandle>)> {
     let topic = match PopOrigin::from_word(&ack.retry)? {
         PopOrigin::Topic => ack.topic.clone(),
         PopOrigin::OldRetry | PopOrigin::Retry => {
@@ -199,95 +207,108 @@ fn messages_of(ack: &BatchAck) -> Option<(PoppedQueue, Vec<Held>)> {
         }
     };
     let queue = PoppedQueue { group: ack.consumer_group.clone(), topic, queue_id: ack.queue_id };
-    Some((queue, ack.offsets().map(|offset| Held { offset, pop_ms: ack.pop_ms }).collect()))
+    Some((queue, ack.offsets().map(|offset| LeaseHandle { offset, pop_ms: ack.pop_ms }).collect()))
 }
 
 /// Code 200053.
-pub async fn change_invisible(node: Arc<Node>, request: Arc<Request>) -> Answered {
-    let asked = ChangeInvisibleRequest::read(&request)?;
+pub async fn change_invisible(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    let header = ChangeInvisibleRequest::read(&request)?;
     // Clients read the header whatever the code is.
-    let refused = |refused: Command| Ok(refused.with_header(&ChangeInvisibleResponse::default()).into());
-    let handle: Handle = match asked.handle.parse() {
+    let reject = |reject: Command| Ok(reject.with_header(&ChangeInvisibleResponse::default()).into());
+    let handle: Handle = match header.handle.parse() {
         Ok(handle) => handle,
-        Err(error) => return refused(refuse(&request, code::SYSTEM_ERROR, format!("{error}"))),
+        Err(error) => return reject(error_response(&request, code::SYSTEM_ERROR, format!("{error}"))),
     };
-    let queue = ack::queue_of(&asked.consumer_group, &asked.topic, asked.queue_id, &handle);
-    if let Err(refusal) = check_queue(&node, &queue) {
-        return refused(refuse(&request, refusal.code, refusal.remark));
+    let queue = ack::queue_of(&header.consumer_group, &header.topic, header.queue_id, &handle);
+    if let Err(rejection) = check_queue(&node, &queue) {
+        return reject(error_response(&request, rejection.code, rejection.remark));
     }
-    let held = Held { offset: asked.offset, pop_ms: handle.pop_ms };
-    match ack::change(&node, request.ticket(), queue, held, asked.invisible_ms.max(0), !asked.suspend).await {
-        Ok(changed) => Ok(changed_to(&request, &asked, &handle, changed.ok()).into()),
-        Err(error) => match Refused::from(error) {
-            Refused::No(refusal) => refused(refuse(&request, refusal.code, refusal.remark)),
-            lost => Err(lost),
+    let held = LeaseHandle { offset: header.offset, pop_ms: handle.pop_ms };
+    match ack::change_invisible_time(
+        &node,
+        request.ticket(),
+        queue,
+        held,
+        header.invisible_ms.max(0),
+        !header.suspend,
+    )
+    .await
+    {
+        Ok(changed) => Ok(change_response(&request, &header, &handle, changed.ok()).into()),
+        Err(error) => match RequestError::from(error) {
+            RequestError::Rejected(rejection) => {
+                reject(error_response(&request, rejection.code, rejection.remark))
+            }
+            leader_error => Err(leader_error),
         },
     }
 }
 
 /// What a consumer is told of another time for a message that is in the log.
 pub fn invisible_changed(request: &Request, values: &[Bytes]) -> Option<Command> {
-    let asked = ChangeInvisibleRequest::read(request).ok()?;
-    let handle = asked.handle.parse().ok()?;
+    let header = ChangeInvisibleRequest::read(request).ok()?;
+    let handle = header.handle.parse().ok()?;
     match codec::decode(values.first()?) {
-        Ok(PopOutcome::Changed(changed)) => Some(changed_to(request, &asked, &handle, changed.ok())),
+        Ok(PopOutcome::Changed(changed)) => Some(change_response(request, &header, &handle, changed.ok())),
         _ => None,
     }
 }
 
 /// `pop_ms`: what takes the place of the old one in the handle; `None` if the consumer has the message no longer.
-fn changed_to(
+fn change_response(
     request: &Command,
-    asked: &ChangeInvisibleRequest,
+    header: &ChangeInvisibleRequest,
     handle: &Handle,
     pop_ms: Option<i64>,
 ) -> Command {
     let Some(pop_ms) = pop_ms else {
-        return not_held(request).with_header(&ChangeInvisibleResponse::default());
+        return lease_ended_response(request).with_header(&ChangeInvisibleResponse::default());
     };
-    let (invisible_ms, revive_queue_id) = (asked.invisible_ms.max(0), handle.revive_queue_id);
-    done(request).with_header(&ChangeInvisibleResponse { pop_ms, invisible_ms, revive_queue_id })
+    let (invisible_ms, revive_queue_id) = (header.invisible_ms.max(0), handle.revive_queue_id);
+    success(request).with_header(&ChangeInvisibleResponse { pop_ms, invisible_ms, revive_queue_id })
 }
 
 /// Whatever there is of a topic, for requests that take nothing.
-fn anything(group: String, topic: String, queue_id: i32, count: i32) -> Wanted {
+fn unfiltered_params(group: String, topic: String, queue_id: i32, count: i32) -> PopParams {
     let (from_first, filter, is_order) = (false, Filter::All, false);
-    Wanted { group, topic, queue_id, count, invisible_ms: 0, from_first, filter, is_order, attempt: None }
+    PopParams { group, topic, queue_id, count, invisible_ms: 0, from_first, filter, is_order, attempt: None }
 }
 
 /// Code 200054: whether there is something to pop.
-pub async fn notification(node: Arc<Node>, request: Arc<Request>) -> Answered {
-    let asked = NotificationRequest::read(&request)?;
-    let (is_order, attempt) = (asked.order, asked.attempt_id.filter(|_| asked.order));
-    let wanted = anything(asked.consumer_group, asked.topic, asked.queue_id, 1);
-    let wanted = Wanted { is_order, attempt, ..wanted };
-    let deadline = deadline(&node, &request.origin, asked.poll_ms);
-    let told = match pop::wait_for_more(&node, &wanted, deadline).await {
+pub async fn notification(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    let header = NotificationRequest::read(&request)?;
+    let (is_order, attempt) = (header.order, header.attempt_id.filter(|_| header.order));
+    let params = unfiltered_params(header.consumer_group, header.topic, header.queue_id, 1);
+    let params = PopParams { is_order, attempt, ..params };
+    let deadline = deadline(&node, &request.origin, header.poll_ms);
+    let response_header = match pop::wait_for_messages(&node, &params, deadline).await {
         Ok(has_message) => NotificationResponse { has_message, polling_full: false },
-        Err(PopError::TooManyWait(_)) => NotificationResponse { has_message: false, polling_full: true },
-        Err(error) => match Refused::from(error) {
-            Refused::No(refusal) => {
-                let refused = refuse(&request, refusal.code, refusal.remark);
-                return Ok(refused.with_header(&NotificationResponse::default()).into());
+        Err(PopError::TooManyWaiters(_)) => NotificationResponse { has_message: false, polling_full: true },
+        Err(error) => match RequestError::from(error) {
+            RequestError::Rejected(rejection) => {
+                let response = error_response(&request, rejection.code, rejection.remark);
+                return Ok(response.with_header(&NotificationResponse::default()).into());
             }
-            lost => return Err(lost),
+            leader_error => return Err(leader_error),
         },
     };
-    Ok(done(&request).with_header(&told).into())
+    Ok(success(&request).with_header(&response_header).into())
 }
 
 /// Code 200052: what a pop would give.
-pub async fn peek(node: Arc<Node>, request: Arc<Request>) -> Answered {
-    let asked = PeekRequest::read(&request)?;
-    let wanted = anything(asked.consumer_group, asked.topic, asked.queue_id, asked.max_msg_nums);
-    let (head, chunks, rest) = match pop::peek(&node, &wanted).await {
+pub async fn peek(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    let header = PeekRequest::read(&request)?;
+    let params = unfiltered_params(header.consumer_group, header.topic, header.queue_id, header.max_msg_nums);
+    let (head, chunks, rest) = match pop::peek(&node, &params).await {
         Ok((messages, rest)) if messages.is_empty() => {
-            (refuse(&request, code::PULL_NOT_FOUND, "NO_MESSAGE_IN_QUEUE"), messages, rest)
+            (error_response(&request, code::PULL_NOT_FOUND, "NO_MESSAGE_IN_QUEUE"), messages, rest)
         }
-        Ok((messages, rest)) => (done(&request).with_remark("FOUND"), messages, rest),
-        Err(error) => match Refused::from(error) {
-            Refused::No(refusal) => (refuse(&request, refusal.code, refusal.remark), Vec::new(), 0),
-            lost => return Err(lost),
+        Ok((messages, rest)) => (success(&request).with_remark("FOUND"), messages, rest),
+        Err(error) => match RequestError::from(error) {
+            RequestError::Rejected(rejection) => {
+                (error_response(&request, rejection.code, rejection.remark), Vec::new(), 0)
+            }
+            leader_error => return Err(leader_error),
         },
     };
     let head = head.with_header(&PopResponse { rest, ..PopResponse::default() });
@@ -295,8 +316,8 @@ pub async fn peek(node: Arc<Node>, request: Arc<Request>) -> Answered {
 }
 
 /// Code 200055: how many pops wait.
-pub fn polling_info(node: &Arc<Node>, request: &Request) -> Answered {
-    let asked = PollingInfoRequest::read(request)?;
-    let waiting = node.own::<Arc<Waits>>().count(&asked.topic, &asked.consumer_group, asked.queue_id);
-    Ok(done(request).with("pollingNum", waiting).into())
+pub fn polling_info(node: &Arc<Node>, request: &Request) -> HandlerResult {
+    let header = PollingInfoRequest::read(request)?;
+    let count = node.own::<Arc<PopWaiters>>().count(&header.topic, &header.consumer_group, header.queue_id);
+    Ok(success(request).with("pollingNum", count).into())
 }

@@ -10,19 +10,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// Which pulls a message is for.
-pub trait Wants {
+pub trait TagMatcher {
     /// Whether a message with this tag hash could be for it.
-    fn wants(&self, tag_hash: i64) -> bool;
+    fn matches_tag(&self, tag_hash: i64) -> bool;
 }
 
-struct Held<P> {
+struct Waiter<P> {
     deadline: Duration,
     /// The queue offset it waits for: a queue whose end is above holds something new.
     queue_offset: i64,
     pull: P,
 }
 
-type ByQueue<P> = BTreeMap<String, BTreeMap<i32, Vec<Held<P>>>>;
+type ByQueue<P> = BTreeMap<String, BTreeMap<i32, Vec<Waiter<P>>>>;
 
 /// All held pulls of one node.
 pub struct LongPolls<P> {
@@ -33,7 +33,7 @@ pub struct LongPolls<P> {
     held_max: usize,
 }
 
-impl<P: Wants> LongPolls<P> {
+impl<P: TagMatcher> LongPolls<P> {
     /// Holds at most `held_max` pulls.
     pub fn new(held_max: usize) -> Self {
         Self { held: Mutex::new(BTreeMap::new()), count: AtomicUsize::new(0), held_max }
@@ -61,43 +61,43 @@ impl<P: Wants> LongPolls<P> {
             held.insert(topic.to_owned(), BTreeMap::new());
         }
         let queues = held.get_mut(topic).expect("inserted above");
-        queues.entry(queue_id).or_default().push(Held { deadline, queue_offset, pull });
+        queues.entry(queue_id).or_default().push(Waiter { deadline, queue_offset, pull });
         Ok(())
     }
 
     /// Takes out the pulls that a message at `queue_offset` with `tag_hash` is for.
-    pub fn arrived(&self, topic: &str, queue_id: i32, queue_offset: i64, tag_hash: i64) -> Vec<P> {
+    pub fn take_matching(&self, topic: &str, queue_id: i32, queue_offset: i64, tag_hash: i64) -> Vec<P> {
         if self.count.load(Ordering::SeqCst) == 0 {
             return Vec::new();
         }
         let mut held = self.lock();
-        let Some(waiting) = held.get_mut(topic).and_then(|queues| queues.get_mut(&queue_id)) else {
+        let Some(waiters) = held.get_mut(topic).and_then(|queues| queues.get_mut(&queue_id)) else {
             return Vec::new();
         };
-        self.take(waiting, |held| queue_offset >= held.queue_offset && held.pull.wants(tag_hash))
+        self.take_if(waiters, |held| queue_offset >= held.queue_offset && held.pull.matches_tag(tag_hash))
     }
 
     /// Takes out every pull of a queue whose end (exclusive) lies above what the pull waits for.
-    pub fn passed(&self, topic: &str, queue_id: i32, queue_end: i64) -> Vec<P> {
+    pub fn take_behind(&self, topic: &str, queue_id: i32, queue_end: i64) -> Vec<P> {
         let mut held = self.lock();
-        let Some(waiting) = held.get_mut(topic).and_then(|queues| queues.get_mut(&queue_id)) else {
+        let Some(waiters) = held.get_mut(topic).and_then(|queues| queues.get_mut(&queue_id)) else {
             return Vec::new();
         };
-        self.take(waiting, |held| queue_end > held.queue_offset)
+        self.take_if(waiters, |held| queue_end > held.queue_offset)
     }
 
     /// Takes out the pulls whose deadline has come.
-    pub fn expired(&self, now: Duration) -> Vec<P> {
+    pub fn take_expired(&self, now: Duration) -> Vec<P> {
         if self.count.load(Ordering::SeqCst) == 0 {
             return Vec::new();
         }
         let mut held = self.lock();
         let mut expired = Vec::new();
         for queues in held.values_mut() {
-            for waiting in queues.values_mut() {
-                expired.extend(self.take(waiting, |held| held.deadline <= now));
+            for waiters in queues.values_mut() {
+                expired.extend(self.take_if(waiters, |held| held.deadline <= now));
             }
-            queues.retain(|_, waiting| !waiting.is_empty());
+            queues.retain(|_, waiters| !waiters.is_empty());
         }
         held.retain(|_, queues| !queues.is_empty());
         expired
@@ -125,8 +125,8 @@ impl<P: Wants> LongPolls<P> {
         self.count.load(Ordering::SeqCst) == 0
     }
 
-    fn take(&self, waiting: &mut Vec<Held<P>>, is_due: impl Fn(&Held<P>) -> bool) -> Vec<P> {
-        let due: Vec<P> = waiting.extract_if(.., |held| is_due(held)).map(|held| held.pull).collect();
+    fn take_if(&self, waiters: &mut Vec<Waiter<P>>, is_due: impl Fn(&Waiter<P>) -> bool) -> Vec<P> {
+        let due: Vec<P> = waiters.extract_if(.., |held| is_due(held)).map(|held| held.pull).collect();
         self.count.fetch_sub(due.len(), Ordering::SeqCst);
         due
     }
@@ -143,8 +143,8 @@ mod tests {
     #[derive(Debug, PartialEq)]
     struct Pull(u32, Option<i64>);
 
-    impl Wants for Pull {
-        fn wants(&self, tag_hash: i64) -> bool {
+    impl TagMatcher for Pull {
+        fn matches_tag(&self, tag_hash: i64) -> bool {
             self.1.is_none_or(|tag| tag == tag_hash)
         }
     }
@@ -154,24 +154,24 @@ mod tests {
     }
 
     #[test]
-    fn a_message_wakes_those_it_is_for_and_nobody_else() {
+    fn a_message_wakes_only_matching_pulls() {
         let polls = LongPolls::new(10);
         polls.park("T", 0, 5, secs(15), Pull(1, None)).unwrap();
         polls.park("T", 0, 5, secs(15), Pull(2, Some(7))).unwrap();
         polls.park("T", 1, 5, secs(15), Pull(3, None)).unwrap();
-        assert_eq!(polls.arrived("T", 0, 5, 8), [Pull(1, None)]);
-        assert_eq!(polls.arrived("T", 0, 6, 7), [Pull(2, Some(7))]);
-        assert_eq!(polls.arrived("U", 0, 6, 7), []);
+        assert_eq!(polls.take_matching("T", 0, 5, 8), [Pull(1, None)]);
+        assert_eq!(polls.take_matching("T", 0, 6, 7), [Pull(2, Some(7))]);
+        assert_eq!(polls.take_matching("U", 0, 6, 7), []);
         assert_eq!(polls.len(), 1);
     }
 
     #[test]
-    fn a_message_below_what_a_pull_waits_for_does_not_wake_it() {
+    fn a_message_below_the_pull_offset_does_not_wake_it() {
         let polls = LongPolls::new(10);
         polls.park("T", 0, 5, secs(15), Pull(1, None)).unwrap();
-        assert_eq!(polls.arrived("T", 0, 4, 0), []);
-        assert_eq!(polls.passed("T", 0, 5), []);
-        assert_eq!(polls.passed("T", 0, 6), [Pull(1, None)]);
+        assert_eq!(polls.take_matching("T", 0, 4, 0), []);
+        assert_eq!(polls.take_behind("T", 0, 5), []);
+        assert_eq!(polls.take_behind("T", 0, 6), [Pull(1, None)]);
         assert!(polls.is_empty());
     }
 
@@ -180,14 +180,14 @@ mod tests {
         let polls = LongPolls::new(10);
         polls.park("T", 0, 5, secs(15), Pull(1, None)).unwrap();
         polls.park("T", 0, 5, secs(20), Pull(2, None)).unwrap();
-        assert_eq!(polls.expired(secs(14)), []);
-        assert_eq!(polls.expired(secs(15)), [Pull(1, None)]);
+        assert_eq!(polls.take_expired(secs(14)), []);
+        assert_eq!(polls.take_expired(secs(15)), [Pull(1, None)]);
         assert_eq!(polls.drain(), [Pull(2, None)]);
         assert!(polls.is_empty());
     }
 
     #[test]
-    fn more_than_the_bound_are_given_back() {
+    fn parking_fails_at_the_limit() {
         let polls = LongPolls::new(1);
         polls.park("T", 0, 5, secs(15), Pull(1, None)).unwrap();
         assert_eq!(polls.park("T", 0, 5, secs(15), Pull(2, None)), Err(Pull(2, None)));

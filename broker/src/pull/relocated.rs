@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::{message, names};
-use store::{ConsumeQueue, QueueOffset, Unit};
+use store::{ConsumeQueue, QueueOffset, QueueUnit};
 
 use crate::node::group::Group;
-use crate::pull::stored::{self, LookError, Tested};
+use crate::pull::verify::{self, QueueReadError, VerifiedEntry};
 use crate::state::COPY_QUEUE;
 
 /// The record that currently holds a message.
 pub struct Location {
     queue: Arc<ConsumeQueue>,
-    at: QueueOffset,
+    queue_offset: QueueOffset,
     /// Its place in the commitlog.
-    pub unit: Unit,
+    pub unit: QueueUnit,
     is_copy: bool,
 }
 
@@ -26,12 +26,12 @@ pub struct Location {
 /// If the consume queue cannot be read.
 pub fn locate(group: &Group, topic: &str, queue_id: u32, offset: u64) -> io::Result<Option<Location>> {
     let copy = group.tables().relocations().copies_of(topic, queue_id)(offset);
-    let (queue, at) = match copy {
+    let (queue, queue_offset) = match copy {
         Some(copy) => (group.queues.get(names::TIMER_TOPIC, COPY_QUEUE), QueueOffset(copy)),
         None => (group.queues.get(topic, queue_id), QueueOffset(offset)),
     };
-    let Some(queue) = queue.filter(|queue| at >= queue.min()) else { return Ok(None) };
-    Ok(queue.unit(at)?.map(|unit| Location { queue, at, unit, is_copy: copy.is_some() }))
+    let Some(queue) = queue.filter(|queue| queue_offset >= queue.min()) else { return Ok(None) };
+    Ok(queue.unit(queue_offset)?.map(|unit| Location { queue, queue_offset, unit, is_copy: copy.is_some() }))
 }
 
 impl Location {
@@ -39,12 +39,12 @@ impl Location {
     ///
     /// # Errors
     /// If the record is purged or damaged. A later attempt may find it repaired.
-    pub fn read(&self, group: &Group, tested: &mut Tested) -> Result<Bytes, LookError> {
-        let record = stored::message(group, &self.queue, self.at, &self.unit, tested)?;
+    pub fn read(&self, group: &Group, verified: &mut VerifiedEntry) -> Result<Bytes, QueueReadError> {
+        let record = verify::read_message(group, &self.queue, self.queue_offset, &self.unit, verified)?;
         if !self.is_copy {
             return Ok(record);
         }
-        let damaged = |source| LookError::Damaged { offset: self.unit.offset, source };
+        let damaged = |source| QueueReadError::Damaged { offset: self.unit.offset, source };
         Ok(record.slice_ref(message::parse(&record).map_err(damaged)?.body))
     }
 }

@@ -16,15 +16,15 @@ use tracing::debug;
 use crate::node::Node;
 
 /// A client that has not answered by then is told what it would have been told without asking.
-const CLIENT_WITHIN: Duration = Duration::from_secs(1);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Asks the client for the subscriptions of `group` as they are now, and takes them in.
-pub async fn ask(node: &Node, connection: &Connection, group: &str) {
+pub async fn refresh(node: &Node, connection: &Connection, group: &str) {
     let Some(client_id) = node.clients().consumers.client_id(group, connection.id()) else { return };
     let header = GetConsumerRunningInfo { consumer_group: group.to_owned(), client_id, jstack_enable: false };
-    let mut asked = Command::request_of_broker(RequestCode::GET_CONSUMER_RUNNING_INFO);
-    header.write(&mut asked.ext);
-    let response = connection.call(asked, CLIENT_WITHIN).await;
+    let mut request = Command::request_of_broker(RequestCode::GET_CONSUMER_RUNNING_INFO);
+    header.write(&mut request.ext);
+    let response = connection.call(request, CLIENT_TIMEOUT).await;
     match response.map(|response| (response.code, RunningSubscriptions::read(&response.body))) {
         Ok((code::SUCCESS, Ok(running))) => {
             let subscriptions: Vec<_> =

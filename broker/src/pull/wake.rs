@@ -7,15 +7,15 @@ use platform::watch;
 use tokio::sync::mpsc;
 
 use crate::node::Node;
-use crate::node::growth::Growth;
 use crate::node::ticks::Ticks;
+use crate::node::write_rate::WriteRate;
 use crate::pull;
-use crate::pull::held::HeldPull;
-use crate::pull::held::HeldPulls;
-use crate::pull::pace::Paces;
+use crate::pull::throttle::Throttle;
+use crate::pull::types::HeldPull;
+use crate::pull::types::HeldPulls;
 
 /// How often held pulls are looked through for expired ones.
-const SWEEP: Duration = Duration::from_millis(100);
+const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Answers pulls whose message has come, in the order they were woken.
 pub async fn wake_pulls(node: Arc<Node>, mut woken: mpsc::UnboundedReceiver<HeldPull>) {
@@ -26,16 +26,16 @@ pub async fn wake_pulls(node: Arc<Node>, mut woken: mpsc::UnboundedReceiver<Held
 
 /// Answers pulls that waited long enough, drops old copies of what pulls have read, and measures the growth that paces them.
 pub async fn expire_pulls(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
-    let mut ticks = Ticks::new(SWEEP, shutdown);
+    let mut ticks = Ticks::new(SWEEP_INTERVAL, shutdown);
     while ticks.next().await {
         node.group.verified.age();
-        node.own::<Growth>().note(node.monotonic(), node.group.log.ends().appended);
-        node.own::<Paces>().expire(node.monotonic());
-        for held in node.own::<Arc<HeldPulls>>().expired(node.monotonic()) {
-            pull::end(&node, held);
+        node.own::<WriteRate>().record(node.monotonic(), node.group.log.ends().appended);
+        node.own::<Throttle>().expire(node.monotonic());
+        for held in node.own::<Arc<HeldPulls>>().take_expired(node.monotonic()) {
+            pull::finish(&node, held);
         }
     }
     for held in node.own::<Arc<HeldPulls>>().drain() {
-        pull::end(&node, held);
+        pull::finish(&node, held);
     }
 }

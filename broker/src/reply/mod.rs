@@ -17,16 +17,16 @@ use remoting::{CallError, Connection};
 use tokio::task::JoinSet;
 use tracing::debug;
 
-use crate::access::judge::authenticate;
+use crate::access::authorize::authenticate;
 use crate::access::push::may_receive_replies;
 use crate::node::Node;
 use crate::node::clients::ConnectionId;
 use crate::request::forward;
 
 /// How long one client may take to answer that it has the reply. Whoever sent it waits for 3 s by default.
-const CLIENT_WITHIN: Duration = Duration::from_secs(1);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long another node may take to find out.
-const NODE_WITHIN: Duration = Duration::from_millis(1_500);
+const PEER_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// A reply did not reach its requester. The words are RocketMQ's.
 #[derive(Debug, thiserror::Error)]
@@ -36,55 +36,55 @@ pub enum ReplyError {
     #[error("push reply message fail, channel of <{client_id}> not found.")]
     NotFound { client_id: String },
     #[error("push reply message to {client_id} fail: it answers with code {code}")]
-    Refused { client_id: String, code: i32 },
+    Rejected { client_id: String, code: i32 },
     #[error("push reply message to {client_id} fail: {source}")]
-    NoAnswer { client_id: String, source: CallError },
+    NoResponse { client_id: String, source: CallError },
 }
 
 /// Remembers the way to a client whose message asks for a reply. The send must have been authorized.
-pub fn note_requester(node: &Node, connection: ConnectionId, request: &Command) {
+pub fn register_requester(node: &Node, connection: ConnectionId, request: &Command) {
     // A consumer that fails sends what it got to its retry topic, with the properties of the first sender.
-    let (topic, sent) = match request.code {
+    let (topic, properties_field) = match request.code {
         RequestCode::SEND_MESSAGE_V2 => ("b", "i"),
         RequestCode::SEND_MESSAGE => ("topic", "properties"),
         _ => return,
     };
-    let Some(requester) = request.ext.get(sent).and_then(requester) else { return };
+    let Some(requester) = request.ext.get(properties_field).and_then(requester) else { return };
     if let Some(topic) = request.ext.get(topic).filter(|topic| names::group_of_retry_topic(topic).is_none()) {
         let signer = authenticate(node, request).ok();
         let addresses = &mut node.clients().addresses;
-        addresses.gathered(connection, requester);
-        addresses.signed(connection, signer, Some(topic));
+        addresses.record_requester(connection, requester);
+        addresses.record_signer(connection, signer, Some(topic));
     }
 }
 
-fn requester(sent: &str) -> Option<&str> {
-    properties::get(sent, properties::MESSAGE_REPLY_TO_CLIENT)
+fn requester(message_properties: &str) -> Option<&str> {
+    properties::get(message_properties, properties::MESSAGE_REPLY_TO_CLIENT)
 }
 
 /// Hands a reply to the client that waits for it, here or through the other nodes. `push` is request 326.
 ///
 /// # Errors
 /// As [`ReplyError`] says. The client may have the reply all the same where it did not answer.
-pub async fn hand_over(node: &Arc<Node>, client: SocketAddr, push: &Command) -> Result<(), ReplyError> {
+pub async fn deliver(node: &Arc<Node>, client: SocketAddr, push: &Command) -> Result<(), ReplyError> {
     let client_id = requester_of(push)?;
-    let found = node.clients().addresses.find(client_id);
-    let here = push_to(node, client_id, &found.connections, push).await;
-    if here.is_ok() && found.is_certain {
+    let candidates = node.clients().addresses.find(client_id);
+    let local_result = push_to(node, client_id, &candidates.connections, push).await;
+    if local_result.is_ok() && candidates.is_confirmed {
         return Ok(());
     }
     // Nobody said with certainty that it is here, or it does not answer and may have come back elsewhere.
-    if push_elsewhere(node, client, push).await { Ok(()) } else { here }
+    if push_via_peers(node, client, push).await { Ok(()) } else { local_result }
 }
 
 /// Hands a reply to a client of this node.
 ///
 /// # Errors
 /// As [`ReplyError`] says.
-pub async fn hand_over_here(node: &Node, push: &Command) -> Result<(), ReplyError> {
+pub async fn deliver_locally(node: &Node, push: &Command) -> Result<(), ReplyError> {
     let client_id = requester_of(push)?;
-    let found = node.clients().addresses.find(client_id);
-    push_to(node, client_id, &found.connections, push).await
+    let candidates = node.clients().addresses.find(client_id);
+    push_to(node, client_id, &candidates.connections, push).await
 }
 
 fn requester_of(push: &Command) -> Result<&str, ReplyError> {
@@ -102,16 +102,16 @@ async fn push_to(
     for connection in connections.iter().filter_map(|id| node.connection(*id)) {
         let requester = node.clients().addresses.requester(connection.id());
         if may_receive_replies(node, &requester, connection.peer().ip()) {
-            pushes.spawn(platform::of_group(push_on(connection, push.clone())));
+            pushes.spawn(platform::in_current_group(push_on(connection, push.clone())));
         }
     }
     let mut outcome = Err(ReplyError::NotFound { client_id: client_id.to_owned() });
     while let Some(pushed) = pushes.join_next().await {
         let client_id = client_id.to_owned();
         outcome = match pushed {
-            Ok(Ok(answer)) if answer.code == code::SUCCESS => return Ok(()),
-            Ok(Ok(answer)) => Err(ReplyError::Refused { client_id, code: answer.code }),
-            Ok(Err(source)) => Err(ReplyError::NoAnswer { client_id, source }),
+            Ok(Ok(response)) if response.code == code::SUCCESS => return Ok(()),
+            Ok(Ok(response)) => Err(ReplyError::Rejected { client_id, code: response.code }),
+            Ok(Err(source)) => Err(ReplyError::NoResponse { client_id, source }),
             Err(_) => continue, // the node is on its way down
         };
     }
@@ -119,25 +119,25 @@ async fn push_to(
 }
 
 async fn push_on(connection: Arc<Connection>, push: Command) -> Result<Command, CallError> {
-    connection.call(push, CLIENT_WITHIN).await
+    connection.call(push, CLIENT_TIMEOUT).await
 }
 
 /// Whether a client of another node has taken it.
-async fn push_elsewhere(node: &Arc<Node>, client: SocketAddr, push: &Command) -> bool {
-    let others: Vec<_> = node.group.views.borrow().peers.iter().map(|peer| peer.id).collect();
-    let mut asked = JoinSet::new();
-    for other in others {
+async fn push_via_peers(node: &Arc<Node>, client: SocketAddr, push: &Command) -> bool {
+    let peers: Vec<_> = node.group.views.borrow().peers.iter().map(|peer| peer.id).collect();
+    let mut calls = JoinSet::new();
+    for peer_id in peers {
         let (node, push) = (Arc::clone(node), push.clone());
-        asked.spawn(platform::of_group(async move {
-            forward::ask_node(&node.group, other, client, &push, NODE_WITHIN).await
+        calls.spawn(platform::in_current_group(async move {
+            forward::query_node(&node.group, peer_id, client, &push, PEER_TIMEOUT).await
         }));
     }
-    while let Some(told) = asked.join_next().await {
-        if let Ok(Some(told)) = told {
-            if told.code == code::SUCCESS {
+    while let Some(response) = calls.join_next().await {
+        if let Ok(Some(response)) = response {
+            if response.code == code::SUCCESS {
                 return true;
             }
-            debug!(code = told.code, remark = told.remark, "reply not pushed by another node");
+            debug!(code = response.code, remark = response.remark, "reply not pushed by another node");
         }
     }
     false

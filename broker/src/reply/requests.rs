@@ -10,37 +10,37 @@ use tokio::sync::oneshot;
 
 use crate::node::Node;
 use crate::reply::{self, ReplyError};
-use crate::request::{Answer, Answered, Origin, Refused, Request, done, refuse};
-use crate::send::{check, pass, told};
+use crate::request::{HandlerResult, Origin, Request, RequestError, ResponseSink, error_response, success};
+use crate::send::{check, response, submit};
 
 /// Codes 324 and 325: hands a reply to its requester, and stores it at the leader meanwhile. What is answered is whether the
 /// requester has it.
-pub async fn reply(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn reply(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = SendRequest::read(&request)?;
-    let admission = check::admit(&header, &node.live(), &node.group.tables(), || node.lock_ms());
-    if let Err(refusal) = admission {
-        let refused = refuse(&request, refusal.code, refusal.remark).with("outcome", "none");
-        return Ok(told::with_region(&node, refused).into());
+    let admission = check::validate(&header, &node.live(), &node.group.tables(), || node.lock_ms());
+    if let Err(rejection) = admission {
+        let response = error_response(&request, rejection.code, rejection.remark).with("outcome", "none");
+        return Ok(response::with_region(&node, response).into());
     }
     let client = request.origin.client();
-    let push = push_of(&node, client, &header).with_body(request.body.clone());
-    let (handed_over, stored) = tokio::join!(reply::hand_over(&node, client, &push), store(&node, &request));
+    let push = push_request(&node, client, &header).with_body(request.body.clone());
+    let (delivered, stored) = tokio::join!(reply::deliver(&node, client, &push), store(&node, &request));
     // Java cannot read a success without these fields.
     let mut reply = stored.unwrap_or_else(|| {
         let queue_id = header.queue_id.max(0);
-        done(&request).with("msgId", 0).with("queueId", queue_id).with("queueOffset", 0)
+        success(&request).with("msgId", 0).with("queueId", queue_id).with("queueOffset", 0)
     });
-    if let Err(error) = handed_over {
+    if let Err(error) = delivered {
         reply.code = code::SYSTEM_ERROR;
         reply.remark = Some(error.to_string());
-        let outcome = if matches!(error, ReplyError::NoAnswer { .. }) { "unknown" } else { "none" };
+        let outcome = if matches!(error, ReplyError::NoResponse { .. }) { "unknown" } else { "none" };
         reply = reply.with("outcome", outcome);
     }
-    Ok(told::with_region(&node, reply).into())
+    Ok(response::with_region(&node, reply).into())
 }
 
 /// What the requester gets.
-fn push_of(node: &Node, client: SocketAddr, header: &SendRequest) -> Command {
+fn push_request(node: &Node, client: SocketAddr, header: &SendRequest) -> Command {
     let now_ms = node.now_ms() as i64;
     let mut stamped = header.properties.clone();
     properties::set(&mut stamped, properties::PUSH_REPLY_TIME, &now_ms.to_string());
@@ -67,27 +67,27 @@ async fn store(node: &Arc<Node>, request: &Request) -> Option<Command> {
     if !node.live().messages.store_replies {
         return None;
     }
-    let is_long = request.code == RequestCode::SEND_REPLY_MESSAGE;
-    let code = if is_long { RequestCode::SEND_MESSAGE } else { RequestCode::SEND_MESSAGE_V2 };
+    let is_v1 = request.code == RequestCode::SEND_REPLY_MESSAGE;
+    let code = if is_v1 { RequestCode::SEND_MESSAGE } else { RequestCode::SEND_MESSAGE_V2 };
     let (sender, stored) = oneshot::channel();
     let command = Command { code, ..request.command.clone() };
-    pass::take_one(node, Request { command, ..request.clone() }, Answer::to_task(sender));
-    let answer = stored.await.ok()?.head;
-    (answer.code == protocol::ResponseCode::SUCCESS).then_some(answer)
+    submit::accept_one(node, Request { command, ..request.clone() }, ResponseSink::to_task(sender));
+    let response = stored.await.ok()?.head;
+    (response.code == protocol::ResponseCode::SUCCESS).then_some(response)
 }
 
 /// Code 326 from another node: the requester may be a client of this one. To clients it is not there.
-pub async fn push(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn push(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     if matches!(request.origin, Origin::Client(_)) {
         let remark = format!(" request type {} not supported", request.code);
-        return Err(Refused::no(code::REQUEST_CODE_NOT_SUPPORTED, remark));
+        return Err(RequestError::rejected(code::REQUEST_CODE_NOT_SUPPORTED, remark));
     }
     let push = Command {
         ext: request.ext.clone(),
         body: request.body.clone(),
         ..Command::request_of_broker(request.code)
     };
-    let pushed = reply::hand_over_here(&node, &push).await;
-    pushed.map_err(|error| Refused::no(code::SYSTEM_ERROR, error))?;
-    Ok(done(&request).into())
+    let pushed = reply::deliver_locally(&node, &push).await;
+    pushed.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
+    Ok(success(&request).into())
 }

@@ -10,87 +10,87 @@ use store::codec::{self, TERM_OF_FORWARD_SINCE};
 use tracing::debug;
 
 use crate::node::group::Group;
+use crate::node::leader::Leader;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::submit::SubmitError;
-use crate::node::who_answers::Leader;
-use crate::request::{is_unknown, refuse};
-use crate::state::ChangeNumber;
+use crate::request::{error_response, is_unknown_outcome};
+use crate::state::ChangeId;
 
 /// How long a forwarded request may take: below the 3 s that clients wait by default.
-pub const FORWARD_WITHIN: Duration = Duration::from_millis(2_500);
+pub const FORWARD_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// How long a node that no longer leads may still answer: a handover takes a few milliseconds.
-const LAST_WORD_WITHIN: Duration = Duration::from_millis(200);
+const DEPOSED_LEADER_TIMEOUT: Duration = Duration::from_millis(200);
 /// What a client is told where nobody leads, and a node that forwarded its request.
-const NO_LEADER_SERVES: &str = "no leader serves this broker group now";
+const NO_LEADER_REMARK: &str = "no leader serves this broker group now";
 
 /// What came of forwarding.
-pub enum Forwarded {
+pub enum ForwardOutcome {
     /// The leader's reply.
     Reply(Command),
     /// The leader has taken a one-way request in.
-    Taken,
+    Accepted,
     /// Certainly nothing happened; the text says why.
-    NotDone(String),
+    NotApplied(String),
     /// Nobody knows.
     Unknown {
         /// Why.
         reason: String,
         /// Whether it was for one term only.
-        in_term: bool,
+        is_term_bound: bool,
     },
 }
 
 /// Whether requests are forwarded for one term only, which all members understand.
-fn is_for_one_term(group: &Group) -> bool {
+fn supports_term_binding(group: &Group) -> bool {
     group.views.borrow().group_feature_level >= TERM_OF_FORWARD_SINCE
 }
 
-/// Forwards a request to `leader`. `number`: of the change that it asks for, if it has one.
+/// Forwards a request to `leader`. `sequence`: of the change that it asks for, if it has one.
 pub async fn forward(
     group: &Group,
     leader: Leader,
     client: SocketAddr,
     request: &Command,
-    number: Option<ChangeNumber>,
-) -> Forwarded {
+    sequence: Option<ChangeId>,
+) -> ForwardOutcome {
     let frame = match request.encode() {
         Ok(frame) => frame.to_vec(),
-        Err(error) => return Forwarded::NotDone(error.to_string()),
+        Err(error) => return ForwardOutcome::NotApplied(error.to_string()),
     };
     let Leader { node: leader, term } = leader;
-    let in_term = is_for_one_term(group);
-    let call = match number {
-        Some(number) => PeerRequest::ForwardNumbered { term, number, client, frame },
-        None if in_term => PeerRequest::ForwardInTerm { term, client, frame },
+    let is_term_bound = supports_term_binding(group);
+    let call = match sequence {
+        Some(sequence) => PeerRequest::ForwardSequenced { term, sequence, client, frame },
+        None if is_term_bound => PeerRequest::ForwardInTerm { term, client, frame },
         None => PeerRequest::Forward { client, frame },
     };
     let call = match codec::encode(&call) {
         Ok(call) => Bytes::from(call),
-        Err(error) => return Forwarded::NotDone(error.to_string()),
+        Err(error) => return ForwardOutcome::NotApplied(error.to_string()),
     };
-    let unknown = |reason| Forwarded::Unknown { reason, in_term };
-    let called = tokio::select! {
+    let unknown = |reason| ForwardOutcome::Unknown { reason, is_term_bound };
+    let result = tokio::select! {
         biased;
-        called = group.raft.call_peer(leader, call, FORWARD_WITHIN) => called,
-        () = no_longer_leads(group, leader) => {
+        result = group.raft.call_peer(leader, call, FORWARD_TIMEOUT) => result,
+        () = wait_until_deposed(group, leader) => {
             let leader = node_name(leader);
             return unknown(format!("{leader} does not answer and no longer leads"));
         }
     };
-    let response = match called {
-        Err(error @ CallError::NoAnswer { .. }) => return unknown(error.to_string()),
-        Err(error) => return Forwarded::NotDone(error.to_string()),
+    let response = match result {
+        Err(error @ CallError::NoResponse { .. }) => return unknown(error.to_string()),
+        Err(error) => return ForwardOutcome::NotApplied(error.to_string()),
         Ok(response) => response,
     };
     match codec::decode::<PeerResponse>(&response) {
-        Ok(PeerResponse::Frame(frame)) => match reply_of(&frame, request) {
+        Ok(PeerResponse::Frame(frame)) => match decode_reply(&frame, request) {
             // It lost the lead meanwhile, and knows no more than this node.
-            Ok(reply) if is_unknown(&reply) => unknown(reply.remark.unwrap_or_default()),
-            Ok(reply) => Forwarded::Reply(reply),
+            Ok(reply) if is_unknown_outcome(&reply) => unknown(reply.remark.unwrap_or_default()),
+            Ok(reply) => ForwardOutcome::Reply(reply),
             Err(error) => unknown(error.to_string()),
         },
-        Ok(PeerResponse::Taken) => Forwarded::Taken,
-        Ok(PeerResponse::NotLeader) => Forwarded::NotDone("the called node does not lead".into()),
+        Ok(PeerResponse::Accepted) => ForwardOutcome::Accepted,
+        Ok(PeerResponse::NotLeader) => ForwardOutcome::NotApplied("the called node does not lead".into()),
         Ok(PeerResponse::Failed(reason)) => unknown(reason),
         Ok(other) => unknown(format!("unexpected answer {other:?}")),
         Err(error) => unknown(error.to_string()),
@@ -98,48 +98,48 @@ pub async fn forward(
 }
 
 /// Has one node answer a request of `client` from what it holds itself, whether it leads or not. `None` if there is no answer.
-pub async fn ask_node(
+pub async fn query_node(
     group: &Group,
     node: NodeId,
     client: SocketAddr,
     request: &Command,
-    within: Duration,
+    timeout: Duration,
 ) -> Option<Command> {
     let frame = request.encode().ok()?.to_vec();
     let call = codec::encode(&PeerRequest::Forward { client, frame }).ok()?;
-    let response = group.raft.call_peer(node, Bytes::from(call), within).await;
+    let response = group.raft.call_peer(node, Bytes::from(call), timeout).await;
     let response = response.inspect_err(|error| debug!(node = node_name(node), %error, "no answer")).ok()?;
     match codec::decode::<PeerResponse>(&response) {
-        Ok(PeerResponse::Frame(frame)) => reply_of(&frame, request).ok(),
+        Ok(PeerResponse::Frame(frame)) => decode_reply(&frame, request).ok(),
         _ => None,
     }
 }
 
-/// Returns [`LAST_WORD_WITHIN`] after another node than `leader` was seen to lead: what hangs, or cannot be
+/// Returns [`DEPOSED_LEADER_TIMEOUT`] after another node than `leader` was seen to lead: what hangs, or cannot be
 /// reached, is not waited for any longer.
-async fn no_longer_leads(group: &Group, leader: NodeId) {
+async fn wait_until_deposed(group: &Group, leader: NodeId) {
     let mut views = group.raft.views();
-    let is_other = |view: &raft::View| view.leader.is_some_and(|other| other != leader);
-    if views.wait_for(is_other).await.is_err() {
+    let has_other_leader = |view: &raft::View| view.leader.is_some_and(|other| other != leader);
+    if views.wait_for(has_other_leader).await.is_err() {
         // This node is stopped, which the call is told as well.
         std::future::pending::<()>().await;
     }
-    tokio::time::sleep(LAST_WORD_WITHIN).await;
+    tokio::time::sleep(DEPOSED_LEADER_TIMEOUT).await;
 }
 
 /// Why a leader's reply cannot be handed on.
 #[derive(Debug, thiserror::Error)]
 enum ReplyError {
     #[error("the leader's reply is cut short")]
-    CutShort,
+    Truncated,
     #[error(transparent)]
-    NotAFrame(#[from] FrameError),
+    Malformed(#[from] FrameError),
 }
 
 /// The leader's reply numbered and encoded as the client expects it.
-fn reply_of(frame: &[u8], request: &Command) -> Result<Command, ReplyError> {
+fn decode_reply(frame: &[u8], request: &Command) -> Result<Command, ReplyError> {
     let reply = protocol::frame::decode(&mut BytesMut::from(frame))?;
-    let mut reply = reply.ok_or(ReplyError::CutShort)?;
+    let mut reply = reply.ok_or(ReplyError::Truncated)?;
     reply.opaque = request.opaque;
     reply.encoding = request.encoding;
     Ok(reply)
@@ -147,7 +147,7 @@ fn reply_of(frame: &[u8], request: &Command) -> Result<Command, ReplyError> {
 
 /// "I do not lead, and know nobody who does": clients try again.
 pub fn not_leader(request: &Command) -> Command {
-    refuse(request, ResponseCode::SERVICE_NOT_AVAILABLE, NO_LEADER_SERVES).with("outcome", "none")
+    error_response(request, ResponseCode::SERVICE_NOT_AVAILABLE, NO_LEADER_REMARK).with("outcome", "none")
 }
 
 /// Whether a reply says that whoever gave it does not lead. A leader's own refusals (no room, a disk that is full) have the
@@ -155,7 +155,7 @@ pub fn not_leader(request: &Command) -> Command {
 pub fn is_not_leader(reply: &Command) -> bool {
     let no_leader = SubmitError::NoLeader.to_string();
     reply.code == ResponseCode::SERVICE_NOT_AVAILABLE
-        && reply.remark.as_deref().is_some_and(|remark| remark == NO_LEADER_SERVES || remark == no_leader)
+        && reply.remark.as_deref().is_some_and(|remark| remark == NO_LEADER_REMARK || remark == no_leader)
 }
 
 #[cfg(test)]
@@ -166,14 +166,14 @@ mod tests {
 
     /// The refusal of a leader that has no room reached the client of a follower as "no leader serves".
     #[test]
-    fn a_leaders_refusal_is_no_word_of_a_missing_leader() {
+    fn a_leaders_rejection_is_not_mistaken_for_a_missing_leader() {
         let request = Command::request(RequestCode::SEND_MESSAGE_V2);
         let code = ResponseCode::SERVICE_NOT_AVAILABLE;
-        let refused = |remark: String| refuse(&request, code, remark).with("outcome", "none");
+        let rejected = |remark: String| error_response(&request, code, remark).with("outcome", "none");
         assert!(is_not_leader(&not_leader(&request)));
-        assert!(is_not_leader(&refused(SubmitError::NoLeader.to_string())));
+        assert!(is_not_leader(&rejected(SubmitError::NoLeader.to_string())));
         let no_room = "topics, groups and offsets take 9 bytes, 1 more would exceed the limit of 9 bytes";
-        assert!(!is_not_leader(&refused(SubmitError::Refused(no_room.into()).to_string())));
-        assert!(!is_not_leader(&refused("the disk is full: service not available now".into())));
+        assert!(!is_not_leader(&rejected(SubmitError::Refused(no_room.into()).to_string())));
+        assert!(!is_not_leader(&rejected("the disk is full: service not available now".into())));
     }
 }

@@ -2,20 +2,20 @@
 //!
 //! | step | where |
 //! |---|---|
-//! | a door reads it, and looks its code up in the table of requests | `door/`, `route.rs` |
+//! | a door reads it, and looks its code up in the table of requests | `frontend/`, `handler.rs` |
 //! | it is permitted, or not | `access/` |
-//! | it is done here, or at the leader; where a leader is lost it is found out what became of it | `place.rs`, `forward.rs` |
+//! | it is done here, or at the leader; where a leader is lost it is found out what became of it | `execute.rs`, `forward.rs` |
 //! | a function of a feature does it, and knows nothing of leaders that die | the feature's `requests.rs` |
-//! | the answer goes back the way it came | `answer.rs` |
+//! | the answer goes back the way it came | `sink.rs` |
 //!
-//! Sends do not take this way one by one: see `send/pass.rs`.
+//! Sends do not take this way one by one: see `send/submit.rs`.
 
-pub mod answer;
+pub mod error;
+pub mod execute;
 pub mod forward;
-pub mod needs;
-pub mod place;
-pub mod refusal;
-mod route;
+mod handler;
+pub mod permissions;
+pub mod sink;
 
 use std::net::SocketAddr;
 use std::ops::Deref;
@@ -26,11 +26,13 @@ use protocol::{Command, ResponseCode};
 use remoting::{Connection, Reply};
 
 use crate::node::submit::Ticket;
-use crate::state::OpenChange;
+use crate::state::PendingChange;
 
-pub use answer::{Answer, Guard};
-pub use refusal::{Refusal, Refused};
-pub use route::{Answers, Asked, Fate, Function, Lost, Made, Route, Table};
+pub use error::{Rejection, RequestError};
+pub use handler::{
+    Attempt, HandlerFn, HandlerSpec, HandlerTable, RebuildResponse, Resolution, RetryPolicy, ServedBy,
+};
+pub use sink::{PermissionGuard, ResponseSink};
 
 /// What a client asks, and where it came from. Its code, header fields and body are those of the command in it.
 #[derive(Clone)]
@@ -40,22 +42,22 @@ pub struct Request {
     /// The only term in which anything may come of it; `None` for one that changes nothing.
     pub term: Option<u64>,
     /// Monotonic time at which it came.
-    pub since: Duration,
+    pub received_at: Duration,
     /// The number of the change that it asks for, if that is one.
-    pub change: Option<Arc<OpenChange>>,
+    pub change: Option<Arc<PendingChange>>,
     /// It belongs to a proxy session, so it is never forwarded or repeated: if this node cannot finish it, the connection is closed.
     pub is_pinned: bool,
 }
 
 impl Request {
     /// One that has just come.
-    pub fn new(command: Command, origin: Origin, since: Duration) -> Self {
-        Self { command, origin, term: None, since, change: None, is_pinned: false }
+    pub fn new(command: Command, origin: Origin, received_at: Duration) -> Self {
+        Self { command, origin, term: None, received_at, change: None, is_pinned: false }
     }
 
     /// How what it changes may go into the log.
     pub fn ticket(&self) -> Ticket {
-        Ticket { term: self.term, number: self.change.as_ref().map(|change| change.of) }
+        Ticket { term: self.term, sequence: self.change.as_ref().map(|change| change.id) }
     }
 }
 
@@ -95,44 +97,44 @@ impl Origin {
 }
 
 /// What a function answers.
-pub struct Told {
+pub struct Response {
     pub reply: Reply,
     /// The request waited for a message, which is told apart when its time is counted.
     pub was_held: bool,
 }
 
 /// What comes of a request.
-pub type Answered = Result<Told, Refused>;
+pub type HandlerResult = Result<Response, RequestError>;
 
-impl From<Reply> for Told {
+impl From<Reply> for Response {
     fn from(reply: Reply) -> Self {
         Self { reply, was_held: false }
     }
 }
 
-impl From<Command> for Told {
+impl From<Command> for Response {
     fn from(head: Command) -> Self {
         Reply::from(head).into()
     }
 }
 
 /// The answer to `request` that it is done.
-pub fn done(request: &Command) -> Command {
+pub fn success(request: &Command) -> Command {
     Command::response_to(request, ResponseCode::SUCCESS)
 }
 
 /// The answer `code` with `remark` to `request`.
-pub fn refuse(request: &Command, code: i32, remark: impl Into<String>) -> Command {
+pub fn error_response(request: &Command, code: i32, remark: impl Into<String>) -> Command {
     Command::response_to(request, code).with_remark(remark)
 }
 
 /// It may or may not have happened. Never a code that clients take for success.
-pub fn unknown(request: &Command, reason: &str) -> Command {
-    refuse(request, ResponseCode::SYSTEM_ERROR, format!("outcome unknown: {reason}"))
+pub fn unknown_outcome(request: &Command, reason: &str) -> Command {
+    error_response(request, ResponseCode::SYSTEM_ERROR, format!("outcome unknown: {reason}"))
         .with("outcome", "unknown")
 }
 
 /// Whether a reply says that.
-pub fn is_unknown(reply: &Command) -> bool {
+pub fn is_unknown_outcome(reply: &Command) -> bool {
     reply.ext.get("outcome") == Some("unknown")
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use protocol::command::send::SendBackRequest;
 use protocol::message::{self, MessageView, UnitFields, id, properties};
 use protocol::{ResponseCode as code, names, perm};
@@ -16,36 +16,36 @@ use crate::delay;
 use crate::lookup;
 use crate::node::Node;
 use crate::node::submit::SubmitError;
-use crate::request::{Refusal, Request};
+use crate::request::{Rejection, Request};
 use crate::send::{SendError, propose};
 use crate::state::{Action, GroupConfig, TopicConfig};
 use crate::stats::name as stat;
 use crate::topics::create;
-use crate::topics::unmade;
+use crate::topics::defaults;
 
 /// Tries so far plus this is the delay level of the next one, where the client names none.
-const FIRST_LEVEL: i32 = 3;
+const FIRST_RETRY_LEVEL: i32 = 3;
 
 /// Takes one message back: it is committed with what it needs when this returns.
 ///
 /// # Errors
 /// As [`SendError`] says.
-pub async fn take_back(
+pub async fn send_back(
     node: &Arc<Node>,
     request: &Request,
     header: &SendBackRequest,
 ) -> Result<(), SendError> {
-    let known = node.group.tables().group(&header.group).cloned();
-    let (group, new_groups) = match known {
+    let existing = node.group.tables().group(&header.group).cloned();
+    let (group, new_groups) = match existing {
         Some(group) => (group, Vec::new()),
         None => {
-            let group = unmade::new_group(&header.group, &node.live())?;
+            let group = defaults::new_group(&header.group, &node.live())?;
             (group.clone(), vec![group])
         }
     };
     if !perm::is_writable(node.live().identity.permission as i32) {
         let remark = format!("the broker[{}] sending message is forbidden", node.group.name());
-        return Err(Refusal::new(code::NO_PERMISSION, remark).into());
+        return Err(Rejection::new(code::NO_PERMISSION, remark).into());
     }
     if group.retry_queue_nums <= 0 {
         return Ok(()); // the group wants no retries: as on RocketMQ
@@ -62,43 +62,43 @@ pub async fn take_back(
     };
     let Some(record) = record else {
         let remark = "too many requests that read old messages wait for the disk";
-        return Err(Refusal::new(code::SYSTEM_BUSY, remark).into());
+        return Err(Rejection::new(code::SYSTEM_BUSY, remark).into());
     };
     let record = record.ok_or_else(|| {
-        Refusal::new(code::SYSTEM_ERROR, format!("look message by offset failed, {offset}"))
+        Rejection::new(code::SYSTEM_ERROR, format!("look message by offset failed, {offset}"))
     })?;
     access::permit_message(node, request, &[Action::Sub], &record)?;
-    let again = Again::of(node, &record, header, &group)?;
-    let topic = if again.is_dead {
-        unmade::dead_letter_topic(&group.name)
+    let retry = RetryMessage::build(node, &record, header, &group)?;
+    let topic = if retry.is_dead_letter {
+        defaults::dead_letter_topic(&group.name)
     } else {
-        unmade::retry_topic(&names::retry_topic(&group.name), header.unit_mode, group.retry_queue_nums)
+        defaults::retry_topic(&names::retry_topic(&group.name), header.unit_mode, group.retry_queue_nums)
     };
     let writable = node.group.tables().topic(&topic.name).is_none_or(TopicConfig::is_writable);
     if !writable {
         let remark = format!("the topic[{}] sending message is forbidden", topic.name);
-        return Err(Refusal::new(code::NO_PERMISSION, remark).into());
+        return Err(Rejection::new(code::NO_PERMISSION, remark).into());
     }
     let is_new = node.group.tables().topic(&topic.name).is_none();
     let topics = if is_new { vec![topic] } else { Vec::new() };
-    let proposal = Proposal::units(again.unit, 1);
-    let proposal = with_what_it_needs(node, proposal, topics, new_groups).await;
+    let proposal = Proposal::units(retry.unit, 1);
+    let proposal = with_missing_resources(node, proposal, topics, new_groups).await;
     let proposal = proposal.map_err(SendError::NotCreated)?;
-    if !is_planted("given-back-lost") {
+    if !is_active("given-back-lost") {
         let ticket = request.ticket();
-        propose::settled(node, node.group.raft.propose_in(ticket.term, ticket.stamp(proposal))).await?;
+        propose::await_commit(node, node.group.raft.propose_in(ticket.term, ticket.stamp(proposal))).await?;
     }
     if is_new {
-        create::tell_name_servers(node).await;
+        create::publish_routes(node).await;
     }
-    let key = format!("{}@{}", again.origin_topic, group.name);
+    let key = format!("{}@{}", retry.origin_topic, group.name);
     node.stats.counter(stat::SNDBCK_PUT_NUMS, &key).add(1);
     Ok(())
 }
 
 /// The proposal with the topics and groups that it needs, in one entry: a kill between them would leave one without the
 /// other. In a group with a member that reads no effects they are made before.
-async fn with_what_it_needs(
+async fn with_missing_resources(
     node: &Node,
     mut proposal: Proposal,
     topics: Vec<TopicConfig>,
@@ -109,7 +109,7 @@ async fn with_what_it_needs(
         return Ok(proposal);
     }
     for change in create::changes(node.now_ms(), topics, groups) {
-        node.group.check_room(&change)?;
+        node.group.reserve_space(&change)?;
         let record = codec::encode(&change).map_err(|error| SubmitError::Refused(error.to_string()))?;
         proposal = proposal.with_effect(record);
     }
@@ -117,44 +117,48 @@ async fn with_what_it_needs(
 }
 
 /// The message as it will come again.
-struct Again {
+struct RetryMessage {
     unit: BytesMut,
-    is_dead: bool,
+    is_dead_letter: bool,
     origin_topic: String,
 }
 
-impl Again {
-    fn of(
+impl RetryMessage {
+    fn build(
         node: &Node,
         record: &Bytes,
         header: &SendBackRequest,
         group: &GroupConfig,
-    ) -> Result<Self, Refusal> {
-        let wrong = |error: message::UnitError| Refusal::new(code::SYSTEM_ERROR, error.to_string());
-        let view = message::parse(record).map_err(wrong)?;
-        let mut stored = view.properties.clone().into_owned();
-        let times_max = header.max_reconsume_times.unwrap_or(group.retry_max_times);
-        let is_dead = view.reconsume_times >= times_max || header.delay_level < 0;
+    ) -> Result<Self, Rejection> {
+        let invalid = |error: message::UnitError| Rejection::new(code::SYSTEM_ERROR, error.to_string());
+        let view = message::parse(record).map_err(invalid)?;
+        let mut stored_properties = view.properties.clone().into_owned();
+        let max_reconsume_times = header.max_reconsume_times.unwrap_or(group.retry_max_times);
+        let is_dead_letter = view.reconsume_times >= max_reconsume_times || header.delay_level < 0;
         let origin_topic = view.property(properties::RETRY_TOPIC).unwrap_or(view.topic).to_owned();
-        rewrite(&mut stored, &view, &origin_topic);
-        let (topic, queue_id) = if is_dead {
-            properties::set(&mut stored, properties::DELAY_TIME_LEVEL, "0");
+        set_origin_properties(&mut stored_properties, &view, &origin_topic);
+        let (topic, queue_id) = if is_dead_letter {
+            properties::set(&mut stored_properties, properties::DELAY_TIME_LEVEL, "0");
             (names::dlq_topic(&group.name), 0)
         } else {
-            let level =
-                if header.delay_level == 0 { FIRST_LEVEL + view.reconsume_times } else { header.delay_level };
-            properties::set(&mut stored, properties::DELAY_TIME_LEVEL, &level.to_string());
+            let level = if header.delay_level == 0 {
+                FIRST_RETRY_LEVEL + view.reconsume_times
+            } else {
+                header.delay_level
+            };
+            properties::set(&mut stored_properties, properties::DELAY_TIME_LEVEL, &level.to_string());
             let topic = names::retry_topic(&group.name);
             // S14: those that consumers read, whatever the group's setting says meanwhile.
             let queues = match node.group.tables().topic(&topic) {
-                Some(known) => known.read_queue_nums.min(group.retry_queue_nums),
+                Some(existing) => existing.read_queue_nums.min(group.retry_queue_nums),
                 None => group.retry_queue_nums,
             };
             let mut rng = node.rng.lock().expect("nothing panics while it holds this lock");
             let queue_id = rng.random_range(0..queues.max(1));
             (topic, queue_id)
         };
-        let delayed = delay::delay(&mut stored, &topic, queue_id, &node.config.messages.delay_levels_ms);
+        let delayed =
+            delay::delay(&mut stored_properties, &topic, queue_id, &node.config.messages.delay_levels_ms);
         let (topic, queue_id) = match delayed {
             Some(level) => (names::SCHEDULE_TOPIC.to_owned(), level - 1),
             None => (topic, queue_id),
@@ -165,27 +169,27 @@ impl Again {
             store_host: node.config.network.store_host,
             reconsume_times: view.reconsume_times + 1,
             prepared_transaction_offset: 0,
-            ..UnitFields::copy_of(&view, &stored)
+            ..UnitFields::copy_of(&view, &stored_properties)
         };
         let mut unit = BytesMut::new();
-        message::encode_unit(&fields, &mut unit).map_err(wrong)?;
-        Ok(Self { unit, is_dead, origin_topic })
+        message::encode_unit(&fields, &mut unit).map_err(invalid)?;
+        Ok(Self { unit, is_dead_letter, origin_topic })
     }
 }
 
 /// What every copy carries on: the first topic and the first id, over any number of rounds.
-fn rewrite(stored: &mut String, view: &MessageView<'_>, origin_topic: &str) {
-    if properties::get(stored, properties::RETRY_TOPIC).is_none() {
-        properties::set(stored, properties::RETRY_TOPIC, origin_topic);
+fn set_origin_properties(stored_properties: &mut String, view: &MessageView<'_>, origin_topic: &str) {
+    if properties::get(stored_properties, properties::RETRY_TOPIC).is_none() {
+        properties::set(stored_properties, properties::RETRY_TOPIC, origin_topic);
     }
-    properties::set(stored, properties::WAIT, "false");
-    if properties::get(stored, properties::ORIGIN_MESSAGE_ID).is_none() {
-        properties::set(stored, properties::ORIGIN_MESSAGE_ID, &origin_of(view));
+    properties::set(stored_properties, properties::WAIT, "false");
+    if properties::get(stored_properties, properties::ORIGIN_MESSAGE_ID).is_none() {
+        properties::set(stored_properties, properties::ORIGIN_MESSAGE_ID, &origin_message_id(view));
     }
 }
 
 /// The id of a message's first delivery.
-pub fn origin_of(view: &MessageView<'_>) -> String {
+pub fn origin_message_id(view: &MessageView<'_>) -> String {
     let first = view.property(properties::ORIGIN_MESSAGE_ID).map(str::to_owned);
     first.unwrap_or_else(|| id::offset_message_id(view.store_host, view.physical_offset))
 }

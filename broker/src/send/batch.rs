@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use protocol::ResponseCode as code;
 use protocol::message::{UNIT_BYTES_MIN, batch, properties};
 
-use crate::request::Refusal;
+use crate::request::Rejection;
 
 /// Limit on the copies of a batch's properties, summed over its members. RocketMQ allows about this much for a whole batch.
 const COPIED_BYTES_MAX: usize = 4 << 20;
@@ -17,12 +17,12 @@ const KEYS_MAX: usize = 1 << 18;
 const SCANS_MAX: usize = 8;
 
 /// The batch properties that members inherit. Tracing interceptors see a batch as one message and put their context there.
-pub struct Inherited<'a>(Vec<(&'a str, &'a str)>);
+pub struct InheritedProperties<'a>(Vec<(&'a str, &'a str)>);
 
-impl<'a> Inherited<'a> {
+impl<'a> InheritedProperties<'a> {
     /// Everything in the batch's properties except its unique key.
-    pub fn new(of_batch: &'a str) -> Self {
-        Self(properties::parse(of_batch).filter(|(name, _)| *name != properties::UNIQ_KEY).collect())
+    pub fn new(batch_properties: &'a str) -> Self {
+        Self(properties::parse(batch_properties).filter(|(name, _)| *name != properties::UNIQ_KEY).collect())
     }
 
     /// Size of one copy, including separators.
@@ -54,11 +54,11 @@ impl<'a> Inherited<'a> {
 /// Code 13 if the batch is malformed or empty, or exceeds a limit once expanded.
 pub fn check_expansion(
     body: &[u8],
-    inherited: &Inherited<'_>,
+    inherited: &InheritedProperties<'_>,
     added_bytes: usize,
     stored_bytes_max: usize,
-) -> Result<(), Refusal> {
-    let illegal = |remark: String| Refusal::new(code::MESSAGE_ILLEGAL, remark);
+) -> Result<(), Rejection> {
+    let illegal = |remark: String| Rejection::new(code::MESSAGE_ILLEGAL, remark);
     let count_keys = |keys: &str| keys.split(' ').filter(|key| !key.is_empty()).count();
     let inherited_keys = inherited.0.iter().rfind(|(name, _)| *name == properties::KEYS);
     let inherited_keys = inherited_keys.map_or(0, |(_, keys)| count_keys(keys));
@@ -96,9 +96,9 @@ mod tests {
     fn a_member_overrides_batch_properties_however_many_there_are() {
         for count in [1, SCANS_MAX + 1] {
             let more: String = (0..count).flat_map(|n| [format!("p{n}"), "\u{1}v\u{2}".to_owned()]).collect();
-            let of_batch = format!("UNIQ_KEY\u{1}B\u{2}a\u{1}batch\u{2}{more}");
+            let batch_properties = format!("UNIQ_KEY\u{1}B\u{2}a\u{1}batch\u{2}{more}");
             let mut merged = "left over".to_owned();
-            Inherited::new(&of_batch).merge("a\u{1}own", &mut merged);
+            InheritedProperties::new(&batch_properties).merge("a\u{1}own", &mut merged);
             assert_eq!(merged, format!("a\u{1}own\u{2}{more}"));
         }
     }

@@ -5,13 +5,13 @@ use protocol::command::send::SendRequest;
 use protocol::{names, perm};
 
 use crate::config::BrokerConfig;
-use crate::request::Refusal;
+use crate::request::Rejection;
 use crate::state::{FilterType, GroupConfig, Tables, TopicConfig};
-use crate::topics::unmade;
+use crate::topics::defaults;
 
 /// What is known of the topic that a message is sent to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Target {
+pub struct TopicLayout {
     /// Queues that may be written.
     pub write_queue_nums: i32,
     /// Queues that may be named by an id: the greater of read and write queues.
@@ -20,7 +20,7 @@ pub struct Target {
     pub filter_type: FilterType,
 }
 
-impl From<&TopicConfig> for Target {
+impl From<&TopicConfig> for TopicLayout {
     fn from(topic: &TopicConfig) -> Self {
         Self {
             write_queue_nums: topic.write_queue_nums,
@@ -32,15 +32,15 @@ impl From<&TopicConfig> for Target {
 
 /// Where a message goes, and what has to be created before.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Admission {
+pub struct Destination {
     /// The topic, which is the dead-letter topic for a message tried too often.
     pub topic: String,
     /// The queue asked for; negative for any.
     pub queue_id: i32,
     /// What is known of that topic.
-    pub target: Target,
+    pub layout: TopicLayout,
     /// Whether it was tried too often.
-    pub is_dead: bool,
+    pub is_dead_letter: bool,
     /// Topics to create first.
     pub new_topics: Vec<TopicConfig>,
     /// Groups to create first.
@@ -51,19 +51,19 @@ pub struct Admission {
 ///
 /// # Errors
 /// The first thing wrong with it.
-pub fn admit(
+pub fn validate(
     header: &SendRequest,
     config: &BrokerConfig,
     tables: &Tables,
     lock_ms: impl FnOnce() -> u64,
-) -> Result<Admission, Refusal> {
-    let known = tables.topic(&header.topic);
-    if !perm::is_writable(config.identity.permission as i32) && known.is_some_and(|topic| topic.order) {
+) -> Result<Destination, Rejection> {
+    let existing = tables.topic(&header.topic);
+    if !perm::is_writable(config.identity.permission as i32) && existing.is_some_and(|topic| topic.order) {
         let remark = format!("the broker[{}] sending message is forbidden", config.network.advertised_host);
-        return Err(Refusal::new(code::NO_PERMISSION, remark));
+        return Err(Rejection::new(code::NO_PERMISSION, remark));
     }
     if let Err(error) = names::validate_topic(&header.topic) {
-        return Err(Refusal::new(code::INVALID_PARAMETER, error.to_string()));
+        return Err(Rejection::new(code::INVALID_PARAMETER, error.to_string()));
     }
     // Half messages have it in a table for as long as they are open. No client library lets a longer one pass.
     let group_bytes = header.producer_group.len();
@@ -71,65 +71,65 @@ pub fn admit(
         let limit = names::GROUP_CHARS_MAX;
         let remark =
             format!("the producer group's name of {group_bytes} bytes exceeds the limit of {limit} bytes");
-        return Err(Refusal::new(code::INVALID_PARAMETER, remark));
+        return Err(Rejection::new(code::INVALID_PARAMETER, remark));
     }
     if names::is_not_sendable(&header.topic) || header.topic == names::TIMER_TOPIC {
         let remark = format!("Sending message to topic[{}] is forbidden.", header.topic);
-        return Err(Refusal::new(code::NO_PERMISSION, remark));
+        return Err(Rejection::new(code::NO_PERMISSION, remark));
     }
-    let mut admission = Admission {
+    let mut destination = Destination {
         topic: header.topic.clone(),
         queue_id: header.queue_id,
-        target: Target::default(),
-        is_dead: false,
+        layout: TopicLayout::default(),
+        is_dead_letter: false,
         new_topics: Vec::new(),
         new_groups: Vec::new(),
     };
-    match known {
+    match existing {
         Some(topic) => {
             check_queue(header.queue_id, topic)?;
-            admission.target = Target::from(topic);
+            destination.layout = TopicLayout::from(topic);
         }
         None => {
-            let topic = create(header, config, tables)?;
-            admission.target = Target::from(&topic);
-            admission.new_topics.push(topic);
+            let topic = topic_from_template(header, config, tables)?;
+            destination.layout = TopicLayout::from(&topic);
+            destination.new_topics.push(topic);
         }
     }
     if let Some(group) = names::group_of_retry_topic(&header.topic) {
-        retry(header, group, config, tables, lock_ms(), &mut admission)?;
+        route_retry(header, group, config, tables, lock_ms(), &mut destination)?;
     }
-    Ok(admission)
+    Ok(destination)
 }
 
 /// A message sent to a retry topic belongs to a group, and goes to its dead-letter topic when tried too often.
 /// What a group that consumes in order sends there has been tried to the end by its client, whatever the number
 /// says (clients before 5.0 do not count the last try): retried, it would come out of order.
-fn retry(
+fn route_retry(
     header: &SendRequest,
     group: &str,
     config: &BrokerConfig,
     tables: &Tables,
     lock_ms: u64,
-    admission: &mut Admission,
-) -> Result<(), Refusal> {
+    destination: &mut Destination,
+) -> Result<(), Rejection> {
     let group = match tables.group(group) {
         Some(group) => group.clone(),
         None => {
-            let group = unmade::new_group(group, config)?;
-            admission.new_groups.push(group.clone());
+            let group = defaults::new_group(group, config)?;
+            destination.new_groups.push(group.clone());
             group
         }
     };
-    let is_tried_out = header.reconsume_times > header.max_reconsume_times.unwrap_or(group.retry_max_times);
-    if is_tried_out || tables.consumes_in_order(&group.name, lock_ms) {
-        let dead = unmade::dead_letter_topic(&group.name);
-        admission.topic.clone_from(&dead.name);
-        admission.queue_id = 0;
-        admission.target = Target::from(&dead);
-        admission.is_dead = true;
-        if tables.topic(&dead.name).is_none() {
-            admission.new_topics.push(dead);
+    let is_exhausted = header.reconsume_times > header.max_reconsume_times.unwrap_or(group.retry_max_times);
+    if is_exhausted || tables.consumes_in_order(&group.name, lock_ms) {
+        let dead_letter = defaults::dead_letter_topic(&group.name);
+        destination.topic.clone_from(&dead_letter.name);
+        destination.queue_id = 0;
+        destination.layout = TopicLayout::from(&dead_letter);
+        destination.is_dead_letter = true;
+        if tables.topic(&dead_letter.name).is_none() {
+            destination.new_topics.push(dead_letter);
         }
     }
     Ok(())
@@ -139,18 +139,22 @@ fn retry(
 ///
 /// # Errors
 /// With both numbers.
-pub fn check_queue(queue_id: i32, topic: &TopicConfig) -> Result<(), Refusal> {
+pub fn check_queue(queue_id: i32, topic: &TopicConfig) -> Result<(), Rejection> {
     let queue_nums = topic.write_queue_nums.max(topic.read_queue_nums);
     if queue_id >= queue_nums {
         let remark =
             format!("request queueId[{queue_id}] is illegal, topic {} has {queue_nums} queues", topic.name);
-        return Err(Refusal::new(code::INVALID_PARAMETER, remark));
+        return Err(Rejection::new(code::INVALID_PARAMETER, remark));
     }
     Ok(())
 }
 
 /// The topic that sending to an unknown one makes, after its template.
-fn create(header: &SendRequest, config: &BrokerConfig, tables: &Tables) -> Result<TopicConfig, Refusal> {
+fn topic_from_template(
+    header: &SendRequest,
+    config: &BrokerConfig,
+    tables: &Tables,
+) -> Result<TopicConfig, Rejection> {
     let is_retry = names::group_of_retry_topic(&header.topic).is_some();
     // RocketMQ closes only its own template then: any other topic with the inherit bit goes on making topics.
     let template = tables
@@ -170,29 +174,29 @@ fn create(header: &SendRequest, config: &BrokerConfig, tables: &Tables) -> Resul
         return Ok(topic);
     }
     if is_retry {
-        let topic = unmade::retry_topic(&header.topic, header.unit_mode, 1);
+        let topic = defaults::retry_topic(&header.topic, header.unit_mode, 1);
         check_queue(header.queue_id, &topic)?;
         return Ok(topic);
     }
     let remark = format!("topic[{}] not exist, apply first please!", header.topic);
-    Err(Refusal::new(code::TOPIC_NOT_EXIST, remark))
+    Err(Rejection::new(code::TOPIC_NOT_EXIST, remark))
 }
 
 /// Checks the sizes of one message.
 ///
 /// # Errors
 /// Code 13 with the thing and both numbers.
-pub fn check_sizes(body_bytes: usize, properties_bytes: usize, body_bytes_max: u64) -> Result<(), Refusal> {
+pub fn check_sizes(body_bytes: usize, properties_bytes: usize, body_bytes_max: u64) -> Result<(), Rejection> {
     if body_bytes as u64 > body_bytes_max {
         let remark =
             format!("message body of {body_bytes} bytes exceeds the limit of {body_bytes_max} bytes");
-        return Err(Refusal::new(code::MESSAGE_ILLEGAL, remark));
+        return Err(Rejection::new(code::MESSAGE_ILLEGAL, remark));
     }
     let limit = protocol::message::PROPERTIES_BYTES_MAX;
     if properties_bytes > limit {
         let remark =
             format!("message properties of {properties_bytes} bytes exceed the limit of {limit} bytes");
-        return Err(Refusal::new(code::MESSAGE_ILLEGAL, remark));
+        return Err(Rejection::new(code::MESSAGE_ILLEGAL, remark));
     }
     Ok(())
 }

@@ -6,11 +6,11 @@ use protocol::ResponseCode as code;
 use raft::Receipt;
 
 use crate::node::submit::SubmitError;
-use crate::request::{Refusal, Refused};
+use crate::request::{Rejection, RequestError};
 
 /// A send that is committed and can be consumed.
 #[derive(Debug)]
-pub struct Sent {
+pub struct SendAck {
     /// Where its entry is in the log, and each message in its queue and in the log.
     pub receipt: Receipt,
     pub queue_id: i32,
@@ -23,15 +23,15 @@ pub struct Sent {
 }
 
 /// Nobody takes sends now.
-pub fn no_leader() -> Refusal {
-    Refusal::new(code::SERVICE_NOT_AVAILABLE, SubmitError::NoLeader.to_string())
+pub fn no_leader() -> Rejection {
+    Rejection::new(code::SERVICE_NOT_AVAILABLE, SubmitError::NoLeader.to_string())
 }
 
 /// A send was not acknowledged.
 #[derive(Debug)]
 pub enum SendError {
     /// Nothing was stored, and this is why.
-    Refused(Refusal),
+    Rejected(Rejection),
     /// The topic or group that it needs was not created; see there whether the outcome is known.
     NotCreated(SubmitError),
     /// Nothing was stored: another node leads, or none does.
@@ -40,30 +40,30 @@ pub enum SendError {
     Unknown(String),
 }
 
-impl From<Refusal> for SendError {
-    fn from(refusal: Refusal) -> Self {
-        Self::Refused(refusal)
+impl From<Rejection> for SendError {
+    fn from(rejection: Rejection) -> Self {
+        Self::Rejected(rejection)
     }
 }
 
 /// Stored now, a message would lie behind later ones of the same connection.
-pub fn late() -> Refusal {
+pub fn out_of_order() -> Rejection {
     let remark =
         "not stored: the lead changed hands, and later messages of this connection are stored; send it again";
-    Refusal::new(code::SERVICE_NOT_AVAILABLE, remark)
+    Rejection::new(code::SERVICE_NOT_AVAILABLE, remark)
 }
 
 /// A send turned out not to be a duplicate after later sends of its connection had gone ahead.
-pub fn overtaken() -> Refusal {
+pub fn overtaken() -> Rejection {
     let remark =
         "not stored: later messages of this connection overtook it during the duplicate check; send it again";
-    Refusal::new(code::SERVICE_NOT_AVAILABLE, remark)
+    Rejection::new(code::SERVICE_NOT_AVAILABLE, remark)
 }
 
-impl From<SendError> for Refused {
+impl From<SendError> for RequestError {
     fn from(error: SendError) -> Self {
         match error {
-            SendError::Refused(refusal) => refusal.into(),
+            SendError::Rejected(rejection) => rejection.into(),
             SendError::NotCreated(error) => error.into(),
             SendError::NotLeader => Self::NotLeader,
             SendError::Unknown(reason) => Self::Unknown(reason),

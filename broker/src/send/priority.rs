@@ -7,12 +7,12 @@ use protocol::message::properties;
 use crate::stats::MessageType;
 
 /// The queue of a message that has a priority, of `queue_nums`. `properties` lose a priority that does not count.
-pub fn queue_of(properties: &mut String, queue_nums: i32) -> Option<i32> {
+pub fn select_queue(properties: &mut String, queue_nums: i32) -> Option<i32> {
     let priority = properties::get(properties, properties::PRIORITY)?.parse().ok()?;
     if priority < 0 {
         return None;
     }
-    if MessageType::of(properties) != MessageType::Priority {
+    if MessageType::from_properties(properties) != MessageType::Priority {
         properties::remove(properties, properties::PRIORITY);
         return None;
     }
@@ -25,9 +25,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_priority_is_the_number_of_a_queue_unless_the_message_is_of_another_kind() {
+    fn priority_selects_the_queue_unless_the_message_has_another_type() {
         let with = |more: &str| format!("A\u{1}b\u{2}_SYS_MSG_PRIORITY_\u{1}3\u{2}{more}");
-        for (sent, queue_nums, queue, stays) in [
+        for (sent, queue_nums, queue, keeps_priority) in [
             (with(""), 8, Some(3), true),
             (with(""), 2, Some(1), true),
             (with(""), 0, Some(0), true),
@@ -39,8 +39,8 @@ mod tests {
             ("_SYS_MSG_PRIORITY_\u{1}high\u{2}".to_owned(), 8, None, true),
         ] {
             let mut stored = sent.clone();
-            assert_eq!(queue_of(&mut stored, queue_nums), queue, "{sent}");
-            assert_eq!(properties::get(&stored, properties::PRIORITY).is_some(), stays, "{sent}");
+            assert_eq!(select_queue(&mut stored, queue_nums), queue, "{sent}");
+            assert_eq!(properties::get(&stored, properties::PRIORITY).is_some(), keeps_priority, "{sent}");
         }
     }
 }

@@ -14,10 +14,10 @@ use protocol::ResponseCode as code;
 use tokio::sync::oneshot;
 
 use crate::node::Node;
-use crate::request::Answer;
-use crate::request::forward::FORWARD_WITHIN;
-use crate::send::ClientSend;
-use crate::send::once::is_key_known;
+use crate::request::ResponseSink;
+use crate::request::forward::FORWARD_TIMEOUT;
+use crate::send::PendingSend;
+use crate::send::dedup::is_key_known;
 
 /// Beyond this many connections, those without held sends are forgotten.
 const LANES_MAX: usize = 16 << 10;
@@ -40,13 +40,13 @@ struct Lane {
     /// Arrival number of the connection's newest send.
     newest: u64,
     /// Bundles waiting for probes, while a task drains this lane. Bounded by the connection's limit on requests in flight.
-    held: Option<VecDeque<Vec<ClientSend>>>,
+    held: Option<VecDeque<Vec<PendingSend>>>,
 }
 
 /// What the caller has to do with sends that it gave to a lane.
-pub enum Next {
+pub enum LaneAction {
     /// Submit them now.
-    Submit(Vec<ClientSend>),
+    Submit(Vec<PendingSend>),
     /// They are held: start a task that drains the lane with [`Lanes::next_round`].
     Drain,
     /// Nothing: they are held, and a task is draining the lane.
@@ -54,8 +54,8 @@ pub enum Next {
 }
 
 impl Lane {
-    fn hold(&mut self, sends: Vec<ClientSend>) -> Next {
-        let next = if self.held.is_some() { Next::Wait } else { Next::Drain };
+    fn hold(&mut self, sends: Vec<PendingSend>) -> LaneAction {
+        let next = if self.held.is_some() { LaneAction::Wait } else { LaneAction::Drain };
         self.held.get_or_insert_default().push_back(sends);
         next
     }
@@ -67,10 +67,10 @@ impl Lanes {
     }
 
     /// Registers consecutive sends of `client`, and holds them if they, or earlier ones, need a probe.
-    pub fn enter(&self, node: &Node, client: SocketAddr, mut sends: Vec<ClientSend>) -> Next {
+    pub fn enter(&self, node: &Node, client: SocketAddr, mut sends: Vec<PendingSend>) -> LaneAction {
         let needs_probe = {
             let tables = node.group.tables();
-            sends.iter().any(|send| is_key_known(&tables, &send.send))
+            sends.iter().any(|send| is_key_known(&tables, &send.payload))
         };
         let mut state = self.lock();
         let State { arrivals, lanes } = &mut *state;
@@ -83,23 +83,23 @@ impl Lanes {
         }
         let lane = lanes.entry(client).or_default();
         lane.newest = *arrivals;
-        if needs_probe || lane.held.is_some() { lane.hold(sends) } else { Next::Submit(sends) }
+        if needs_probe || lane.held.is_some() { lane.hold(sends) } else { LaneAction::Submit(sends) }
     }
 
     /// Holds a send that has to be submitted a second time.
     ///
     /// # Errors
     /// Returns the send if its connection has sent anything since, which it would be stored behind. Probes are always returned.
-    pub fn reenter(&self, send: ClientSend) -> Result<Next, Box<ClientSend>> {
+    pub fn reenter(&self, send: PendingSend) -> Result<LaneAction, Box<PendingSend>> {
         let mut state = self.lock();
-        match state.lanes.get_mut(&send.send.client) {
+        match state.lanes.get_mut(&send.payload.client) {
             Some(lane) if lane.newest == send.arrival => Ok(lane.hold(vec![send])),
             _ => Err(Box::new(send)),
         }
     }
 
     /// Takes the oldest held bundles of `client`. Returns `None`, and reopens the lane, when there are none.
-    pub fn next_round(&self, client: SocketAddr) -> Option<Vec<Vec<ClientSend>>> {
+    pub fn next_round(&self, client: SocketAddr) -> Option<Vec<Vec<PendingSend>>> {
         let mut state = self.lock();
         let lane = state.lanes.get_mut(&client)?;
         let (mut round, mut count) = (Vec::new(), 0);
@@ -118,15 +118,15 @@ impl Lanes {
 }
 
 /// Probes the sends whose keys are known, answers the duplicates, and passes all others to `submit` in their original order.
-pub async fn run_round(node: &Node, round: Vec<Vec<ClientSend>>, submit: impl Fn(Vec<ClientSend>)) {
+pub async fn run_round(node: &Node, round: Vec<Vec<PendingSend>>, submit: impl Fn(Vec<PendingSend>)) {
     let mut responses = Vec::new();
     for sends in &round {
         let mut probes = Vec::new();
         for send in sends {
-            let is_known = is_key_known(&node.group.tables(), &send.send);
+            let is_known = is_key_known(&node.group.tables(), &send.payload);
             responses.push(is_known.then(|| {
                 let (sender, response) = oneshot::channel();
-                probes.push(send.as_probe(Answer::to_task(sender)));
+                probes.push(send.as_probe(ResponseSink::to_task(sender)));
                 response
             }));
         }
@@ -136,14 +136,14 @@ pub async fn run_round(node: &Node, round: Vec<Vec<ClientSend>>, submit: impl Fn
     for sends in round {
         let mut remaining = Vec::with_capacity(sends.len());
         for send in sends {
-            let timeout = (send.came + FORWARD_WITHIN).saturating_sub(node.monotonic());
+            let timeout = (send.received_at + FORWARD_TIMEOUT).saturating_sub(node.monotonic());
             let response = match responses.next().flatten() {
                 Some(response) => tokio::time::timeout(timeout, response).await.ok().and_then(Result::ok),
                 None => None,
             };
             // Whatever else made the probe fail, the send meets it too and reports it.
             match response.filter(|response| response.head.code == code::SUCCESS) {
-                Some(response) => send.answer_with(response.head),
+                Some(response) => send.respond(response.head),
                 None => remaining.push(send),
             }
         }

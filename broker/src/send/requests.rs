@@ -5,11 +5,11 @@ use std::sync::Arc;
 use protocol::command::send::SendBackRequest;
 
 use crate::node::Node;
-use crate::request::{Answered, Request, done};
+use crate::request::{HandlerResult, Request, success};
 use crate::send::back;
 
 /// Takes one message back.
-pub async fn send_back(node: Arc<Node>, request: Arc<Request>) -> Answered {
-    back::take_back(&node, &request, &SendBackRequest::read(&request)?).await?;
-    Ok(done(&request).into())
+pub async fn send_back(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    back::send_back(&node, &request, &SendBackRequest::read(&request)?).await?;
+    Ok(success(&request).into())
 }

@@ -12,20 +12,20 @@ use raft::ProposeError;
 use remoting::Connection;
 
 use crate::node::Node;
-use crate::request::{Answer, Refusal};
-use crate::send::ClientSend;
-use crate::send::for_others::ROOM_AGAIN;
-use crate::send::once::{Seen, is_key_known};
-use crate::send::outcome::{Sent, overtaken};
-use crate::send::pass::ROOM_WITHIN;
-use crate::send::propose::{self, Each, Proposed, Stores, refusal_of, too_much};
-use crate::send::unit::Send;
+use crate::request::{Rejection, ResponseSink};
+use crate::send::PendingSend;
+use crate::send::dedup::{Duplicate, is_key_known};
+use crate::send::forwarded::CAPACITY_POLL_INTERVAL;
+use crate::send::outcome::{SendAck, overtaken};
+use crate::send::propose::{self, InFlightProposal, SendPlan, StagedSend, overloaded, to_rejection};
+use crate::send::submit::CAPACITY_TIMEOUT;
+use crate::send::unit::SendPayload;
 
 /// Sends with consecutive sequence numbers, which go into one log entry.
 pub struct SessionBundle {
     /// Sequence number of the first.
-    pub first: u64,
-    pub sends: VecDeque<ClientSend>,
+    pub first_sequence: u64,
+    pub sends: VecDeque<PendingSend>,
     /// Held until the sends are proposed or refused, so that fencing the session waits for them.
     pub token: Arc<()>,
 }
@@ -57,7 +57,7 @@ impl SessionSends {
             return backlog.push_back(bundle);
         }
         if !bundle.sends.iter().any(|send| may_be_duplicate(node, send)) {
-            let Err(sends) = self.propose(node, bundle.first, bundle.sends) else { return };
+            let Err(sends) = self.propose(node, bundle.first_sequence, bundle.sends) else { return };
             bundle.sends = sends;
         }
         *self.lock() = Some(VecDeque::from([bundle]));
@@ -74,46 +74,48 @@ impl SessionSends {
 
     /// Works off the backlog. A possible duplicate is checked before anything behind it is proposed.
     async fn drain(self: Arc<Self>, node: Arc<Node>) {
-        while let Some(SessionBundle { mut first, mut sends, token: _token }) = self.next_bundle() {
+        while let Some(SessionBundle { first_sequence: mut first, mut sends, token: _token }) =
+            self.next_bundle()
+        {
             while let Some(send) = sends.pop_front() {
                 if may_be_duplicate(&node, &send)
-                    && let Some(sent) = self.find_original(&node, &send.send).await
+                    && let Some(ack) = self.find_original(&node, &send.payload).await
                 {
-                    send.stored(&node, &sent);
+                    send.acknowledge(&node, &ack);
                     first += 1;
                     continue;
                 }
-                let others = sends.iter().take_while(|send| !may_be_duplicate(&node, send)).count();
-                let deadline = send.came + ROOM_WITHIN;
-                let part = std::iter::once(send).chain(sends.drain(..others)).collect();
-                self.propose_until(&node, first, part, deadline).await;
-                first += 1 + others as u64;
+                let count = sends.iter().take_while(|send| !may_be_duplicate(&node, send)).count();
+                let deadline = send.received_at + CAPACITY_TIMEOUT;
+                let part = std::iter::once(send).chain(sends.drain(..count)).collect();
+                self.propose_with_retry(&node, first, part, deadline).await;
+                first += 1 + count as u64;
             }
         }
     }
 
     /// The earlier send of the same message, if there is one. Stores nothing.
-    async fn find_original(&self, node: &Arc<Node>, send: &Send) -> Option<Sent> {
-        let probe = Send { is_late: true, ..send.clone() };
-        let plan = propose::build(node, self.term, std::iter::once(&probe)).each.pop();
-        let Some(Each::Repeats(seen)) = plan else { return None };
+    async fn find_original(&self, node: &Arc<Node>, send: &SendPayload) -> Option<SendAck> {
+        let probe = SendPayload { is_probe: true, ..send.clone() };
+        let plan = propose::build(node, self.term, std::iter::once(&probe)).plan.pop();
+        let Some(SendPlan::Duplicate(duplicate)) = plan else { return None };
         // Whatever else made the probe fail, the send meets it too and reports it.
-        seen.settle(node, send).await.ok().flatten()
+        duplicate.resolve(node, send).await.ok().flatten()
     }
 
-    async fn propose_until(
+    async fn propose_with_retry(
         self: &Arc<Self>,
         node: &Arc<Node>,
         first: u64,
-        mut sends: VecDeque<ClientSend>,
+        mut sends: VecDeque<PendingSend>,
         deadline: Duration,
     ) {
         while let Err(waiting) = self.propose(node, first, sends) {
             if node.monotonic() >= deadline {
-                return refuse_all(node, waiting, &too_much());
+                return reject_all(node, waiting, &overloaded());
             }
             sends = waiting;
-            tokio::time::sleep(ROOM_AGAIN).await;
+            tokio::time::sleep(CAPACITY_POLL_INTERVAL).await;
         }
     }
 
@@ -123,57 +125,64 @@ impl SessionSends {
         self: &Arc<Self>,
         node: &Arc<Node>,
         first: u64,
-        sends: VecDeque<ClientSend>,
-    ) -> Result<(), VecDeque<ClientSend>> {
+        sends: VecDeque<PendingSend>,
+    ) -> Result<(), VecDeque<PendingSend>> {
         if self.is_aborted.load(Ordering::Acquire) {
             return Ok(());
         }
-        let mut built = propose::build(node, self.term, sends.iter().map(|send| &send.send));
-        let proposed = match built.propose(node, self.term, Some((self.id, first))) {
+        let mut builder = propose::build(node, self.term, sends.iter().map(|send| &send.payload));
+        let proposed = match builder.propose(node, self.term, Some((self.id, first))) {
             Ok(proposed) => proposed,
             Err(ProposeError::Overloaded) => return Err(sends),
             Err(error) => {
-                match refusal_of(&error).filter(|_| !is_out_of_service(&error)) {
-                    Some(refusal) => refuse_all(node, sends, &refusal),
+                match to_rejection(&error).filter(|_| !is_out_of_service(&error)) {
+                    Some(rejection) => reject_all(node, sends, &rejection),
                     None => self.abort(),
                 }
                 return Ok(());
             }
         };
         let mut proposed_sends = Vec::with_capacity(sends.len());
-        for (send, plan) in sends.into_iter().zip(built.each) {
+        for (send, plan) in sends.into_iter().zip(builder.plan) {
             match plan {
-                Each::Stores(stores) => proposed_sends.push((send, *stores)),
-                Each::Refused(refusal) => send.refused(node, refusal),
-                Each::Repeats(seen) => drop(platform::spawn(answer_duplicate(Arc::clone(node), send, seen))),
+                SendPlan::Store(staged) => proposed_sends.push((send, *staged)),
+                SendPlan::Reject(rejection) => send.reject(node, rejection),
+                SendPlan::Duplicate(duplicate) => {
+                    drop(platform::spawn(resolve_duplicate(Arc::clone(node), send, duplicate)))
+                }
             }
         }
         if let Some(proposed) = proposed {
-            platform::spawn(Arc::clone(self).answer(Arc::clone(node), proposed, proposed_sends));
+            platform::spawn(Arc::clone(self).await_commit(Arc::clone(node), proposed, proposed_sends));
         }
         Ok(())
     }
 
-    async fn answer(self: Arc<Self>, node: Arc<Node>, proposed: Proposed, sends: Vec<(ClientSend, Stores)>) {
+    async fn await_commit(
+        self: Arc<Self>,
+        node: Arc<Node>,
+        proposed: InFlightProposal,
+        sends: Vec<(PendingSend, StagedSend)>,
+    ) {
         let timeout = Duration::from_millis(node.live().storage.sync_flush_timeout_ms);
         match tokio::time::timeout(timeout, proposed.committed(&node)).await {
-            Ok(Ok(mut committed)) => Answer::send_all(
+            Ok(Ok(mut committed)) => ResponseSink::send_all(
                 sends
                     .into_iter()
-                    .map(|(send, stores)| send.stored_as(&node, &stores.stored(&node, &mut committed))),
+                    .map(|(send, staged)| send.into_ack(&node, &staged.commit(&node, &mut committed))),
             ),
             Ok(Err(error)) => {
-                let Some(refusal) = refusal_of(&error).filter(|_| !is_out_of_service(&error)) else {
+                let Some(rejection) = to_rejection(&error).filter(|_| !is_out_of_service(&error)) else {
                     return self.abort();
                 };
-                for (send, stores) in sends {
-                    stores.refused(&refusal);
-                    send.refused(&node, refusal.clone());
+                for (send, staged) in sends {
+                    staged.reject(&rejection);
+                    send.reject(&node, rejection.clone());
                 }
             }
             Err(_) => {
                 for (send, _) in sends {
-                    send.lost(&node, "no majority has the message in time");
+                    send.report_unknown(&node, "no majority has the message in time");
                 }
             }
         }
@@ -193,21 +202,21 @@ fn is_out_of_service(error: &ProposeError) -> bool {
     matches!(error, ProposeError::Stopped | ProposeError::Halted(_))
 }
 
-fn may_be_duplicate(node: &Node, send: &ClientSend) -> bool {
-    is_key_known(&node.group.tables(), &send.send)
+fn may_be_duplicate(node: &Node, send: &PendingSend) -> bool {
+    is_key_known(&node.group.tables(), &send.payload)
 }
 
-fn refuse_all(node: &Node, sends: VecDeque<ClientSend>, refusal: &Refusal) {
+fn reject_all(node: &Node, sends: VecDeque<PendingSend>, rejection: &Rejection) {
     for send in sends {
-        send.refused(node, refusal.clone());
+        send.reject(node, rejection.clone());
     }
 }
 
 /// Answers a send whose original was still in flight when it arrived.
-async fn answer_duplicate(node: Arc<Node>, send: ClientSend, seen: Seen) {
-    match seen.settle(&node, &send.send).await {
-        Ok(Some(sent)) => send.stored(&node, &sent),
-        Ok(None) => send.refused(&node, overtaken()),
-        Err(error) => send.failed(&node, error),
+async fn resolve_duplicate(node: Arc<Node>, send: PendingSend, duplicate: Duplicate) {
+    match duplicate.resolve(&node, &send.payload).await {
+        Ok(Some(ack)) => send.acknowledge(&node, &ack),
+        Ok(None) => send.reject(&node, overtaken()),
+        Err(error) => send.fail(&node, error),
     }
 }

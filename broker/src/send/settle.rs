@@ -6,23 +6,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use tracing::debug;
 
 use crate::node::Node;
 use crate::node::group::Group;
-use crate::request::forward::FORWARD_WITHIN;
-use crate::send::ClientSend;
-use crate::send::for_others::ROOM_AGAIN;
-use crate::send::gate::Gate;
-use crate::send::gate::{Bundle, Held, Waiting};
-use crate::send::outcome::{late, no_leader};
-use crate::send::pass::{Way, pass, way};
-use crate::send::propose::too_much;
-use crate::send::stored::sent_at;
+use crate::request::forward::FORWARD_TIMEOUT;
+use crate::send::PendingSend;
+use crate::send::forwarded::CAPACITY_POLL_INTERVAL;
+use crate::send::outcome::{no_leader, out_of_order};
+use crate::send::propose::overloaded;
+use crate::send::sequencer::Sequencer;
+use crate::send::sequencer::{Bundle, QueuedBundle, WaitReason};
+use crate::send::stored::read_ack;
+use crate::send::submit::{SendTarget, send_target, try_submit};
 
 /// How often it is looked whether anybody has waited long enough.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Keeps the gate, as long as the node lives.
 pub async fn run(node: Arc<Node>) {
@@ -30,10 +30,14 @@ pub async fn run(node: Arc<Node>) {
     loop {
         expire(&node);
         settle(&node);
-        let pause = if let_pass(&node) == Some(Held::Full) { ROOM_AGAIN } else { LOOK };
+        let pause = if drain_queue(&node) == Some(WaitReason::Overloaded) {
+            CAPACITY_POLL_INTERVAL
+        } else {
+            POLL_INTERVAL
+        };
         tokio::select! {
             biased;
-            () = node.own::<Gate>().unsettled.notified() => {}
+            () = node.own::<Sequencer>().settle_wakeup.notified() => {}
             changed = views.changed() => if changed.is_err() {
                 return; // the node is stopped
             },
@@ -44,136 +48,140 @@ pub async fn run(node: Arc<Node>) {
 
 /// Tells those who have waited long enough.
 fn expire(node: &Arc<Node>) {
-    let (open, waiting) = node.own::<Gate>().lock().take_expired(node.monotonic());
-    for Bundle { sends, to_leader, .. } in open {
+    let (in_flight, queued) = node.own::<Sequencer>().lock().take_expired(node.monotonic());
+    for Bundle { sends, encoded: to_leader, .. } in in_flight {
         for send in sends {
             if to_leader.is_some() {
-                send.refused(node, no_leader());
+                send.reject(node, no_leader());
             } else {
-                send.lost(node, "no majority has the message in time");
+                send.report_unknown(node, "no majority has the message in time");
             }
         }
     }
-    let is_full = waiting.iter().any(|waiting| waiting.held == Held::Full);
-    let refusal = if is_full { too_much() } else { no_leader() };
-    for send in waiting.into_iter().flat_map(|waiting| waiting.sends) {
-        send.refused(node, refusal.clone());
+    let is_overloaded = queued.iter().any(|queued| queued.reason == WaitReason::Overloaded);
+    let rejection = if is_overloaded { overloaded() } else { no_leader() };
+    for send in queued.into_iter().flat_map(|queued| queued.sends) {
+        send.reject(node, rejection.clone());
     }
 }
 
 /// Whether an entry of a later term is applied here.
-fn is_over(group: &Group, term: u64) -> bool {
-    let (now, applied_index) = {
+fn is_term_settled(group: &Group, term: u64) -> bool {
+    let (current_term, applied_index) = {
         let view = group.views.borrow();
         (view.term, view.applied_index)
     };
-    if now <= term {
+    if current_term <= term {
         return false;
     }
-    is_planted("settled-too-early")
+    is_active("settled-too-early")
         || group.log.term_starts().iter().any(|start| start.term > term && start.log_index <= applied_index)
 }
 
 /// Finds out what became of the open sends, if their term is over.
 fn settle(node: &Arc<Node>) {
-    let gate = &node.own::<Gate>();
-    let (term, has_open) = {
-        let state = gate.lock();
-        (state.term(), state.has_open())
+    let sequencer = &node.own::<Sequencer>();
+    let (term, has_in_flight) = {
+        let state = sequencer.lock();
+        (state.term(), state.has_in_flight())
     };
-    if !has_open || !is_over(&node.group, term) {
+    if !has_in_flight || !is_term_settled(&node.group, term) {
         return;
     }
     let now = node.monotonic();
-    let mut state = gate.lock();
+    let mut state = sequencer.lock();
     if state.term() != term {
         return;
     }
     // Asked after the applied index: what is noted is at least as new.
-    let last_stored = state.last_stored().max(gate.own.last().unwrap_or_default());
-    let is_blind = state.has_skipped(gate.own.skips()) && !is_planted("settled-across-snapshot");
-    let (mut found, mut refused, mut lost, mut again) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-    let (open, mut last_of) = (state.take_open(), state.take_overtaking());
-    for Bundle { first, sends, .. } in &open {
-        for (send, number) in
-            sends.iter().zip(*first..).filter(|(_, number)| gate.own.find(*number).is_some())
+    let last_stored = state.last_stored().max(sequencer.applied.last_sequence().unwrap_or_default());
+    let has_gap = state.has_skipped(sequencer.applied.gaps()) && !is_active("settled-across-snapshot");
+    let (mut applied, mut rejected, mut lost, mut retries) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let (in_flight, mut last_stored_by_client) = (state.take_in_flight(), state.take_completed_early());
+    for Bundle { first_sequence: first, sends, .. } in &in_flight {
+        for (send, sequence) in
+            sends.iter().zip(*first..).filter(|(_, sequence)| sequencer.applied.find(*sequence).is_some())
         {
-            let last = last_of.entry(send.send.client).or_default();
-            *last = number.max(*last);
+            let last = last_stored_by_client.entry(send.payload.client).or_default();
+            *last = sequence.max(*last);
         }
     }
-    for Bundle { first, sends, to_leader, .. } in open {
-        let mut left = Vec::new();
-        for (mut send, number) in sends.into_iter().zip(first..) {
-            let stored = gate.own.find(number).filter(|_| !is_planted("sent-again-unasked"));
+    for Bundle { first_sequence: first, sends, encoded: to_leader, .. } in in_flight {
+        let mut to_retry = Vec::new();
+        for (mut send, sequence) in sends.into_iter().zip(first..) {
+            let stored = sequencer.applied.find(sequence).filter(|_| !is_active("sent-again-unasked"));
             if let Some(receipt) = stored {
-                found.push((send, receipt));
-            } else if is_blind && to_leader.is_none() {
+                applied.push((send, receipt));
+            } else if has_gap && to_leader.is_none() {
                 lost.push(send);
-            } else if send.came + FORWARD_WITHIN <= now {
-                refused.push((send, no_leader()));
-            } else if number >= last_stored
-                || last_of.get(&send.send.client).is_none_or(|last| *last < number)
+            } else if send.received_at + FORWARD_TIMEOUT <= now {
+                rejected.push((send, no_leader()));
+            } else if sequence >= last_stored
+                || last_stored_by_client.get(&send.payload.client).is_none_or(|last| *last < sequence)
             {
-                left.push(send);
-            } else if node.group.tables().sent_keys().window_s(&send.send.header.topic).is_some() {
+                to_retry.push(send);
+            } else if node.group.tables().dedup_keys().window_s(&send.payload.header.topic).is_some() {
                 // The old leader may have known it as a repeat. Else it is refused.
-                send.send.is_late = true;
-                left.push(send);
+                send.payload.is_probe = true;
+                to_retry.push(send);
             } else {
-                refused.push((send, late()));
+                rejected.push((send, out_of_order()));
             }
         }
-        if let Some(came) = left.first().map(|send| send.came) {
-            again.push(Waiting { sends: left, held: Held::Shut, deadline: came + FORWARD_WITHIN });
+        if let Some(received_at) = to_retry.first().map(|send| send.received_at) {
+            retries.push(QueuedBundle {
+                sends: to_retry,
+                reason: WaitReason::Closed,
+                deadline: received_at + FORWARD_TIMEOUT,
+            });
         }
     }
     debug!(
         term,
-        stored = found.len(),
-        again = again.iter().map(|waiting| waiting.sends.len()).sum::<usize>(),
-        refused = refused.len(),
+        stored = applied.len(),
+        retries = retries.iter().map(|queued| queued.sends.len()).sum::<usize>(),
+        rejected = rejected.len(),
         unknown = lost.len(),
         "the leader changed: open sends are settled"
     );
-    if is_planted("gate-open-early") {
-        again.drain(..).for_each(|waiting| state.wait(waiting));
+    if is_active("gate-open-early") {
+        retries.drain(..).for_each(|queued| state.enqueue(queued));
     }
     // In their old order, before all that came since.
-    again.into_iter().rev().for_each(|waiting| state.wait_on(waiting));
-    gate.own.forget_below(state.next());
+    retries.into_iter().rev().for_each(|queued| state.requeue_front(queued));
+    sequencer.applied.prune_below(state.next_sequence());
     drop(state);
-    for (send, refusal) in refused {
-        send.refused(node, refusal);
+    for (send, rejection) in rejected {
+        send.reject(node, rejection);
     }
     for send in lost {
-        send.lost(node, "this node was away when the lead changed hands");
+        send.report_unknown(node, "this node was away when the lead changed hands");
     }
-    if !found.is_empty() {
-        platform::spawn(answer(Arc::clone(node), found));
+    if !applied.is_empty() {
+        platform::spawn(acknowledge_applied(Arc::clone(node), applied));
     }
 }
 
 /// Answers sends that the log has.
-async fn answer(node: Arc<Node>, found: Vec<(ClientSend, raft::Receipt)>) {
-    for (send, receipt) in found {
-        let (reader, asked) = (Arc::clone(&node), send.send.clone());
-        match node.lookups.run(move || sent_at(&reader, &asked, receipt)).await.flatten() {
-            Some(sent) => send.stored(&node, &sent),
-            None => send.lost(&node, "it is stored, and cannot be read now"),
+async fn acknowledge_applied(node: Arc<Node>, applied: Vec<(PendingSend, raft::Receipt)>) {
+    for (send, receipt) in applied {
+        let (reader, payload) = (Arc::clone(&node), send.payload.clone());
+        match node.lookups.run(move || read_ack(&reader, &payload, receipt)).await.flatten() {
+            Some(ack) => send.acknowledge(&node, &ack),
+            None => send.report_unknown(&node, "it is stored, and cannot be read now"),
         }
     }
 }
 
 /// Lets those pass that waited, in their order, as far as they may. Returns why the next may not.
-fn let_pass(node: &Arc<Node>) -> Option<Held> {
-    let gate = &node.own::<Gate>();
-    while way(&node.group) != Way::Nowhere {
-        let Waiting { sends, deadline, .. } = gate.lock().next_waiting()?;
-        if let Err((sends, held)) = pass(node, sends, true) {
-            gate.lock().wait_on(Waiting { sends, held, deadline });
-            return Some(held);
+fn drain_queue(node: &Arc<Node>) -> Option<WaitReason> {
+    let sequencer = &node.own::<Sequencer>();
+    while send_target(&node.group) != SendTarget::Unknown {
+        let QueuedBundle { sends, deadline, .. } = sequencer.lock().dequeue()?;
+        if let Err((sends, reason)) = try_submit(node, sends, true) {
+            sequencer.lock().requeue_front(QueuedBundle { sends, reason, deadline });
+            return Some(reason);
         }
     }
-    Some(Held::Shut)
+    Some(WaitReason::Closed)
 }

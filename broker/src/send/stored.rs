@@ -10,105 +10,106 @@ use store::ReadError;
 
 use crate::lookup;
 use crate::node::Node;
-use crate::send::outcome::Sent;
-use crate::send::unit::{Send, told_key_of};
+use crate::send::outcome::SendAck;
+use crate::send::unit::{SendPayload, client_key};
 use crate::state::Tables;
 use crate::timer;
 
 /// What a client is told of a send that is stored there; `None` if that cannot be read. Reads what may be cold.
-pub fn sent_at(node: &Node, send: &Send, receipt: Receipt) -> Option<Sent> {
+pub fn read_ack(node: &Node, send: &SendPayload, receipt: Receipt) -> Option<SendAck> {
     let (_, offset) = receipt.reply.units.first()?;
     let unit = lookup::unit_at(node, *offset as i64)?;
-    Some(sent(node, send, receipt, &message::parse(&unit).ok()?))
+    Some(build_ack(node, send, receipt, &message::parse(&unit).ok()?))
 }
 
 /// The same with its first message at hand.
-pub fn sent(node: &Node, send: &Send, receipt: Receipt, first: &MessageView<'_>) -> Sent {
-    let own_key = told_key_of(send);
-    let given = || first.property(properties::UNIQ_KEY).filter(|_| !send.header.batch).map(str::to_owned);
-    Sent {
+pub fn build_ack(node: &Node, send: &SendPayload, receipt: Receipt, first: &MessageView<'_>) -> SendAck {
+    let client_key = client_key(send);
+    let generated_key =
+        || first.property(properties::UNIQ_KEY).filter(|_| !send.header.batch).map(str::to_owned);
+    SendAck {
         receipt,
-        queue_id: queue_of(first),
-        unique_key: own_key.or_else(given),
-        recall_handle: timer::handle_of(node, first),
+        queue_id: real_queue_id(first),
+        unique_key: client_key.or_else(generated_key),
+        recall_handle: timer::recall_handle_of(node, first),
         store_host: first.store_host,
     }
 }
 
 /// Why nobody can tell now whether a message is still to be had.
 #[derive(Debug, thiserror::Error)]
-pub enum NotKnown {
+pub enum LookupError {
     #[error(transparent)]
     Log(#[from] ReadError),
     #[error("the key index cannot be read: {0}")]
     Index(#[from] io::Error),
     #[error("the log cannot be read where the message may be")]
-    Unread,
+    Unreadable,
 }
 
 /// Whether consumers of the topic as it is now get this message, or got it: one that waited may have been recalled, and a topic
 /// that was made anew has none of the old one's.
 ///
 /// # Errors
-/// As [`NotKnown`] says.
-pub fn is_delivered_or_will_be(node: &Node, sent: &MessageView<'_>) -> Result<bool, NotKnown> {
-    let topic = topic_of(sent);
-    if topic == sent.topic {
-        return Ok(sent.queue_offset >= node.group.tables().begin(sent.topic, sent.queue_id));
+/// As [`LookupError`] says.
+pub fn is_deliverable(node: &Node, unit: &MessageView<'_>) -> Result<bool, LookupError> {
+    let topic = real_topic(unit);
+    if topic == unit.topic {
+        return Ok(unit.queue_offset >= node.group.tables().queue_start(unit.topic, unit.queue_id));
     }
-    if waits(&node.group.tables(), sent) {
+    if is_pending(&node.group.tables(), unit) {
         return Ok(true);
     }
     // Its record is done with: the message is delivered, or waits in a later record, or never comes.
-    let Some(unique_key) = sent.property(properties::UNIQ_KEY) else { return Ok(false) };
-    let mut is_any_unread = false;
-    for place in [topic, sent.topic] {
+    let Some(unique_key) = unit.property(properties::UNIQ_KEY) else { return Ok(false) };
+    let mut is_incomplete = false;
+    for search_topic in [topic, unit.topic] {
         let query = QueryMessage {
-            topic: place.to_owned(),
+            topic: search_topic.to_owned(),
             key: unique_key.to_owned(),
             end_timestamp_ms: i64::MAX,
             is_unique_key: true,
             ..QueryMessage::default()
         };
-        let (units, is_unread) = lookup::look_up(node, &query)?;
-        is_any_unread |= is_unread;
+        let (units, has_unreadable) = lookup::search_by_key(node, &query)?;
+        is_incomplete |= has_unreadable;
         let tables = node.group.tables();
-        let is_there = |view: &MessageView<'_>| {
-            if place == topic {
-                view.queue_offset >= tables.begin(view.topic, view.queue_id)
+        let is_live = |view: &MessageView<'_>| {
+            if search_topic == topic {
+                view.queue_offset >= tables.queue_start(view.topic, view.queue_id)
             } else {
-                topic_of(view) == topic && waits(&tables, view)
+                real_topic(view) == topic && is_pending(&tables, view)
             }
         };
-        if units.iter().any(|unit| message::parse(unit).is_ok_and(|view| is_there(&view))) {
+        if units.iter().any(|unit| message::parse(unit).is_ok_and(|view| is_live(&view))) {
             return Ok(true);
         }
     }
-    if is_any_unread { Err(NotKnown::Unread) } else { Ok(false) }
+    if is_incomplete { Err(LookupError::Unreadable) } else { Ok(false) }
 }
 
 /// Whether a record of a delay level, or of a time of its own, is still to be delivered.
-fn waits(tables: &Tables, record: &MessageView<'_>) -> bool {
-    let (topic, offset) = (topic_of(record), record.queue_offset);
+fn is_pending(tables: &Tables, record: &MessageView<'_>) -> bool {
+    let (topic, offset) = (real_topic(record), record.queue_offset);
     if record.topic == names::TIMER_TOPIC {
         let timers = tables.timers();
-        return !timers.is_taken(offset as u64) && !timers.is_gone(topic, offset as u64);
+        return !timers.is_completed(offset as u64) && !timers.is_cancelled(topic, offset as u64);
     }
     let level = record.queue_id.saturating_add(1);
-    tables.delay_progress(level) <= offset && !tables.is_delayed_gone(topic, level, offset)
+    tables.delay_progress(level) <= offset && !tables.is_delayed_cancelled(topic, level, offset)
 }
 
 /// The topic that a message was sent to: delayed and half messages wait in another one.
-pub fn topic_of<'a>(unit: &'a MessageView<'_>) -> &'a str {
-    unit.property(properties::REAL_TOPIC).filter(|_| waits_elsewhere(unit)).unwrap_or(unit.topic)
+pub fn real_topic<'a>(unit: &'a MessageView<'_>) -> &'a str {
+    unit.property(properties::REAL_TOPIC).filter(|_| is_in_system_topic(unit)).unwrap_or(unit.topic)
 }
 
 /// The queue that the sender asked for.
-fn queue_of(unit: &MessageView<'_>) -> i32 {
-    let real = unit.property(properties::REAL_QUEUE_ID).filter(|_| waits_elsewhere(unit));
+fn real_queue_id(unit: &MessageView<'_>) -> i32 {
+    let real = unit.property(properties::REAL_QUEUE_ID).filter(|_| is_in_system_topic(unit));
     real.and_then(|real| real.parse().ok()).unwrap_or(unit.queue_id)
 }
 
-fn waits_elsewhere(unit: &MessageView<'_>) -> bool {
+fn is_in_system_topic(unit: &MessageView<'_>) -> bool {
     [names::SCHEDULE_TOPIC, names::TIMER_TOPIC, names::HALF_TOPIC].contains(&unit.topic)
 }

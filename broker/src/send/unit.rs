@@ -12,36 +12,36 @@ use serde::{Deserialize, Serialize};
 
 use crate::delay;
 use crate::node::Node;
-use crate::request::Refusal;
-use crate::send::batch::{Inherited, check_expansion};
-use crate::send::check::{self, Admission, Target};
+use crate::request::Rejection;
+use crate::send::batch::{InheritedProperties, check_expansion};
+use crate::send::check::{self, Destination, TopicLayout};
 use crate::send::priority;
 use crate::state::FilterType;
 use crate::stats::MessageType;
 use crate::timer::{self, accept};
-use crate::transaction::{self, Half};
+use crate::transaction::{self, HalfMessage};
 
 /// One message, or a batch of them, as it was sent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Send {
+pub struct SendPayload {
     /// Who sent it, as the node sees it that took it.
     pub client: SocketAddr,
     /// Later messages of its connection are stored: it is answered if it was stored before, and not stored now.
-    pub is_late: bool,
+    pub is_probe: bool,
     /// Where it goes, and what is said of it.
     pub header: SendRequest,
     /// Its body; of a batch, all members.
     pub body: Bytes,
 }
 
-impl Send {
+impl SendPayload {
     /// About how many bytes it takes in an entry. Every member of a batch is stored with the topic and the batch's properties.
-    pub fn unit_bytes(&self) -> usize {
+    pub fn estimated_bytes(&self) -> usize {
         /// What stands around body, properties and topic, and what the broker adds to the properties.
-        const AROUND_BYTES: usize = 256;
+        const OVERHEAD_BYTES: usize = 256;
         let count = if self.header.batch { batch::decode(&self.body).count().max(1) } else { 1 };
-        let each_bytes = self.header.properties.len() + self.header.topic.len() + AROUND_BYTES;
-        count.saturating_mul(each_bytes).saturating_add(self.body.len())
+        let per_message_bytes = self.header.properties.len() + self.header.topic.len() + OVERHEAD_BYTES;
+        count.saturating_mul(per_message_bytes).saturating_add(self.body.len())
     }
 }
 
@@ -52,7 +52,7 @@ pub fn proposal_bytes_max(node: &Node) -> usize {
 }
 
 /// A message, or a batch of them, ready to be proposed.
-pub struct Ready {
+pub struct PreparedSend {
     /// How many units.
     pub count: u32,
     /// How many bytes they have.
@@ -75,22 +75,22 @@ pub struct Ready {
 /// What no broker could store, with both numbers where it is a size. `units` may have a part of it then.
 pub fn prepare(
     node: &Node,
-    send: &Send,
-    admission: &Admission,
+    send: &SendPayload,
+    destination: &Destination,
     units: &mut BytesMut,
-) -> Result<Ready, Refusal> {
-    let before = units.len();
+) -> Result<PreparedSend, Rejection> {
+    let start = units.len();
     let header = &send.header;
     let body_bytes_max = node.live().messages.body_bytes_max;
     let mut queue_id =
-        if admission.queue_id < 0 { any_queue(node, &admission.target) } else { admission.queue_id };
+        if destination.queue_id < 0 { random_queue(node, &destination.layout) } else { destination.queue_id };
     // A transaction bit without a half message would hide the message from every queue.
     let mut flags = sys_flag::with_transaction(sys_flag::without_host_bits(header.sys_flag), 0);
-    if admission.target.filter_type == FilterType::MultiTag {
+    if destination.layout.filter_type == FilterType::MultiTag {
         flags |= sys_flag::MULTI_TAGS;
     }
     let fields = UnitFields {
-        topic: &admission.topic,
+        topic: &destination.topic,
         queue_id,
         flag: header.flag,
         sys_flag: flags,
@@ -103,80 +103,82 @@ pub fn prepare(
         properties: &header.properties,
     };
     if !header.batch
-        && !admission.is_dead
+        && !destination.is_dead_letter
         && let Some(unique_key) = properties::plain_key(&header.properties)
     {
-        let mut properties = String::with_capacity(header.properties.len() + STAMP_BYTES);
+        let mut properties = String::with_capacity(header.properties.len() + BROKER_PROPERTIES_BYTES);
         properties.push_str(&header.properties);
-        stamp(node, &mut properties, properties::append);
+        add_broker_properties(node, &mut properties, properties::append);
         check::check_sizes(send.body.len(), properties.len(), body_bytes_max)?;
         message::encode_unit(&UnitFields { properties: &properties, ..fields }, units).map_err(illegal)?;
-        return Ok(Ready {
+        return Ok(PreparedSend {
             count: 1,
-            bytes: (units.len() - before) as u64,
+            bytes: (units.len() - start) as u64,
             kind: MessageType::Normal,
-            topic: admission.topic.clone(),
+            topic: destination.topic.clone(),
             queue_id,
             unique_key: Some(unique_key.to_owned()),
             recall_handle: None,
         });
     }
-    refuse_what_cannot_be(&header.properties)?;
+    check_properties(&header.properties)?;
     let mut recall_handle = None;
-    let mut topic = admission.topic.clone();
+    let mut topic = destination.topic.clone();
     let (count, unique_key) = if header.batch {
         if delay::level(&header.properties) > 0 || properties::ask_for_time(&header.properties) {
-            return Err(Refusal::new(code::MESSAGE_ILLEGAL, "a batch cannot be delayed"));
+            return Err(Rejection::new(code::MESSAGE_ILLEGAL, "a batch cannot be delayed"));
         }
         if transaction::is_half(&header.properties, 0) {
-            return Err(Refusal::new(code::MESSAGE_ILLEGAL, "a batch cannot be part of a transaction"));
+            return Err(Rejection::new(code::MESSAGE_ILLEGAL, "a batch cannot be part of a transaction"));
         }
-        let unique_key = told_key_of(send);
+        let unique_key = client_key(send);
         (pack_batch(node, &fields, body_bytes_max, units)?, unique_key)
     } else {
         let (mut properties, unique_key) = stored_properties(node, &header.properties);
-        if let Some(queue) = priority::queue_of(&mut properties, admission.target.write_queue_nums) {
+        if let Some(queue) = priority::select_queue(&mut properties, destination.layout.write_queue_nums) {
             queue_id = queue;
         }
-        if admission.is_dead {
+        if destination.is_dead_letter {
             properties::set(&mut properties, properties::DELAY_TIME_LEVEL, "-1");
         }
-        let is_half = !admission.is_dead && transaction::half(node, &properties, header.reconsume_times)?;
-        let client_ms = || timer::asker_ms(node, send.client, header.born_timestamp_ms);
+        let is_half = !destination.is_dead_letter
+            && transaction::check_half(node, &properties, header.reconsume_times)?;
+        let client_ms = || timer::client_time_ms(node, send.client, header.born_timestamp_ms);
         // A half message waits only once it is committed; what cannot be is refused now.
-        let mut as_committed = is_half.then(|| properties.clone());
-        let put_off = as_committed.as_mut().unwrap_or(&mut properties);
-        let waits = timer::put_off(node, put_off, &admission.topic, queue_id, false, client_ms)?;
-        let due_ms = waits.and_then(|waits| waits.due_ms);
+        let mut committed_properties = is_half.then(|| properties.clone());
+        let scheduled_properties = committed_properties.as_mut().unwrap_or(&mut properties);
+        let schedule =
+            timer::defer(node, scheduled_properties, &destination.topic, queue_id, false, client_ms)?;
+        let due_ms = schedule.and_then(|schedule| schedule.due_ms);
         if is_half {
-            let (topic, producer_group) = (admission.topic.as_str(), header.producer_group.as_str());
+            let (topic, producer_group) = (destination.topic.as_str(), header.producer_group.as_str());
             let unique_key = unique_key.as_str();
-            Half { properties: &mut properties, topic, queue_id, producer_group, unique_key }.note();
+            HalfMessage { properties: &mut properties, topic, queue_id, producer_group, unique_key }.stamp();
         } else {
-            recall_handle = due_ms.map(|due_ms| timer::handle(node, &topic, due_ms, &unique_key));
+            recall_handle = due_ms.map(|due_ms| timer::recall_handle(node, &topic, due_ms, &unique_key));
         }
         let added_bytes = if due_ms.is_some() { accept::ADDED_BYTES } else { 0 };
         check::check_sizes(send.body.len(), properties.len() + added_bytes, body_bytes_max)?;
         let mut fields = UnitFields { properties: &properties, queue_id, ..fields };
         if is_half {
             (fields.topic, fields.queue_id) = (names::HALF_TOPIC, 0);
-        } else if let Some(waits) = waits {
-            (fields.topic, fields.queue_id) = (waits.topic, waits.queue_id);
+        } else if let Some(schedule) = schedule {
+            (fields.topic, fields.queue_id) = (schedule.topic, schedule.queue_id);
         }
         message::encode_unit(&fields, units).map_err(illegal)?;
         if is_half {
-            transaction::check_final_size(node, units.len() - before, &admission.topic)?;
+            transaction::check_final_size(node, units.len() - start, &destination.topic)?;
             names::HALF_TOPIC.clone_into(&mut topic);
         }
         (1, Some(unique_key))
     };
-    let bytes = (units.len() - before) as u64;
-    let kind = MessageType::of(&header.properties);
-    Ok(Ready { count, bytes, kind, topic, queue_id, unique_key, recall_handle })
+    let bytes = (units.len() - start) as u64;
+    let kind = MessageType::from_properties(&header.properties);
+    Ok(PreparedSend { count, bytes, kind, topic, queue_id, unique_key, recall_handle })
 }
 
 /// What the client is told beside the place of its messages: the message's own key, or the batch's.
-pub fn told_key_of(send: &Send) -> Option<String> {
+pub fn client_key(send: &SendPayload) -> Option<String> {
     properties::get(&send.header.properties, properties::UNIQ_KEY).map(str::to_owned)
 }
 
@@ -186,18 +188,18 @@ fn pack_batch(
     fields: &UnitFields<'_>,
     body_bytes_max: u64,
     units: &mut BytesMut,
-) -> Result<u32, Refusal> {
+) -> Result<u32, Rejection> {
     if names::group_of_retry_topic(fields.topic).is_some() {
-        return Err(Refusal::new(code::MESSAGE_ILLEGAL, "batch request does not support retry group"));
+        return Err(Rejection::new(code::MESSAGE_ILLEGAL, "batch request does not support retry group"));
     }
     if fields.body.len() as u64 > body_bytes_max {
         let remark =
             format!("batch body of {} bytes exceeds the limit of {body_bytes_max} bytes", fields.body.len());
-        return Err(Refusal::new(code::MESSAGE_ILLEGAL, remark));
+        return Err(Rejection::new(code::MESSAGE_ILLEGAL, remark));
     }
-    let inherited = Inherited::new(fields.properties);
-    let mut properties = String::with_capacity(STAMP_BYTES);
-    stamp(node, &mut properties, properties::append);
+    let inherited = InheritedProperties::new(fields.properties);
+    let mut properties = String::with_capacity(BROKER_PROPERTIES_BYTES);
+    add_broker_properties(node, &mut properties, properties::append);
     check_expansion(
         fields.body,
         &inherited,
@@ -206,16 +208,16 @@ fn pack_batch(
     )?;
     let mut count = 0;
     for item in batch::decode(fields.body) {
-        let item = item.map_err(|error| Refusal::new(code::MESSAGE_ILLEGAL, error.to_string()))?;
-        refuse_what_cannot_be(&item.properties)?;
+        let item = item.map_err(|error| Rejection::new(code::MESSAGE_ILLEGAL, error.to_string()))?;
+        check_properties(&item.properties)?;
         if delay::level(&item.properties) > 0 || properties::ask_for_time(&item.properties) {
-            return Err(Refusal::new(code::MESSAGE_ILLEGAL, "a batch cannot hold delayed messages"));
+            return Err(Rejection::new(code::MESSAGE_ILLEGAL, "a batch cannot hold delayed messages"));
         }
         if transaction::is_half(&item.properties, 0) {
-            return Err(Refusal::new(code::MESSAGE_ILLEGAL, "a batch cannot hold half messages"));
+            return Err(Rejection::new(code::MESSAGE_ILLEGAL, "a batch cannot hold half messages"));
         }
         inherited.merge(&item.properties, &mut properties);
-        stamp(node, &mut properties, properties::set);
+        add_broker_properties(node, &mut properties, properties::set);
         check::check_sizes(item.body.len(), properties.len(), body_bytes_max)?;
         let fields = UnitFields { body: item.body, properties: &properties, flag: item.flag, ..*fields };
         message::encode_unit(&fields, units).map_err(illegal)?;
@@ -226,13 +228,13 @@ fn pack_batch(
 
 /// The message's properties as they are stored: without the pop mark, with region, trace switch, cluster and a
 /// unique key.
-fn stored_properties(node: &Node, sent: &str) -> (String, String) {
-    let mut stored = String::with_capacity(sent.len() + STAMP_BYTES);
-    stored.push_str(sent);
-    if properties::get(sent, properties::POP_CK).is_some() {
+fn stored_properties(node: &Node, client_properties: &str) -> (String, String) {
+    let mut stored = String::with_capacity(client_properties.len() + BROKER_PROPERTIES_BYTES);
+    stored.push_str(client_properties);
+    if properties::get(client_properties, properties::POP_CK).is_some() {
         properties::remove(&mut stored, properties::POP_CK);
     }
-    let unique_key = match properties::get(sent, properties::UNIQ_KEY) {
+    let unique_key = match properties::get(client_properties, properties::UNIQ_KEY) {
         Some(key) => key.to_owned(),
         None => {
             let key = node.unique_keys.next(node.now_ms() as i64);
@@ -240,15 +242,15 @@ fn stored_properties(node: &Node, sent: &str) -> (String, String) {
             key
         }
     };
-    stamp(node, &mut stored, properties::set);
+    add_broker_properties(node, &mut stored, properties::set);
     (stored, unique_key)
 }
 
 /// Room for what [`stamp`] adds, mostly.
-const STAMP_BYTES: usize = 128;
+const BROKER_PROPERTIES_BYTES: usize = 128;
 
 /// Puts region, trace switch and cluster into the properties with `put`.
-fn stamp(node: &Node, properties: &mut String, put: fn(&mut String, &str, &str)) {
+fn add_broker_properties(node: &Node, properties: &mut String, put: fn(&mut String, &str, &str)) {
     let trace = if node.live().messages.trace_on { "true" } else { "false" };
     put(properties, properties::MSG_REGION, &node.config.identity.region);
     put(properties, properties::TRACE_SWITCH, trace);
@@ -256,25 +258,25 @@ fn stamp(node: &Node, properties: &mut String, put: fn(&mut String, &str, &str))
 }
 
 /// Properties that no broker could act on.
-fn refuse_what_cannot_be(sent: &str) -> Result<(), Refusal> {
-    if let Some(level) = properties::get(sent, properties::DELAY_TIME_LEVEL)
+fn check_properties(client_properties: &str) -> Result<(), Rejection> {
+    if let Some(level) = properties::get(client_properties, properties::DELAY_TIME_LEVEL)
         && level.trim().parse::<i32>().is_err()
     {
-        return Err(Refusal::new(code::SYSTEM_ERROR, format!("delay level {level:?} is not a number")));
+        return Err(Rejection::new(code::SYSTEM_ERROR, format!("delay level {level:?} is not a number")));
     }
-    if properties::get(sent, properties::INNER_NUM).is_some() {
+    if properties::get(client_properties, properties::INNER_NUM).is_some() {
         let remark = format!("{} is for the broker to set", properties::INNER_NUM);
-        return Err(Refusal::new(code::MESSAGE_ILLEGAL, remark));
+        return Err(Rejection::new(code::MESSAGE_ILLEGAL, remark));
     }
     Ok(())
 }
 
-fn any_queue(node: &Node, target: &Target) -> i32 {
+fn random_queue(node: &Node, layout: &TopicLayout) -> i32 {
     let mut rng = node.rng.lock().expect("nothing panics while it holds this lock");
-    rng.random_range(0..target.write_queue_nums.max(1))
+    rng.random_range(0..layout.write_queue_nums.max(1))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
-fn illegal(error: message::UnitError) -> Refusal {
-    Refusal::new(code::MESSAGE_ILLEGAL, error.to_string())
+fn illegal(error: message::UnitError) -> Rejection {
+    Rejection::new(code::MESSAGE_ILLEGAL, error.to_string())
 }

@@ -1,6 +1,6 @@
 //! How sends go from the node that took them to the leader, and what the leader says of them.
 //!
-//! A frame is a [`Head`] and, behind it, the [`Sends`] of some bundles; its answer is an [`Answer`].
+//! A frame is a [`FrameHeader`] and, behind it, the [`WireBundle`] of some bundles; its answer is an [`FrameResponse`].
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -10,9 +10,9 @@ use raft::{Receipt, Reply};
 use serde::{Deserialize, Serialize};
 use store::codec::{self, CodecError, NUMBERED_SINCE, Record};
 
-use crate::request::{Refusal, Refused};
-use crate::send::outcome::{SendError, Sent, no_leader};
-use crate::send::unit::{Send, told_key_of};
+use crate::request::{Rejection, RequestError};
+use crate::send::outcome::{SendAck, SendError, no_leader};
+use crate::send::unit::{SendPayload, client_key};
 
 /// As much as one message may have, with its properties, and more.
 const BYTES_MAX: usize = 32 << 20;
@@ -22,9 +22,9 @@ const COUNT_MAX: u64 = 1 << 16;
 
 /// Whose sends a frame has, and which.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Head {
+pub struct FrameHeader {
     /// The run that took them.
-    pub run: u64,
+    pub run_id: u64,
     /// The only term in which they may be stored.
     pub term: u64,
     /// Number of the last send of this run that was sent to the leader of that term before this frame; 0 if there was none.
@@ -34,19 +34,19 @@ pub struct Head {
     /// Number of the last one.
     pub last: u64,
     /// Everything below this number is answered, and not asked for again.
-    pub answered_below: u64,
+    pub resolved_below: u64,
     /// The frame is too old to be taken: it has no sends, and closes the gap that its numbers would leave.
-    pub is_given_up: bool,
+    pub is_expired: bool,
 }
 
-impl Head {
+impl FrameHeader {
     /// How many sends the frame has.
     pub fn count(&self) -> Option<u64> {
         self.last.checked_sub(self.first)?.checked_add(1)
     }
 }
 
-impl Record for Head {
+impl Record for FrameHeader {
     const KIND: u16 = 0x0314;
     const NAME: &'static str = "sends-head";
     const SINCE: u16 = NUMBERED_SINCE;
@@ -55,9 +55,9 @@ impl Record for Head {
 
 /// Sends that came one after the other.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sends<'a>(Vec<Cow<'a, Send>>);
+pub struct WireBundle<'a>(Vec<Cow<'a, SendPayload>>);
 
-impl Record for Sends<'_> {
+impl Record for WireBundle<'_> {
     const KIND: u16 = 0x0315;
     const NAME: &'static str = "sends";
     const SINCE: u16 = NUMBERED_SINCE;
@@ -68,41 +68,44 @@ impl Record for Sends<'_> {
 ///
 /// # Errors
 /// If they are too large for one.
-pub fn bundle<'a>(sends: impl Iterator<Item = &'a Send>) -> Result<Bytes, CodecError> {
-    Ok(Bytes::from(codec::encode(&Sends(sends.map(Cow::Borrowed).collect()))?))
+pub fn encode_bundle<'a>(sends: impl Iterator<Item = &'a SendPayload>) -> Result<Bytes, CodecError> {
+    Ok(Bytes::from(codec::encode(&WireBundle(sends.map(Cow::Borrowed).collect()))?))
 }
 
 /// A frame, read.
 ///
 /// # Errors
 /// If it is none, or does not have as many sends as its head says.
-pub fn read(mut frame: &[u8]) -> Result<(Head, Vec<Send>), CodecError> {
-    let head: Head = codec::decode_first(&mut frame)?;
+pub fn decode_frame(mut frame: &[u8]) -> Result<(FrameHeader, Vec<SendPayload>), CodecError> {
+    let header: FrameHeader = codec::decode_prefix(&mut frame)?;
     let mut sends = Vec::new();
     while !frame.is_empty() {
-        sends.extend(codec::decode_first::<Sends<'_>>(&mut frame)?.0.into_iter().map(Cow::into_owned));
+        sends.extend(codec::decode_prefix::<WireBundle<'_>>(&mut frame)?.0.into_iter().map(Cow::into_owned));
     }
-    let count = if head.is_given_up { Some(0) } else { head.count() };
-    if count != Some(sends.len() as u64) || head.previous >= head.first || head.count() > Some(COUNT_MAX) {
-        let Head { first, last, .. } = head;
+    let count = if header.is_expired { Some(0) } else { header.count() };
+    if count != Some(sends.len() as u64)
+        || header.previous >= header.first
+        || header.count() > Some(COUNT_MAX)
+    {
+        let FrameHeader { first, last, .. } = header;
         let reason = format!("it has {} sends, and numbers from {first} to {last}", sends.len());
-        return Err(CodecError::content::<Head>(&reason));
+        return Err(CodecError::content::<FrameHeader>(&reason));
     }
-    Ok((head, sends))
+    Ok((header, sends))
 }
 
 /// What the leader says of a frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum FrameResponse {
     /// Nothing of it was taken, and nothing will be: this node does not serve that term now, or an earlier frame is missing.
-    NotTaken,
+    NotAccepted,
     /// It was taken, and nobody here knows what comes of it.
-    Open,
+    Unresolved,
     /// What became of each send.
-    Ended(Vec<Ended>),
+    Completed(Vec<SendOutcome>),
 }
 
-impl Record for Answer {
+impl Record for FrameResponse {
     const KIND: u16 = 0x0316;
     const NAME: &'static str = "sends-answer";
     const SINCE: u16 = NUMBERED_SINCE;
@@ -111,12 +114,12 @@ impl Record for Answer {
 
 /// What became of one send.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Ended {
+pub enum SendOutcome {
     Stored {
         term: u64,
         log_index: u64,
         /// Queue offset and commitlog offset of each message.
-        places: Vec<(u64, u64)>,
+        offsets: Vec<(u64, u64)>,
         queue_id: i32,
         /// Only if it is not the one that the client gave.
         unique_key: Option<String>,
@@ -124,50 +127,58 @@ pub enum Ended {
         store_host: SocketAddr,
     },
     /// Nothing is stored: a response code, and why.
-    Refused(i32, String),
+    Rejected(i32, String),
     /// It may be stored.
     Unknown(String),
     /// It only looked like a message that was sent before: to be sent again.
-    Again,
+    Resubmit,
 }
 
-impl Ended {
+impl SendOutcome {
     /// It is stored.
-    pub fn stored(send: &Send, sent: Sent) -> Self {
-        let Sent { receipt, queue_id, unique_key, recall_handle, store_host } = sent;
+    pub fn stored(send: &SendPayload, ack: SendAck) -> Self {
+        let SendAck { receipt, queue_id, unique_key, recall_handle, store_host } = ack;
         let Receipt { term, log_index, reply } = receipt;
-        let unique_key = unique_key.filter(|key| told_key_of(send).as_ref() != Some(key));
-        Self::Stored { term, log_index, places: reply.units, queue_id, unique_key, recall_handle, store_host }
+        let unique_key = unique_key.filter(|key| client_key(send).as_ref() != Some(key));
+        Self::Stored {
+            term,
+            log_index,
+            offsets: reply.units,
+            queue_id,
+            unique_key,
+            recall_handle,
+            store_host,
+        }
     }
 
     /// It was refused, or nobody knows.
     pub fn failed(error: SendError) -> Self {
-        match Refused::from(error) {
-            Refused::No(refusal) => refusal.into(),
-            Refused::Unknown(reason) => Self::Unknown(reason),
+        match RequestError::from(error) {
+            RequestError::Rejected(rejection) => rejection.into(),
+            RequestError::Unknown(reason) => Self::Unknown(reason),
             _ => no_leader().into(),
         }
     }
 
     /// What the client is told; `None` where it is to be sent again.
-    pub fn outcome(self, send: &Send) -> Option<Result<Sent, SendError>> {
+    pub fn into_result(self, send: &SendPayload) -> Option<Result<SendAck, SendError>> {
         Some(match self {
-            Self::Stored { term, log_index, places, queue_id, unique_key, recall_handle, store_host } => {
-                let reply = Reply { units: places, ..Reply::default() };
+            Self::Stored { term, log_index, offsets, queue_id, unique_key, recall_handle, store_host } => {
+                let reply = Reply { units: offsets, ..Reply::default() };
                 let receipt = Receipt { term, log_index, reply };
-                let unique_key = unique_key.or_else(|| told_key_of(send));
-                Ok(Sent { receipt, queue_id, unique_key, recall_handle, store_host })
+                let unique_key = unique_key.or_else(|| client_key(send));
+                Ok(SendAck { receipt, queue_id, unique_key, recall_handle, store_host })
             }
-            Self::Refused(code, remark) => Err(SendError::Refused(Refusal::new(code, remark))),
+            Self::Rejected(code, remark) => Err(SendError::Rejected(Rejection::new(code, remark))),
             Self::Unknown(reason) => Err(SendError::Unknown(reason)),
-            Self::Again => return None,
+            Self::Resubmit => return None,
         })
     }
 }
 
-impl From<Refusal> for Ended {
-    fn from(refusal: Refusal) -> Self {
-        Self::Refused(refusal.code, refusal.remark)
+impl From<Rejection> for SendOutcome {
+    fn from(rejection: Rejection) -> Self {
+        Self::Rejected(rejection.code, rejection.remark)
     }
 }
 
@@ -178,7 +189,7 @@ mod tests {
     use super::*;
     use crate::state::golden;
 
-    fn send() -> Send {
+    fn send() -> SendPayload {
         let header = SendRequest {
             producer_group: "PG".into(),
             topic: "T".into(),
@@ -187,47 +198,64 @@ mod tests {
             ..SendRequest::default()
         };
         let client = "127.0.0.1:4321".parse().unwrap();
-        Send { header, body: Bytes::from_static(b"body"), client, is_late: false }
+        SendPayload { header, body: Bytes::from_static(b"body"), client, is_probe: false }
     }
 
-    fn head() -> Head {
-        Head { run: 7, term: 2, previous: 1, first: 3, last: 4, answered_below: 2, is_given_up: false }
+    fn head() -> FrameHeader {
+        FrameHeader {
+            run_id: 7,
+            term: 2,
+            previous: 1,
+            first: 3,
+            last: 4,
+            resolved_below: 2,
+            is_expired: false,
+        }
     }
 
     #[test]
-    fn their_bytes_stay_what_they_are() {
+    fn encoding_is_stable() {
         golden(&[head()], &[]);
-        golden(&[Sends(vec![Cow::Owned(send())])], &[]);
+        golden(&[WireBundle(vec![Cow::Owned(send())])], &[]);
         let store_host = "127.0.0.1:10911".parse().unwrap();
         let (unique_key, recall_handle) = (None, Some("handle".into()));
-        let stored = Ended::Stored {
+        let stored = SendOutcome::Stored {
             term: 2,
             log_index: 9,
-            places: vec![(5, 4_096)],
+            offsets: vec![(5, 4_096)],
             queue_id: 3,
             unique_key,
             recall_handle,
             store_host,
         };
-        let ended =
-            vec![stored, Ended::Refused(14, "why".into()), Ended::Unknown("why".into()), Ended::Again];
-        golden(&[Answer::NotTaken, Answer::Open, Answer::Ended(ended)], &[]);
+        let outcomes = vec![
+            stored,
+            SendOutcome::Rejected(14, "why".into()),
+            SendOutcome::Unknown("why".into()),
+            SendOutcome::Resubmit,
+        ];
+        golden(
+            &[FrameResponse::NotAccepted, FrameResponse::Unresolved, FrameResponse::Completed(outcomes)],
+            &[],
+        );
     }
 
     #[test]
-    fn a_frame_has_the_sends_that_its_head_says() {
+    fn a_frame_must_contain_as_many_sends_as_its_header_declares() {
         let sends = [send(), send()];
         let mut frame = codec::encode(&head()).unwrap();
         for send in &sends {
-            frame.extend(bundle([send].into_iter()).unwrap());
+            frame.extend(encode_bundle([send].into_iter()).unwrap());
         }
-        let (read_head, read_sends) = read(&frame).unwrap();
+        let (read_head, read_sends) = decode_frame(&frame).unwrap();
         assert_eq!((read_head, read_sends.len()), (head(), 2));
         assert_eq!(read_sends[1], sends[1]);
-        frame.extend(bundle([&sends[0]].into_iter()).unwrap());
-        assert!(read(&frame).unwrap_err().to_string().contains("it has 3 sends, and numbers from 3 to 4"));
+        frame.extend(encode_bundle([&sends[0]].into_iter()).unwrap());
+        assert!(
+            decode_frame(&frame).unwrap_err().to_string().contains("it has 3 sends, and numbers from 3 to 4")
+        );
         for cut in [0, 11, 70, frame.len() - 1] {
-            assert!(read(&frame[..cut]).is_err(), "cut at {cut}");
+            assert!(decode_frame(&frame[..cut]).is_err(), "cut at {cut}");
         }
     }
 }

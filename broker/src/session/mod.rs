@@ -19,7 +19,7 @@ use store::codec::NUMBERED_SINCE;
 use tokio::time::{sleep, timeout};
 
 use crate::node::Node;
-use crate::request::{Refusal, done};
+use crate::request::{Rejection, success};
 use crate::send::session_sends::SessionSends;
 use crate::state::SESSION_BIT;
 
@@ -112,30 +112,32 @@ impl Session {
 ///
 /// # Errors
 /// If the request cannot be read, or this node leads a group that is too old for sessions.
-pub async fn watch(node: &Node, connection: &Connection, request: &Command) -> Result<Command, Refusal> {
-    let known = WatchRequest::read(request).map_err(unreadable)?.serving_term.map(|term| term as u64);
-    let is_news =
-        |view: &raft::View| known.is_none() || view.serving_term().is_some_and(|term| Some(term) != known);
+pub async fn watch(node: &Node, connection: &Connection, request: &Command) -> Result<Command, Rejection> {
+    let known_term =
+        WatchRequest::read(request).map_err(invalid_request)?.serving_term.map(|term| term as u64);
+    let has_changed = |view: &raft::View| {
+        known_term.is_none() || view.serving_term().is_some_and(|term| Some(term) != known_term)
+    };
     let mut views = node.group.raft.views();
     let hold = Duration::from_millis(WATCH_HOLD_MS);
     // An error means that Raft has stopped.
-    if let Ok(Err(_)) = timeout(hold, views.wait_for(is_news)).await.map(|seen| seen.map(drop)) {
+    if let Ok(Err(_)) = timeout(hold, views.wait_for(has_changed)).await.map(|seen| seen.map(drop)) {
         sleep(hold).await;
     }
     let (term, applied_index) = {
         let view = views.borrow();
         (view.term, view.applied_index as i64)
     };
-    let is_announced = known == Some(term) || node.group.serving_term() == Some(term);
+    let is_announced = known_term == Some(term) || node.group.serving_term() == Some(term);
     let serving_term =
         if is_announced && node.own::<Sessions>().is_current(node, term) { term as i64 } else { 0 };
     // Only a leader is sure to know the feature level, and a new group's first leader is about to raise it.
-    if serving_term != 0 && !node.group.has_numbers() {
+    if serving_term != 0 && !node.group.supports_sequences() {
         let has_risen = |view: &raft::View| view.group_feature_level >= NUMBERED_SINCE;
         let _ = timeout(LEVEL_TIMEOUT, views.wait_for(has_risen)).await; // checked next
         check_level(node)?;
     }
-    Ok(done(request).with_header(&WatchResponse {
+    Ok(success(request).with_header(&WatchResponse {
         broker_name: node.group.name().to_owned(),
         serving_term,
         applied_index,
@@ -151,16 +153,16 @@ pub async fn open(
     node: &Arc<Node>,
     connection: &Arc<Connection>,
     request: &Command,
-) -> Result<Command, Refusal> {
+) -> Result<Command, Rejection> {
     check_level(node)?;
     let sessions = node.own::<Sessions>();
-    let previous = OpenRequest::read(request).map_err(unreadable)?.previous;
+    let previous = OpenRequest::read(request).map_err(invalid_request)?.previous;
     let previous = previous.and_then(|id| sessions.lock().get(&(id as u64)).cloned());
     if let Some(previous) = previous {
         if let Some(connection) = previous.connection.upgrade() {
             connection.displace();
         }
-        let busy = |_| Refusal::new(code::SYSTEM_BUSY, "the previous session still has requests in flight");
+        let busy = |_| Rejection::new(code::SYSTEM_BUSY, "the previous session still has requests in flight");
         timeout(FENCE_TIMEOUT, previous.fence(sessions)).await.map_err(busy)?;
     }
     let term = node.group.serving_term().ok_or_else(not_leader)?;
@@ -177,28 +179,28 @@ pub async fn open(
         token: Mutex::new(Some(token)),
     });
     if !connection.attach(Arc::clone(&session)) {
-        return Err(Refusal::new(code::SYSTEM_ERROR, "this connection already is a session"));
+        return Err(Rejection::new(code::SYSTEM_ERROR, "this connection already is a session"));
     }
     sessions.lock().insert(id, Arc::clone(&session));
     // The connection may have closed before it had a session to retire.
     if connection.is_closed() {
         platform::spawn(session.retire(Arc::clone(node)));
     }
-    Ok(done(request).with_header(&OpenResponse { session: id as i64, term: term as i64 }))
+    Ok(success(request).with_header(&OpenResponse { session: id as i64, term: term as i64 }))
 }
 
-fn check_level(node: &Node) -> Result<(), Refusal> {
+fn check_level(node: &Node) -> Result<(), Rejection> {
     let remark = "the group's feature level is too low for proxy sessions";
     node.group
-        .has_numbers()
+        .supports_sequences()
         .then_some(())
-        .ok_or_else(|| Refusal::new(code::REQUEST_CODE_NOT_SUPPORTED, remark))
+        .ok_or_else(|| Rejection::new(code::REQUEST_CODE_NOT_SUPPORTED, remark))
 }
 
-fn not_leader() -> Refusal {
-    Refusal::new(code::SERVICE_NOT_AVAILABLE, "this node is not the leader")
+fn not_leader() -> Rejection {
+    Rejection::new(code::SERVICE_NOT_AVAILABLE, "this node is not the leader")
 }
 
-fn unreadable(error: impl std::fmt::Display) -> Refusal {
-    Refusal::new(code::SYSTEM_ERROR, format!("invalid session request: {error}"))
+fn invalid_request(error: impl std::fmt::Display) -> Rejection {
+    Rejection::new(code::SYSTEM_ERROR, format!("invalid session request: {error}"))
 }

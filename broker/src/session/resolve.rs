@@ -8,19 +8,21 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use protocol::command::send::SendRequest;
 use protocol::command::session::ResolveRequest;
 use protocol::{Command, ResponseCode as code, frame};
 use raft::{Priority, Proposal};
 use store::codec;
 
-use super::{Session, Sessions, not_leader, unreadable};
+use super::{Session, Sessions, invalid_request, not_leader};
 use crate::node::Node;
-use crate::request::{Lost, Origin, Refusal, Request, Table, done, refuse, unknown};
-use crate::send::stored::sent_at;
-use crate::send::{Send, is_send, late, stored_original, told};
-use crate::state::{SessionJournal, SessionWrites, Taken};
+use crate::request::{
+    HandlerTable, Origin, Rejection, Request, RetryPolicy, error_response, success, unknown_outcome,
+};
+use crate::send::stored::read_ack;
+use crate::send::{SendPayload, is_send, out_of_order, response, stored_original};
+use crate::state::{SendRange, SessionJournal, SessionWrites};
 
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 const NOT_IN_JOURNAL: &str = "the leader changed, and the new one has no record of that time";
@@ -31,23 +33,23 @@ const NOT_IN_JOURNAL: &str = "the leader changed, and the new one has no record 
 /// If the outcomes cannot be known now; the proxy then opens another session and asks again.
 pub async fn resolve(
     node: &Arc<Node>,
-    table: Table,
+    table: HandlerTable,
     session: &Session,
     request: Request,
-) -> Result<Command, Refusal> {
-    let previous = ResolveRequest::read(&request).map_err(unreadable)?;
+) -> Result<Command, Rejection> {
+    let previous = ResolveRequest::read(&request).map_err(invalid_request)?;
     let mut frames = BytesMut::from(&request.body[..]);
-    let open = std::iter::from_fn(|| frame::decode(&mut frames).transpose());
-    let open: Vec<Command> = open.collect::<Result<_, _>>().map_err(unreadable)?;
+    let in_flight = std::iter::from_fn(|| frame::decode(&mut frames).transpose());
+    let in_flight: Vec<Command> = in_flight.collect::<Result<_, _>>().map_err(invalid_request)?;
     // A leader serves only after it has applied everything of earlier terms. In the same term, proposals may still be in flight.
-    if previous.term as u64 == session.term && open.iter().any(|command| is_numbered(table, command)) {
+    if previous.term as u64 == session.term && in_flight.iter().any(|command| is_sequenced(table, command)) {
         barrier(node, session.term).await?;
     }
     let mut writes =
         node.own::<Arc<SessionJournal>>().writes(previous.session as u64, previous.applied_index as u64);
     // Terms never go back, so this is another group under the same name.
     writes.is_complete &= previous.term as u64 <= session.term;
-    if is_planted("sent-again-unasked") {
+    if is_active("sent-again-unasked") {
         writes = SessionWrites { is_complete: true, ..SessionWrites::default() };
     }
     let has_stored_sends = !writes.sends.is_empty();
@@ -55,35 +57,36 @@ pub async fn resolve(
     let responses = move || {
         let mut body = Vec::new();
         for response in
-            open.into_iter().filter_map(|command| response_to(&reader, table, &writes, &origin, command))
+            in_flight.into_iter().filter_map(|command| response_to(&reader, table, &writes, &origin, command))
         {
-            response.encode_to(&mut body).map_err(unreadable)?;
+            response.encode_to(&mut body).map_err(invalid_request)?;
         }
         Ok(body)
     };
     // The response to a stored send is built from the message in the log, which may be cold.
     let body = if has_stored_sends { node.lookups.run(responses).await } else { Some(responses()) };
-    let body: Result<_, Refusal> =
-        body.ok_or_else(|| Refusal::new(code::SYSTEM_BUSY, "too many reads wait for the disk"))?;
-    Ok(done(&request).with_body(body?))
+    let body: Result<_, Rejection> =
+        body.ok_or_else(|| Rejection::new(code::SYSTEM_BUSY, "too many reads wait for the disk"))?;
+    Ok(success(&request).with_body(body?))
 }
 
 /// Whether the log records the request's sequence number.
-fn is_numbered(table: Table, command: &Command) -> bool {
-    is_send(command.code) || table(command.code).is_some_and(|route| matches!(route.lost, Lost::Numbered(..)))
+fn is_sequenced(table: HandlerTable, command: &Command) -> bool {
+    is_send(command.code)
+        || table(command.code).is_some_and(|spec| matches!(spec.retry, RetryPolicy::BySequence(..)))
 }
 
 /// Returns once everything that fenced sessions have proposed in `term` is applied or can no longer be. Resolving needs no permission, so
 /// this writes to the log only on behalf of a session that was permitted to write.
-async fn barrier(node: &Node, term: u64) -> Result<(), Refusal> {
+async fn barrier(node: &Node, term: u64) -> Result<(), Rejection> {
     let sessions = node.own::<Sessions>();
     let fenced = sessions.fenced_writers.load(Ordering::Acquire);
     if sessions.settled_writers.load(Ordering::Acquire) >= fenced {
         return Ok(());
     }
-    let nothing = codec::encode(&Taken::new(0, 0, Vec::new())).map_err(unreadable)?;
+    let empty_range = codec::encode(&SendRange::new(0, 0, Vec::new())).map_err(invalid_request)?;
     // On a full disk it may use the reserve, but not the part that is kept for freeing the disk.
-    let proposal = Proposal::default().with_effect(nothing).with_priority(Priority::Release);
+    let proposal = Proposal::default().with_effect(empty_range).with_priority(Priority::Release);
     match tokio::time::timeout(BARRIER_TIMEOUT, node.group.raft.propose_in_term(term, proposal)).await {
         Ok(Ok(_)) => {
             sessions.settled_writers.fetch_max(fenced, Ordering::AcqRel);
@@ -96,7 +99,7 @@ async fn barrier(node: &Node, term: u64) -> Result<(), Refusal> {
 /// The response to an open request; `None` if the proxy is to repeat it.
 fn response_to(
     node: &Node,
-    table: Table,
+    table: HandlerTable,
     writes: &SessionWrites,
     origin: &Origin,
     command: Command,
@@ -104,17 +107,17 @@ fn response_to(
     if is_send(command.code) {
         return response_to_send(node, writes, origin, &command);
     }
-    let route = table(command.code)?;
-    let Lost::Numbered(made, _) = route.lost else {
-        let may_repeat = route.is_replayable || matches!(route.lost, Lost::Again);
-        return (!may_repeat).then(|| unknown(&command, "the leader changed before it answered"));
+    let spec = table(command.code)?;
+    let RetryPolicy::BySequence(rebuild_response, _) = spec.retry else {
+        let may_repeat = spec.is_replayable || matches!(spec.retry, RetryPolicy::Idempotent);
+        return (!may_repeat).then(|| unknown_outcome(&command, "the leader changed before it answered"));
     };
     let Some(values) = writes.changes.get(&sequence_of(&command)) else {
-        return (!writes.is_complete).then(|| unknown(&command, NOT_IN_JOURNAL));
+        return (!writes.is_complete).then(|| unknown_outcome(&command, NOT_IN_JOURNAL));
     };
     let request = Request::new(command, origin.clone(), node.monotonic());
-    made(&request, values)
-        .or_else(|| Some(unknown(&request, "it was applied, but its result cannot be read")))
+    rebuild_response(&request, values)
+        .or_else(|| Some(unknown_outcome(&request, "it was applied, but its result cannot be read")))
 }
 
 fn response_to_send(
@@ -124,27 +127,27 @@ fn response_to_send(
     command: &Command,
 ) -> Option<Command> {
     let (sequence, header) = (sequence_of(command), SendRequest::read(command).ok()?);
-    let send = Send { header, body: command.body.clone(), client: origin.client(), is_late: false };
+    let send = SendPayload { header, body: command.body.clone(), client: origin.client(), is_probe: false };
     if let Some(receipt) = writes.sends.get(&sequence) {
-        return Some(match sent_at(node, &send, receipt.clone()) {
-            Some(sent) => told::stored(node, command, &sent),
-            None => unknown(command, "it is stored, but cannot be read now"),
+        return Some(match read_ack(node, &send, receipt.clone()) {
+            Some(ack) => response::ack_response(node, command, &ack),
+            None => unknown_outcome(command, "it is stored, but cannot be read now"),
         });
     }
     if !writes.is_complete {
-        return Some(unknown(command, NOT_IN_JOURNAL));
+        return Some(unknown_outcome(command, NOT_IN_JOURNAL));
     }
     // Repeating it now would store it behind a later send of the same connection.
     writes.sends.range(sequence..).next()?;
-    if node.group.tables().sent_keys().window_s(&send.header.topic).is_some() {
+    if node.group.tables().dedup_keys().window_s(&send.header.topic).is_some() {
         // The log has no record of a send that was answered as a duplicate.
         return Some(match stored_original(node, &send) {
-            Some(sent) => told::stored(node, command, &sent),
-            None => unknown(command, "the previous leader may have recognized it as a duplicate"),
+            Some(ack) => response::ack_response(node, command, &ack),
+            None => unknown_outcome(command, "the previous leader may have recognized it as a duplicate"),
         });
     }
-    let Refusal { code, remark } = late();
-    Some(refuse(command, code, remark).with("outcome", "none"))
+    let Rejection { code, remark } = out_of_order();
+    Some(error_response(command, code, remark).with("outcome", "none"))
 }
 
 /// A relayed request's sequence number in its session.

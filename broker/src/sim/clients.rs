@@ -115,7 +115,7 @@ impl Client {
             Ok(answer) => format!("{what} {} {:?} {:?}", answer.code, answer.remark, answer.ext),
             Err(error) => format!("{what} {error}"),
         };
-        self.trace.note(&self.name, told.as_bytes());
+        self.trace.record(&self.name, told.as_bytes());
         answer
     }
 
@@ -166,7 +166,7 @@ impl Client {
         let (mut last, mut are_all_stored) = (None::<(String, u64)>, true);
         for (value, sent) in sends {
             let answer = sent.await.unwrap();
-            self.trace.note(&self.name, format!("{value} {answer:?}").as_bytes());
+            self.trace.record(&self.name, format!("{value} {answer:?}").as_bytes());
             let place = answer.as_ref().ok().filter(|answer| answer.code == code::SUCCESS);
             let place = place.and_then(|answer| answer.ext.get("queueOffset")?.parse::<u64>().ok());
             let Some(offset) = place else {

@@ -20,7 +20,7 @@ impl World {
         let dir = Path::new(DECAYING.choose(&mut self.rng).expect("there are some"));
         let disk = self.machines[&id].disk.clone();
         let spared = if dir == Path::new(SEGMENTS) { &BTreeSet::new() } else { &self.decayed };
-        let Some((path, at)) = disk.decay(dir, spared, &mut self.rng) else { return };
+        let Some((path, at)) = disk.corrupt_random(dir, spared, &mut self.rng) else { return };
         self.note(&format!("byte {at} of {} decays on {id}", path.display()));
         self.decayed.insert(path);
     }

@@ -89,7 +89,7 @@ impl Machine {
 
     /// Whether its broker may have given up, as far as the disk is concerned.
     pub fn is_excused(&self) -> bool {
-        self.has_fault || self.disk.is_cut() || self.is_full
+        self.has_fault || self.disk.is_powered_off() || self.is_full
     }
 
     fn config(&self, count: u64) -> BrokerConfig {
@@ -152,7 +152,7 @@ impl Machine {
             Ok(None) => Err(RunError::Fatal("it ended at its start".to_owned())),
             Err(error) => {
                 tasks.stop();
-                group.end().await;
+                group.shutdown().await;
                 Err(error)
             }
         }
@@ -173,14 +173,14 @@ impl Machine {
                 outcome = ended.unwrap_or(Ok(()));
             } else {
                 tasks.stop();
-                self.disk.cut_after(0);
+                self.disk.cut_power_after(0);
                 let raft = node.group.raft.clone();
                 drop(node);
                 raft.crash().await;
                 drop(raft);
             }
             tasks.stop();
-            group.end().await;
+            group.shutdown().await;
         }
         self.disk = match how {
             End::PowerLoss => self.disk.crash(seed),

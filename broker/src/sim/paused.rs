@@ -19,11 +19,11 @@ impl World {
         let is_suspended: bool = self.rng.random();
         self.note(&format!("{id} stands still for {time:?}, its clock too: {is_suspended}"));
         let Some(running) = &self.machines[&id].running else { return };
-        running.group.stand_still();
+        running.group.pause();
         sleep(time).await;
         if is_suspended {
-            running.clock.was_suspended(time);
+            running.clock.record_suspension(time);
         }
-        running.group.go_on();
+        running.group.resume();
     }
 }

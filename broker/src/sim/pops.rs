@@ -88,7 +88,7 @@ impl Popper {
             Err(error) => format!("{what} {error}"),
         };
         tracing::trace!(name = self.name, broker = at + 1, "{told}");
-        self.trace.note(&self.name, told.as_bytes());
+        self.trace.record(&self.name, told.as_bytes());
         answer.ok()
     }
 

@@ -17,8 +17,8 @@ use web::metrics::Format;
 use super::clients::{TOPIC, message};
 use super::machine::{End, Machine, SEGMENT_BYTES, WALL_MS, addr, ip};
 use crate::consumer::progress;
-use crate::events::follow::alarms;
-use crate::housekeeping::drain::why_indispensable;
+use crate::events::observer::alarms;
+use crate::housekeeping::drain::quorum_risk;
 use crate::node::Node;
 use crate::node::deleted_unread::clear_resolved;
 use crate::state::{Change, GroupConfig, OffsetRow, TopicConfig};
@@ -208,7 +208,7 @@ async fn one_small_disk_advances_the_start_on_all_nodes_and_a_restart_does_not_m
     assert!((1..MESSAGES / 4).contains(&min), "deleted {min} messages to free 3 % of one disk");
     cluster.kill(small).await;
     cluster.start_node(small).await;
-    while cluster.node(leader).group.hand_over(small, CALL_TIMEOUT).await.is_err() {
+    while cluster.node(leader).group.transfer_leadership(small, CALL_TIMEOUT).await.is_err() {
         assert!(cluster.started.elapsed() < WAIT_TIMEOUT, "the restarted node never takes over");
         sleep(CALL_TIMEOUT).await;
     }
@@ -286,7 +286,7 @@ async fn a_leader_that_lacks_retained_messages_moves_nobody_past_them() {
     assert!(cluster.running().all(|node| node.group.log_start().0 == 0));
     // Otherwise a rolling restart could not go on until retention has caught up.
     let [leader, ..] = cluster.roles().await;
-    assert_eq!(why_indispensable(cluster.node(leader)).await, None);
+    assert_eq!(quorum_risk(cluster.node(leader)).await, None);
     let node = cluster.node(short);
     assert!(!alarms(node, &node.group.raft.view()).iter().any(|alarm| alarm.contains("lacks")));
     cluster.stop().await;
@@ -342,7 +342,7 @@ async fn deleted_unread_messages_are_reported_and_no_longer_count_as_lag() {
     assert_eq!(metric("rocketmq_consumer_deleted_unread_messages_total{"), Some(min - 2));
     assert_eq!(metric("rocketmq_consumer_lag_messages{"), Some(MESSAGES - min));
     assert_eq!(metric("rocketmq_consumer_ready_messages{"), Some(MESSAGES - min));
-    let stats = progress::of_group(
+    let stats = progress::group_stats(
         node,
         &GetConsumeStats { consumer_group: "slow".into(), topic: None, topic_list: None },
     );

@@ -203,7 +203,7 @@ impl Transactor {
     }
 
     fn note(&self, value: &str, code: i32) {
-        self.trace.note(&self.name, format!("{value} {code}").as_bytes());
+        self.trace.record(&self.name, format!("{value} {code}").as_bytes());
     }
 }
 

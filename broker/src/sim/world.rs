@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use platform::mutants::plant;
+use platform::mutants::inject;
 use platform::sim::{SimClock, SimNet, SimTasks, Trace};
 use platform::{Platform, RngSource, SeededRng, Tasks, watch};
 use protocol::Command;
@@ -120,7 +120,7 @@ pub struct World {
 
 /// Runs one story from its seed, on a runtime of its own.
 pub fn run(seed: u64, story: Story) -> Outcome {
-    let _planted = story.mutant.map(plant);
+    let _planted = story.mutant.map(inject);
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
@@ -161,10 +161,10 @@ impl World {
                 self.machine(id).properties = super::wiped::PROPERTIES;
             }
             if story.lying_disks {
-                self.machines[&id].disk.lie_about_syncs_in(Path::new(SEGMENTS));
+                self.machines[&id].disk.ignore_syncs_in(Path::new(SEGMENTS));
             }
             if let Some((_, steps)) = story.cut.filter(|(cut, _)| *cut == id) {
-                self.machine(id).disk.cut_after(steps);
+                self.machine(id).disk.cut_power_after(steps);
             }
             self.start(id).await;
         }
@@ -327,7 +327,7 @@ impl World {
     pub fn note(&self, what: &str) {
         let at_ms = self.now_ms();
         tracing::info!(seed = self.seed, at_ms, "{what}");
-        self.trace.note(what, &at_ms.to_be_bytes());
+        self.trace.record(what, &at_ms.to_be_bytes());
     }
 
     pub fn machine(&mut self, id: u64) -> &mut Machine {
@@ -363,7 +363,7 @@ impl World {
         let (seed, net) = (self.rng.random(), self.net.clone());
         let machine = self.machine(id);
         let outcome = machine.end(how, &net, seed).await;
-        let is_cut = machine.disk.is_cut();
+        let is_cut = machine.disk.is_powered_off();
         if is_cut {
             // In the midst of the shutdown.
             machine.disk = machine.disk.crash(seed);
@@ -386,7 +386,7 @@ impl World {
             // Whether the others still know what it did is for the node to find out.
             let halted = view.halted.filter(|why| !why.contains("damaged on every node"));
             let reason = view.fatal.or(halted);
-            if reason.is_some() || machine.disk.is_cut() {
+            if reason.is_some() || machine.disk.is_powered_off() {
                 failed.push(machine.id);
             }
             // What only this log had decayed, and its next start is one with an empty disk.
@@ -397,8 +397,9 @@ impl World {
         }
         for id in failed {
             // After a failed sync the machine may go on, with a page cache that knows more than the disk.
-            let goes_on =
-                self.machines[&id].has_fault && !self.machines[&id].disk.is_cut() && self.rng.random();
+            let goes_on = self.machines[&id].has_fault
+                && !self.machines[&id].disk.is_powered_off()
+                && self.rng.random();
             self.end(id, if goes_on { End::Kill } else { End::PowerLoss }).await;
         }
     }
@@ -416,7 +417,7 @@ impl World {
                 // In the middle of one of the next writes or syncs.
                 let more = self.rng.random_range(1..60);
                 self.note(&format!("cut {id} after {more}"));
-                self.machine(id).disk.cut_after(more);
+                self.machine(id).disk.cut_power_after(more);
             }
             (4 | 5, Some(id)) => self.end(id, End::Kill).await,
             (6, Some(id)) => self.end(id, End::Shutdown).await,
@@ -486,7 +487,7 @@ impl World {
         for id in 1..=COUNT {
             let machine = self.machine(id);
             machine.give_room();
-            let is_broken = machine.has_fault || machine.disk.is_cut();
+            let is_broken = machine.has_fault || machine.disk.is_powered_off();
             if machine.running.is_some() && is_broken {
                 self.end(id, End::PowerLoss).await;
             }
@@ -540,7 +541,7 @@ impl World {
                 && let Some(leader) = self.leader().map(Arc::clone)
             {
                 let stored = self.stored(&leader);
-                let is_decided = leader.group.tables().halves().count() == 0;
+                let is_decided = leader.group.tables().half_messages().count() == 0;
                 let have_all = stored.as_ref().is_some_and(|stored| self.ledger.has_all_delayed(stored))
                     && self.ledger.check_given_back(&self.given_back(&leader));
                 if is_decided && have_all && self.agree() {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use store::codec::{CodecError, Record, first_form};
+use store::codec::{CodecError, Record, format_v1};
 
 use super::{GroupConfig, TopicConfig};
 
@@ -118,7 +118,7 @@ pub enum Change {
         now_ms: u64,
     },
     /// A delayed message can never be delivered: its level goes on behind it.
-    SetDelayedAside {
+    SkipDelayed {
         /// Delay level, from 1.
         level: i32,
         /// The offset of its record in the level's queue.
@@ -128,7 +128,7 @@ pub enum Change {
 
 impl Change {
     /// Whether it does no harm after newer changes: it only makes what is missing.
-    pub fn may_come_late(&self) -> bool {
+    pub fn is_reorderable(&self) -> bool {
         matches!(self, Self::PutTopics { only_new: true, .. } | Self::PutGroups { only_new: true, .. })
     }
 }
@@ -136,13 +136,13 @@ impl Change {
 impl Record for Change {
     const KIND: u16 = 0x0301;
     const NAME: &'static str = "command";
-    /// 2: `SetDelayedAside`.
+    /// 2: `SkipDelayed`.
     const VERSION: u16 = 2;
     const OLDEST: u16 = 1;
     const BYTES_MAX: usize = 16 << 20;
 
-    fn decode_first_form(body: &[u8]) -> Result<Self, CodecError> {
-        first_form::read(body, Self::BYTES_MAX).map_err(|error| CodecError::content::<Self>(&error))
+    fn decode_format_v1(body: &[u8]) -> Result<Self, CodecError> {
+        format_v1::read(body, Self::BYTES_MAX).map_err(|error| CodecError::content::<Self>(&error))
     }
 }
 

@@ -6,7 +6,7 @@ use super::shared::Table;
 use super::{Outcome, Version};
 
 /// A configuration that has a name.
-pub(super) trait Named: Clone + PartialEq {
+pub(super) trait NamedConfig: Clone + PartialEq {
     fn name(&self) -> &str;
 
     /// About how many bytes it takes.
@@ -16,23 +16,23 @@ pub(super) trait Named: Clone + PartialEq {
 /// All of them, by name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(bound(serialize = "T: Clone + Serialize", deserialize = "T: Clone + Deserialize<'de>"))]
-pub(super) struct Configs<T: Clone> {
+pub(super) struct ConfigTable<T: Clone> {
     pub(super) by_name: Table<String, T>,
     pub(super) version: Version,
 }
 
-impl<T: Clone> Default for Configs<T> {
+impl<T: Clone> Default for ConfigTable<T> {
     fn default() -> Self {
         Self { by_name: Table::new(), version: Version::default() }
     }
 }
 
-impl<T: Named> Configs<T> {
+impl<T: NamedConfig> ConfigTable<T> {
     pub(super) fn put(&mut self, configs: &[T], only_new: bool, now_ms: u64) -> Outcome {
         let mut changed = false;
         for config in configs {
-            let known = self.by_name.get(config.name());
-            if known == Some(config) || (only_new && known.is_some()) {
+            let existing = self.by_name.get(config.name());
+            if existing == Some(config) || (only_new && existing.is_some()) {
                 continue;
             }
             self.by_name.insert(config.name().to_owned(), config.clone());
@@ -54,14 +54,14 @@ impl<T: Named> Configs<T> {
     }
 
     /// About how many bytes they take.
-    pub(super) fn all_bytes(&self) -> u64 {
+    pub(super) fn total_bytes(&self) -> u64 {
         self.by_name.values().map(T::bytes).sum()
     }
 
     /// About how many bytes these would add.
     pub(super) fn growth(&self, configs: &[T], only_new: bool) -> u64 {
-        let known = configs.iter().map(|new| (new, self.by_name.get(new.name())));
-        let taken = known.filter(|(_, known)| !only_new || known.is_none());
-        taken.map(|(new, known)| new.bytes().saturating_sub(known.map_or(0, T::bytes))).sum()
+        let existing = configs.iter().map(|new| (new, self.by_name.get(new.name())));
+        let applied = existing.filter(|(_, existing)| !only_new || existing.is_none());
+        applied.map(|(new, existing)| new.bytes().saturating_sub(existing.map_or(0, T::bytes))).sum()
     }
 }

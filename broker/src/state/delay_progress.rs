@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 use store::codec::Record;
 
 use super::LevelDelivered;
-use super::section::{ENTRY, SECTION_BYTES_MAX, Section};
+use super::section::{ENTRY_BYTES, SECTION_BYTES_MAX, Section};
 use super::shared::Shared;
 
 /// A delivery that does not follow what is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it delivers delayed message {from} of level {level} a second time; {next} is next")]
-pub struct Misfit {
+pub struct DuplicateDelivery {
     /// Delay level, from 1.
     pub level: i32,
     /// Offset of the first record that it delivers, in the level's queue.
@@ -35,7 +35,7 @@ impl Record for DelayProgress {
 
 impl Section for DelayProgress {
     fn bytes(&self) -> u64 {
-        ENTRY * self.levels.len() as u64
+        ENTRY_BYTES * self.levels.len() as u64
     }
 }
 
@@ -51,13 +51,13 @@ impl DelayProgress {
     pub(super) fn check<'a>(
         &self,
         delivered: impl IntoIterator<Item = &'a LevelDelivered>,
-    ) -> Result<(), Misfit> {
-        let mut nexts = BTreeMap::new();
+    ) -> Result<(), DuplicateDelivery> {
+        let mut next_offsets = BTreeMap::new();
         for delivered in delivered {
             let (level, from) = (delivered.level, delivered.from);
-            let next = nexts.entry(level).or_insert_with(|| self.next(level));
+            let next = next_offsets.entry(level).or_insert_with(|| self.next(level));
             if from < *next {
-                return Err(Misfit { level, from, next: *next });
+                return Err(DuplicateDelivery { level, from, next: *next });
             }
             *next = delivered.end();
         }
@@ -65,7 +65,7 @@ impl DelayProgress {
     }
 
     /// The level goes on behind the record at `offset`. Says whether that was not behind it yet.
-    pub(super) fn delivered(&mut self, level: i32, offset: i64) -> bool {
+    pub(super) fn advance_past(&mut self, level: i32, offset: i64) -> bool {
         let next = self.levels.entry(level).or_insert(offset);
         let is_next = *next <= offset;
         *next = (*next).max(offset.saturating_add(1));
@@ -78,7 +78,7 @@ mod tests {
     use crate::state::tests::{filled, golden};
 
     #[test]
-    fn its_bytes_stay_what_they_are() {
+    fn encoding_is_stable() {
         golden(&[filled().delay_progress], &[]);
     }
 }

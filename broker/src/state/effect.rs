@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use store::codec::{self, CodecError, EFFECTS_SINCE, Record};
 
 use super::{
-    Ack, AdvanceLogStart, Change, ChangeLease, EndDelayed, GiveBack, HalfEnded, HalvesAsked, Numbered, Pop,
-    Relocate, Revive, SetFilters, SetPopMode, SetUser, Taken, TimersTaken,
+    Ack, AdvanceLogStart, CancelDelayed, Change, ChangeLease, GiveBack, HalfEnded, HalvesChecked,
+    NumberedChange, Pop, Relocate, Revive, SendRange, SetFilters, SetPopMode, SetUser, TimersCompleted,
 };
 
 /// An effect, read.
@@ -16,14 +16,14 @@ pub enum Effect {
     /// Delayed messages were delivered: the units that the effect belongs to.
     LevelDelivered(LevelDelivered),
     /// A topic is deleted, and what waits for it at the delay levels is not delivered.
-    EndDelayed(EndDelayed),
+    CancelDelayed(CancelDelayed),
     /// Records of messages with a time of delivery are done with. What is delivered of them is the units that the effect
     /// belongs to.
-    TimersTaken(TimersTaken),
+    TimersCompleted(TimersCompleted),
     /// A half message has ended; the final message of a committed one is the unit that the effect belongs to.
     HalfEnded(HalfEnded),
     /// Producers were asked about half messages.
-    HalvesAsked(HalvesAsked),
+    HalvesChecked(HalvesChecked),
     /// Messages are handed out for a time.
     Pop(Pop),
     /// Popped messages are consumed.
@@ -45,9 +45,9 @@ pub enum Effect {
     /// Messages below a commitlog offset are deleted.
     AdvanceLogStart(AdvanceLogStart),
     /// The units that the effect belongs to are sends with these numbers. Changes nothing.
-    Taken(Taken),
+    SendRange(SendRange),
     /// The effects before it are a change with this number. Changes nothing itself.
-    Numbered(Numbered),
+    NumberedChange(NumberedChange),
 }
 
 impl Effect {
@@ -55,15 +55,15 @@ impl Effect {
     ///
     /// # Errors
     /// If it is damaged, or of a kind or version that this build does not know.
-    pub fn read(record: &[u8]) -> Result<Self, CodecError> {
+    pub fn decode(record: &[u8]) -> Result<Self, CodecError> {
         match codec::kind_of(record) {
             Some(LevelDelivered::KIND) => codec::decode(record).map(Self::LevelDelivered),
-            Some(EndDelayed::KIND) => codec::decode(record).map(Self::EndDelayed),
-            Some(TimersTaken::KIND) => codec::decode(record).map(Self::TimersTaken),
-            Some(Taken::KIND) => codec::decode(record).map(Self::Taken),
-            Some(Numbered::KIND) => codec::decode(record).map(Self::Numbered),
+            Some(CancelDelayed::KIND) => codec::decode(record).map(Self::CancelDelayed),
+            Some(TimersCompleted::KIND) => codec::decode(record).map(Self::TimersCompleted),
+            Some(SendRange::KIND) => codec::decode(record).map(Self::SendRange),
+            Some(NumberedChange::KIND) => codec::decode(record).map(Self::NumberedChange),
             Some(HalfEnded::KIND) => codec::decode(record).map(Self::HalfEnded),
-            Some(HalvesAsked::KIND) => codec::decode(record).map(Self::HalvesAsked),
+            Some(HalvesChecked::KIND) => codec::decode(record).map(Self::HalvesChecked),
             Some(Pop::KIND) => codec::decode(record).map(Self::Pop),
             Some(Ack::KIND) => codec::decode(record).map(Self::Ack),
             Some(ChangeLease::KIND) => codec::decode(record).map(Self::ChangeLease),
@@ -112,22 +112,22 @@ mod tests {
     const SAMPLE: LevelDelivered = LevelDelivered { level: 3, from: 17, count: 64 };
 
     #[test]
-    fn the_bytes_of_a_delivery_stay_what_they_are() {
+    fn encoding_is_stable() {
         golden(&[SAMPLE], &[]);
     }
 
     #[test]
-    fn an_effect_is_read_by_its_kind_and_an_unknown_one_is_named() {
-        let change = Change::SetDelayedAside { level: 1, offset: 2 };
-        let read = |record: &[u8]| Effect::read(record);
-        assert_eq!(read(&codec::encode(&change).unwrap()), Ok(Effect::Change(change)));
+    fn decodes_by_kind_and_reports_unknown_kinds() {
+        let change = Change::SkipDelayed { level: 1, offset: 2 };
+        let decode = |record: &[u8]| Effect::decode(record);
+        assert_eq!(decode(&codec::encode(&change).unwrap()), Ok(Effect::Change(change)));
         let mut record = codec::encode(&SAMPLE).unwrap();
-        assert_eq!(read(&record), Ok(Effect::LevelDelivered(SAMPLE)));
+        assert_eq!(decode(&record), Ok(Effect::LevelDelivered(SAMPLE)));
         let outcome = crate::state::Outcome::Done { changed: true };
-        let unknown = read(&codec::encode(&outcome).unwrap()).unwrap_err().to_string();
+        let unknown = decode(&codec::encode(&outcome).unwrap()).unwrap_err().to_string();
         assert!(unknown.contains("it takes a build that knows this kind"), "{unknown}");
         record[13] ^= 1;
-        assert!(read(&record).unwrap_err().to_string().contains("checksum"));
-        assert!(read(b"").is_err());
+        assert!(decode(&record).unwrap_err().to_string().contains("checksum"));
+        assert!(decode(b"").is_err());
     }
 }

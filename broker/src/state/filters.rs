@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use store::codec::{MESSAGING_SINCE, Record};
 
-use super::section::{ENTRY, SECTION_BYTES_MAX, Section, text};
+use super::section::{ENTRY_BYTES, SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::Shared;
 
 /// The expression by which a group filters a topic.
@@ -48,7 +48,7 @@ impl Record for Filters {
 
 impl Section for Filters {
     fn bytes(&self) -> u64 {
-        self.groups.iter().map(|(group, filters)| text(group) + bytes(filters)).sum()
+        self.groups.iter().map(|(group, filters)| string_bytes(group) + bytes(filters)).sum()
     }
 
     fn drop_topic(&mut self, topic: &str) {
@@ -64,34 +64,36 @@ impl Section for Filters {
 
 impl Filters {
     /// What a group's filters are once `told` is taken in.
-    fn after(&self, told: &SetFilters) -> BTreeMap<String, TopicFilter> {
-        let known = self.groups.get(&told.group);
+    fn merged(&self, effect: &SetFilters) -> BTreeMap<String, TopicFilter> {
+        let existing = self.groups.get(&effect.group);
         let newest = |(topic, new): (&String, &TopicFilter)| {
-            let known = known.and_then(|known| known.get(topic)).filter(|known| known.version > new.version);
-            (topic.clone(), known.unwrap_or(new).clone())
+            let existing = existing
+                .and_then(|existing| existing.get(topic))
+                .filter(|existing| existing.version > new.version);
+            (topic.clone(), existing.unwrap_or(new).clone())
         };
-        told.filters.iter().map(newest).collect()
+        effect.filters.iter().map(newest).collect()
     }
 
-    pub(super) fn would_change(&self, told: &SetFilters) -> bool {
-        let after = self.after(told);
-        self.groups.get(&told.group).map_or(!after.is_empty(), |known| *known != after)
+    pub(super) fn would_change(&self, effect: &SetFilters) -> bool {
+        let merged = self.merged(effect);
+        self.groups.get(&effect.group).map_or(!merged.is_empty(), |existing| *existing != merged)
     }
 
-    pub(super) fn set(&mut self, told: &SetFilters) {
-        let after = self.after(told);
-        if after.is_empty() {
-            self.drop_group(&told.group);
+    pub(super) fn set(&mut self, effect: &SetFilters) {
+        let merged = self.merged(effect);
+        if merged.is_empty() {
+            self.drop_group(&effect.group);
         } else {
-            self.groups.insert(told.group.clone(), after);
+            self.groups.insert(effect.group.clone(), merged);
         }
     }
 
     /// About how many bytes `told` would add.
-    pub(super) fn growth(&self, told: &SetFilters) -> u64 {
-        let known = self.groups.get(&told.group);
-        let name = if known.is_none() { text(&told.group) } else { 0 };
-        (name + bytes(&told.filters)).saturating_sub(known.map_or(0, bytes))
+    pub(super) fn growth(&self, effect: &SetFilters) -> u64 {
+        let existing = self.groups.get(&effect.group);
+        let name = if existing.is_none() { string_bytes(&effect.group) } else { 0 };
+        (name + bytes(&effect.filters)).saturating_sub(existing.map_or(0, bytes))
     }
 
     pub(super) fn drop_group(&mut self, group: &str) {
@@ -102,7 +104,10 @@ impl Filters {
 }
 
 fn bytes(filters: &BTreeMap<String, TopicFilter>) -> u64 {
-    filters.iter().map(|(topic, filter)| text(topic) + text(&filter.expression) + ENTRY).sum()
+    filters
+        .iter()
+        .map(|(topic, filter)| string_bytes(topic) + string_bytes(&filter.expression) + ENTRY_BYTES)
+        .sum()
 }
 
 #[cfg(test)]
@@ -110,40 +115,40 @@ mod tests {
     use super::*;
     use crate::state::tests::{filled, golden};
 
-    fn told(filters: &[(&str, &str, i64)]) -> SetFilters {
+    fn set_filters(filters: &[(&str, &str, i64)]) -> SetFilters {
         let filter = |expression: &str, version| TopicFilter { expression: expression.into(), version };
         let filters = filters.iter().map(|(topic, sql, version)| ((*topic).into(), filter(sql, *version)));
         SetFilters { group: "CG".into(), filters: filters.collect() }
     }
 
     #[test]
-    fn their_bytes_stay_what_they_are() {
+    fn encoding_is_stable() {
         golden(&[filled().filters], &[]);
-        golden(&[told(&[("T", "a > 5", 7)])], &[]);
+        golden(&[set_filters(&[("T", "a > 5", 7)])], &[]);
     }
 
     #[test]
-    fn the_newest_word_counts_and_what_it_leaves_out_is_gone() {
+    fn newest_version_wins_and_omitted_filters_are_removed() {
         let mut filters = Filters::default();
-        assert!(!filters.would_change(&told(&[])));
+        assert!(!filters.would_change(&set_filters(&[])));
         let steps = [
-            (told(&[("T", "a = 1", 5), ("U", "b", 5)]), true, Some("a = 1")),
-            (told(&[("T", "a = 1", 5), ("U", "b", 5)]), false, Some("a = 1")),
-            (told(&[("T", "a = 0", 4)]), true, Some("a = 1")),
-            (told(&[("T", "a = 2", 6)]), true, Some("a = 2")),
-            (told(&[]), true, None),
+            (set_filters(&[("T", "a = 1", 5), ("U", "b", 5)]), true, Some("a = 1")),
+            (set_filters(&[("T", "a = 1", 5), ("U", "b", 5)]), false, Some("a = 1")),
+            (set_filters(&[("T", "a = 0", 4)]), true, Some("a = 1")),
+            (set_filters(&[("T", "a = 2", 6)]), true, Some("a = 2")),
+            (set_filters(&[]), true, None),
         ];
-        for (told, changes, expression) in steps {
-            let growth = filters.growth(&told);
+        for (effect, changes, expression) in steps {
+            let growth = filters.growth(&effect);
             let before = filters.bytes();
-            assert_eq!(filters.would_change(&told), changes, "{told:?}");
-            filters.set(&told);
-            let now = filters.groups.get("CG").and_then(|filters| filters.get("T"));
-            assert_eq!(now.map(|filter| filter.expression.as_str()), expression);
+            assert_eq!(filters.would_change(&effect), changes, "{effect:?}");
+            filters.set(&effect);
+            let current = filters.groups.get("CG").and_then(|filters| filters.get("T"));
+            assert_eq!(current.map(|filter| filter.expression.as_str()), expression);
             assert!(filters.bytes() <= before + growth);
         }
         assert_eq!(filters, Filters::default());
-        filters.set(&told(&[("T", "a = 1", 5)]));
+        filters.set(&set_filters(&[("T", "a = 1", 5)]));
         filters.drop_topic("T");
         assert_eq!(filters, Filters::default());
     }

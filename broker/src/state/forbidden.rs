@@ -5,27 +5,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use store::codec::Record;
 
-use super::section::{SECTION_BYTES_MAX, Section, text};
+use super::section::{SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::Shared;
 
 /// group -> topics that it must not read.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Forbidden {
+pub(super) struct ForbiddenTopics {
     pub(super) groups: Shared<BTreeMap<String, BTreeSet<String>>>,
 }
 
-impl Record for Forbidden {
+impl Record for ForbiddenTopics {
     const KIND: u16 = 0x030c;
     const NAME: &'static str = "forbidden";
     const BYTES_MAX: usize = SECTION_BYTES_MAX;
 }
 
-impl Section for Forbidden {
+impl Section for ForbiddenTopics {
     fn bytes(&self) -> u64 {
-        let of_group = |(group, topics): (&String, &BTreeSet<String>)| {
-            text(group) + topics.iter().map(|name| text(name)).sum::<u64>()
+        let group_bytes = |(group, topics): (&String, &BTreeSet<String>)| {
+            string_bytes(group) + topics.iter().map(|name| string_bytes(name)).sum::<u64>()
         };
-        self.groups.iter().map(of_group).sum()
+        self.groups.iter().map(group_bytes).sum()
     }
 
     fn drop_topic(&mut self, topic: &str) {
@@ -36,7 +36,7 @@ impl Section for Forbidden {
     }
 }
 
-impl Forbidden {
+impl ForbiddenTopics {
     /// Says whether it was not so before.
     pub(super) fn set(&mut self, group: &str, topic: &str, readable: bool) -> bool {
         let topics = self.groups.entry(group.to_owned()).or_default();
@@ -53,7 +53,7 @@ mod tests {
     use crate::state::tests::{filled, golden};
 
     #[test]
-    fn its_bytes_stay_what_they_are() {
+    fn encoding_is_stable() {
         golden(&[filled().forbidden], &[]);
     }
 }

@@ -5,75 +5,79 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use store::codec::{GIVE_BACK_SINCE, Record};
 
-use super::pop_effect::{Held, PoppedQueue};
+use super::pop_effect::{LeaseHandle, PoppedQueue};
 use super::pops::LEASE_BYTES;
-use super::section::{FIXED, SECTION_BYTES_MAX, Section, text};
+use super::section::{FIXED_BYTES, SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::Shared;
 
 /// Until they come again: queue offset, and the time in the handle.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct GivenBack {
+pub(super) struct ReturnedLeases {
     queues: Shared<BTreeMap<PoppedQueue, BTreeSet<(i64, i64)>>>,
 }
 
-impl Record for GivenBack {
+impl Record for ReturnedLeases {
     const KIND: u16 = 0x0338;
     const NAME: &'static str = "given-back";
     const SINCE: u16 = GIVE_BACK_SINCE;
     const BYTES_MAX: usize = SECTION_BYTES_MAX;
 }
 
-impl Section for GivenBack {
+impl Section for ReturnedLeases {
     fn bytes(&self) -> u64 {
         let bytes = |(queue, held): (&PoppedQueue, &BTreeSet<_>)| {
-            FIXED + text(&queue.group) + text(&queue.topic) + LEASE_BYTES * held.len() as u64
+            FIXED_BYTES
+                + string_bytes(&queue.group)
+                + string_bytes(&queue.topic)
+                + LEASE_BYTES * held.len() as u64
         };
         self.queues.iter().map(bytes).sum()
     }
 
     fn drop_topic(&mut self, topic: &str) {
-        self.drop_where(|queue| queue.topic == topic);
+        self.remove_if(|queue| queue.topic == topic);
     }
 }
 
-impl GivenBack {
+impl ReturnedLeases {
     pub(super) fn drop_group(&mut self, group: &str) {
-        self.drop_where(|queue| queue.group == group);
+        self.remove_if(|queue| queue.group == group);
     }
 
-    fn drop_where(&mut self, is_gone: impl Fn(&PoppedQueue) -> bool) {
+    fn remove_if(&mut self, predicate: impl Fn(&PoppedQueue) -> bool) {
         // Looked at first: a change would copy what a checkpoint shares.
-        if self.queues.keys().any(&is_gone) {
-            self.queues.retain(|queue, _| !is_gone(queue));
+        if self.queues.keys().any(&predicate) {
+            self.queues.retain(|queue, _| !predicate(queue));
         }
     }
 
-    pub(super) fn has(&self, queue: &PoppedQueue, held: Held) -> bool {
-        self.queues.get(queue).is_some_and(|there| there.contains(&(held.offset, held.pop_ms)))
+    pub(super) fn contains(&self, queue: &PoppedQueue, held: LeaseHandle) -> bool {
+        self.queues.get(queue).is_some_and(|leases| leases.contains(&(held.offset, held.pop_ms)))
     }
 
-    pub(super) fn note(&mut self, queue: &PoppedQueue, held: Held) {
+    pub(super) fn insert(&mut self, queue: &PoppedQueue, held: LeaseHandle) {
         self.queues.entry(queue.clone()).or_default().insert((held.offset, held.pop_ms));
     }
 
     /// Messages are handed out anew, whatever handles there were.
-    pub(super) fn forget_all_of(&mut self, queue: &PoppedQueue, offsets: &[i64]) {
-        let Some(there) = self.queues.get(queue) else { return };
-        let held = there.iter().filter(|(offset, _)| offsets.contains(offset));
-        let held: Vec<_> = held.map(|(offset, pop_ms)| Held { offset: *offset, pop_ms: *pop_ms }).collect();
-        self.forget(queue, &held);
+    pub(super) fn remove_offsets(&mut self, queue: &PoppedQueue, offsets: &[i64]) {
+        let Some(leases) = self.queues.get(queue) else { return };
+        let held = leases.iter().filter(|(offset, _)| offsets.contains(offset));
+        let held: Vec<_> =
+            held.map(|(offset, pop_ms)| LeaseHandle { offset: *offset, pop_ms: *pop_ms }).collect();
+        self.remove(queue, &held);
     }
 
     /// These were acknowledged, kept longer, or come again.
-    pub(super) fn forget(&mut self, queue: &PoppedQueue, held: &[Held]) {
-        if !held.iter().any(|held| self.has(queue, *held)) {
+    pub(super) fn remove(&mut self, queue: &PoppedQueue, held: &[LeaseHandle]) {
+        if !held.iter().any(|held| self.contains(queue, *held)) {
             return;
         }
-        let Some(there) = self.queues.get_mut(queue) else { return };
+        let Some(leases) = self.queues.get_mut(queue) else { return };
         for held in held {
-            there.remove(&(held.offset, held.pop_ms));
+            leases.remove(&(held.offset, held.pop_ms));
         }
-        if there.is_empty() {
+        if leases.is_empty() {
             self.queues.remove(queue);
         }
     }
@@ -85,28 +89,28 @@ mod tests {
     use crate::state::tests::{filled, golden};
 
     #[test]
-    fn its_bytes_stay_what_they_are() {
-        golden(&[filled().given_back], &[]);
+    fn encoding_is_stable() {
+        golden(&[filled().returned_leases], &[]);
     }
 
     #[test]
-    fn a_message_is_known_until_its_lease_ends() {
+    fn entry_lasts_until_the_lease_ends() {
         let queue = PoppedQueue { group: "CG".into(), topic: "T".into(), queue_id: 0 };
-        let (mut given, held) = (GivenBack::default(), Held { offset: 7, pop_ms: 9 });
-        given.note(&queue, held);
-        given.forget(&queue, &[Held { pop_ms: 8, ..held }]);
-        assert!(given.has(&queue, held));
-        given.forget(&queue, &[held]);
-        assert_eq!(given, GivenBack::default());
-        given.note(&queue, held);
-        given.forget_all_of(&queue, &[8]);
-        assert!(given.has(&queue, held));
-        given.forget_all_of(&queue, &[6, 7]);
-        assert_eq!(given, GivenBack::default());
-        given.note(&queue, held);
-        given.drop_group("CG");
-        given.note(&queue, held);
-        given.drop_topic("T");
-        assert_eq!(given, GivenBack::default());
+        let (mut returned, held) = (ReturnedLeases::default(), LeaseHandle { offset: 7, pop_ms: 9 });
+        returned.insert(&queue, held);
+        returned.remove(&queue, &[LeaseHandle { pop_ms: 8, ..held }]);
+        assert!(returned.contains(&queue, held));
+        returned.remove(&queue, &[held]);
+        assert_eq!(returned, ReturnedLeases::default());
+        returned.insert(&queue, held);
+        returned.remove_offsets(&queue, &[8]);
+        assert!(returned.contains(&queue, held));
+        returned.remove_offsets(&queue, &[6, 7]);
+        assert_eq!(returned, ReturnedLeases::default());
+        returned.insert(&queue, held);
+        returned.drop_group("CG");
+        returned.insert(&queue, held);
+        returned.drop_topic("T");
+        assert_eq!(returned, ReturnedLeases::default());
     }
 }

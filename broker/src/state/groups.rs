@@ -3,11 +3,11 @@
 use store::codec::Record;
 
 use super::GroupConfig;
-use super::configs::{Configs, Named};
-use super::section::{FIXED, SECTION_BYTES_MAX, Section, text, texts};
+use super::configs::{ConfigTable, NamedConfig};
+use super::section::{FIXED_BYTES, SECTION_BYTES_MAX, Section, string_bytes, string_map_bytes};
 
 /// All subscription groups. The version also counts what is forbidden to them.
-pub(super) type Groups = Configs<GroupConfig>;
+pub(super) type Groups = ConfigTable<GroupConfig>;
 
 impl Record for Groups {
     const KIND: u16 = 0x0307;
@@ -17,17 +17,20 @@ impl Record for Groups {
 
 impl Section for Groups {
     fn bytes(&self) -> u64 {
-        self.all_bytes()
+        self.total_bytes()
     }
 }
 
-impl Named for GroupConfig {
+impl NamedConfig for GroupConfig {
     fn name(&self) -> &str {
         &self.name
     }
 
     fn bytes(&self) -> u64 {
-        FIXED + 2 * text(&self.name) + text(&self.retry_policy) + texts(&self.attributes)
+        FIXED_BYTES
+            + 2 * string_bytes(&self.name)
+            + string_bytes(&self.retry_policy)
+            + string_map_bytes(&self.attributes)
     }
 }
 
@@ -36,7 +39,7 @@ mod tests {
     use crate::state::tests::{filled, golden};
 
     #[test]
-    fn its_bytes_stay_what_they_are() {
+    fn encoding_is_stable() {
         golden(&[filled().groups], &[]);
     }
 }

@@ -5,13 +5,13 @@ use store::codec::{MESSAGING_SINCE, Record};
 
 /// How a half message ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum End {
+pub enum TransactionEnd {
     /// Its producer said so: the final message is the unit that the effect belongs to.
     Committed,
     /// Its producer said so: nothing is delivered.
     RolledBack,
     /// Nobody said anything: a copy, if there is one, is the unit that the effect belongs to.
-    GivenUp,
+    Abandoned,
 }
 
 /// A half message has ended. Only the leader proposes it, once a half message.
@@ -20,16 +20,16 @@ pub struct HalfEnded {
     /// Offset of the half message in the half topic's queue.
     pub half: i64,
     /// How.
-    pub end: End,
+    pub end: TransactionEnd,
 }
 
 impl HalfEnded {
     /// Whether so many messages can belong to it.
-    pub fn may_have_units(&self, count: u32) -> bool {
+    pub fn is_valid_unit_count(&self, count: u32) -> bool {
         match self.end {
-            End::Committed => count == 1,
-            End::RolledBack => count == 0,
-            End::GivenUp => count <= 1,
+            TransactionEnd::Committed => count == 1,
+            TransactionEnd::RolledBack => count == 0,
+            TransactionEnd::Abandoned => count <= 1,
         }
     }
 }
@@ -43,14 +43,14 @@ impl Record for HalfEnded {
 
 /// Producers were asked about these half messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HalvesAsked {
+pub struct HalvesChecked {
     /// Their offsets in the half topic's queue.
     pub halves: Vec<i64>,
     /// Wall time at the proposer, milliseconds.
     pub now_ms: u64,
 }
 
-impl Record for HalvesAsked {
+impl Record for HalvesChecked {
     const KIND: u16 = 0x0322;
     const NAME: &'static str = "halves-asked";
     const SINCE: u16 = MESSAGING_SINCE;
@@ -63,9 +63,16 @@ mod tests {
     use crate::state::golden;
 
     #[test]
-    fn their_bytes_stay_what_they_are() {
+    fn encoding_is_stable() {
         let ended = |half, end| HalfEnded { half, end };
-        golden(&[ended(3, End::Committed), ended(4, End::RolledBack), ended(1 << 40, End::GivenUp)], &[]);
-        golden(&[HalvesAsked { halves: vec![3, 9], now_ms: 1_700_000_000_000 }], &[]);
+        golden(
+            &[
+                ended(3, TransactionEnd::Committed),
+                ended(4, TransactionEnd::RolledBack),
+                ended(1 << 40, TransactionEnd::Abandoned),
+            ],
+            &[],
+        );
+        golden(&[HalvesChecked { halves: vec![3, 9], now_ms: 1_700_000_000_000 }], &[]);
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use serde::{Deserialize, Serialize};
 use store::codec::Record;
 
@@ -66,7 +66,7 @@ impl Locks {
         }
         let mut held = Vec::new();
         for queue in queues {
-            if locks.get(queue).is_some_and(|lock| lock.client_id != client_id) && !is_planted("lock-for-two")
+            if locks.get(queue).is_some_and(|lock| lock.client_id != client_id) && !is_active("lock-for-two")
             {
                 continue;
             }
@@ -109,11 +109,13 @@ impl Locks {
 
     /// About how many bytes they take.
     fn bytes(&self) -> u64 {
-        let of_lock = |(queue, lock): (&LockedQueue, &Lock)| {
+        let lock_bytes = |(queue, lock): (&LockedQueue, &Lock)| {
             queue.topic.len() + queue.broker_name.len() + lock.client_id.len() + 64
         };
-        let groups =
-            self.0.iter().map(|(group, locks)| group.len() + 16 + locks.iter().map(of_lock).sum::<usize>());
+        let groups = self
+            .0
+            .iter()
+            .map(|(group, locks)| group.len() + 16 + locks.iter().map(lock_bytes).sum::<usize>());
         groups.sum::<usize>() as u64
     }
 
@@ -134,7 +136,7 @@ mod tests {
     use crate::state::tests::{filled, golden};
 
     #[test]
-    fn its_bytes_stay_what_they_are() {
+    fn encoding_is_stable() {
         golden(&[filled().locks], &[]);
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use platform::Clock;
 
 /// Time approaches the wall clock by this part of what passes: a lock holds nine tenths of its lease at least.
-const APPROACH: i64 = 10;
+const SLEW_DIVISOR: i64 = 10;
 
 /// The time of queue locks, as this node knows it.
 pub struct LockClock {
@@ -26,7 +26,7 @@ impl LockClock {
     }
 
     /// A lock of that time is applied.
-    pub fn note(&self, now_ms: u64) {
+    pub fn observe(&self, now_ms: u64) {
         let now = Some((now_ms, self.clock.monotonic()));
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = now;
     }
@@ -35,17 +35,17 @@ impl LockClock {
     pub fn now_ms(&self) -> u64 {
         let last = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let wall_ms = self.clock.wall_ms();
-        last.map_or(wall_ms, |(last_ms, at)| {
-            let passed_ms = self.clock.monotonic().saturating_sub(at).as_millis() as u64;
-            approach(last_ms.saturating_add(passed_ms), passed_ms, wall_ms)
+        last.map_or(wall_ms, |(last_ms, applied_at)| {
+            let elapsed_ms = self.clock.monotonic().saturating_sub(applied_at).as_millis() as u64;
+            slew(last_ms.saturating_add(elapsed_ms), elapsed_ms, wall_ms)
         })
     }
 }
 
-fn approach(now_ms: u64, passed_ms: u64, wall_ms: u64) -> u64 {
-    let most = passed_ms as i64 / APPROACH;
-    let differs_ms = i128::from(wall_ms) - i128::from(now_ms);
-    now_ms.saturating_add_signed(differs_ms.clamp((-most).into(), most.into()) as i64)
+fn slew(now_ms: u64, elapsed_ms: u64, wall_ms: u64) -> u64 {
+    let max_step = elapsed_ms as i64 / SLEW_DIVISOR;
+    let skew_ms = i128::from(wall_ms) - i128::from(now_ms);
+    now_ms.saturating_add_signed(skew_ms.clamp((-max_step).into(), max_step.into()) as i64)
 }
 
 #[cfg(test)]
@@ -53,13 +53,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wall_clock_that_is_set_moves_the_time_of_locks_by_a_tenth_of_what_passes() {
-        let at = |passed_ms: u64, wall_ms: u64| approach(1_000_000 + passed_ms, passed_ms, wall_ms);
+    fn slews_toward_the_wall_clock_by_at_most_ten_percent() {
+        let at = |elapsed_ms: u64, wall_ms: u64| slew(1_000_000 + elapsed_ms, elapsed_ms, wall_ms);
         assert_eq!(at(20_000, 1_020_000), 1_020_000);
         assert_eq!(at(20_000, 1_020_500), 1_020_500, "a clock that runs a little fast is followed");
         assert_eq!(at(20_000, 1_081_000), 1_022_000);
         assert_eq!(at(20_000, 0), 1_018_000);
         assert_eq!(at(0, u64::MAX), 1_000_000);
-        assert_eq!(approach(u64::MAX, u64::MAX, 0), u64::MAX, "nothing overflows");
+        assert_eq!(slew(u64::MAX, u64::MAX, 0), u64::MAX, "nothing overflows");
     }
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use store::CommitlogOffset;
 use store::codec::Record;
 
-use super::section::{ENTRY, SECTION_BYTES_MAX, Section};
+use super::section::{ENTRY_BYTES, SECTION_BYTES_MAX, Section};
 
 /// From this feature level on the log start is replicated. Below it, each node deletes segments on its own.
 pub const LOG_START_SINCE: u16 = 9;
@@ -24,7 +24,7 @@ impl Record for LogStart {
 
 impl Section for LogStart {
     fn bytes(&self) -> u64 {
-        ENTRY
+        ENTRY_BYTES
     }
 }
 
@@ -61,7 +61,7 @@ mod tests {
     use crate::state::golden;
 
     #[test]
-    fn the_encoding_is_stable() {
+    fn encoding_is_stable() {
         golden(&[LogStart { offset: 3 << 30 }], &[]);
         golden(&[AdvanceLogStart { offset: 3 << 30 }], &[]);
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use store::codec::Record;
 
-use super::section::{ENTRY, SECTION_BYTES_MAX, Section, text};
+use super::section::{ENTRY_BYTES, SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::{Shared, Table};
 use super::{OffsetRow, Version};
 
@@ -16,18 +16,18 @@ pub(super) type QueueOffsets = Table<String, GroupOffsets>;
 
 /// What consumer groups have stored.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Offsets {
+pub(super) struct ConsumerOffsets {
     pub(super) offsets: QueueOffsets,
     pub(super) version: Version,
 }
 
-impl Record for Offsets {
+impl Record for ConsumerOffsets {
     const KIND: u16 = 0x0308;
     const NAME: &'static str = "consumer-offsets";
     const BYTES_MAX: usize = SECTION_BYTES_MAX;
 }
 
-impl Section for Offsets {
+impl Section for ConsumerOffsets {
     fn bytes(&self) -> u64 {
         bytes(&self.offsets)
     }
@@ -37,7 +37,7 @@ impl Section for Offsets {
     }
 }
 
-impl Offsets {
+impl ConsumerOffsets {
     /// Says whether there were any rows.
     pub(super) fn set(&mut self, rows: &[OffsetRow], now_ms: u64) -> bool {
         for row in rows {
@@ -52,29 +52,29 @@ impl Offsets {
     /// About how many bytes a stored offset would add.
     pub(super) fn growth(&self, row: &OffsetRow) -> u64 {
         let Some(topics) = self.offsets.get(&row.group) else {
-            return text(&row.group) + text(&row.topic) + ENTRY;
+            return string_bytes(&row.group) + string_bytes(&row.topic) + ENTRY_BYTES;
         };
         match topics.get(&row.topic) {
-            None => text(&row.topic) + ENTRY,
+            None => string_bytes(&row.topic) + ENTRY_BYTES,
             Some(queues) if queues.contains_key(&row.queue_id) => 0,
-            Some(_) => ENTRY,
+            Some(_) => ENTRY_BYTES,
         }
     }
 }
 
 /// Offsets set by an operator that the group's consumers have not taken up yet.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Resets {
+pub(super) struct PendingResets {
     pub(super) resets: QueueOffsets,
 }
 
-impl Record for Resets {
+impl Record for PendingResets {
     const KIND: u16 = 0x0309;
     const NAME: &'static str = "pending-resets";
     const BYTES_MAX: usize = SECTION_BYTES_MAX;
 }
 
-impl Section for Resets {
+impl Section for PendingResets {
     fn bytes(&self) -> u64 {
         bytes(&self.resets)
     }
@@ -84,7 +84,7 @@ impl Section for Resets {
     }
 }
 
-impl Resets {
+impl PendingResets {
     pub(super) fn set(&mut self, rows: &[OffsetRow]) {
         for row in rows {
             set(&mut self.resets, row);
@@ -107,20 +107,21 @@ impl Resets {
 }
 
 fn bytes(table: &QueueOffsets) -> u64 {
-    let of_group = |(group, topics): (&String, &GroupOffsets)| {
-        let topics = topics.iter().map(|(topic, queues)| text(topic) + ENTRY * queues.len() as u64);
-        text(group) + topics.sum::<u64>()
+    let group_bytes = |(group, topics): (&String, &GroupOffsets)| {
+        let topics =
+            topics.iter().map(|(topic, queues)| string_bytes(topic) + ENTRY_BYTES * queues.len() as u64);
+        string_bytes(group) + topics.sum::<u64>()
     };
-    table.iter().map(of_group).sum()
+    table.iter().map(group_bytes).sum()
 }
 
 fn drop_topic(table: &mut QueueOffsets, topic: &str) {
-    let with_it: Vec<_> = table
+    let groups: Vec<_> = table
         .iter()
         .filter(|(_, topics)| topics.contains_key(topic))
         .map(|(group, _)| group.clone())
         .collect();
-    for group in &with_it {
+    for group in &groups {
         let Some(topics) = table.get_mut(group) else { continue };
         topics.remove(topic);
         if topics.is_empty() {
@@ -144,7 +145,7 @@ mod tests {
     use crate::state::tests::{filled, golden};
 
     #[test]
-    fn their_bytes_stay_what_they_are() {
+    fn encoding_is_stable() {
         golden(&[filled().offsets], &[]);
         golden(&[filled().resets], &[]);
     }

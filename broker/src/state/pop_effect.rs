@@ -26,27 +26,27 @@ pub struct Pop {
     pub is_order: bool,
     /// With `is_order`: who has the same one gets the same messages again.
     pub attempt: Option<String>,
-    pub queues: Vec<PopOfQueue>,
+    pub queues: Vec<QueuePop>,
     /// With `is_order`: what lies behind these messages comes again after them, done or not.
-    pub is_anew: bool,
+    pub resets_later: bool,
 }
 
 /// The same as groups below [`NUMBERED_SINCE`] write it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct OldPop {
+struct PopV1 {
     now_ms: i64,
     invisible_ms: i64,
     is_order: bool,
     attempt: Option<String>,
-    queues: Vec<PopOfQueue>,
+    queues: Vec<QueuePop>,
 }
 
 /// What one queue contributes to a pop.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PopOfQueue {
+pub struct QueuePop {
     pub queue: PoppedQueue,
     /// The group's consumer offset as the leader saw it.
-    pub known: Option<i64>,
+    pub expected_offset: Option<i64>,
     /// Where it looked from.
     pub from: i64,
     /// Where the next pop looks from.
@@ -57,7 +57,7 @@ pub struct PopOfQueue {
 
 /// One message that a consumer has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Held {
+pub struct LeaseHandle {
     pub offset: i64,
     /// As its handle says.
     pub pop_ms: i64,
@@ -67,7 +67,7 @@ pub struct Held {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ack {
     pub queue: PoppedQueue,
-    pub held: Vec<Held>,
+    pub handles: Vec<LeaseHandle>,
     /// Wall time at the leader, milliseconds.
     pub now_ms: i64,
 }
@@ -76,7 +76,7 @@ pub struct Ack {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeLease {
     pub queue: PoppedQueue,
-    pub held: Held,
+    pub handle: LeaseHandle,
     /// Wall time at the leader, milliseconds.
     pub now_ms: i64,
     pub invisible_ms: i64,
@@ -86,13 +86,13 @@ pub struct ChangeLease {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GiveBack(pub ChangeLease);
 
-/// The time of these messages is over. Those of `again` have a copy each among the units that the effect belongs to, in their
+/// The time of these messages is over. Those of `copied` have a copy each among the units that the effect belongs to, in their
 /// order. The others come again where they lie (order pops), or are gone from the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revive {
     pub queue: PoppedQueue,
-    pub again: Vec<Held>,
-    pub over: Vec<Held>,
+    pub copied: Vec<LeaseHandle>,
+    pub uncopied: Vec<LeaseHandle>,
     /// Wall time at the leader, milliseconds.
     pub now_ms: i64,
 }
@@ -118,9 +118,9 @@ pub enum PopOutcome {
         queues: Vec<Option<Vec<u32>>>,
     },
     /// Of an [`Ack`], for each message.
-    Acked(Vec<Ended>),
+    Acked(Vec<AckResult>),
     /// Of a [`ChangeLease`]: what takes the place of the old time in the handle, or why there is none.
-    Changed(Result<i64, Ended>),
+    Changed(Result<i64, AckResult>),
     /// Of a [`Revive`]: how many come again.
     Revived(u32),
     /// Of a [`SetPopMode`]: whether it was not so before.
@@ -129,11 +129,11 @@ pub enum PopOutcome {
 
 /// What became of a message that a consumer says it has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Ended {
+pub enum AckResult {
     /// The consumer had it, and is done with it now.
-    Now,
+    Acked,
     /// It was acknowledged before.
-    Before,
+    AlreadyAcked,
     /// The consumer has it no longer: its time was over, or it has a newer handle.
     NotHeld,
 }
@@ -161,15 +161,15 @@ impl Record for Pop {
         if level < MESSAGING_SINCE {
             return Err(CodecError::Level { name: Self::NAME, version: 1, since: MESSAGING_SINCE, level });
         }
-        let Self { now_ms, invisible_ms, is_order, attempt, queues, is_anew: _ } = self.clone();
-        let old = OldPop { now_ms, invisible_ms, is_order, attempt, queues };
+        let Self { now_ms, invisible_ms, is_order, attempt, queues, resets_later: _ } = self.clone();
+        let old = PopV1 { now_ms, invisible_ms, is_order, attempt, queues };
         Ok((1, codec::encode_body(Self::NAME, &old, Self::BYTES_MAX)?))
     }
 
     fn decode_old(_version: u16, body: &[u8]) -> Result<Self, CodecError> {
-        let old: OldPop = codec::decode_body(Self::NAME, body, Self::BYTES_MAX)?;
-        let OldPop { now_ms, invisible_ms, is_order, attempt, queues } = old;
-        Ok(Self { now_ms, invisible_ms, is_order, attempt, queues, is_anew: false })
+        let old: PopV1 = codec::decode_body(Self::NAME, body, Self::BYTES_MAX)?;
+        let PopV1 { now_ms, invisible_ms, is_order, attempt, queues } = old;
+        Ok(Self { now_ms, invisible_ms, is_order, attempt, queues, resets_later: false })
     }
 }
 
@@ -194,27 +194,33 @@ mod tests {
     use crate::state::golden;
 
     #[test]
-    fn their_bytes_stay_what_they_are() {
+    fn encoding_is_stable() {
         let queue = PoppedQueue { group: "CG".into(), topic: "T".into(), queue_id: 3 };
-        let held = Held { offset: 7, pop_ms: 1_700_000_000_000 };
-        let of_queue =
-            PopOfQueue { queue: queue.clone(), known: Some(5), from: 5, next: 9, offsets: vec![7, 8] };
+        let handle = LeaseHandle { offset: 7, pop_ms: 1_700_000_000_000 };
+        let queue_pop = QueuePop {
+            queue: queue.clone(),
+            expected_offset: Some(5),
+            from: 5,
+            next: 9,
+            offsets: vec![7, 8],
+        };
         let attempt = Some("a".to_owned());
-        let queues = vec![of_queue];
-        let pop = Pop { now_ms: 1, invisible_ms: 60_000, is_order: true, attempt, queues, is_anew: true };
-        let old = Pop { is_anew: false, ..pop.clone() };
+        let queues = vec![queue_pop];
+        let pop =
+            Pop { now_ms: 1, invisible_ms: 60_000, is_order: true, attempt, queues, resets_later: true };
+        let old = Pop { resets_later: false, ..pop.clone() };
         golden(&[pop], &[(1, &[old])]);
-        golden(&[Ack { queue: queue.clone(), held: vec![held], now_ms: 2 }], &[]);
-        let change = ChangeLease { queue: queue.clone(), held, now_ms: 2, invisible_ms: 10_000 };
+        golden(&[Ack { queue: queue.clone(), handles: vec![handle], now_ms: 2 }], &[]);
+        let change = ChangeLease { queue: queue.clone(), handle, now_ms: 2, invisible_ms: 10_000 };
         golden(std::slice::from_ref(&change), &[]);
         golden(&[GiveBack(change)], &[]);
-        golden(&[Revive { queue, again: vec![held], over: vec![held], now_ms: 3 }], &[]);
+        golden(&[Revive { queue, copied: vec![handle], uncopied: vec![handle], now_ms: 3 }], &[]);
         golden(&[SetPopMode { topic: "T".into(), group: "CG".into(), share: Some(2) }], &[]);
         let outcomes = [
             PopOutcome::Popped { pop_ms: 4, queues: vec![None, Some(vec![0, 1])] },
-            PopOutcome::Acked(vec![Ended::Now, Ended::Before, Ended::NotHeld]),
+            PopOutcome::Acked(vec![AckResult::Acked, AckResult::AlreadyAcked, AckResult::NotHeld]),
             PopOutcome::Changed(Ok(5)),
-            PopOutcome::Changed(Err(Ended::NotHeld)),
+            PopOutcome::Changed(Err(AckResult::NotHeld)),
             PopOutcome::Revived(6),
             PopOutcome::ModeSet(true),
         ];

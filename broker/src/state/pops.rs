@@ -4,12 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use serde::{Deserialize, Serialize};
 use store::codec::{MESSAGING_SINCE, Record};
 
-use super::pop_effect::{ChangeLease, Ended, Held, PopOfQueue, PoppedQueue};
-use super::section::{FIXED, SECTION_BYTES_MAX, Section, text};
+use super::pop_effect::{AckResult, ChangeLease, LeaseHandle, PoppedQueue, QueuePop};
+use super::section::{FIXED_BYTES, SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::{Shared, Table, retain};
 
 /// About what a lease takes, in the tables and where its end is waited for.
@@ -17,17 +17,17 @@ pub(super) const LEASE_BYTES: u64 = 40;
 
 /// All that popping keeps besides consumer offsets.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Pops {
+pub(super) struct PopTable {
     /// topic -> group -> how many others share a queue; who is not there pulls.
     pub(super) modes: Shared<BTreeMap<String, BTreeMap<String, i32>>>,
-    pub(super) queues: Table<PoppedQueue, Shared<Popped>>,
+    pub(super) queues: Table<PoppedQueue, Shared<PopQueueState>>,
     /// No handle of a queue that is forgotten is later.
-    pub(super) forgotten_ms: i64,
+    pub(super) removed_ms: i64,
 }
 
 /// What a group has of one queue.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Popped {
+pub struct PopQueueState {
     /// By queue offset.
     leases: BTreeMap<i64, Lease>,
     /// Behind the last message that was ever handed out.
@@ -35,11 +35,11 @@ pub struct Popped {
     /// The latest time in a handle.
     last_ms: i64,
     /// The latest time in the handle of a lease that ran out: whoever has a later one and no lease is done.
-    ran_out_ms: i64,
+    expired_ms: i64,
     /// Copies that came into this queue, a retry topic's, when the lease that they were for had just ended.
-    void: BTreeSet<i64>,
+    voided: BTreeSet<i64>,
     /// If the queue is popped in order.
-    order: Option<Order>,
+    order: Option<OrderedState>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -50,25 +50,25 @@ struct Lease {
 
 /// What was handed out in order, from the first message on that is not acknowledged.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-struct Order {
+struct OrderedState {
     /// The group's consumer offset as it was left here.
     position: i64,
     /// Behind the last message that was handed out or passed over.
     end: i64,
     attempt: Option<String>,
-    rounds: BTreeMap<i64, Round>,
+    deliveries: BTreeMap<i64, Delivery>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-struct Round {
+struct Delivery {
     /// How often it was handed out.
-    times: u32,
-    is_done: bool,
+    attempts: u32,
+    is_acked: bool,
 }
 
 /// Messages of one queue that were handed out at once, and for how long.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Leased {
+pub struct LeaseRange {
     pub queue: PoppedQueue,
     /// Offset of the first.
     pub first: i64,
@@ -78,61 +78,62 @@ pub struct Leased {
     pub invisible_ms: i64,
 }
 
-impl Record for Pops {
+impl Record for PopTable {
     const KIND: u16 = 0x0336;
     const NAME: &'static str = "popped";
     const SINCE: u16 = MESSAGING_SINCE;
     const BYTES_MAX: usize = SECTION_BYTES_MAX;
 }
 
-impl Section for Pops {
+impl Section for PopTable {
     fn bytes(&self) -> u64 {
         let modes = self.modes.iter();
-        let modes =
-            modes.map(|(topic, groups)| text(topic) + groups.keys().map(|name| text(name)).sum::<u64>());
+        let modes = modes.map(|(topic, groups)| {
+            string_bytes(topic) + groups.keys().map(|name| string_bytes(name)).sum::<u64>()
+        });
         let queues = self.queues.iter().map(|(queue, popped)| {
-            let order = popped.order.as_ref().map_or(0, |order| order.rounds.len());
-            let items = (popped.leases.len() + popped.void.len() + order) as u64;
-            FIXED + text(&queue.group) + text(&queue.topic) + LEASE_BYTES * items
+            let order = popped.order.as_ref().map_or(0, |order| order.deliveries.len());
+            let items = (popped.leases.len() + popped.voided.len() + order) as u64;
+            FIXED_BYTES + string_bytes(&queue.group) + string_bytes(&queue.topic) + LEASE_BYTES * items
         });
         modes.sum::<u64>() + queues.sum::<u64>()
     }
 
     fn drop_topic(&mut self, topic: &str) {
         self.modes.remove(topic);
-        self.forget(|queue| queue.topic == topic);
+        self.remove_if(|queue| queue.topic == topic);
     }
 }
 
-impl Pops {
+impl PopTable {
     pub(super) fn drop_group(&mut self, group: &str) {
         for groups in self.modes.values_mut() {
             groups.remove(group);
         }
         self.modes.retain(|_, groups| !groups.is_empty());
-        self.forget(|queue| queue.group == group);
+        self.remove_if(|queue| queue.group == group);
     }
 
-    fn forget(&mut self, is_gone: impl Fn(&PoppedQueue) -> bool) {
-        if !self.queues.keys().any(&is_gone) {
+    fn remove_if(&mut self, predicate: impl Fn(&PoppedQueue) -> bool) {
+        if !self.queues.keys().any(&predicate) {
             return;
         }
         let last_ms =
-            self.queues.iter().filter(|(queue, _)| is_gone(queue)).map(|(_, popped)| popped.last_ms);
-        self.forgotten_ms = last_ms.fold(self.forgotten_ms, i64::max);
-        retain(&mut self.queues, |queue, _| !is_gone(queue));
+            self.queues.iter().filter(|(queue, _)| predicate(queue)).map(|(_, popped)| popped.last_ms);
+        self.removed_ms = last_ms.fold(self.removed_ms, i64::max);
+        retain(&mut self.queues, |queue, _| !predicate(queue));
     }
 
-    pub(super) fn get(&self, queue: &PoppedQueue) -> Option<&Popped> {
+    pub(super) fn get(&self, queue: &PoppedQueue) -> Option<&PopQueueState> {
         self.queues.get(queue).map(|popped| &**popped)
     }
 
-    pub(super) fn get_mut(&mut self, queue: &PoppedQueue) -> Option<&mut Popped> {
+    pub(super) fn get_mut(&mut self, queue: &PoppedQueue) -> Option<&mut PopQueueState> {
         // Looked at first: a change of the map would copy one that a checkpoint shares.
         self.queues.contains_key(queue).then(|| &mut **self.queues.get_mut(queue).expect("it is there"))
     }
 
-    pub(super) fn get_or_make(&mut self, queue: &PoppedQueue) -> &mut Popped {
+    pub(super) fn get_or_insert(&mut self, queue: &PoppedQueue) -> &mut PopQueueState {
         if !self.queues.contains_key(queue) {
             self.queues.insert(queue.clone(), Shared::default());
         }
@@ -143,7 +144,7 @@ impl Pops {
     /// were never handed out need no later time than others.
     pub(super) fn pop_ms_min(&self, queue: &PoppedQueue, first: i64) -> i64 {
         let popped = self.get(queue).filter(|popped| first < popped.end);
-        popped.map_or(self.forgotten_ms, |popped| popped.last_ms.max(self.forgotten_ms)).saturating_add(1)
+        popped.map_or(self.removed_ms, |popped| popped.last_ms.max(self.removed_ms)).saturating_add(1)
     }
 
     pub(super) fn set_mode(&mut self, topic: &str, group: &str, share: Option<i32>) -> bool {
@@ -164,81 +165,84 @@ impl Pops {
     }
 }
 
-impl Popped {
+impl PopQueueState {
     /// How many messages consumers have.
     pub fn lease_count(&self) -> usize {
         self.leases.len()
     }
 
     /// The queue offsets of the messages that consumers hold, ascending.
-    pub fn held(&self) -> impl Iterator<Item = i64> {
+    pub fn leased_offsets(&self) -> impl Iterator<Item = i64> {
         self.leases.keys().copied()
     }
 
     /// How many messages consumers have that lie before the group's consumer offset: in order none does.
-    pub fn held_behind_offset(&self) -> i64 {
+    pub fn leases_below_offset(&self) -> i64 {
         if self.order.is_some() { 0 } else { self.leases.len() as i64 }
     }
 
     /// Whether a message was never handed out, because it is the copy of one that was just done when its copy came.
     pub fn is_void(&self, offset: i64) -> bool {
-        self.void.contains(&offset)
+        self.voided.contains(&offset)
     }
 
     /// Whether a message was handed out in order: it comes again where it lies.
-    pub fn is_in_order(&self, offset: i64) -> bool {
-        self.order.as_ref().is_some_and(|order| order.rounds.contains_key(&offset))
+    pub fn is_ordered(&self, offset: i64) -> bool {
+        self.order.as_ref().is_some_and(|order| order.deliveries.contains_key(&offset))
     }
 
     /// Whether messages may be handed out in order to whoever comes with this attempt. `known` is the group's consumer offset:
     /// if it was moved, what its consumers have no longer counts.
-    pub fn is_open_in_order(&self, attempt: Option<&str>, known: Option<i64>) -> bool {
-        !self.is_blocked(attempt) || self.was_moved(known)
+    pub fn can_pop_ordered(&self, attempt: Option<&str>, consumer_offset: Option<i64>) -> bool {
+        !self.is_blocked(attempt) || self.was_moved(consumer_offset)
     }
 
     /// Whether a consumer has messages that have to be done before the next ones are handed out in order; whoever comes with
     /// the attempt that got them may have them again.
     pub fn is_blocked(&self, attempt: Option<&str>) -> bool {
         let Some(order) = &self.order else { return false };
-        let is_same = attempt.is_some() && order.attempt.as_deref() == attempt;
-        !is_same && order.rounds.keys().any(|offset| self.leases.contains_key(offset))
+        let is_same_attempt = attempt.is_some() && order.attempt.as_deref() == attempt;
+        !is_same_attempt && order.deliveries.keys().any(|offset| self.leases.contains_key(offset))
     }
 
     /// Whether the group, whose consumer offset is `known`, was moved since it was last handed out messages in order. What its
     /// consumers have of them no longer counts.
-    pub fn was_moved(&self, known: Option<i64>) -> bool {
-        self.order.as_ref().is_some_and(|order| known != Some(order.position))
+    pub fn was_moved(&self, consumer_offset: Option<i64>) -> bool {
+        self.order.as_ref().is_some_and(|order| consumer_offset != Some(order.position))
     }
 
     /// The messages that consumers have in order.
-    pub fn held_in_order(&self) -> Vec<Held> {
-        let leases = self.leases.iter().filter(|(offset, _)| self.is_in_order(**offset));
-        leases.map(|(offset, lease)| Held { offset: *offset, pop_ms: lease.pop_ms }).collect()
+    pub fn ordered_handles(&self) -> Vec<LeaseHandle> {
+        let leases = self.leases.iter().filter(|(offset, _)| self.is_ordered(**offset));
+        leases.map(|(offset, lease)| LeaseHandle { offset: *offset, pop_ms: lease.pop_ms }).collect()
     }
 
     /// Whether a consumer has that message by that handle.
-    pub fn has(&self, held: Held) -> bool {
-        self.leases.get(&held.offset).is_some_and(|lease| lease.pop_ms == held.pop_ms)
+    pub fn is_leased(&self, handle: LeaseHandle) -> bool {
+        self.leases.get(&handle.offset).is_some_and(|lease| lease.pop_ms == handle.pop_ms)
     }
 
     /// What became of a message that no lease with this handle is there for.
-    pub fn fate(&self, held: Held) -> Ended {
-        let is_done = !self.leases.contains_key(&held.offset)
-            && held.pop_ms > self.ran_out_ms
-            && held.pop_ms <= self.last_ms
-            && held.offset < self.end;
-        if is_done { Ended::Before } else { Ended::NotHeld }
+    pub fn classify_stale(&self, handle: LeaseHandle) -> AckResult {
+        let is_acked = !self.leases.contains_key(&handle.offset)
+            && handle.pop_ms > self.expired_ms
+            && handle.pop_ms <= self.last_ms
+            && handle.offset < self.end;
+        if is_acked { AckResult::AlreadyAcked } else { AckResult::NotHeld }
     }
 
     /// Those messages from `first` to `last` that consumers still have by handles of that time.
-    pub fn left_of(&self, first: i64, last: i64, pop_ms: i64) -> impl Iterator<Item = Held> {
+    pub fn remaining_leases(&self, first: i64, last: i64, pop_ms: i64) -> impl Iterator<Item = LeaseHandle> {
         let leases =
             self.leases.range(first..=last.max(first)).filter(move |(_, lease)| lease.pop_ms == pop_ms);
-        leases.map(|(offset, lease)| Held { offset: *offset, pop_ms: lease.pop_ms })
+        leases.map(|(offset, lease)| LeaseHandle { offset: *offset, pop_ms: lease.pop_ms })
     }
 
     /// All leases, those of neighbours with the same time as one.
-    pub(super) fn leased<'a>(&'a self, queue: &'a PoppedQueue) -> impl Iterator<Item = Leased> + 'a {
+    pub(super) fn lease_ranges<'a>(
+        &'a self,
+        queue: &'a PoppedQueue,
+    ) -> impl Iterator<Item = LeaseRange> + 'a {
         let mut leases = self.leases.iter().peekable();
         std::iter::from_fn(move || {
             let (first, lease) = leases.next()?;
@@ -247,16 +251,16 @@ impl Popped {
                 last = offset;
             }
             let Lease { pop_ms, invisible_ms } = *lease;
-            Some(Leased { queue: queue.clone(), first: *first, last: *last, pop_ms, invisible_ms })
+            Some(LeaseRange { queue: queue.clone(), first: *first, last: *last, pop_ms, invisible_ms })
         })
     }
 
     /// Hands out messages of which each may come in any order.
-    pub(super) fn hand_out(&mut self, of: &PopOfQueue, pop_ms: i64, invisible_ms: i64) -> Vec<u32> {
+    pub(super) fn grant(&mut self, part: &QueuePop, pop_ms: i64, invisible_ms: i64) -> Vec<u32> {
         self.order = None;
-        self.lease(&of.offsets, pop_ms, invisible_ms);
-        self.void = self.void.split_off(&of.next);
-        vec![0; of.offsets.len()]
+        self.lease(&part.offsets, pop_ms, invisible_ms);
+        self.voided = self.voided.split_off(&part.next);
+        vec![0; part.offsets.len()]
     }
 
     fn lease(&mut self, offsets: &[i64], pop_ms: i64, invisible_ms: i64) {
@@ -269,12 +273,12 @@ impl Popped {
 
     /// What was handed out in order from `next` on comes again: who had it has it no longer, and what was done of it is not. How
     /// often it was handed out still counts.
-    pub(super) fn take_back_behind(&mut self, next: i64) {
+    pub(super) fn revoke_from(&mut self, next: i64) {
         let Some(order) = &mut self.order else { return };
-        for (offset, round) in order.rounds.range_mut(next..) {
-            round.is_done = false;
+        for (offset, delivery) in order.deliveries.range_mut(next..) {
+            delivery.is_acked = false;
             if let Some(lease) = self.leases.remove(offset) {
-                self.ran_out_ms = self.ran_out_ms.max(lease.pop_ms);
+                self.expired_ms = self.expired_ms.max(lease.pop_ms);
             }
         }
         order.end = order.end.min(next);
@@ -282,110 +286,110 @@ impl Popped {
 
     /// Hands out messages in order. Returns how often each was before, and where the group is now: at the first one that is
     /// not done.
-    pub(super) fn hand_out_in_order(
+    pub(super) fn grant_ordered(
         &mut self,
-        of: &PopOfQueue,
+        part: &QueuePop,
         attempt: Option<&str>,
         pop_ms: i64,
         invisible_ms: i64,
     ) -> (Vec<u32>, i64) {
         let order = self.order.get_or_insert_default();
-        if of.known != Some(order.position) {
+        if part.expected_offset != Some(order.position) {
             // The group is new here, or was moved: what it had, and had done, no longer counts.
-            self.leases.retain(|offset, _| !order.rounds.contains_key(offset));
-            *order = Order::default();
+            self.leases.retain(|offset, _| !order.deliveries.contains_key(offset));
+            *order = OrderedState::default();
         }
-        let is_same = attempt.is_some() && order.attempt.as_deref() == attempt;
+        let is_same_attempt = attempt.is_some() && order.attempt.as_deref() == attempt;
         order.attempt = attempt.map(str::to_owned);
-        order.end = order.end.max(of.next);
+        order.end = order.end.max(part.next);
         // What was passed over this time is not wanted any more, and must not hold up the others.
-        order.rounds.retain(|offset, round| {
-            let is_passed_over = !round.is_done
-                && (of.from..of.next).contains(offset)
-                && of.offsets.binary_search(offset).is_err();
-            if is_passed_over {
+        order.deliveries.retain(|offset, delivery| {
+            let is_skipped = !delivery.is_acked
+                && (part.from..part.next).contains(offset)
+                && part.offsets.binary_search(offset).is_err();
+            if is_skipped {
                 self.leases.remove(offset);
             }
-            !is_passed_over
+            !is_skipped
         });
-        let mut counts = Vec::with_capacity(of.offsets.len());
-        for offset in &of.offsets {
-            let round = order.rounds.entry(*offset).or_default();
-            if !is_same || round.times == 0 {
-                round.times = round.times.saturating_add(1);
+        let mut counts = Vec::with_capacity(part.offsets.len());
+        for offset in &part.offsets {
+            let delivery = order.deliveries.entry(*offset).or_default();
+            if !is_same_attempt || delivery.attempts == 0 {
+                delivery.attempts = delivery.attempts.saturating_add(1);
             }
-            round.is_done = false;
-            counts.push(round.times - 1);
+            delivery.is_acked = false;
+            counts.push(delivery.attempts - 1);
         }
-        let position = order.go_on();
-        self.lease(&of.offsets, pop_ms, invisible_ms);
+        let position = order.advance();
+        self.lease(&part.offsets, pop_ms, invisible_ms);
         (counts, position)
     }
 
     /// Ends a lease, whose message is done. `moved` is told where a group that pops in order was, and where it is now.
-    pub(super) fn ack(&mut self, held: Held, moved: &mut Option<(i64, i64)>) -> Ended {
-        if !self.has(held) {
-            return self.fate(held);
+    pub(super) fn ack(&mut self, handle: LeaseHandle, moved: &mut Option<(i64, i64)>) -> AckResult {
+        if !self.is_leased(handle) {
+            return self.classify_stale(handle);
         }
-        if !is_planted("pop-ack-forgotten") {
-            self.leases.remove(&held.offset);
+        if !is_active("pop-ack-forgotten") {
+            self.leases.remove(&handle.offset);
         }
         if let Some(order) = &mut self.order
-            && let Some(round) = order.rounds.get_mut(&held.offset)
+            && let Some(delivery) = order.deliveries.get_mut(&handle.offset)
         {
-            round.is_done = true;
+            delivery.is_acked = true;
             let before = order.position;
-            let now = order.go_on();
-            *moved = Some((moved.map_or(before, |(first, _)| first), now));
+            let after = order.advance();
+            *moved = Some((moved.map_or(before, |(first, _)| first), after));
         }
-        Ended::Now
+        AckResult::Acked
     }
 
     /// The message stays with its consumer, who has a new handle from now on. Returns the time in it.
     ///
     /// # Errors
     /// What became of the message, if the consumer does not have it.
-    pub(super) fn change(&mut self, change: &ChangeLease) -> Result<i64, Ended> {
-        if !self.has(change.held) {
-            return Err(self.fate(change.held));
+    pub(super) fn change_lease(&mut self, change_lease: &ChangeLease) -> Result<i64, AckResult> {
+        if !self.is_leased(change_lease.handle) {
+            return Err(self.classify_stale(change_lease.handle));
         }
-        let pop_ms = change.now_ms.max(change.held.pop_ms.saturating_add(1));
-        let lease = Lease { pop_ms, invisible_ms: change.invisible_ms };
-        self.leases.insert(change.held.offset, lease);
+        let pop_ms = change_lease.now_ms.max(change_lease.handle.pop_ms.saturating_add(1));
+        let lease = Lease { pop_ms, invisible_ms: change_lease.invisible_ms };
+        self.leases.insert(change_lease.handle.offset, lease);
         self.last_ms = self.last_ms.max(pop_ms);
         Ok(pop_ms)
     }
 
     /// In order, a message that was handed out counts once less.
-    pub(super) fn uncount(&mut self, offset: i64) {
-        if let Some(round) = self.order.as_mut().and_then(|order| order.rounds.get_mut(&offset)) {
-            round.times = round.times.saturating_sub(1);
+    pub(super) fn refund_attempt(&mut self, offset: i64) {
+        if let Some(delivery) = self.order.as_mut().and_then(|order| order.deliveries.get_mut(&offset)) {
+            delivery.attempts = delivery.attempts.saturating_sub(1);
         }
     }
 
     /// The time of a message is over. Says whether a consumer had it until now.
-    pub(super) fn run_out(&mut self, held: Held) -> bool {
-        let had = self.has(held);
-        if had {
-            self.leases.remove(&held.offset);
-            self.ran_out_ms = self.ran_out_ms.max(held.pop_ms);
+    pub(super) fn expire(&mut self, handle: LeaseHandle) -> bool {
+        let was_leased = self.is_leased(handle);
+        if was_leased {
+            self.leases.remove(&handle.offset);
+            self.expired_ms = self.expired_ms.max(handle.pop_ms);
         }
-        had
+        was_leased
     }
 
     /// The message at `offset` is never handed out.
-    pub(super) fn make_void(&mut self, offset: i64) {
-        self.void.insert(offset);
+    pub(super) fn mark_void(&mut self, offset: i64) {
+        self.voided.insert(offset);
     }
 }
 
-impl Order {
+impl OrderedState {
     /// Goes on behind what is done. Returns where that is.
-    fn go_on(&mut self) -> i64 {
-        while let Some(first) = self.rounds.first_entry().filter(|entry| entry.get().is_done) {
+    fn advance(&mut self) -> i64 {
+        while let Some(first) = self.deliveries.first_entry().filter(|entry| entry.get().is_acked) {
             first.remove();
         }
-        self.position = self.rounds.first_key_value().map_or(self.end, |(offset, _)| *offset);
+        self.position = self.deliveries.first_key_value().map_or(self.end, |(offset, _)| *offset);
         self.position
     }
 }

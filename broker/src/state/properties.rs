@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use store::codec::Record;
 
-use super::section::{SECTION_BYTES_MAX, Section, texts};
+use super::section::{SECTION_BYTES_MAX, Section, string_map_bytes};
 use super::shared::Shared;
 
 /// The property that every topic's permission is bounded by.
@@ -25,26 +25,26 @@ impl Record for Properties {
 
 impl Section for Properties {
     fn bytes(&self) -> u64 {
-        texts(&*self.properties)
+        string_map_bytes(&*self.properties)
     }
 }
 
 /// What came of setting some.
-pub(super) struct Set {
+pub(super) struct SetResult {
     /// Whether any has another value now.
     pub(super) changed: bool,
     /// Whether the broker's permission has.
-    pub(super) changed_permission: bool,
+    pub(super) permission_changed: bool,
 }
 
 impl Properties {
-    pub(super) fn set(&mut self, properties: &BTreeMap<String, String>) -> Set {
+    pub(super) fn set(&mut self, properties: &BTreeMap<String, String>) -> SetResult {
         let permission = self.properties.get(PERMISSION).cloned();
         let mut changed = false;
         for (name, value) in properties {
             changed |= self.properties.insert(name.clone(), value.clone()).as_ref() != Some(value);
         }
-        Set { changed, changed_permission: self.properties.get(PERMISSION) != permission.as_ref() }
+        SetResult { changed, permission_changed: self.properties.get(PERMISSION) != permission.as_ref() }
     }
 }
 
@@ -53,7 +53,7 @@ mod tests {
     use crate::state::tests::{filled, golden};
 
     #[test]
-    fn its_bytes_stay_what_they_are() {
+    fn encoding_is_stable() {
         golden(&[filled().properties], &[]);
     }
 }

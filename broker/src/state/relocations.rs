@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 use store::codec::Record;
 
-use super::section::{ENTRY, SECTION_BYTES_MAX, Section, text};
+use super::section::{ENTRY_BYTES, SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::{Table, retain};
 
 /// The feature level from which messages are relocated.
@@ -49,11 +49,14 @@ impl Record for Relocations {
 
 impl Section for Relocations {
     fn bytes(&self) -> u64 {
-        self.queues.iter().map(|((topic, _), rows)| text(topic) + 2 * ENTRY * rows.len() as u64).sum()
+        self.queues
+            .iter()
+            .map(|((topic, _), rows)| string_bytes(topic) + 2 * ENTRY_BYTES * rows.len() as u64)
+            .sum()
     }
 
     fn drop_topic(&mut self, topic: &str) {
-        retain(&mut self.queues, |(of, _), _| of != topic);
+        retain(&mut self.queues, |(name, _), _| name != topic);
     }
 }
 
@@ -90,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_encoding_is_stable() {
+    fn encoding_is_stable() {
         let mut table = Relocations::default();
         table.apply(&relocate(&[7, 9], 2), &[4, 5]);
         golden(&[relocate(&[7, 9], 2)], &[]);

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use store::codec::Record;
 
 use super::RequestMode;
-use super::section::{SECTION_BYTES_MAX, Section, text};
+use super::section::{SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::Shared;
 
 /// topic -> group -> how it gets at the topic.
@@ -25,7 +25,11 @@ impl Record for RequestModes {
 impl Section for RequestModes {
     fn bytes(&self) -> u64 {
         let topics = self.topics.iter();
-        topics.map(|(topic, groups)| text(topic) + groups.keys().map(|name| text(name)).sum::<u64>()).sum()
+        topics
+            .map(|(topic, groups)| {
+                string_bytes(topic) + groups.keys().map(|name| string_bytes(name)).sum::<u64>()
+            })
+            .sum()
     }
 
     fn drop_topic(&mut self, topic: &str) {
@@ -53,7 +57,7 @@ mod tests {
     use crate::state::tests::{filled, golden};
 
     #[test]
-    fn its_bytes_stay_what_they_are() {
+    fn encoding_is_stable() {
         golden(&[filled().request_modes], &[]);
     }
 }

@@ -2,12 +2,12 @@
 
 use std::io;
 
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use store::SectionWriter;
 use store::codec::Record;
 
 /// What takes sections: the file of a checkpoint, or a fingerprint.
-pub trait Sink {
+pub trait SectionSink {
     /// Takes one table.
     ///
     /// # Errors
@@ -15,11 +15,11 @@ pub trait Sink {
     fn put<R: Record>(&mut self, table: &R) -> io::Result<()>;
 }
 
-impl Sink for SectionWriter {
+impl SectionSink for SectionWriter {
     fn put<R: Record>(&mut self, table: &R) -> io::Result<()> {
-        let is_left_out = (R::NAME == "popped" && is_planted("checkpoint-without-pops"))
-            || (R::NAME == "consumer-offsets" && is_planted("checkpoint-without-offsets"));
-        if is_left_out {
+        let is_omitted = (R::NAME == "popped" && is_active("checkpoint-without-pops"))
+            || (R::NAME == "consumer-offsets" && is_active("checkpoint-without-offsets"));
+        if is_omitted {
             return Ok(());
         }
         Self::put(self, table)
@@ -39,16 +39,16 @@ pub(super) trait Section: Record + Clone + Default {
 pub(super) const SECTION_BYTES_MAX: usize = 1 << 30;
 
 /// What a map's entry takes beside its parts.
-pub(super) const ENTRY: u64 = 16;
+pub(super) const ENTRY_BYTES: u64 = 16;
 /// Of a topic, a group and a lock, what is neither a name nor a text.
-pub(super) const FIXED: u64 = 64;
+pub(super) const FIXED_BYTES: u64 = 64;
 
 /// About how many bytes a text takes.
-pub(super) fn text(text: &str) -> u64 {
-    ENTRY + text.len() as u64
+pub(super) fn string_bytes(string_bytes: &str) -> u64 {
+    ENTRY_BYTES + string_bytes.len() as u64
 }
 
 /// About how many bytes pairs of texts take.
-pub(super) fn texts<'a>(pairs: impl IntoIterator<Item = (&'a String, &'a String)>) -> u64 {
-    pairs.into_iter().map(|(name, value)| text(name) + text(value)).sum()
+pub(super) fn string_map_bytes<'a>(pairs: impl IntoIterator<Item = (&'a String, &'a String)>) -> u64 {
+    pairs.into_iter().map(|(name, value)| string_bytes(name) + string_bytes(value)).sum()
 }

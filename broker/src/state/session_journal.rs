@@ -9,8 +9,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use raft::{Receipt, Reply};
 
-use super::own_changes::ChangeNumber;
-use super::taken::Taken;
+use super::applied_changes::ChangeId;
+use super::applied_sends::SendRange;
 
 /// Set in session ids and clear in the runs of nodes.
 pub const SESSION_BIT: u64 = 1 << 63;
@@ -39,9 +39,9 @@ struct Record {
 enum Stored {
     /// With the queue offset and commitlog offset of each unit.
     Sends {
-        taken: Taken,
+        range: SendRange,
         term: u64,
-        places: Vec<(u64, u64)>,
+        offsets: Vec<(u64, u64)>,
     },
     Change {
         sequence: u64,
@@ -63,8 +63,8 @@ impl Record {
     fn bytes(&self) -> usize {
         size_of::<Self>()
             + match &self.stored {
-                Stored::Sends { taken, places, .. } => {
-                    size_of_val(&taken.units[..]) + size_of_val(&places[..])
+                Stored::Sends { range, offsets, .. } => {
+                    size_of_val(&range.units[..]) + size_of_val(&offsets[..])
                 }
                 Stored::Change { values, .. } => {
                     values.iter().map(|value| size_of::<Bytes>() + value.len()).sum()
@@ -78,13 +78,22 @@ impl SessionJournal {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn record_sends(&self, taken: Taken, (term, log_index): (u64, u64), places: Vec<(u64, u64)>) {
-        self.push(Record { session: taken.run, log_index, stored: Stored::Sends { taken, term, places } });
+    pub(super) fn record_sends(
+        &self,
+        range: SendRange,
+        (term, log_index): (u64, u64),
+        offsets: Vec<(u64, u64)>,
+    ) {
+        self.push(Record {
+            session: range.run_id,
+            log_index,
+            stored: Stored::Sends { range, term, offsets },
+        });
     }
 
-    pub(super) fn record_change(&self, of: ChangeNumber, log_index: u64, values: &[Bytes]) {
-        let stored = Stored::Change { sequence: of.number, values: values.to_vec() };
-        self.push(Record { session: of.run, log_index, stored });
+    pub(super) fn record_change(&self, id: ChangeId, log_index: u64, values: &[Bytes]) {
+        let stored = Stored::Change { sequence: id.sequence, values: values.to_vec() };
+        self.push(Record { session: id.run_id, log_index, stored });
     }
 
     fn push(&self, record: Record) {
@@ -112,15 +121,15 @@ impl SessionJournal {
         let first = state.records.partition_point(|record| record.log_index <= above);
         for record in state.records.range(first..).filter(|record| record.session == session) {
             match &record.stored {
-                Stored::Sends { taken, term, places } => {
-                    let mut places = places.iter().copied();
-                    for at in 0..taken.count as usize {
-                        let count = taken.units.get(at).map_or(1, |count| *count as usize);
-                        let units: Vec<_> = places.by_ref().take(count).collect();
+                Stored::Sends { range, term, offsets } => {
+                    let mut offsets = offsets.iter().copied();
+                    for index in 0..range.count as usize {
+                        let count = range.units.get(index).map_or(1, |count| *count as usize);
+                        let units: Vec<_> = offsets.by_ref().take(count).collect();
                         if !units.is_empty() {
                             let reply = Reply { units, ..Reply::default() };
                             let receipt = Receipt { term: *term, log_index: record.log_index, reply };
-                            writes.sends.insert(taken.first + at as u64, receipt);
+                            writes.sends.insert(range.first_sequence + index as u64, receipt);
                         }
                     }
                 }
@@ -138,10 +147,10 @@ mod tests {
     #[test]
     fn finds_the_units_of_each_send_of_one_session() {
         let journal = SessionJournal::default();
-        journal.record_sends(Taken::new(7, 1, vec![1]), (1, 4), vec![(0, 0)]);
-        journal.record_sends(Taken::new(8, 2, vec![1]), (1, 5), vec![(9, 9)]);
-        journal.record_sends(Taken::new(7, 2, vec![2, 0, 1]), (1, 5), vec![(1, 10), (2, 20), (3, 30)]);
-        journal.record_change(ChangeNumber { run: 7, number: 5 }, 6, &[Bytes::from_static(b"done")]);
+        journal.record_sends(SendRange::new(7, 1, vec![1]), (1, 4), vec![(0, 0)]);
+        journal.record_sends(SendRange::new(8, 2, vec![1]), (1, 5), vec![(9, 9)]);
+        journal.record_sends(SendRange::new(7, 2, vec![2, 0, 1]), (1, 5), vec![(1, 10), (2, 20), (3, 30)]);
+        journal.record_change(ChangeId { run_id: 7, sequence: 5 }, 6, &[Bytes::from_static(b"done")]);
         let writes = journal.writes(7, 4);
         let sends: Vec<_> =
             writes.sends.into_iter().map(|(sequence, sent)| (sequence, sent.reply.units)).collect();
@@ -158,7 +167,7 @@ mod tests {
         let units = BYTES_MAX / 16 / 2;
         for log_index in [11, 12] {
             journal.record_sends(
-                Taken::new(8, log_index, vec![units as u32]),
+                SendRange::new(8, log_index, vec![units as u32]),
                 (1, log_index),
                 vec![(0, 0); units],
             );

@@ -9,11 +9,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// the raft thread, which has no time for more. It is written as a `BTreeMap` is.
 pub(super) type Table<K, V> = imbl::OrdMap<K, V>;
 
-/// Drops the rows that `stays` is false of.
-pub(super) fn retain<K: Ord + Clone, V: Clone>(table: &mut Table<K, V>, stays: impl Fn(&K, &V) -> bool) {
-    let gone: Vec<K> =
-        table.iter().filter(|(key, row)| !stays(key, row)).map(|(key, _)| key.clone()).collect();
-    for key in &gone {
+/// Drops the rows that `keep` is false of.
+pub(super) fn retain<K: Ord + Clone, V: Clone>(table: &mut Table<K, V>, keep: impl Fn(&K, &V) -> bool) {
+    let removed: Vec<K> =
+        table.iter().filter(|(key, row)| !keep(key, row)).map(|(key, _)| key.clone()).collect();
+    for key in &removed {
         table.remove(key);
     }
 }
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_stays_as_it_was_when_the_original_changes() {
+    fn clone_is_unaffected_by_later_writes() {
         let mut table = Shared(Arc::new(vec![1]));
         let copy = table.clone();
         assert!(Arc::ptr_eq(&table.0, &copy.0));
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_table_has_the_bytes_of_a_small_one() {
+    fn table_serializes_like_a_btree_map() {
         let rows = || (0..100).map(|n| (format!("row {n}"), n));
         let (large, small): (Table<String, i32>, std::collections::BTreeMap<_, _>) =
             (rows().collect(), rows().collect());

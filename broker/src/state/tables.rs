@@ -13,29 +13,29 @@ use protocol::names;
 use store::codec::{MESSAGING_SINCE, Record};
 use store::{CommitlogOffset, Sections};
 
-use super::begins::Begins;
-use super::delay_progress::{DelayProgress, Misfit};
-use super::delayed_gone::DelayedGone;
+use super::dedup_keys::DedupKeys;
+use super::delay_progress::{DelayProgress, DuplicateDelivery};
+use super::delay_tombstones::DelayTombstones;
 use super::filters::Filters;
-use super::forbidden::Forbidden;
-use super::given_back::GivenBack;
+use super::forbidden::ForbiddenTopics;
+use super::given_back::ReturnedLeases;
 use super::groups::Groups;
-use super::half_effects::{HalfEnded, HalvesAsked};
-use super::halves::{Halves, NotOpen, Source};
+use super::half_effects::{HalfEnded, HalvesChecked};
+use super::half_messages::{HalfMessages, HalfNotOpen, HalfSource};
 use super::lock::QueueLocks;
 use super::log_start::{AdvanceLogStart, LogStart};
-use super::offsets::{Offsets, Resets};
-use super::pops::Pops;
+use super::offsets::{ConsumerOffsets, PendingResets};
+use super::pops::PopTable;
 use super::properties::Properties;
+use super::queue_starts::QueueStarts;
 use super::relocations::{Relocate, Relocations};
 use super::request_modes::RequestModes;
-use super::section::{ENTRY, Section, Sink, text, texts};
-use super::sent_keys::SentKeys;
-use super::timers::{NotWaiting, Timers, TimersTaken};
+use super::section::{ENTRY_BYTES, Section, SectionSink, string_bytes, string_map_bytes};
+use super::timers::{TimerNotPending, Timers, TimersCompleted};
 use super::topics::Topics;
 use super::users::Users;
 use super::{
-    Change, GroupConfig, LevelDelivered, LockedQueue, OffsetRow, Outcome, RequestMode, SentKey, SetFilters,
+    Change, DedupKey, GroupConfig, LevelDelivered, LockedQueue, OffsetRow, Outcome, RequestMode, SetFilters,
     SetUser, TopicConfig, TopicFilter, User, Version,
 };
 
@@ -56,7 +56,7 @@ macro_rules! tables {
             ///
             /// # Errors
             /// If the sink fails.
-            pub fn put_into(&self, sink: &mut impl Sink) -> io::Result<()> {
+            pub fn put_into(&self, sink: &mut impl SectionSink) -> io::Result<()> {
                 $(if <$table as Record>::SINCE < MESSAGING_SINCE || self.$field != <$table>::default() {
                     sink.put(&self.$field)?;
                 })+
@@ -86,21 +86,21 @@ macro_rules! tables {
 tables! {
     topics: Topics,
     groups: Groups,
-    offsets: Offsets,
-    resets: Resets,
+    offsets: ConsumerOffsets,
+    resets: PendingResets,
     locks: QueueLocks,
     delay_progress: DelayProgress,
-    forbidden: Forbidden,
+    forbidden: ForbiddenTopics,
     request_modes: RequestModes,
     properties: Properties,
-    begins: Begins,
-    sent_keys: SentKeys,
+    queue_starts: QueueStarts,
+    dedup_keys: DedupKeys,
     timers: Timers,
-    halves: Halves,
-    pops: Pops,
+    half_messages: HalfMessages,
+    pops: PopTable,
     filters: Filters,
-    delayed_gone: DelayedGone,
-    given_back: GivenBack,
+    delay_tombstones: DelayTombstones,
+    returned_leases: ReturnedLeases,
     users: Users,
     relocations: Relocations,
     log_start: LogStart,
@@ -119,19 +119,19 @@ impl Tables {
             Change::PutTopics { topics, only_new, now_ms } => {
                 let outcome = self.topics.put(topics, *only_new, *now_ms);
                 for topic in topics.iter().filter_map(|topic| self.topics.by_name.get(&topic.name)) {
-                    self.sent_keys.take_topic(topic);
+                    self.dedup_keys.update_topic(topic);
                 }
                 outcome
             }
             Change::DeleteTopic { topic, now_ms } => {
-                self.drop_retries(change, *now_ms);
+                self.delete_retry_topics(change, *now_ms);
                 let changed = self.topics.remove(topic, *now_ms);
                 self.drop_topic(topic);
                 done(changed)
             }
             Change::PutGroups { groups, only_new, now_ms } => self.groups.put(groups, *only_new, *now_ms),
             Change::DeleteGroup { group, clean_offsets, now_ms } => {
-                self.drop_retries(change, *now_ms);
+                self.delete_retry_topics(change, *now_ms);
                 done(self.delete_group(group, *clean_offsets, *now_ms))
             }
             Change::StoreOffsets { rows, now_ms } => done(self.store_offsets(rows, *now_ms)),
@@ -159,26 +159,27 @@ impl Tables {
             Change::SetProperties { properties, now_ms } => {
                 let set = self.properties.set(properties);
                 // The broker's permission counts for every topic: name servers take topics up whose version is new.
-                if set.changed_permission {
+                if set.permission_changed {
                     self.topics.version.bump(*now_ms);
                 }
                 done(set.changed)
             }
-            Change::SetDelayedAside { level, offset } => done(self.delivered(*level, *offset)),
+            Change::SkipDelayed { level, offset } => done(self.advance_delay_level(*level, *offset)),
         }
     }
 
     /// The topics that a change deletes along with what it names: those in which popped messages come again, of a topic for
     /// all groups, and of a group for all topics.
-    pub fn retries_dropped_by(&self, change: &Change) -> Vec<String> {
+    pub fn retry_topics_deleted_by(&self, change: &Change) -> Vec<String> {
         let (group, topic) = match change {
             Change::DeleteTopic { topic, .. } => (None, Some(&**topic)),
             Change::DeleteGroup { group, .. } => (Some(&**group), None),
             _ => return Vec::new(),
         };
         let is_dropped = |name: &&String| {
-            names::parts_of_pop_retry_topic(name)
-                .is_some_and(|(of_group, of_topic)| group == Some(of_group) || topic == Some(of_topic))
+            names::parts_of_pop_retry_topic(name).is_some_and(|(retry_group, retry_topic)| {
+                group == Some(retry_group) || topic == Some(retry_topic)
+            })
         };
         // They stand together in the table.
         let retries = self.topics.by_name.range(names::RETRY_PREFIX.to_owned()..).map(|(name, _)| name);
@@ -186,8 +187,8 @@ impl Tables {
         retries.filter(is_dropped).cloned().collect()
     }
 
-    fn drop_retries(&mut self, change: &Change, now_ms: u64) {
-        for topic in self.retries_dropped_by(change) {
+    fn delete_retry_topics(&mut self, change: &Change, now_ms: u64) {
+        for topic in self.retry_topics_deleted_by(change) {
             self.topics.remove(&topic, now_ms);
             self.drop_topic(&topic);
         }
@@ -204,7 +205,7 @@ impl Tables {
         self.request_modes.drop_group(group);
         self.locks.locks.drop_group(group);
         self.pops.drop_group(group);
-        self.given_back.drop_group(group);
+        self.returned_leases.drop_group(group);
         self.filters.drop_group(group);
         changed
     }
@@ -212,9 +213,10 @@ impl Tables {
     /// An offset under a pending reset is not taken from a consumer: the operator's word stands until the
     /// consumer has followed it.
     fn store_offsets(&mut self, rows: &[OffsetRow], now_ms: u64) -> bool {
-        let is_free = |row: &&OffsetRow| self.pending_reset(&row.group, &row.topic, row.queue_id).is_none();
-        let taken: Vec<_> = rows.iter().filter(is_free).cloned().collect();
-        self.offsets.set(&taken, now_ms)
+        let has_no_reset =
+            |row: &&OffsetRow| self.pending_reset(&row.group, &row.topic, row.queue_id).is_none();
+        let accepted: Vec<_> = rows.iter().filter(has_no_reset).cloned().collect();
+        self.offsets.set(&accepted, now_ms)
     }
 
     /// About how many bytes `change` would add to them.
@@ -225,20 +227,23 @@ impl Tables {
             Change::StoreOffsets { rows, .. } => rows.iter().map(|row| self.offset_growth(row)).sum(),
             Change::ResetOffsets { rows, .. } => rows.iter().map(|row| 2 * self.offset_growth(row)).sum(),
             Change::Lock { group, client_id, queues, .. } => {
-                let names = queues
-                    .iter()
-                    .map(|queue| text(&queue.topic) + text(&queue.broker_name) + text(client_id) + ENTRY);
-                text(group) + names.sum::<u64>()
+                let names = queues.iter().map(|queue| {
+                    string_bytes(&queue.topic)
+                        + string_bytes(&queue.broker_name)
+                        + string_bytes(client_id)
+                        + ENTRY_BYTES
+                });
+                string_bytes(group) + names.sum::<u64>()
             }
             Change::Forbid { group, topic, .. } | Change::SetRequestMode { group, topic, .. } => {
-                text(group) + text(topic)
+                string_bytes(group) + string_bytes(topic)
             }
-            Change::SetProperties { properties, .. } => texts(properties),
+            Change::SetProperties { properties, .. } => string_map_bytes(properties),
             Change::DeleteTopic { .. }
             | Change::DeleteGroup { .. }
             | Change::TakeReset { .. }
             | Change::Unlock { .. }
-            | Change::SetDelayedAside { .. } => 0,
+            | Change::SkipDelayed { .. } => 0,
         }
     }
 
@@ -288,19 +293,19 @@ impl Tables {
     }
 
     /// The first offset that a queue ever had since its topic was made, the last time.
-    pub fn begin(&self, topic: &str, queue_id: i32) -> i64 {
-        self.begins.get(topic, queue_id)
+    pub fn queue_start(&self, topic: &str, queue_id: i32) -> i64 {
+        self.queue_starts.get(topic, queue_id)
     }
 
     /// Every queue that began anew, with its topic and where that was.
-    pub fn begins(&self) -> impl Iterator<Item = (&str, i32, i64)> {
-        let topics = self.begins.topics.iter();
-        topics.flat_map(|(topic, queues)| queues.iter().map(|(id, begin)| (topic.as_str(), *id, *begin)))
+    pub fn queue_starts(&self) -> impl Iterator<Item = (&str, i32, i64)> {
+        let topics = self.queue_starts.topics.iter();
+        topics.flat_map(|(topic, queues)| queues.iter().map(|(id, start)| (topic.as_str(), *id, *start)))
     }
 
     /// A topic was deleted, and its queues ended here: if it comes back, they go on there.
-    pub fn note_begins(&mut self, topic: &str, ends: impl IntoIterator<Item = (i32, i64)>) {
-        self.begins.note(topic, ends);
+    pub fn record_queue_starts(&mut self, topic: &str, ends: impl IntoIterator<Item = (i32, i64)>) {
+        self.queue_starts.record(topic, ends);
     }
 
     /// The commitlog offset below which the group has deleted its messages.
@@ -389,21 +394,21 @@ impl Tables {
         self.filters.groups.contains_key(group)
     }
 
-    /// Whether `told` is news.
-    pub fn would_change_filters(&self, told: &SetFilters) -> bool {
-        self.groups.by_name.contains_key(&told.group) && self.filters.would_change(told)
+    /// Whether `effect` is news.
+    pub fn would_change_filters(&self, effect: &SetFilters) -> bool {
+        self.groups.by_name.contains_key(&effect.group) && self.filters.would_change(effect)
     }
 
     /// Takes in what a group filters by, unless it was deleted meanwhile.
-    pub fn set_filters(&mut self, told: &SetFilters) {
-        if self.would_change_filters(told) {
-            self.filters.set(told);
+    pub fn set_filters(&mut self, effect: &SetFilters) {
+        if self.would_change_filters(effect) {
+            self.filters.set(effect);
         }
     }
 
-    /// About how many bytes `told` would add.
-    pub fn filter_growth(&self, told: &SetFilters) -> u64 {
-        self.filters.growth(told)
+    /// About how many bytes `effect` would add.
+    pub fn filter_growth(&self, effect: &SetFilters) -> u64 {
+        self.filters.growth(effect)
     }
 
     /// The user of this name.
@@ -417,13 +422,13 @@ impl Tables {
     }
 
     /// Says whether anything is different.
-    pub fn set_user(&mut self, told: &SetUser) -> bool {
-        self.users.set(told)
+    pub fn set_user(&mut self, effect: &SetUser) -> bool {
+        self.users.set(effect)
     }
 
-    /// About how many bytes `told` would add.
-    pub fn user_growth(&self, told: &SetUser) -> u64 {
-        self.users.growth(told)
+    /// About how many bytes `effect` would add.
+    pub fn user_growth(&self, effect: &SetUser) -> u64 {
+        self.users.growth(effect)
     }
 
     /// Properties set while the group runs.
@@ -444,44 +449,44 @@ impl Tables {
     pub fn check_deliveries<'a>(
         &self,
         delivered: impl IntoIterator<Item = &'a LevelDelivered>,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), DuplicateDelivery> {
         self.delay_progress.check(delivered)
     }
 
     /// The entry that delivers these has been committed.
-    pub fn take_delivered(&mut self, delivered: &LevelDelivered) {
+    pub fn apply_delivery(&mut self, delivered: &LevelDelivered) {
         if delivered.count > 0 {
-            self.delivered(delivered.level, delivered.end() - 1);
+            self.advance_delay_level(delivered.level, delivered.end() - 1);
         }
     }
 
     /// The level goes on behind the record at `offset`. Says whether that was not behind it yet.
-    pub fn delivered(&mut self, level: i32, offset: i64) -> bool {
-        let is_next = self.delay_progress.delivered(level, offset);
+    pub fn advance_delay_level(&mut self, level: i32, offset: i64) -> bool {
+        let is_next = self.delay_progress.advance_past(level, offset);
         let next = self.delay_progress(level);
-        self.delayed_gone.delivered(level, next);
+        self.delay_tombstones.prune(level, next);
         is_next
     }
 
     /// A topic was deleted, and the queues of the delay levels end here: what waits in them is not for a topic made anew.
-    pub fn end_delayed_of(&mut self, topic: &str, ends: impl IntoIterator<Item = (i32, i64)>) {
-        let waiting = ends.into_iter().filter(|(level, end)| self.delay_progress(*level) < *end).collect();
-        self.delayed_gone.end_topic(topic, waiting);
+    pub fn cancel_delayed(&mut self, topic: &str, ends: impl IntoIterator<Item = (i32, i64)>) {
+        let level_ends = ends.into_iter().filter(|(level, end)| self.delay_progress(*level) < *end).collect();
+        self.delay_tombstones.insert(topic, level_ends);
     }
 
     /// Whether the record at `offset` of a delay level is for a topic that was deleted since it was stored.
-    pub fn is_delayed_gone(&self, topic: &str, level: i32, offset: i64) -> bool {
-        self.delayed_gone.is_gone(topic, level, offset)
+    pub fn is_delayed_cancelled(&self, topic: &str, level: i32, offset: i64) -> bool {
+        self.delay_tombstones.is_cancelled(topic, level, offset)
     }
 
     /// The unique keys of messages that were stored lately.
-    pub fn sent_keys(&self) -> &SentKeys {
-        &self.sent_keys
+    pub fn dedup_keys(&self) -> &DedupKeys {
+        &self.dedup_keys
     }
 
     /// Messages with these keys are stored.
-    pub fn keep_sent_keys(&mut self, keys: &[SentKey]) {
-        self.sent_keys.keep(keys);
+    pub fn insert_dedup_keys(&mut self, keys: &[DedupKey]) {
+        self.dedup_keys.insert(keys);
     }
 
     /// Which messages with a time of delivery are done with.
@@ -493,22 +498,22 @@ impl Tables {
     ///
     /// # Errors
     /// With the first one that does not wait.
-    pub fn check_timers_taken<'a>(
+    pub fn check_timers_completed<'a>(
         &self,
-        taken: impl IntoIterator<Item = &'a TimersTaken>,
+        completed: impl IntoIterator<Item = &'a TimersCompleted>,
         end: u64,
-    ) -> Result<(), NotWaiting> {
-        self.timers.check(taken, end)
+    ) -> Result<(), TimerNotPending> {
+        self.timers.check(completed, end)
     }
 
     /// These records are done with.
-    pub fn take_timers(&mut self, taken: &TimersTaken) {
-        self.timers.take(taken);
+    pub fn complete_timers(&mut self, completed: &TimersCompleted) {
+        self.timers.complete(completed);
     }
 
     /// A topic was deleted, and `end` is the next timer record to be stored: those before are not for a topic made anew.
-    pub fn end_timers_of(&mut self, topic: &str, end: u64) {
-        self.timers.end_topic(topic, end);
+    pub fn cancel_timers(&mut self, topic: &str, end: u64) {
+        self.timers.cancel_topic(topic, end);
     }
 
     /// Where half messages and popped messages have been copied to.
@@ -522,13 +527,13 @@ impl Tables {
     }
 
     /// Half messages, open and ended.
-    pub fn halves(&self) -> &Halves {
-        &self.halves
+    pub fn half_messages(&self) -> &HalfMessages {
+        &self.half_messages
     }
 
     /// A half message was stored as number `half` of its queue, where and when `stored` says.
-    pub fn begin_half(&mut self, half: i64, source: Source, stored: (u64, i64), immunity_s: u32) {
-        self.halves.begin(half, source, stored, immunity_s);
+    pub fn open_half(&mut self, half: i64, source: HalfSource, stored: (u64, i64), immunity_s: u32) {
+        self.half_messages.insert(half, source, stored, immunity_s);
     }
 
     /// Whether these half messages may end now. Only the leader ends them, each once, within its term and from applied state: one
@@ -536,18 +541,18 @@ impl Tables {
     ///
     /// # Errors
     /// With the first one that is not.
-    pub fn check_ended<'a>(&self, ended: impl IntoIterator<Item = &'a HalfEnded>) -> Result<(), NotOpen> {
-        self.halves.check(ended)
+    pub fn check_ended<'a>(&self, ended: impl IntoIterator<Item = &'a HalfEnded>) -> Result<(), HalfNotOpen> {
+        self.half_messages.check(ended)
     }
 
     /// A half message has ended.
     pub fn end_half(&mut self, ended: &HalfEnded) {
-        self.halves.end(ended);
+        self.half_messages.end(ended);
     }
 
     /// Producers were asked about half messages.
-    pub fn halves_asked(&mut self, asked: &HalvesAsked) {
-        self.halves.asked(asked);
+    pub fn record_half_checks(&mut self, checked: &HalvesChecked) {
+        self.half_messages.record_checks(checked);
     }
 
     /// How many topics, groups and stored offsets there are; for status and metrics.

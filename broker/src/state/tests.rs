@@ -58,7 +58,7 @@ fn the_same_topic_again_does_not_count_as_a_change() {
 }
 
 #[test]
-fn a_deleted_topic_takes_its_offsets_and_locks_along() {
+fn deleting_a_topic_drops_its_offsets_and_locks() {
     let mut tables = Tables::default();
     tables.apply(&put("T", 8, false));
     tables.apply(&Change::StoreOffsets { rows: vec![row("CG", "T", 0, 7), row("CG", "U", 0, 9)], now_ms: 1 });
@@ -71,7 +71,7 @@ fn a_deleted_topic_takes_its_offsets_and_locks_along() {
 }
 
 #[test]
-fn a_pending_reset_stands_against_the_consumer_until_it_is_taken() {
+fn pending_reset_overrides_commits_until_picked_up() {
     let mut tables = Tables::default();
     let store = |offset| Change::StoreOffsets { rows: vec![row("CG", "T", 0, offset)], now_ms: 1 };
     tables.apply(&store(100));
@@ -95,13 +95,13 @@ fn a_consumer_offset_may_go_back() {
 }
 
 #[test]
-fn a_queue_lock_has_one_holder_until_its_lease_is_over() {
+fn queue_lock_has_one_holder_until_it_expires() {
     let mut tables = Tables::default();
-    let wanted = [queue("T", 0), queue("T", 1)];
-    assert_eq!(tables.apply(&lock("a", &wanted[..1], 0)), Outcome::Locked(wanted[..1].to_vec()));
-    assert_eq!(tables.apply(&lock("b", &wanted, 59_999)), Outcome::Locked(wanted[1..].to_vec()));
-    assert_eq!(tables.apply(&lock("b", &wanted, 60_000)), Outcome::Locked(wanted.to_vec()));
-    assert_eq!(tables.apply(&lock("a", &wanted, 60_001)), Outcome::Locked(vec![]));
+    let queues = [queue("T", 0), queue("T", 1)];
+    assert_eq!(tables.apply(&lock("a", &queues[..1], 0)), Outcome::Locked(queues[..1].to_vec()));
+    assert_eq!(tables.apply(&lock("b", &queues, 59_999)), Outcome::Locked(queues[1..].to_vec()));
+    assert_eq!(tables.apply(&lock("b", &queues, 60_000)), Outcome::Locked(queues.to_vec()));
+    assert_eq!(tables.apply(&lock("a", &queues, 60_001)), Outcome::Locked(vec![]));
     let unlock = |client: &str| Change::Unlock {
         group: "CG".into(),
         client_id: client.into(),
@@ -109,11 +109,11 @@ fn a_queue_lock_has_one_holder_until_its_lease_is_over() {
     };
     assert_eq!(tables.apply(&unlock("a")), Outcome::Done { changed: false });
     assert_eq!(tables.apply(&unlock("b")), Outcome::Done { changed: true });
-    assert_eq!(tables.apply(&lock("a", &wanted, 60_002)), Outcome::Locked(wanted[..1].to_vec()));
+    assert_eq!(tables.apply(&lock("a", &queues, 60_002)), Outcome::Locked(queues[..1].to_vec()));
 }
 
 #[test]
-fn what_a_group_must_not_read_ends_with_the_group_and_with_the_topic() {
+fn read_ban_ends_when_its_group_or_topic_is_deleted() {
     let forbid = |topic: &str, readable| Change::Forbid {
         group: "CG".into(),
         topic: topic.into(),
@@ -133,7 +133,7 @@ fn what_a_group_must_not_read_ends_with_the_group_and_with_the_topic() {
 }
 
 #[test]
-fn properties_set_later_win_and_others_stay() {
+fn setting_a_property_leaves_the_others_unchanged() {
     let set = |name: &str, value: &str| Change::SetProperties {
         properties: BTreeMap::from([(name.to_owned(), value.to_owned())]),
         now_ms: 5,
@@ -149,7 +149,7 @@ fn properties_set_later_win_and_others_stay() {
 }
 
 #[test]
-fn tables_survive_a_checkpoint_and_one_taken_before_a_change_does_not_know_it() {
+fn checkpoint_round_trips_and_excludes_later_changes() {
     let mut tables = filled();
     let copy = tables.clone();
     tables.apply(&put("later", 1, false));
@@ -182,13 +182,13 @@ fn changes() -> Vec<Change> {
         Change::Forbid { group: group.clone(), topic: "U".into(), readable: false, now_ms: 12 },
         Change::SetRequestMode { topic: topic_name, group, mode: RequestMode::Pull },
         Change::SetProperties { properties: [("traceOn".into(), "false".into())].into(), now_ms: 13 },
-        Change::SetDelayedAside { level: 3, offset: 17 },
+        Change::SkipDelayed { level: 3, offset: 17 },
     ]
 }
 
 /// One of each of the first version.
 fn changes_v1() -> Vec<Change> {
-    changes().into_iter().filter(|change| !matches!(change, Change::SetDelayedAside { .. })).collect()
+    changes().into_iter().filter(|change| !matches!(change, Change::SkipDelayed { .. })).collect()
 }
 
 /// With something in each.
@@ -197,43 +197,43 @@ pub(crate) fn filled() -> Tables {
     for change in &changes() {
         tables.apply(change);
     }
-    tables.delivered(3, 17);
-    tables.note_begins("U", [(0, 100), (1, 0)]);
-    tables.take_timers(&TimersTaken { offsets: (0..70).chain([200]).collect() });
-    tables.end_timers_of("U", 201);
-    tables.end_delayed_of("U", [(1, 9), (3, 18), (4, 2)]);
+    tables.advance_delay_level(3, 17);
+    tables.record_queue_starts("U", [(0, 100), (1, 0)]);
+    tables.complete_timers(&TimersCompleted { offsets: (0..70).chain([200]).collect() });
+    tables.cancel_timers("U", 201);
+    tables.cancel_delayed("U", [(1, 9), (3, 18), (4, 2)]);
     for (half, group) in [(0, "PG"), (1, "PH"), (2, "PG")] {
-        tables.begin_half(half, Source { topic: "T".into(), group: group.into() }, (4_096, 14), 60);
+        tables.open_half(half, HalfSource { topic: "T".into(), group: group.into() }, (4_096, 14), 60);
     }
-    tables.end_half(&HalfEnded { half: 1, end: End::Committed });
-    tables.halves_asked(&HalvesAsked { halves: vec![2], now_ms: 15 });
+    tables.end_half(&HalfEnded { half: 1, end: TransactionEnd::Committed });
+    tables.record_half_checks(&HalvesChecked { halves: vec![2], now_ms: 15 });
     let mode = SetPopMode { topic: "T".into(), group: "CG".into(), share: Some(1) };
-    tables.take_popping(&Effect::SetPopMode(mode), &[]);
+    tables.apply_pop_effect(&Effect::SetPopMode(mode), &[]);
     let filter = TopicFilter { expression: "a > 5".into(), version: 7 };
     tables.set_filters(&SetFilters { group: "CG".into(), filters: [("T".into(), filter)].into() });
     let queue = PoppedQueue { group: "CG".into(), topic: "T".into(), queue_id: 1 };
-    tables.given_back.note(&queue, Held { offset: 7, pop_ms: 16 });
+    tables.returned_leases.insert(&queue, LeaseHandle { offset: 7, pop_ms: 16 });
     tables.set_user(&SetUser { name: "report".into(), user: Some(User::new("report", "secret")) });
     tables.advance_log_start(AdvanceLogStart { offset: 4_096 });
     tables
 }
 
 #[test]
-fn the_bytes_of_changes_and_outcomes_stay_what_they_are() {
+fn encoding_is_stable() {
     golden(&changes(), &[(1, &changes_v1())]);
     golden(&[Outcome::Done { changed: true }, Outcome::Locked(vec![queue("T", 0)]), Outcome::Unknown], &[]);
 }
 
 /// S1: whether a delivery follows is asked before anything of its entry is taken in.
 #[test]
-fn a_delivery_that_does_not_follow_is_found_before_it_is_applied() {
+fn duplicate_delivery_fails_validation() {
     let mut tables = Tables::default();
     let delivered = |level, from, count| LevelDelivered { level, from, count };
     assert_eq!(
         tables.check_deliveries(&[delivered(1, 0, 1), delivered(1, 1, 1), delivered(2, 0, 9)]),
         Ok(())
     );
-    tables.take_delivered(&delivered(1, 0, 3));
+    tables.apply_delivery(&delivered(1, 0, 3));
     assert_eq!(tables.delay_progress(1), 3);
     assert_eq!(
         tables.check_deliveries(&[delivered(1, 3, 1), delivered(1, 6, 2)]),
@@ -242,34 +242,34 @@ fn a_delivery_that_does_not_follow_is_found_before_it_is_applied() {
     );
     for twice in [&[delivered(1, 0, 1)][..], &[delivered(1, 2, 4)], &[delivered(1, 3, 2), delivered(1, 4, 1)]]
     {
-        let refused = tables.check_deliveries(twice).unwrap_err().to_string();
-        assert!(refused.contains("a second time"), "{refused}");
+        let error = tables.check_deliveries(twice).unwrap_err().to_string();
+        assert!(error.contains("a second time"), "{error}");
     }
 }
 
 /// A panic here would be one of every node, at every start.
 #[test]
-fn no_offset_that_a_log_can_hold_overflows() {
+fn extreme_offsets_do_not_overflow() {
     for (from, count) in [(i64::MAX, 0), (i64::MAX, 1), (i64::MAX - 1, u32::MAX)] {
         let mut tables = Tables::default();
         let delivered = LevelDelivered { level: 1, from, count };
         assert_eq!(tables.check_deliveries([&delivered]), Ok(()));
-        tables.take_delivered(&delivered);
+        tables.apply_delivery(&delivered);
         assert_eq!(tables.delay_progress(1), if count == 0 { 0 } else { i64::MAX });
     }
     for offset in [i64::MIN, -1, i64::MAX] {
         let mut tables = Tables::default();
-        tables.apply(&Change::SetDelayedAside { level: 1, offset });
+        tables.apply(&Change::SkipDelayed { level: 1, offset });
         assert!(tables.check_deliveries([&LevelDelivered { level: 1, from: i64::MIN, count: 1 }]).is_err());
     }
 }
 
 #[test]
-fn a_delayed_message_set_aside_is_passed_over_once() {
+fn skipping_a_delayed_message_is_idempotent() {
     let mut tables = Tables::default();
-    let aside = |offset| Change::SetDelayedAside { level: 3, offset };
-    assert_eq!(tables.apply(&aside(0)), Outcome::Done { changed: true });
-    assert_eq!(tables.apply(&aside(0)), Outcome::Done { changed: false });
+    let skip = |offset| Change::SkipDelayed { level: 3, offset };
+    assert_eq!(tables.apply(&skip(0)), Outcome::Done { changed: true });
+    assert_eq!(tables.apply(&skip(0)), Outcome::Done { changed: false });
     assert_eq!(tables.delay_progress(3), 1);
 }
 
@@ -277,16 +277,16 @@ fn a_delayed_message_set_aside_is_passed_over_once() {
 #[test]
 fn a_lock_from_a_clock_that_was_ahead_lasts_one_lease_from_the_next_request() {
     let mut tables = Tables::default();
-    let wanted = [queue("T", 0)];
-    tables.apply(&lock("a", &wanted, 10_000_000));
-    assert_eq!(tables.apply(&lock("b", &wanted, 1_000_000)), Outcome::Locked(vec![]));
-    assert_eq!(tables.apply(&lock("b", &wanted, 1_059_999)), Outcome::Locked(vec![]));
-    assert_eq!(tables.apply(&lock("b", &wanted, 1_060_000)), Outcome::Locked(wanted.to_vec()));
+    let queues = [queue("T", 0)];
+    tables.apply(&lock("a", &queues, 10_000_000));
+    assert_eq!(tables.apply(&lock("b", &queues, 1_000_000)), Outcome::Locked(vec![]));
+    assert_eq!(tables.apply(&lock("b", &queues, 1_059_999)), Outcome::Locked(vec![]));
+    assert_eq!(tables.apply(&lock("b", &queues, 1_060_000)), Outcome::Locked(queues.to_vec()));
 }
 
 /// S16: what a change is said to add is about what it adds.
 #[test]
-fn growth_is_what_the_tables_grow_by() {
+fn estimated_growth_matches_actual_growth() {
     let mut tables = Tables::default();
     let mut wide = GroupConfig::new("CG");
     wide.retry_policy = "x".repeat(4_000);

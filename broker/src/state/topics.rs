@@ -3,11 +3,11 @@
 use store::codec::Record;
 
 use super::TopicConfig;
-use super::configs::{Configs, Named};
-use super::section::{FIXED, SECTION_BYTES_MAX, Section, text, texts};
+use super::configs::{ConfigTable, NamedConfig};
+use super::section::{FIXED_BYTES, SECTION_BYTES_MAX, Section, string_bytes, string_map_bytes};
 
 /// All topics. The version also counts changes of the permission that bounds all of theirs.
-pub(super) type Topics = Configs<TopicConfig>;
+pub(super) type Topics = ConfigTable<TopicConfig>;
 
 impl Record for Topics {
     const KIND: u16 = 0x0303;
@@ -17,17 +17,17 @@ impl Record for Topics {
 
 impl Section for Topics {
     fn bytes(&self) -> u64 {
-        self.all_bytes()
+        self.total_bytes()
     }
 }
 
-impl Named for TopicConfig {
+impl NamedConfig for TopicConfig {
     fn name(&self) -> &str {
         &self.name
     }
 
     fn bytes(&self) -> u64 {
-        FIXED + 2 * text(&self.name) + texts(&self.attributes)
+        FIXED_BYTES + 2 * string_bytes(&self.name) + string_map_bytes(&self.attributes)
     }
 }
 
@@ -36,7 +36,7 @@ mod tests {
     use crate::state::tests::{filled, golden};
 
     #[test]
-    fn its_bytes_stay_what_they_are() {
+    fn encoding_is_stable() {
         golden(&[filled().topics], &[]);
     }
 }

@@ -23,7 +23,7 @@ pub enum Action {
 
 /// What kind a resource is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Kind {
+pub enum ResourceKind {
     Any,
     Cluster,
     Namespace,
@@ -33,7 +33,7 @@ pub enum Kind {
 
 /// Which resources of a kind.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Named {
+pub enum NamePattern {
     All,
     /// Those whose names begin so.
     Prefix(String),
@@ -42,15 +42,15 @@ pub enum Named {
 
 /// The resources that a rule is about: `*`, `Topic:*`, `Topic:orders*` or `Topic:orders`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Pattern {
-    pub kind: Kind,
-    pub name: Named,
+pub struct ResourcePattern {
+    pub kind: ResourceKind,
+    pub name: NamePattern,
 }
 
-impl Pattern {
+impl ResourcePattern {
     /// All resources of a kind.
-    pub const fn all(kind: Kind) -> Self {
-        Self { kind, name: Named::All }
+    pub const fn all(kind: ResourceKind) -> Self {
+        Self { kind, name: NamePattern::All }
     }
 }
 
@@ -64,7 +64,7 @@ pub struct IpRange {
 
 impl IpRange {
     /// Whether `ip` is this address, or of this network.
-    pub fn has(&self, ip: IpAddr) -> bool {
+    pub fn contains(&self, ip: IpAddr) -> bool {
         let bits = match (self.ip, ip.to_canonical()) {
             (IpAddr::V4(ours), IpAddr::V4(theirs)) => (ours.to_bits() ^ theirs.to_bits()).leading_zeros(),
             (IpAddr::V6(ours), IpAddr::V6(theirs)) => (ours.to_bits() ^ theirs.to_bits()).leading_zeros(),
@@ -94,7 +94,7 @@ impl fmt::Debug for Password {
 }
 
 /// Rules by what they are about.
-pub type Rules = BTreeMap<Pattern, Rule>;
+pub type Rules = BTreeMap<ResourcePattern, Rule>;
 
 /// A user and its permissions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,43 +165,49 @@ impl FromStr for Action {
     }
 }
 
-const KINDS: [Kind; 5] = [Kind::Any, Kind::Cluster, Kind::Namespace, Kind::Topic, Kind::Group];
+const KINDS: [ResourceKind; 5] = [
+    ResourceKind::Any,
+    ResourceKind::Cluster,
+    ResourceKind::Namespace,
+    ResourceKind::Topic,
+    ResourceKind::Group,
+];
 
-impl FromStr for Pattern {
+impl FromStr for ResourcePattern {
     type Err = RuleError;
 
     fn from_str(text: &str) -> Result<Self, RuleError> {
         let text = text.trim();
         if text == "*" {
-            return Ok(Self::all(Kind::Any));
+            return Ok(Self::all(ResourceKind::Any));
         }
         let (kind, name) = text.split_once(':').ok_or(RuleError::Resource)?;
         let kind = KINDS.iter().find(|known| format!("{known:?}").eq_ignore_ascii_case(kind.trim()));
         let name = match name.trim() {
             "" => return Err(RuleError::Resource),
-            "*" => Named::All,
+            "*" => NamePattern::All,
             name => match name.strip_suffix('*') {
-                Some(prefix) => Named::Prefix(prefix.to_owned()),
-                None => Named::Literal(name.to_owned()),
+                Some(prefix) => NamePattern::Prefix(prefix.to_owned()),
+                None => NamePattern::Literal(name.to_owned()),
             },
         };
         match kind {
             // A resource of no kind has no name.
-            Some(Kind::Any) if name != Named::All => Err(RuleError::Resource),
+            Some(ResourceKind::Any) if name != NamePattern::All => Err(RuleError::Resource),
             Some(kind) => Ok(Self { kind: *kind, name }),
             None => Err(RuleError::Resource),
         }
     }
 }
 
-impl fmt::Display for Pattern {
+impl fmt::Display for ResourcePattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = self.kind;
         match &self.name {
-            _ if kind == Kind::Any => f.write_str("*"),
-            Named::All => write!(f, "{kind:?}:*"),
-            Named::Prefix(prefix) => write!(f, "{kind:?}:{prefix}*"),
-            Named::Literal(name) => write!(f, "{kind:?}:{name}"),
+            _ if kind == ResourceKind::Any => f.write_str("*"),
+            NamePattern::All => write!(f, "{kind:?}:*"),
+            NamePattern::Prefix(prefix) => write!(f, "{kind:?}:{prefix}*"),
+            NamePattern::Literal(name) => write!(f, "{kind:?}:{name}"),
         }
     }
 }
@@ -213,8 +219,8 @@ impl FromStr for IpRange {
         let (ip, bits) = text.split_once('/').map_or((text, None), |(ip, bits)| (ip, Some(bits)));
         let ip: IpAddr = ip.trim().parse().map_err(|_| RuleError::Source)?;
         let prefix_bits = bits.map(|bits| bits.trim().parse()).transpose().map_err(|_| RuleError::Source)?;
-        let most = if ip.is_ipv4() { 32 } else { 128 };
-        if prefix_bits.is_some_and(|bits| bits > most) {
+        let max_bits = if ip.is_ipv4() { 32 } else { 128 };
+        if prefix_bits.is_some_and(|bits| bits > max_bits) {
             Err(RuleError::Source)
         } else {
             Ok(Self { ip, prefix_bits })
@@ -236,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_are_read_as_they_are_written() {
+    fn patterns_round_trip() {
         for (text, written) in [
             ("*", "*"),
             ("Topic:*", "Topic:*"),
@@ -245,10 +251,10 @@ mod tests {
             ("Cluster:DefaultCluster", "Cluster:DefaultCluster"),
             ("any:*", "*"),
         ] {
-            assert_eq!(text.parse::<Pattern>().unwrap().to_string(), written);
+            assert_eq!(text.parse::<ResourcePattern>().unwrap().to_string(), written);
         }
         for text in ["", "orders", "Foo:x", "Topic:", "Any:x", "Unknown:*"] {
-            assert_eq!(text.parse::<Pattern>(), Err(RuleError::Resource), "{text}");
+            assert_eq!(text.parse::<ResourcePattern>(), Err(RuleError::Resource), "{text}");
         }
         assert_eq!("pub".parse(), Ok(Action::Pub));
         assert_eq!("ANY".parse::<Action>(), Err(RuleError::AnyAction));
@@ -256,11 +262,20 @@ mod tests {
     }
 
     #[test]
-    fn a_network_has_the_addresses_of_its_own_family() {
-        let has = |source: &str, ip: &str| source.parse::<IpRange>().unwrap().has(ip.parse().unwrap());
-        assert!(has("10.0.0.0/8", "10.1.2.3") && has("10.0.0.0/8", "::ffff:10.1.2.3"));
-        assert!(has("1.2.3.4", "1.2.3.4") && has("0.0.0.0/0", "9.9.9.9") && has("fe80::/10", "fe80::1"));
-        assert!(!has("10.0.0.0/8", "11.1.2.3") && !has("1.2.3.4", "1.2.3.5") && !has("::/0", "1.2.3.4"));
+    fn ip_range_matches_only_its_address_family() {
+        let contains =
+            |source: &str, ip: &str| source.parse::<IpRange>().unwrap().contains(ip.parse().unwrap());
+        assert!(contains("10.0.0.0/8", "10.1.2.3") && contains("10.0.0.0/8", "::ffff:10.1.2.3"));
+        assert!(
+            contains("1.2.3.4", "1.2.3.4")
+                && contains("0.0.0.0/0", "9.9.9.9")
+                && contains("fe80::/10", "fe80::1")
+        );
+        assert!(
+            !contains("10.0.0.0/8", "11.1.2.3")
+                && !contains("1.2.3.4", "1.2.3.5")
+                && !contains("::/0", "1.2.3.4")
+        );
         for text in ["", "10.0.0", "10.0.0.0/33", "::1/129", "a/8", "10.0.0.0/-1"] {
             assert_eq!(text.parse::<IpRange>(), Err(RuleError::Source), "{text}");
         }

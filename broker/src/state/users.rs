@@ -5,9 +5,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use store::codec::{Record, USERS_SINCE};
 
-use super::section::{ENTRY, FIXED, SECTION_BYTES_MAX, Section, text};
+use super::section::{ENTRY_BYTES, FIXED_BYTES, SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::Table;
-use super::user::{Named, Rules, User};
+use super::user::{NamePattern, Rules, User};
 
 /// An effect: the user of this name is that from now on, or is no more.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,33 +44,39 @@ impl Section for Users {
 
 impl Users {
     /// Says whether anything is different.
-    pub(super) fn set(&mut self, told: &SetUser) -> bool {
-        let before = match &told.user {
-            Some(user) => self.by_name.insert(told.name.clone(), Arc::new(user.clone())),
-            None => self.by_name.remove(&told.name),
+    pub(super) fn set(&mut self, effect: &SetUser) -> bool {
+        let previous = match &effect.user {
+            Some(user) => self.by_name.insert(effect.name.clone(), Arc::new(user.clone())),
+            None => self.by_name.remove(&effect.name),
         };
-        before.as_deref() != told.user.as_ref()
+        previous.as_deref() != effect.user.as_ref()
     }
 
-    /// About how many bytes `told` would add.
-    pub(super) fn growth(&self, told: &SetUser) -> u64 {
-        let before = self.by_name.get(&told.name).map_or(0, |user| bytes(user));
-        told.user.as_ref().map_or(0, bytes).saturating_sub(before)
+    /// About how many bytes `effect` would add.
+    pub(super) fn growth(&self, effect: &SetUser) -> u64 {
+        let previous = self.by_name.get(&effect.name).map_or(0, |user| bytes(user));
+        effect.user.as_ref().map_or(0, bytes).saturating_sub(previous)
     }
 }
 
 fn bytes(user: &User) -> u64 {
-    let name = |name: &Named| match name {
-        Named::All => ENTRY,
-        Named::Prefix(name) | Named::Literal(name) => text(name),
+    let name = |name: &NamePattern| match name {
+        NamePattern::All => ENTRY_BYTES,
+        NamePattern::Prefix(name) | NamePattern::Literal(name) => string_bytes(name),
     };
     let rules = |rules: &Rules| {
         let rule = rules.iter().map(|(pattern, rule)| {
-            name(&pattern.name) + FIXED + (rule.actions.len() + ENTRY as usize * rule.sources.len()) as u64
+            name(&pattern.name)
+                + FIXED_BYTES
+                + (rule.actions.len() + ENTRY_BYTES as usize * rule.sources.len()) as u64
         });
         rule.sum::<u64>()
     };
-    FIXED + 2 * text(&user.name) + text(&user.password.0) + rules(&user.rules) + rules(&user.defaults)
+    FIXED_BYTES
+        + 2 * string_bytes(&user.name)
+        + string_bytes(&user.password.0)
+        + rules(&user.rules)
+        + rules(&user.defaults)
 }
 
 #[cfg(test)]
@@ -94,20 +100,20 @@ mod tests {
     }
 
     #[test]
-    fn their_bytes_stay_what_they_are() {
+    fn encoding_is_stable() {
         golden(&[filled().users], &[]);
         let gone = SetUser { name: "gone".into(), user: None };
         golden(&[SetUser { name: "report".into(), user: Some(sample()) }, gone], &[]);
     }
 
     #[test]
-    fn a_user_is_there_until_it_is_removed() {
+    fn set_creates_and_deletes_a_user() {
         let mut users = Users::default();
         let set = |user: Option<User>| SetUser { name: "report".into(), user };
-        let there = set(Some(sample()));
-        let growth = users.growth(&there);
-        assert!(users.set(&there) && !users.set(&there));
-        assert_eq!((users.bytes(), users.growth(&there)), (growth, 0));
+        let create = set(Some(sample()));
+        let growth = users.growth(&create);
+        assert!(users.set(&create) && !users.set(&create));
+        assert_eq!((users.bytes(), users.growth(&create)), (growth, 0));
         assert!(users.set(&set(None)) && !users.set(&set(None)));
         assert_eq!(users, Users::default());
     }

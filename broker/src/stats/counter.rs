@@ -11,8 +11,8 @@ const FINE_SAMPLES: usize = 61;
 /// A day of samples, one every 10 minutes.
 const COARSE_SAMPLES: usize = 145;
 /// A coarse sample is taken with every so many fine ones.
-pub(super) const FINE_A_COARSE: u64 = 60;
-pub(super) const FINE_A_MINUTE: u64 = 60 / SAMPLE_SECS;
+pub(super) const FINE_PER_COARSE: u64 = 60;
+pub(super) const FINE_PER_MINUTE: u64 = 60 / SAMPLE_SECS;
 
 /// A sum over a stretch of time, and what it is a second.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -46,9 +46,9 @@ pub struct Counter {
 }
 
 impl Counter {
-    /// Counts `by` more.
-    pub fn add(&self, by: u64) {
-        self.total.fetch_add(by, Ordering::Relaxed);
+    /// Counts `amount` more.
+    pub fn add(&self, amount: u64) {
+        self.total.fetch_add(amount, Ordering::Relaxed);
     }
 
     /// Counted since the node started.
@@ -73,26 +73,26 @@ impl Counter {
     }
 
     /// What was counted in about the last `secs` seconds, up to the newest sample.
-    pub fn last(&self, secs: u64) -> Rate {
+    pub fn rate_over(&self, secs: u64) -> Rate {
         let samples = self.samples.lock().expect("nothing panics while it holds this lock");
         let Some(&(until, total)) = samples.fine.back() else { return Rate::default() };
         let series = if secs < SAMPLE_SECS * FINE_SAMPLES as u64 { &samples.fine } else { &samples.coarse };
         let from = until.saturating_sub(secs);
-        let first = series.iter().find(|(at, _)| *at >= from).or(samples.fine.front());
-        let &(at, before) = first.unwrap_or(&(until, total));
+        let first = series.iter().find(|(time, _)| *time >= from).or(samples.fine.front());
+        let &(time, before) = first.unwrap_or(&(until, total));
         let sum = total.saturating_sub(before);
-        let per_second = if until > at { sum as f64 / (until - at) as f64 } else { 0.0 };
+        let per_second = if until > time { sum as f64 / (until - time) as f64 } else { 0.0 };
         Rate { sum, per_second }
     }
 
     /// The three stretches that tools ask for.
     pub fn rates(&self) -> Rates {
-        Rates { minute: self.last(60), hour: self.last(3_600), day: self.last(86_400) }
+        Rates { minute: self.rate_over(60), hour: self.rate_over(3_600), day: self.rate_over(86_400) }
     }
 }
 
-fn push(samples: &mut VecDeque<(u64, u64)>, point: (u64, u64), most: usize) {
-    if samples.len() == most {
+fn push(samples: &mut VecDeque<(u64, u64)>, point: (u64, u64), capacity: usize) {
+    if samples.len() == capacity {
         samples.pop_front();
     }
     samples.push_back(point);

@@ -13,7 +13,7 @@ pub struct Totals {
 
 /// The totals at the last two midnights; 0 where this node did not run then.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Days {
+pub struct DailyTotals {
     day: Option<Date>,
     /// When the day before this one began.
     pub yesterday: Totals,
@@ -21,18 +21,18 @@ pub struct Days {
     pub today: Totals,
 }
 
-impl Days {
+impl DailyTotals {
     /// Looks whether a new day has begun; to be called every few seconds. A clock that is set back begins none.
-    pub fn look(&mut self, today: Date, now: Totals) {
-        let Some(known) = self.day else {
+    pub fn update(&mut self, today: Date, totals: Totals) {
+        let Some(current) = self.day else {
             self.day = Some(today);
             return;
         };
-        if today > known {
+        if today > current {
             // A machine that slept a day over: nothing was counted in it.
-            let is_next = known.tomorrow().is_ok_and(|tomorrow| tomorrow == today);
-            self.yesterday = if is_next { self.today } else { now };
-            self.today = now;
+            let is_next = current.tomorrow().is_ok_and(|tomorrow| tomorrow == today);
+            self.yesterday = if is_next { self.today } else { totals };
+            self.today = totals;
             self.day = Some(today);
         }
     }
@@ -45,19 +45,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mornings_move_at_midnight() {
-        let mut days = Days::default();
+    fn totals_roll_over_at_midnight() {
+        let mut days = DailyTotals::default();
         let at = |put| Totals { put, got: put * 2 };
-        days.look(date(2026, 2, 27), at(5));
+        days.update(date(2026, 2, 27), at(5));
         assert_eq!((days.yesterday, days.today), (at(0), at(0)));
-        days.look(date(2026, 2, 28), at(7));
-        days.look(date(2026, 2, 28), at(9));
+        days.update(date(2026, 2, 28), at(7));
+        days.update(date(2026, 2, 28), at(9));
         assert_eq!((days.yesterday, days.today), (at(0), at(7)));
-        days.look(date(2026, 3, 1), at(20));
+        days.update(date(2026, 3, 1), at(20));
         assert_eq!((days.yesterday, days.today), (at(7), at(20)));
-        days.look(date(2026, 2, 28), at(21));
+        days.update(date(2026, 2, 28), at(21));
         assert_eq!((days.yesterday, days.today), (at(7), at(20)), "the clock was set back");
-        days.look(date(2026, 3, 9), at(21));
+        days.update(date(2026, 3, 9), at(21));
         assert_eq!((days.yesterday, days.today), (at(21), at(21)));
     }
 }

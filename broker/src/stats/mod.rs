@@ -7,7 +7,7 @@ mod create_times;
 mod days;
 mod put_times;
 pub mod rpc_times;
-mod topic_in;
+mod topic_ingress;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,11 +17,11 @@ use std::time::Duration;
 use jiff::civil::Date;
 
 pub use counter::{Counter, Rate, SAMPLE_SECS};
-use counter::{FINE_A_COARSE, FINE_A_MINUTE};
+use counter::{FINE_PER_COARSE, FINE_PER_MINUTE};
 pub use create_times::CreateTimes;
-pub use days::{Days, Totals};
+pub use days::{DailyTotals, Totals};
 pub use put_times::PutTimes;
-pub use topic_in::{MessageType, TopicIn};
+pub use topic_ingress::{MessageType, TopicIngress};
 
 /// Names of RocketMQ's statistics (`Stats` in `common`).
 pub mod name {
@@ -56,14 +56,14 @@ pub mod name {
 pub struct Stats {
     counters: RwLock<HashMap<&'static str, HashMap<String, Arc<Counter>>>>,
     /// What came in by topic; a send looks here once, and counts in atomics.
-    topics_in: RwLock<HashMap<String, Arc<TopicIn>>>,
+    ingress: RwLock<HashMap<String, Arc<TopicIngress>>>,
     samples: AtomicU64,
     /// Looks into a queue that found messages.
-    pub found: Counter,
+    pub read_hits: Counter,
     /// Looks that found none.
-    pub missed: Counter,
+    pub read_misses: Counter,
     /// Messages that were sent again, and were stored already.
-    pub repeats: Counter,
+    pub duplicates: Counter,
     /// Times of puts.
     pub put_times: PutTimes,
     /// Times of commands that make topics.
@@ -72,26 +72,26 @@ pub struct Stats {
     pub group_creates: CreateTimes,
     /// Elections that this node won.
     pub elections_won: AtomicU64,
-    longest_look_ms: AtomicU64,
-    days: Mutex<Days>,
+    longest_read_ms: AtomicU64,
+    days: Mutex<DailyTotals>,
 }
 
 impl Stats {
     /// Counts one look into a queue.
-    pub fn looked(&self, has_found: bool, took: Duration) {
-        let counter = if has_found { &self.found } else { &self.missed };
+    pub fn record_read(&self, is_hit: bool, duration: Duration) {
+        let counter = if is_hit { &self.read_hits } else { &self.read_misses };
         counter.add(1);
-        let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-        self.longest_look_ms.fetch_max(took_ms, Ordering::Relaxed);
+        let duration_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        self.longest_read_ms.fetch_max(duration_ms, Ordering::Relaxed);
     }
 
     /// The longest look into a queue since the start.
-    pub fn longest_look_ms(&self) -> u64 {
-        self.longest_look_ms.load(Ordering::Relaxed)
+    pub fn longest_read_ms(&self) -> u64 {
+        self.longest_read_ms.load(Ordering::Relaxed)
     }
 
     /// What had been counted when the last two days began.
-    pub fn days(&self) -> Days {
+    pub fn days(&self) -> DailyTotals {
         *self.days.lock().expect("nothing panics while it holds this lock")
     }
 
@@ -105,20 +105,20 @@ impl Stats {
     }
 
     /// What came in for a topic, made at the first call.
-    pub fn topic_in(&self, topic: &str) -> Arc<TopicIn> {
-        let known =
-            self.topics_in.read().expect("nothing panics while it holds this lock").get(topic).cloned();
-        known.unwrap_or_else(|| {
+    pub fn topic_ingress(&self, topic: &str) -> Arc<TopicIngress> {
+        let existing =
+            self.ingress.read().expect("nothing panics while it holds this lock").get(topic).cloned();
+        existing.unwrap_or_else(|| {
             let messages = self.counter(name::TOPIC_PUT_NUMS, topic);
-            let made = Arc::new(TopicIn::new(messages, self.counter(name::TOPIC_PUT_SIZE, topic)));
-            let mut topics = self.topics_in.write().expect("nothing panics while it holds this lock");
-            Arc::clone(topics.entry(topic.to_owned()).or_insert(made))
+            let created = Arc::new(TopicIngress::new(messages, self.counter(name::TOPIC_PUT_SIZE, topic)));
+            let mut topics = self.ingress.write().expect("nothing panics while it holds this lock");
+            Arc::clone(topics.entry(topic.to_owned()).or_insert(created))
         })
     }
 
     /// What came in for each topic, sorted by name.
-    pub fn topics_in(&self) -> Vec<(String, Arc<TopicIn>)> {
-        let topics = self.topics_in.read().expect("nothing panics while it holds this lock");
+    pub fn all_topic_ingress(&self) -> Vec<(String, Arc<TopicIngress>)> {
+        let topics = self.ingress.read().expect("nothing panics while it holds this lock");
         let mut topics: Vec<_> =
             topics.iter().map(|(name, topic)| (name.clone(), Arc::clone(topic))).collect();
         topics.sort_by(|one, other| one.0.cmp(&other.0));
@@ -150,29 +150,32 @@ impl Stats {
     pub fn per_second(&self, name: &str, secs: u64) -> f64 {
         let counters = self.counters.read().expect("nothing panics while it holds this lock");
         let rates = counters.get(name).into_iter().flat_map(HashMap::values);
-        rates.map(|counter| counter.last(secs).per_second).sum()
+        rates.map(|counter| counter.rate_over(secs).per_second).sum()
     }
 
     /// Forgets a topic: it was deleted.
-    pub fn forget_topic(&self, topic: &str) {
-        self.topics_in.write().expect("nothing panics while it holds this lock").remove(topic);
+    pub fn remove_topic(&self, topic: &str) {
+        self.ingress.write().expect("nothing panics while it holds this lock").remove(topic);
         let mut counters = self.counters.write().expect("nothing panics while it holds this lock");
         for keys in counters.values_mut() {
-            keys.retain(|key, _| key != topic && key.split_once('@').is_none_or(|(of, _)| of != topic));
+            keys.retain(|key, _| {
+                key != topic && key.split_once('@').is_none_or(|(key_topic, _)| key_topic != topic)
+            });
         }
     }
 
     /// Remembers where every counter stands; to be called every [`SAMPLE_SECS`], with the time since the start and
     /// today's date.
     pub fn sample(&self, now_secs: u64, today: Date) {
-        let now = Totals { put: self.total(name::BROKER_PUT_NUMS), got: self.total(name::BROKER_GET_NUMS) };
-        self.days.lock().expect("nothing panics while it holds this lock").look(today, now);
+        let totals =
+            Totals { put: self.total(name::BROKER_PUT_NUMS), got: self.total(name::BROKER_GET_NUMS) };
+        self.days.lock().expect("nothing panics while it holds this lock").update(today, totals);
         let samples = self.samples.fetch_add(1, Ordering::Relaxed);
-        if samples.is_multiple_of(FINE_A_MINUTE) {
-            self.put_times.turn();
+        if samples.is_multiple_of(FINE_PER_MINUTE) {
+            self.put_times.rotate();
         }
-        let coarse = samples.is_multiple_of(FINE_A_COARSE);
-        for counter in [&self.found, &self.missed] {
+        let coarse = samples.is_multiple_of(FINE_PER_COARSE);
+        for counter in [&self.read_hits, &self.read_misses] {
             counter.sample(now_secs, coarse);
         }
         let counters = self.counters.read().expect("nothing panics while it holds this lock");
@@ -189,23 +192,23 @@ mod tests {
     const TODAY: Date = jiff::civil::date(2026, 11, 21);
 
     #[test]
-    fn a_rate_is_what_was_counted_over_the_time_it_took() {
+    fn rate_is_growth_over_time() {
         let stats = Stats::default();
         let counter = stats.counter(name::TOPIC_PUT_NUMS, "T");
-        for at in 0..20 {
-            stats.sample(at * SAMPLE_SECS, TODAY);
+        for step in 0..20 {
+            stats.sample(step * SAMPLE_SECS, TODAY);
             counter.add(50);
         }
         let minute = counter.rates().minute;
         assert_eq!(minute.sum, 300);
         assert!((minute.per_second - 5.0).abs() < 1e-9, "{minute:?}");
         assert_eq!(counter.total(), 1_000);
-        assert_eq!(counter.last(600).sum, 950);
+        assert_eq!(counter.rate_over(600).sum, 950);
         assert_eq!(counter.rates().hour.sum, 950);
     }
 
     #[test]
-    fn what_a_new_counter_counted_before_its_first_sample_counts() {
+    fn new_counter_includes_growth_before_its_first_sample() {
         let stats = Stats::default();
         stats.sample(10, TODAY);
         stats.counter(name::TOPIC_PUT_NUMS, "T").add(12);
@@ -218,16 +221,16 @@ mod tests {
     }
 
     #[test]
-    fn what_was_never_counted_does_not_exist() {
+    fn counters_are_created_on_use_and_removed_with_their_topic() {
         let stats = Stats::default();
         assert!(stats.find(name::TOPIC_PUT_NUMS, "T").is_none());
         stats.counter(name::GROUP_GET_NUMS, "T@CG").add(3);
         assert_eq!(stats.total(name::GROUP_GET_NUMS), 3);
         assert_eq!(stats.by_key(name::GROUP_GET_NUMS), [("T@CG".to_owned(), 3)]);
-        stats.topic_in("T").took(MessageType::Normal, 1, 100);
+        stats.topic_ingress("T").record(MessageType::Normal, 1, 100);
         assert_eq!(stats.total(name::TOPIC_PUT_SIZE), 100);
-        stats.forget_topic("T");
-        assert!(stats.topics_in().is_empty());
+        stats.remove_topic("T");
+        assert!(stats.all_topic_ingress().is_empty());
         assert!(stats.find(name::GROUP_GET_NUMS, "T@CG").is_none());
     }
 }

@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Upper ends of the buckets in milliseconds, exclusive; what lasts longer has a bucket of its own.
-const ENDS_MS: [u64; 28] = [
+const BUCKET_ENDS_MS: [u64; 28] = [
     1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 15, 20, 30, 40, 50, 75, 100, 150, 200, 300, 500, 700, 1_000, 2_000, 3_000,
     4_000, 5_000, 10_000,
 ];
-const BUCKETS: usize = ENDS_MS.len() + 1;
-const _: () = assert!(ENDS_MS[0] == 1, "the first bucket is RocketMQ's `<=0ms`");
+const BUCKETS: usize = BUCKET_ENDS_MS.len() + 1;
+const _: () = assert!(BUCKET_ENDS_MS[0] == 1, "the first bucket is RocketMQ's `<=0ms`");
 /// RocketMQ's buckets: what they are called and where they end, exclusive.
-const SHOWN: [(&str, u64); 13] = [
+const DISPLAY_BUCKETS: [(&str, u64); 13] = [
     ("<=0ms", 1),
     ("0~10ms", 10),
     ("10~50ms", 50),
@@ -34,7 +34,7 @@ const SHOWN: [(&str, u64); 13] = [
 #[derive(Default)]
 pub struct PutTimes {
     /// Of the minute that runs.
-    running: [AtomicU64; BUCKETS],
+    current: [AtomicU64; BUCKETS],
     /// Of the last whole one.
     minute: Mutex<[u64; BUCKETS]>,
     longest_ms: AtomicU64,
@@ -42,16 +42,16 @@ pub struct PutTimes {
 
 impl PutTimes {
     /// Counts one put.
-    pub fn record(&self, took: Duration) {
-        let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-        let bucket = ENDS_MS.partition_point(|end_ms| *end_ms <= took_ms);
-        self.running[bucket].fetch_add(1, Ordering::Relaxed);
-        self.longest_ms.fetch_max(took_ms, Ordering::Relaxed);
+    pub fn record(&self, duration: Duration) {
+        let duration_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let bucket = BUCKET_ENDS_MS.partition_point(|end_ms| *end_ms <= duration_ms);
+        self.current[bucket].fetch_add(1, Ordering::Relaxed);
+        self.longest_ms.fetch_max(duration_ms, Ordering::Relaxed);
     }
 
     /// Ends the running minute; to be called once a minute.
-    pub fn turn(&self) {
-        let counted = std::array::from_fn(|bucket| self.running[bucket].swap(0, Ordering::Relaxed));
+    pub fn rotate(&self) {
+        let counted = std::array::from_fn(|bucket| self.current[bucket].swap(0, Ordering::Relaxed));
         *self.minute.lock().expect("nothing panics while it holds this lock") = counted;
     }
 
@@ -62,28 +62,28 @@ impl PutTimes {
 
     /// A time that so many of a thousand puts of the last minute did not exceed: the end of its bucket, 0 without
     /// puts.
-    pub fn within_ms(&self, per_mille: u64) -> u64 {
+    pub fn percentile_ms(&self, per_mille: u64) -> u64 {
         let minute = self.minute();
-        let wanted = (minute.iter().sum::<u64>() * per_mille).div_ceil(1_000);
+        let rank = (minute.iter().sum::<u64>() * per_mille).div_ceil(1_000);
         let mut seen = 0;
         let bucket = minute.iter().position(|count| {
             seen += count;
-            seen >= wanted
+            seen >= rank
         });
         match bucket {
             // Below a millisecond, or nothing was put.
             Some(0) | None => 0,
-            Some(bucket) => ENDS_MS.get(bucket).copied().unwrap_or_else(|| self.longest_ms()),
+            Some(bucket) => BUCKET_ENDS_MS.get(bucket).copied().unwrap_or_else(|| self.longest_ms()),
         }
     }
 
     /// The last minute in RocketMQ's buckets and words.
-    pub fn shown(&self) -> String {
+    pub fn format_buckets(&self) -> String {
         let minute = self.minute();
         let mut text = String::new();
         let mut from = 0;
-        for (name, end_ms) in SHOWN {
-            let until = ENDS_MS.partition_point(|end| *end <= end_ms);
+        for (name, end_ms) in DISPLAY_BUCKETS {
+            let until = BUCKET_ENDS_MS.partition_point(|end| *end <= end_ms);
             let until = if end_ms == u64::MAX { BUCKETS } else { until };
             let count: u64 = minute[from..until].iter().sum();
             write!(text, "[{name}]:{count} ").expect("a String takes all");
@@ -102,21 +102,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_minute_is_shown_when_it_is_over() {
+    fn reports_the_last_complete_minute() {
         let times = PutTimes::default();
-        for took_ms in [0, 0, 3, 9, 10, 70, 12_000] {
-            times.record(Duration::from_millis(took_ms));
+        for duration_ms in [0, 0, 3, 9, 10, 70, 12_000] {
+            times.record(Duration::from_millis(duration_ms));
         }
-        assert!(times.shown().starts_with("[<=0ms]:0 [0~10ms]:0 "), "{}", times.shown());
-        assert_eq!(times.within_ms(999), 0);
-        times.turn();
+        assert!(times.format_buckets().starts_with("[<=0ms]:0 [0~10ms]:0 "), "{}", times.format_buckets());
+        assert_eq!(times.percentile_ms(999), 0);
+        times.rotate();
         assert_eq!(
-            times.shown(),
+            times.format_buckets(),
             "[<=0ms]:2 [0~10ms]:2 [10~50ms]:1 [50~100ms]:1 [100~200ms]:0 [200~500ms]:0 [500ms~1s]:0 [1~2s]:0 \
              [2~3s]:0 [3~4s]:0 [4~5s]:0 [5~10s]:0 [10s~]:1 "
         );
-        assert_eq!((times.within_ms(500), times.within_ms(990)), (10, 12_000));
-        times.turn();
-        assert_eq!((times.within_ms(990), times.longest_ms()), (0, 12_000));
+        assert_eq!((times.percentile_ms(500), times.percentile_ms(990)), (10, 12_000));
+        times.rotate();
+        assert_eq!((times.percentile_ms(990), times.longest_ms()), (0, 12_000));
     }
 }

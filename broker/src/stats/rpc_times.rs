@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use platform::{Clock, Counts, Histogram};
+use platform::{Clock, Histogram, HistogramSnapshot};
 use protocol::code;
 
 /// Bounds, microseconds; told in milliseconds. Source: RocketMQ `RemotingMetricsManager`.
-const TIMES_US: [u64; 9] = [1_000, 3_000, 5_000, 7_000, 10_000, 100_000, 1_000_000, 2_000_000, 3_000_000];
+const BUCKETS_US: [u64; 9] = [1_000, 3_000, 5_000, 7_000, 10_000, 100_000, 1_000_000, 2_000_000, 3_000_000];
 /// Stands for every request code that does not exist: whoever makes codes up makes no series.
 const OTHER: i32 = -1;
 
 /// What requests are told apart by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Kind {
+pub struct RpcKind {
     request: i32,
     response: i32,
     /// The request waited for a message.
@@ -23,7 +23,7 @@ pub struct Kind {
     pub is_oneway: bool,
 }
 
-impl Kind {
+impl RpcKind {
     /// The request code's name, in RocketMQ's form for metrics.
     pub fn request_name(&self) -> String {
         code::request_name(self.request).map_or_else(|| "other".to_owned(), str::to_lowercase)
@@ -40,7 +40,7 @@ pub struct RpcTimes {
     clock: Arc<dyn Clock>,
     /// A kind is made at its first request, and then looked up under the shared lock only. There are few: codes that do
     /// not exist share one.
-    times: RwLock<BTreeMap<Kind, Histogram>>,
+    times: RwLock<BTreeMap<RpcKind, Histogram>>,
 }
 
 impl RpcTimes {
@@ -50,48 +50,48 @@ impl RpcTimes {
     }
 
     /// Takes the time of one request from now on.
-    pub fn begin(self: &Arc<Self>, request: i32, is_oneway: bool) -> Running {
+    pub fn start(self: &Arc<Self>, request: i32, is_oneway: bool) -> RpcTimer {
         let request = if code::request_name(request).is_some() { request } else { OTHER };
-        let began = self.clock.monotonic();
-        Running { times: Arc::clone(self), request, is_oneway, is_long_polling: false, began }
+        let started = self.clock.monotonic();
+        RpcTimer { times: Arc::clone(self), request, is_oneway, is_long_polling: false, started }
     }
 
-    fn record(&self, kind: Kind, took: Duration) {
-        let took_us = took.as_micros() as u64;
+    fn record(&self, kind: RpcKind, duration: Duration) {
+        let duration_us = duration.as_micros() as u64;
         if let Some(times) = self.times.read().unwrap_or_else(PoisonError::into_inner).get(&kind) {
-            return times.record(took_us);
+            return times.record(duration_us);
         }
         let mut times = self.times.write().unwrap_or_else(PoisonError::into_inner);
-        times.entry(kind).or_insert_with(|| Histogram::new(&TIMES_US)).record(took_us);
+        times.entry(kind).or_insert_with(|| Histogram::new(&BUCKETS_US)).record(duration_us);
     }
 
     /// All kinds that ever came, with their times in microseconds.
-    pub fn rows(&self) -> Vec<(Kind, Counts)> {
+    pub fn rows(&self) -> Vec<(RpcKind, HistogramSnapshot)> {
         let times = self.times.read().unwrap_or_else(PoisonError::into_inner);
-        times.iter().map(|(kind, times)| (*kind, times.counts())).collect()
+        times.iter().map(|(kind, times)| (*kind, times.snapshot())).collect()
     }
 }
 
 /// The time of a request that is not answered yet.
-pub struct Running {
+pub struct RpcTimer {
     times: Arc<RpcTimes>,
     request: i32,
     is_oneway: bool,
     is_long_polling: bool,
-    began: Duration,
+    started: Duration,
 }
 
-impl Running {
+impl RpcTimer {
     /// It waits for a message.
-    pub fn is_held(&mut self) {
+    pub fn mark_long_polling(&mut self) {
         self.is_long_polling = true;
     }
 
     /// It is answered with `response`.
-    pub fn ended(self, response: i32) {
+    pub fn finish(self, response: i32) {
         let Self { request, is_oneway, is_long_polling, .. } = self;
-        let took = self.times.clock.monotonic().saturating_sub(self.began);
-        self.times.record(Kind { request, response, is_long_polling, is_oneway }, took);
+        let duration = self.times.clock.monotonic().saturating_sub(self.started);
+        self.times.record(RpcKind { request, response, is_long_polling, is_oneway }, duration);
     }
 }
 
@@ -102,15 +102,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_are_told_apart_and_made_up_codes_are_not() {
+    fn unknown_request_codes_share_one_series() {
         let times = Arc::new(RpcTimes::new(Arc::new(ManualClock::default())));
-        times.begin(10, false).ended(0);
-        times.begin(10, false).ended(14);
-        let mut pull = times.begin(11, false);
-        pull.is_held();
-        pull.ended(19);
-        (20_000..20_100).for_each(|made_up| times.begin(made_up, true).ended(3));
-        let told: Vec<_> = times
+        times.start(10, false).finish(0);
+        times.start(10, false).finish(14);
+        let mut pull = times.start(11, false);
+        pull.mark_long_polling();
+        pull.finish(19);
+        (20_000..20_100).for_each(|unknown| times.start(unknown, true).finish(3));
+        let rows: Vec<_> = times
             .rows()
             .into_iter()
             .map(|(kind, counts)| {
@@ -122,7 +122,7 @@ mod tests {
             (request.to_owned(), response.to_owned(), held, oneway, count)
         };
         assert_eq!(
-            told,
+            rows,
             [
                 row("other", "request_code_not_supported", false, true, 100),
                 row("send_message", "success", false, false, 1),

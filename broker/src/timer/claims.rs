@@ -6,17 +6,17 @@ use std::sync::{Mutex, MutexGuard};
 
 /// Who takes what.
 #[derive(Debug, Default)]
-pub struct Claims(Mutex<Claimed>);
+pub struct TimerClaims(Mutex<ClaimSet>);
 
 #[derive(Debug, Default)]
-struct Claimed {
+struct ClaimSet {
     /// The term in which this node leads.
     term: u64,
     offsets: BTreeSet<u64>,
 }
 
-impl Claims {
-    fn lock(&self) -> MutexGuard<'_, Claimed> {
+impl TimerClaims {
+    fn lock(&self) -> MutexGuard<'_, ClaimSet> {
         self.0.lock().expect("nothing panics while it holds this lock")
     }
 
@@ -31,7 +31,7 @@ impl Claims {
     ) -> Vec<u64> {
         let mut claimed = self.lock();
         if term > claimed.term {
-            *claimed = Claimed { term, offsets: BTreeSet::new() };
+            *claimed = ClaimSet { term, offsets: BTreeSet::new() };
         }
         if term < claimed.term {
             return Vec::new();
@@ -41,7 +41,7 @@ impl Claims {
     }
 
     /// Whether somebody is about to take a record, or has taken it and not seen yet what came of it.
-    pub fn has(&self, offset: u64) -> bool {
+    pub fn is_claimed(&self, offset: u64) -> bool {
         self.lock().offsets.contains(&offset)
     }
 
@@ -61,13 +61,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_has_one_taker_until_its_outcome_is_known() {
-        let claims = Claims::default();
+    fn a_claim_is_exclusive_until_its_outcome_is_known() {
+        let claims = TimerClaims::default();
         let claim = |term, offsets: &[u64]| claims.claim(term, offsets.to_vec(), |offset| offset == 9);
         assert_eq!(claim(3, &[7, 8, 9, 8]), [7, 8], "9 is taken");
         assert_eq!(claim(3, &[8, 10]), [10]);
         claims.release(3, &[8]);
-        assert!(claims.has(7) && !claims.has(8));
+        assert!(claims.is_claimed(7) && !claims.is_claimed(8));
         assert_eq!(claim(3, &[7, 8]), [8]);
         assert_eq!(claim(4, &[7]), [7], "another term");
         claims.release(3, &[7]);

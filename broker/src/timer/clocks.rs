@@ -22,51 +22,51 @@ struct Mark {
     end: u64,
     /// The monotonic clock less the other one, in milliseconds: the least and the most that was seen. The most counts, for no message
     /// may come early.
-    least_ms: i64,
-    most_ms: i64,
+    min_ms: i64,
+    max_ms: i64,
     /// Monotonic time at which the last of them was there, in milliseconds.
     seen_ms: i64,
 }
 
 /// How the clocks stood to each other, by record.
 #[derive(Debug, Default)]
-pub struct Clocks {
+pub struct ClockOffsets {
     /// By `end`, ascending.
     marks: VecDeque<Mark>,
     /// Behind the last record that was looked at.
     end: u64,
 }
 
-impl Clocks {
+impl ClockOffsets {
     /// Behind the last record that was looked at.
     pub fn end(&self) -> u64 {
         self.end
     }
 
-    /// Records up to `end` are there at `now_ms` of the monotonic clock, and the clock that their times are told by says `told_ms`,
+    /// Records up to `end` are there at `now_ms` of the monotonic clock, and the clock that their times are told by says `wall_ms`,
     /// or said so a little while ago.
-    pub fn note(&mut self, end: u64, now_ms: i64, told_ms: i64) {
+    pub fn observe(&mut self, end: u64, now_ms: i64, wall_ms: i64) {
         if end <= self.end {
             return;
         }
         self.end = end;
-        let apart_ms = now_ms.saturating_sub(told_ms);
-        let mark = Mark { end, least_ms: apart_ms, most_ms: apart_ms, seen_ms: now_ms };
-        self.put(mark, SPREAD_MS);
+        let offset_ms = now_ms.saturating_sub(wall_ms);
+        let mark = Mark { end, min_ms: offset_ms, max_ms: offset_ms, seen_ms: now_ms };
+        self.push_merged(mark, SPREAD_MS);
         let mut spread_ms = SPREAD_MS;
         while self.marks.len() > MARKS_MAX {
             spread_ms = spread_ms.saturating_mul(2);
             for mark in std::mem::take(&mut self.marks) {
-                self.put(mark, spread_ms);
+                self.push_merged(mark, spread_ms);
             }
         }
     }
 
-    fn put(&mut self, mark: Mark, spread_ms: i64) {
+    fn push_merged(&mut self, mark: Mark, spread_ms: i64) {
         if let Some(last) = self.marks.back_mut() {
-            let (least_ms, most_ms) = (last.least_ms.min(mark.least_ms), last.most_ms.max(mark.most_ms));
-            if most_ms.saturating_sub(least_ms) <= spread_ms {
-                *last = Mark { least_ms, most_ms, ..mark };
+            let (min_ms, max_ms) = (last.min_ms.min(mark.min_ms), last.max_ms.max(mark.max_ms));
+            if max_ms.saturating_sub(min_ms) <= spread_ms {
+                *last = Mark { min_ms, max_ms, ..mark };
                 return;
             }
         }
@@ -74,7 +74,7 @@ impl Clocks {
     }
 
     /// All records before `first` are done with.
-    pub fn forget_before(&mut self, first: u64) {
+    pub fn trim_below(&mut self, first: u64) {
         while self.marks.front().is_some_and(|mark| mark.end <= first) {
             self.marks.pop_front();
         }
@@ -83,7 +83,7 @@ impl Clocks {
     /// Monotonic time at which a record is due, in milliseconds; `None` if it was not looked at yet.
     pub fn due_at_ms(&self, offset: u64, timing: Timing) -> Option<i64> {
         let mark = self.marks.get(self.marks.partition_point(|mark| mark.end <= offset))?;
-        let due_at_ms = (timing.due_ms as i64).saturating_add(mark.most_ms);
+        let due_at_ms = (timing.due_ms as i64).saturating_add(mark.max_ms);
         let latest_ms = timing.delay_s.map(|delay_s| mark.seen_ms + i64::from(delay_s) * 1_000);
         Some(latest_ms.map_or(due_at_ms, |latest_ms| due_at_ms.min(latest_ms)))
     }
@@ -93,46 +93,46 @@ impl Clocks {
 mod tests {
     use super::*;
 
-    /// Taken in at `taken_ms` of the leader's clock, for `delay_ms` later.
-    fn timing(taken_ms: u64, delay_ms: u64) -> Timing {
-        Timing { due_ms: taken_ms + delay_ms, delay_s: Some(delay_ms.div_ceil(1_000) as u32) }
+    /// Taken in at `enqueued_ms` of the leader's clock, for `delay_ms` later.
+    fn timing(enqueued_ms: u64, delay_ms: u64) -> Timing {
+        Timing { due_ms: enqueued_ms + delay_ms, delay_s: Some(delay_ms.div_ceil(1_000) as u32) }
     }
 
     #[test]
-    fn a_record_is_due_after_its_delay_whatever_the_clock_of_its_leader_said() {
-        let mut clocks = Clocks::default();
+    fn a_record_is_due_after_its_delay_regardless_of_the_leader_clock() {
+        let mut clocks = ClockOffsets::default();
         // The second leader is 60 s behind, the clock of the third one is set forward by an hour.
         let leaders = [5_000_000, 4_940_000, 8_600_000];
         for (n, wall_ms) in leaders.into_iter().enumerate() {
-            clocks.note(n as u64 + 1, 100 + n as i64, wall_ms);
+            clocks.observe(n as u64 + 1, 100 + n as i64, wall_ms);
         }
         for (n, wall_ms) in leaders.into_iter().enumerate() {
             let due = clocks.due_at_ms(n as u64, timing(wall_ms as u64, 7_000));
             assert_eq!(due, Some(7_100 + n as i64));
         }
         assert_eq!(clocks.due_at_ms(3, timing(0, 0)), None, "not looked at");
-        clocks.forget_before(2);
+        clocks.trim_below(2);
         assert_eq!(clocks.marks.len(), 1);
     }
 
     #[test]
-    fn a_record_from_before_is_due_by_this_clock_and_at_the_latest_after_its_delay() {
-        let mut clocks = Clocks::default();
+    fn an_older_record_is_due_by_the_local_clock_but_within_its_delay() {
+        let mut clocks = ClockOffsets::default();
         // This node was started at 1,000 s.
-        clocks.note(9, 50, 1_000_000);
+        clocks.observe(9, 50, 1_000_000);
         assert_eq!(clocks.due_at_ms(0, timing(990_000, 15_000)), Some(5_050));
         assert_eq!(clocks.due_at_ms(0, timing(900_000, 15_000)), Some(-84_950), "long due");
         assert_eq!(clocks.due_at_ms(0, timing(1_600_000, 15_000)), Some(15_050), "by a clock that was ahead");
     }
 
     #[test]
-    fn what_clocks_are_a_little_apart_makes_late_and_never_early() {
-        let mut clocks = Clocks::default();
+    fn merging_marks_can_make_a_record_late_but_never_early() {
+        let mut clocks = ClockOffsets::default();
         for n in 0..100_000_u64 {
             // Seen up to 20 ms late; once in a thousand records the clock goes back by half a second.
             let now_ms = n as i64 * 20;
             let wall_ms = 1_000_000 + now_ms - n as i64 / 1_000 * 500;
-            clocks.note(n + 1, now_ms + n as i64 % 20, wall_ms);
+            clocks.observe(n + 1, now_ms + n as i64 % 20, wall_ms);
         }
         assert!(clocks.marks.len() <= MARKS_MAX);
         for n in (0..100_000_u64).step_by(977) {
@@ -144,13 +144,13 @@ mod tests {
     }
 
     #[test]
-    fn there_are_never_many_marks() {
-        let mut clocks = Clocks::default();
+    fn the_number_of_marks_is_bounded() {
+        let mut clocks = ClockOffsets::default();
         for n in 0..10_000_u64 {
-            clocks.note(n + 1, 0, i64::from(n % 2 == 0) * 1_000 * n as i64);
+            clocks.observe(n + 1, 0, i64::from(n % 2 == 0) * 1_000 * n as i64);
         }
         assert!(clocks.marks.len() <= MARKS_MAX, "{}", clocks.marks.len());
-        clocks.note(u64::MAX, i64::MAX, i64::MIN);
+        clocks.observe(u64::MAX, i64::MAX, i64::MIN);
         assert!(clocks.due_at_ms(0, Timing { due_ms: u64::MAX, delay_s: None }).is_some());
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use platform::watch;
 use protocol::message::{Timing, properties};
 use protocol::names;
@@ -15,54 +15,54 @@ use store::codec::{self, CodecError};
 use store::{ConsumeQueue, QueueOffset};
 use tracing::{debug, error, warn};
 
-use crate::delay::attention::{Attention, is_level};
+use crate::delay::freshness::{FreshnessTracker, is_up_to_date};
 use crate::node::Node;
-use crate::pull::stored::Tested;
-use crate::state::TimersTaken;
+use crate::pull::verify::VerifiedEntry;
+use crate::state::TimersCompleted;
 use crate::stats::name as stat;
 use crate::timer::QUEUE;
-use crate::timer::agenda::{Agenda, Due};
-use crate::timer::notes::Notes;
-use crate::timer::record::{ReadError, Record, Undeliverable};
+use crate::timer::due_queue::{DueEntry, DueQueue};
+use crate::timer::record::{TimerReadError, TimerRecord, Undeliverable};
+use crate::timer::state::TimerState;
 
 /// How often the clock, and what is new, is looked at.
-const LOOK: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// What cannot be read, or is somebody else's, is looked at again after this time, in milliseconds.
-const AGAIN_MS: i64 = 500;
+const RETRY_DELAY_MS: i64 = 500;
 /// Messages delivered as one entry.
 const BATCH_MESSAGES: usize = 512;
 /// Bytes after which a batch of deliveries is closed.
 const BATCH_BYTES: usize = 256 << 10;
 /// Units of the queue that are read at once.
-const PIECE_UNITS: usize = 64 << 10;
+const SCAN_UNITS: usize = 64 << 10;
 /// Two records whose leader's clock is further apart than this were not taken in one after the other by a clock that just runs.
 const CLOCK_JUMP_MS: u64 = 1_500;
 
 /// Looks when records come, on every node, for it may lead when they are due; and delivers them while it does. Until shutdown.
 pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
-    let looking = async {
-        let (mut attention, mut led_at) = (Attention::default(), None);
+    let tracking = async {
+        let (mut tracker, mut leader_seen_at) = (FreshnessTracker::default(), None);
         loop {
-            look(&node, &mut attention, &mut led_at).await;
-            tokio::time::sleep(LOOK).await;
+            track_arrivals(&node, &mut tracker, &mut leader_seen_at).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     let delivering = async {
-        let mut leading = None;
+        let mut leader_state = None;
         loop {
-            tokio::time::sleep(LOOK).await;
-            lead(&node, &mut leading).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
+            deliver_due(&node, &mut leader_state).await;
         }
     };
     tokio::select! {
         biased;
-        () = looking => {}
+        () = tracking => {}
         () = delivering => {}
         _ = shutdown.wait_for(|stop| *stop) => {}
     }
 }
 
-fn queue(node: &Node) -> Option<Arc<ConsumeQueue>> {
+fn timer_queue(node: &Node) -> Option<Arc<ConsumeQueue>> {
     node.group.queues.get(names::TIMER_TOPIC, QUEUE as u32)
 }
 
@@ -71,70 +71,80 @@ fn monotonic_ms(node: &Node) -> i64 {
 }
 
 /// Notes how this node's clock stands to the one that the times of new records are told by.
-async fn look(node: &Arc<Node>, attention: &mut Attention, led_at: &mut Option<Duration>) {
+async fn track_arrivals(
+    node: &Arc<Node>,
+    tracker: &mut FreshnessTracker,
+    leader_seen_at: &mut Option<Duration>,
+) {
     let now = node.monotonic();
-    let is_level = is_level(node, led_at, now);
-    let is_fresh = attention.look(now, is_level);
-    let Some(queue) = queue(node) else { return };
+    let is_caught_up = is_up_to_date(node, leader_seen_at, now);
+    let is_fresh = tracker.poll(now, is_caught_up);
+    let Some(queue) = timer_queue(node) else { return };
     let end = queue.max().0;
     // The monotonic clock is read last and rounded up: a pause of this thread must make no message early.
     let (wall_ms, now_ms) = (node.now_ms() as i64, monotonic_ms(node) + 1);
     let from = {
-        let first = node.group.tables().timers().first_waiting(end);
-        let mut clocks = node.own::<Notes>().clocks();
-        clocks.forget_before(first);
+        let first = node.group.tables().timers().first_pending(end);
+        let mut clocks = node.own::<TimerState>().clocks();
+        clocks.trim_below(first);
         clocks.end().max(first)
     };
     if from >= end {
         return;
     }
     let reader = Arc::clone(node);
-    let told = if is_fresh {
-        let reading = node.platform.tasks.off_thread(move || told_by_leader(&reader, &queue, from, end));
+    let readings = if is_fresh {
+        let reading =
+            node.platform.tasks.spawn_blocking(move || leader_clock_readings(&reader, &queue, from, end));
         reading.await.inspect_err(|error| debug!(%error, "times of new timer records not read")).ok()
     } else {
         None
     };
-    let mut clocks = node.own::<Notes>().clocks();
-    for (end, told_ms) in told.unwrap_or_else(|| vec![(end, wall_ms)]) {
-        clocks.note(end, now_ms, told_ms);
+    let mut clocks = node.own::<TimerState>().clocks();
+    for (end, leader_ms) in readings.unwrap_or_else(|| vec![(end, wall_ms)]) {
+        clocks.observe(end, now_ms, leader_ms);
     }
 }
 
 /// What the clock of the leader said when it took in these records, which have just come: once for all of them, and once more for each
 /// jump of that clock.
-fn told_by_leader(node: &Node, queue: &ConsumeQueue, from: u64, end: u64) -> io::Result<Vec<(u64, i64)>> {
-    let mut told = Vec::new();
+fn leader_clock_readings(
+    node: &Node,
+    queue: &ConsumeQueue,
+    from: u64,
+    end: u64,
+) -> io::Result<Vec<(u64, i64)>> {
+    let mut readings = Vec::new();
     let mut last: Option<u64> = None;
-    let mut at = from.max(queue.min().0);
-    while at < end {
-        let units = queue.read(QueueOffset(at), PIECE_UNITS.min((end - at) as usize))?;
+    let mut offset = from.max(queue.min().0);
+    while offset < end {
+        let units = queue.read(QueueOffset(offset), SCAN_UNITS.min((end - offset) as usize))?;
         if units.is_empty() {
             break;
         }
         for unit in &units {
             let timing = Timing::from_code(unit.tag_hash);
-            let taken_ms =
+            let enqueued_ms =
                 timing.delay_s.map(|delay_s| timing.due_ms.saturating_sub(u64::from(delay_s) * 1_000));
-            if let (Some(last), Some(taken_ms)) = (last, taken_ms)
-                && last.abs_diff(taken_ms) > CLOCK_JUMP_MS
+            if let (Some(last), Some(enqueued_ms)) = (last, enqueued_ms)
+                && last.abs_diff(enqueued_ms) > CLOCK_JUMP_MS
             {
-                told.push((at, taken_in_ms(node, queue, at - 1)?));
+                readings.push((offset, enqueue_time_ms(node, queue, offset - 1)?));
             }
-            last = taken_ms.or(last);
-            at += 1;
+            last = enqueued_ms.or(last);
+            offset += 1;
         }
     }
-    if at > from {
-        told.push((at, taken_in_ms(node, queue, at - 1)?));
+    if offset > from {
+        readings.push((offset, enqueue_time_ms(node, queue, offset - 1)?));
     }
-    Ok(told)
+    Ok(readings)
 }
 
 /// When a record was taken in, by the clock of who led then.
-fn taken_in_ms(node: &Node, queue: &ConsumeQueue, offset: u64) -> io::Result<i64> {
+fn enqueue_time_ms(node: &Node, queue: &ConsumeQueue, offset: u64) -> io::Result<i64> {
     let unknown = || io::Error::other(format!("timer record {offset} does not say when it was taken in"));
-    let record = Record::read(node, queue, offset, &mut Tested::default())
+    let record = TimerRecord::read(node, queue, offset, &mut VerifiedEntry::default())
         .map_err(io::Error::other)?
         .ok_or_else(unknown)?;
     let view = record.view().map_err(io::Error::other)?;
@@ -142,75 +152,77 @@ fn taken_in_ms(node: &Node, queue: &ConsumeQueue, offset: u64) -> io::Result<i64
 }
 
 /// What a leader has in mind.
-struct Leading {
+struct LeaderState {
     term: u64,
-    agenda: Agenda,
+    due_queue: DueQueue,
     /// All records before it were read.
     next: u64,
     /// Records are delivered one by one, because more were too large.
-    one_by_one: bool,
+    is_single_record: bool,
     /// What the queue had mended when the first record was read: a time that was damaged may have been read as a late one.
-    mended: u64,
+    repairs: u64,
 }
 
-async fn lead(node: &Arc<Node>, leading: &mut Option<Leading>) {
+async fn deliver_due(node: &Arc<Node>, leader_state: &mut Option<LeaderState>) {
     let Some(term) = node.group.serving_term().filter(|_| !node.group.is_disk_full()) else {
-        *leading = None;
+        *leader_state = None;
         return;
     };
-    let mended = queue(node).map_or(0, |queue| queue.mended());
+    let repairs = timer_queue(node).map_or(0, |queue| queue.repair_count());
     // Everything is read after the term was: nothing older than it can be decided on.
-    let is_right =
-        |known: &Leading| known.term == term && known.mended == mended && !known.agenda.is_used_up();
-    let mut lead = leading.take().filter(is_right).unwrap_or_else(|| {
-        let first = queue(node).map_or(0, |queue| node.group.tables().timers().first_waiting(queue.max().0));
-        Leading { term, agenda: Agenda::default(), next: first, one_by_one: false, mended }
+    let is_valid = |previous: &LeaderState| {
+        previous.term == term && previous.repairs == repairs && !previous.due_queue.needs_refill()
+    };
+    let mut state = leader_state.take().filter(is_valid).unwrap_or_else(|| {
+        let first =
+            timer_queue(node).map_or(0, |queue| node.group.tables().timers().first_pending(queue.max().0));
+        LeaderState { term, due_queue: DueQueue::default(), next: first, is_single_record: false, repairs }
     });
     // Only what was looked at has a time.
-    if lead.next < node.own::<Notes>().clocks().end() {
-        let (reader, agenda, from) = (Arc::clone(node), std::mem::take(&mut lead.agenda), lead.next);
-        match node.platform.tasks.off_thread(move || read_on(&reader, agenda, from)).await {
-            Ok((agenda, next)) => (lead.agenda, lead.next) = (agenda, next),
+    if state.next < node.own::<TimerState>().clocks().end() {
+        let (reader, due_queue, from) = (Arc::clone(node), std::mem::take(&mut state.due_queue), state.next);
+        match node.platform.tasks.spawn_blocking(move || scan(&reader, due_queue, from)).await {
+            Ok((due_queue, next)) => (state.due_queue, state.next) = (due_queue, next),
             Err(error) => {
                 warn!(%error, "messages with a time of delivery not read; trying again");
-                tokio::time::sleep(LOOK * 20).await;
+                tokio::time::sleep(POLL_INTERVAL * 20).await;
                 return; // and all of it from the first one on
             }
         }
     }
-    while lead.deliver(node).await {}
-    *leading = Some(lead);
+    while state.deliver(node).await {}
+    *leader_state = Some(state);
 }
 
-/// Puts the records from `next` on that wait into `agenda`. Returns it, and where to go on.
-fn read_on(node: &Node, mut agenda: Agenda, mut next: u64) -> io::Result<(Agenda, u64)> {
-    let Some(queue) = queue(node) else { return Ok((agenda, next)) };
+/// Puts the records from `next` on that wait into `due_queue`. Returns it, and where to go on.
+fn scan(node: &Node, mut due_queue: DueQueue, mut next: u64) -> io::Result<(DueQueue, u64)> {
+    let Some(queue) = timer_queue(node) else { return Ok((due_queue, next)) };
     let timers = node.group.tables().timers().clone();
     // What no node has any more is never delivered, and must not stay the first one that waits.
     let min = queue.min().0;
     while next < min {
-        if !timers.is_taken(next) {
-            agenda.put(i64::MIN, next);
+        if !timers.is_completed(next) {
+            due_queue.push(i64::MIN, next);
         }
         next += 1;
     }
-    let end = node.own::<Notes>().clocks().end();
+    let end = node.own::<TimerState>().clocks().end();
     while next < end {
-        let units = queue.read(QueueOffset(next), PIECE_UNITS.min((end - next) as usize))?;
+        let units = queue.read(QueueOffset(next), SCAN_UNITS.min((end - next) as usize))?;
         if units.is_empty() {
             break;
         }
-        let clocks = node.own::<Notes>().clocks();
+        let clocks = node.own::<TimerState>().clocks();
         for unit in units {
-            if !timers.is_taken(next)
+            if !timers.is_completed(next)
                 && let Some(due_at_ms) = clocks.due_at_ms(next, Timing::from_code(unit.tag_hash))
             {
-                agenda.put(due_at_ms, next);
+                due_queue.push(due_at_ms, next);
             }
             next += 1;
         }
     }
-    Ok((agenda, next))
+    Ok((due_queue, next))
 }
 
 /// What is to be proposed.
@@ -223,41 +235,42 @@ struct Batch {
     topics: BTreeMap<String, u64>,
     /// Records that cannot be delivered yet, and when to look at them again. Those that are in neither list are too many for one
     /// entry.
-    not_yet: Vec<Due>,
+    deferred: Vec<DueEntry>,
 }
 
-impl Leading {
+impl LeaderState {
     /// Delivers one batch. Returns whether more may be due.
     async fn deliver(&mut self, node: &Arc<Node>) -> bool {
         let now_ms = monotonic_ms(node);
-        let most = if self.one_by_one { 1 } else { BATCH_MESSAGES };
-        let due: Vec<_> = std::iter::from_fn(|| self.agenda.pop(now_ms)).take(most).collect();
+        let limit = if self.is_single_record { 1 } else { BATCH_MESSAGES };
+        let due: Vec<_> = std::iter::from_fn(|| self.due_queue.pop(now_ms)).take(limit).collect();
         if due.is_empty() {
             return false;
         }
         let term = self.term;
         let (claimed, busy) = claim(node, term, &due);
-        self.put_back(busy.into_iter().map(|offset| (now_ms + AGAIN_MS, offset)));
+        self.requeue(busy.into_iter().map(|offset| (now_ms + RETRY_DELAY_MS, offset)));
         if claimed.is_empty() {
             return true;
         }
         let reader = Arc::clone(node);
         let offsets = claimed.clone();
-        let batch = node.platform.tasks.off_thread(move || Ok(gather(&reader, &offsets, now_ms))).await;
-        let again = |offset: &u64| (now_ms + AGAIN_MS, *offset);
-        let none = |_| Batch { not_yet: claimed.iter().map(again).collect(), ..Batch::default() };
-        let Batch { units, count, taken, topics, not_yet } = batch.unwrap_or_else(none);
+        let batch =
+            node.platform.tasks.spawn_blocking(move || Ok(build_batch(&reader, &offsets, now_ms))).await;
+        let retry_later = |offset: &u64| (now_ms + RETRY_DELAY_MS, *offset);
+        let defer_all = |_| Batch { deferred: claimed.iter().map(retry_later).collect(), ..Batch::default() };
+        let Batch { units, count, taken, topics, deferred } = batch.unwrap_or_else(defer_all);
         let mut times: BTreeMap<u64, i64> =
             due.iter().map(|(due_at_ms, offset)| (*offset, *due_at_ms)).collect();
-        times.extend(not_yet.into_iter().map(|(due_at_ms, offset)| (offset, due_at_ms)));
-        let left: Vec<_> = claimed.into_iter().filter(|offset| !taken.contains(offset)).collect();
-        node.own::<Notes>().claims.release(term, &left);
-        self.put_back(left.into_iter().map(|offset| (times[&offset], offset)));
+        times.extend(deferred.into_iter().map(|(due_at_ms, offset)| (offset, due_at_ms)));
+        let untaken: Vec<_> = claimed.into_iter().filter(|offset| !taken.contains(offset)).collect();
+        node.own::<TimerState>().claims.release(term, &untaken);
+        self.requeue(untaken.into_iter().map(|offset| (times[&offset], offset)));
         if taken.is_empty() {
             return true;
         }
-        let noted = if is_planted("timer-not-noted") { &[] } else { &*taken };
-        let outcome = match proposal(units, count, noted) {
+        let recorded = if is_active("timer-not-noted") { &[] } else { &*taken };
+        let outcome = match proposal(units, count, recorded) {
             Ok(proposal) => node.group.raft.propose_in_term(term, proposal).await,
             Err(error) => {
                 error!(%error, "messages with a time of delivery not delivered");
@@ -267,43 +280,45 @@ impl Leading {
         if matches!(outcome, Err(ProposeError::Unknown)) {
             return false; // they stay claimed: the next leader knows what came of them, which may be this node again
         }
-        node.own::<Notes>().claims.release(term, &taken);
+        node.own::<TimerState>().claims.release(term, &taken);
         match outcome {
             Ok(receipt) => {
-                self.one_by_one = false;
+                self.is_single_record = false;
                 for (topic, count) in topics {
                     node.stats.counter(stat::TIMER_DEQUEUE_NUMS, &topic).add(count);
                 }
                 let now_ms = monotonic_ms(node);
                 for offset in &taken {
-                    node.own::<Notes>().late.record(now_ms.saturating_sub(times[offset]).max(0) as u64);
+                    node.own::<TimerState>()
+                        .lateness
+                        .record(now_ms.saturating_sub(times[offset]).max(0) as u64);
                 }
                 debug!(count, log_index = receipt.log_index, "messages delivered at their time");
                 true
             }
             Err(error) => {
                 debug!(%error, "messages not delivered at their time; trying again");
-                self.put_back(taken.iter().map(|offset| (times[offset], *offset)));
+                self.requeue(taken.iter().map(|offset| (times[offset], *offset)));
                 let is_too_large = matches!(error, ProposeError::TooLarge { .. }) && taken.len() > 1;
-                self.one_by_one |= is_too_large;
+                self.is_single_record |= is_too_large;
                 is_too_large
             }
         }
     }
 
-    fn put_back(&mut self, due: impl IntoIterator<Item = Due>) {
+    fn requeue(&mut self, due: impl IntoIterator<Item = DueEntry>) {
         for (due_at_ms, offset) in due {
-            self.agenda.put(due_at_ms, offset);
+            self.due_queue.push(due_at_ms, offset);
         }
     }
 }
 
 /// Claims these records but for those that are taken. Returns also those that somebody else is about to take, and may not.
-fn claim(node: &Node, term: u64, due: &[Due]) -> (Vec<u64>, Vec<u64>) {
+fn claim(node: &Node, term: u64, due: &[DueEntry]) -> (Vec<u64>, Vec<u64>) {
     let due: Vec<_> = due.iter().map(|(_, offset)| *offset).collect();
     let tables = node.group.tables();
-    let is_taken = |offset| tables.timers().is_taken(offset);
-    let claimed = node.own::<Notes>().claims.claim(term, due.iter().copied(), is_taken);
+    let is_taken = |offset| tables.timers().is_completed(offset);
+    let claimed = node.own::<TimerState>().claims.claim(term, due.iter().copied(), is_taken);
     let mut busy = Vec::new();
     if claimed.len() < due.len() {
         busy.extend(due.iter().copied().filter(|offset| !is_taken(*offset) && !claimed.contains(offset)));
@@ -312,37 +327,38 @@ fn claim(node: &Node, term: u64, due: &[Due]) -> (Vec<u64>, Vec<u64>) {
 }
 
 /// Reads these records, which are due at `now_ms`, and makes messages of them, as many as go into one entry.
-fn gather(node: &Node, offsets: &[u64], now_ms: i64) -> Batch {
+fn build_batch(node: &Node, offsets: &[u64], now_ms: i64) -> Batch {
     let mut batch = Batch::default();
-    let Some(queue) = queue(node) else { return batch };
-    let mut tested = Tested::default();
+    let Some(queue) = timer_queue(node) else { return batch };
+    let mut last_verified = VerifiedEntry::default();
     for offset in offsets {
         if batch.units.len() >= BATCH_BYTES {
             break;
         }
-        let record = match Record::read(node, &queue, *offset, &mut tested) {
+        let record = match TimerRecord::read(node, &queue, *offset, &mut last_verified) {
             Ok(record) => record,
             Err(error) => {
-                not_read(*offset, &error);
-                batch.not_yet.push((now_ms + AGAIN_MS, *offset));
+                log_read_error(*offset, &error);
+                batch.deferred.push((now_ms + RETRY_DELAY_MS, *offset));
                 continue;
             }
         };
         // The time that is in mind was read from the queue, and may have been a damaged one.
-        let due_at_ms =
-            record.as_ref().and_then(|record| node.own::<Notes>().clocks().due_at_ms(*offset, record.timing));
+        let due_at_ms = record
+            .as_ref()
+            .and_then(|record| node.own::<TimerState>().clocks().due_at_ms(*offset, record.timing));
         if let Some(due_at_ms) = due_at_ms.filter(|due_at_ms| *due_at_ms > now_ms) {
-            batch.not_yet.push((due_at_ms, *offset));
+            batch.deferred.push((due_at_ms, *offset));
             continue;
         }
-        let made =
+        let delivered =
             record.ok_or(Undeliverable::Lost).and_then(|record| record.deliver(node, &mut batch.units));
-        match made {
+        match delivered {
             Ok(topic) => {
                 batch.count += 1;
                 *batch.topics.entry(topic).or_default() += 1;
             }
-            Err(Undeliverable::TopicGone(topic)) => {
+            Err(Undeliverable::TopicDeleted(topic)) => {
                 debug!(offset, topic, "a message was to be delivered to a topic that is deleted");
             }
             Err(reason) => set_aside(node, *offset, &reason),
@@ -352,7 +368,7 @@ fn gather(node: &Node, offsets: &[u64], now_ms: i64) -> Batch {
     batch
 }
 
-fn not_read(offset: u64, error: &ReadError) {
+fn log_read_error(offset: u64, error: &TimerReadError) {
     warn!(offset, %error, "a message with a time of delivery cannot be read; trying again");
 }
 
@@ -372,6 +388,6 @@ pub fn set_aside(node: &Node, offset: u64, reason: &Undeliverable) {
 /// # Errors
 /// If it names too many.
 pub fn proposal(units: BytesMut, count: u32, taken: &[u64]) -> Result<Proposal, CodecError> {
-    let effect = codec::encode(&TimersTaken { offsets: taken.to_vec() })?;
+    let effect = codec::encode(&TimersCompleted { offsets: taken.to_vec() })?;
     Ok(Proposal::units(units, count).with_effect(effect))
 }

@@ -9,7 +9,7 @@ use store::{CommitlogOffset, ConsumeQueue, QueueOffset};
 
 use crate::delay::readable_queue;
 use crate::node::Node;
-use crate::pull::stored::{self, LookError, Tested};
+use crate::pull::verify::{self, QueueReadError, VerifiedEntry};
 use crate::timer::{QUEUE, accept};
 
 /// More than an effect takes in an entry, for each record that it names and for itself.
@@ -21,7 +21,7 @@ pub enum Undeliverable {
     #[error("it has no REAL_TOPIC")]
     NoRealTopic,
     #[error(transparent)]
-    NoUnit(#[from] UnitError),
+    Malformed(#[from] UnitError),
     #[error("delivered it has {bytes} bytes, an entry at most {limit}")]
     TooLarge { bytes: usize, limit: usize },
     /// No node has it any more.
@@ -29,20 +29,20 @@ pub enum Undeliverable {
     Lost,
     /// Not a fault: nobody is to get it.
     #[error("topic {0} was deleted")]
-    TopicGone(String),
+    TopicDeleted(String),
 }
 
 /// Why a record is not read, this time.
 #[derive(Debug, thiserror::Error)]
-pub enum ReadError {
+pub enum TimerReadError {
     #[error(transparent)]
     Queue(#[from] io::Error),
     #[error(transparent)]
-    Record(#[from] LookError),
+    Record(#[from] QueueReadError),
 }
 
 /// A record as it is stored.
-pub struct Record {
+pub struct TimerRecord {
     /// Its place in the timer topic's queue.
     pub offset: u64,
     pub commitlog_offset: CommitlogOffset,
@@ -50,7 +50,7 @@ pub struct Record {
     unit: Bytes,
 }
 
-impl Record {
+impl TimerRecord {
     /// Reads the record at `offset`; `None` if no node has it any more.
     ///
     /// # Errors
@@ -59,18 +59,18 @@ impl Record {
         node: &Node,
         queue: &ConsumeQueue,
         offset: u64,
-        tested: &mut Tested,
-    ) -> Result<Option<Self>, ReadError> {
-        let mut is_mended = false;
+        last_verified: &mut VerifiedEntry,
+    ) -> Result<Option<Self>, TimerReadError> {
+        let mut is_repaired = false;
         loop {
             let Some(unit) = queue.unit(QueueOffset(offset))? else { return Ok(None) };
             let timing = Timing::from_code(unit.tag_hash);
-            match stored::message(&node.group, queue, QueueOffset(offset), &unit, tested) {
+            match verify::read_message(&node.group, queue, QueueOffset(offset), &unit, last_verified) {
                 Ok(bytes) => {
                     return Ok(Some(Self { offset, commitlog_offset: unit.offset, timing, unit: bytes }));
                 }
-                Err(_) if stored::is_lost(&node.group, &unit) => return Ok(None),
-                Err(LookError::Mended) if !is_mended => is_mended = true,
+                Err(_) if verify::is_lost(&node.group, &unit) => return Ok(None),
+                Err(QueueReadError::Repaired) if !is_repaired => is_repaired = true,
                 Err(error) => return Err(error.into()),
             }
         }
@@ -88,8 +88,9 @@ impl Record {
         let is_retry = topic.is_some_and(|topic| topic.starts_with(names::RETRY_PREFIX));
         let origin = view.property(properties::RETRY_TOPIC).filter(|_| is_retry);
         let tables = node.group.tables();
-        let gone = topic.into_iter().chain(origin).find(|topic| tables.timers().is_gone(topic, self.offset));
-        gone.map_or(Ok(()), |topic| Err(Undeliverable::TopicGone(topic.to_owned())))
+        let deleted =
+            topic.into_iter().chain(origin).find(|topic| tables.timers().is_cancelled(topic, self.offset));
+        deleted.map_or(Ok(()), |topic| Err(Undeliverable::TopicDeleted(topic.to_owned())))
     }
 
     /// The message that it says.
@@ -111,7 +112,7 @@ impl Record {
         // The other properties stay, as on RocketMQ.
         let mut text = view.properties.clone().into_owned();
         properties::append(&mut text, properties::TIMER_DEQUEUE_MS, &node.now_ms().to_string());
-        put(node, &UnitFields { topic, queue_id, ..UnitFields::copy_of(&view, &text) }, units)?;
+        append_unit(node, &UnitFields { topic, queue_id, ..UnitFields::copy_of(&view, &text) }, units)?;
         Ok(topic.to_owned())
     }
 
@@ -119,22 +120,23 @@ impl Record {
     ///
     /// # Errors
     /// If it never can be delivered either.
-    pub fn move_on(&self, node: &Node, delay_ms: u64, units: &mut BytesMut) -> Result<(), Undeliverable> {
+    pub fn relocate(&self, node: &Node, delay_ms: u64, units: &mut BytesMut) -> Result<(), Undeliverable> {
         let view = self.view()?;
         // The copy gets a new offset, by which it would belong to a new topic of the same name.
         self.check_topic(node, &view)?;
         let mut text = view.properties.clone().into_owned();
-        accept::note_times(&mut text, node.now_ms(), delay_ms);
-        let moved = view.property(properties::TIMER_ROLL_TIMES).and_then(|times| times.parse::<u32>().ok());
-        let moved = moved.unwrap_or(0).saturating_add(1);
-        properties::set(&mut text, properties::TIMER_ROLL_TIMES, &moved.to_string());
+        accept::stamp_times(&mut text, node.now_ms(), delay_ms);
+        let roll_times =
+            view.property(properties::TIMER_ROLL_TIMES).and_then(|times| times.parse::<u32>().ok());
+        let roll_times = roll_times.unwrap_or(0).saturating_add(1);
+        properties::set(&mut text, properties::TIMER_ROLL_TIMES, &roll_times.to_string());
         let fields =
             UnitFields { topic: names::TIMER_TOPIC, queue_id: QUEUE, ..UnitFields::copy_of(&view, &text) };
-        put(node, &fields, units)
+        append_unit(node, &fields, units)
     }
 }
 
-fn put(node: &Node, fields: &UnitFields<'_>, units: &mut BytesMut) -> Result<(), Undeliverable> {
+fn append_unit(node: &Node, fields: &UnitFields<'_>, units: &mut BytesMut) -> Result<(), Undeliverable> {
     let (bytes, limit) = (fields.unit_bytes()? + EFFECT_BYTES, node.group.raft.entry_bytes_max());
     if bytes > limit {
         return Err(Undeliverable::TooLarge { bytes, limit });

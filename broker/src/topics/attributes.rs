@@ -15,13 +15,13 @@ pub struct Attribute {
 enum Values {
     OneOf(&'static [&'static str]),
     /// Both ends are values.
-    Numbers(i64, i64),
+    Range(i64, i64),
 }
 
-const TIMES: Values = Values::Numbers(-1, i64::MAX);
+const DURATION_VALUES: Values = Values::Range(-1, i64::MAX);
 
 /// All of a topic. Source: RocketMQ `TopicAttributes`; the two about layout may only be set to what we have.
-pub const OF_TOPICS: &[Attribute] = &[
+pub const TOPIC_ATTRIBUTES: &[Attribute] = &[
     Attribute { name: "queue.type", is_changeable: false, values: Values::OneOf(&["SimpleCQ"]) },
     Attribute { name: "cleanup.policy", is_changeable: false, values: Values::OneOf(&["DELETE"]) },
     Attribute {
@@ -29,16 +29,16 @@ pub const OF_TOPICS: &[Attribute] = &[
         is_changeable: true,
         values: Values::OneOf(&["UNSPECIFIED", "TRANSACTION", "FIFO", "DELAY", "NORMAL", PRIORITY]),
     },
-    Attribute { name: "reserve.time", is_changeable: true, values: TIMES },
+    Attribute { name: "reserve.time", is_changeable: true, values: DURATION_VALUES },
     // Ours: for so many seconds a message that is sent again is stored once.
-    Attribute { name: WINDOW_ATTRIBUTE, is_changeable: true, values: TIMES },
+    Attribute { name: WINDOW_ATTRIBUTE, is_changeable: true, values: DURATION_VALUES },
 ];
 const MESSAGE_TYPE: &str = "message.type";
 const PRIORITY: &str = "PRIORITY";
 
 /// All of a group. Source: RocketMQ 5.4 `SubscriptionGroupAttributes`.
-pub const OF_GROUPS: &[Attribute] =
-    &[Attribute { name: PRIORITY_FACTOR, is_changeable: true, values: Values::Numbers(0, 100) }];
+pub const GROUP_ATTRIBUTES: &[Attribute] =
+    &[Attribute { name: PRIORITY_FACTOR, is_changeable: true, values: Values::Range(0, 100) }];
 const PRIORITY_FACTOR: &str = "priority.factor";
 
 /// Whether consumers pop the messages of the largest priority first.
@@ -56,15 +56,15 @@ pub fn priority_factor(group: Option<&GroupConfig>) -> u32 {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AttributeError {
     #[error("attribute {0} is neither +key=value nor -key")]
-    NeitherSetNorRemoved(String),
+    MissingSign(String),
     #[error("kv string format wrong.")]
     BadKey,
     #[error("alter duplication key. key: {0}")]
-    Twice(String),
+    Duplicate(String),
     #[error("only add attribute is supported while creating topic. key: {0}")]
     RemovedFromNew(String),
     #[error("attempt to delete a nonexistent key: {0}")]
-    NotThere(String),
+    NotPresent(String),
     #[error("unsupported key: {0}")]
     Unsupported(String),
     #[error("attempt to update an unchangeable attribute. key: {0}")]
@@ -80,10 +80,10 @@ impl Attribute {
         match self.values {
             Values::OneOf(values) if values.contains(&value) => Ok(()),
             Values::OneOf(values) => Err(AttributeError::NotInSet(values)),
-            Values::Numbers(min, max) if value.parse().is_ok_and(|number| (min..=max).contains(&number)) => {
+            Values::Range(min, max) if value.parse().is_ok_and(|number| (min..=max).contains(&number)) => {
                 Ok(())
             }
-            Values::Numbers(min, max) => Err(AttributeError::NotInRange(min, max)),
+            Values::Range(min, max) => Err(AttributeError::NotInRange(min, max)),
         }
     }
 }
@@ -93,9 +93,9 @@ impl Attribute {
 ///
 /// # Errors
 /// As [`AttributeError`] says, with the first thing that is wrong.
-pub fn changed(
+pub fn apply_changes(
     text: &str,
-    known: &[Attribute],
+    supported: &[Attribute],
     before: Option<&BTreeMap<String, String>>,
 ) -> Result<BTreeMap<String, String>, AttributeError> {
     let mut attributes = before.cloned().unwrap_or_default();
@@ -103,24 +103,24 @@ pub fn changed(
     for part in text.split(',').filter(|part| !part.is_empty()) {
         let (signed, value) = part.split_once('=').unwrap_or((part, ""));
         let Some(key) = signed.strip_prefix(['+', '-']) else {
-            return Err(AttributeError::NeitherSetNorRemoved(part.to_owned()));
+            return Err(AttributeError::MissingSign(part.to_owned()));
         };
-        let adds = signed.starts_with('+');
+        let is_add = signed.starts_with('+');
         if key.is_empty() || key.contains(['+', '-']) {
             return Err(AttributeError::BadKey);
         }
-        if changes.insert(key, adds.then_some(value)).is_some() {
-            return Err(AttributeError::Twice(key.to_owned()));
+        if changes.insert(key, is_add.then_some(value)).is_some() {
+            return Err(AttributeError::Duplicate(key.to_owned()));
         }
-        if !adds && before.is_none() {
+        if !is_add && before.is_none() {
             return Err(AttributeError::RemovedFromNew(key.to_owned()));
         }
-        if !adds && !attributes.contains_key(key) {
-            return Err(AttributeError::NotThere(key.to_owned()));
+        if !is_add && !attributes.contains_key(key) {
+            return Err(AttributeError::NotPresent(key.to_owned()));
         }
     }
     for (key, value) in changes {
-        let Some(attribute) = known.iter().find(|attribute| attribute.name == key) else {
+        let Some(attribute) = supported.iter().find(|attribute| attribute.name == key) else {
             return Err(AttributeError::Unsupported(key.to_owned()));
         };
         if before.is_some() && !attribute.is_changeable {
@@ -142,32 +142,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_wrong_with_attributes_is_told_in_the_words_of_rocketmq() {
-        let known = BTreeMap::from([("message.type".to_owned(), "NORMAL".to_owned())]);
-        for (text, before, told) in [
+    fn errors_use_the_texts_of_rocketmq() {
+        let existing = BTreeMap::from([("message.type".to_owned(), "NORMAL".to_owned())]);
+        for (text, before, expected) in [
             ("message.type", None, "attribute message.type is neither +key=value nor -key"),
             ("+=x", None, "kv string format wrong."),
             ("+a=1,-a", None, "alter duplication key. key: a"),
             ("-a", None, "only add attribute is supported while creating topic. key: a"),
-            ("-a", Some(&known), "attempt to delete a nonexistent key: a"),
+            ("-a", Some(&existing), "attempt to delete a nonexistent key: a"),
             ("+a=1", None, "unsupported key: a"),
             (
                 "+queue.type=SimpleCQ",
-                Some(&known),
+                Some(&existing),
                 "attempt to update an unchangeable attribute. key: queue.type",
             ),
             ("+reserve.time=-2", None, "value is not in range(-1, 9223372036854775807)"),
             ("+cleanup.policy=COMPACTION", None, "value is not in set: [DELETE]"),
         ] {
-            assert_eq!(changed(text, OF_TOPICS, before).unwrap_err().to_string(), told, "{text}");
+            assert_eq!(
+                apply_changes(text, TOPIC_ATTRIBUTES, before).unwrap_err().to_string(),
+                expected,
+                "{text}"
+            );
         }
     }
 
     #[test]
     fn attributes_are_added_changed_and_removed() {
-        let added = changed("+message.type=FIFO,+reserve.time=-1", OF_TOPICS, None).unwrap();
+        let added = apply_changes("+message.type=FIFO,+reserve.time=-1", TOPIC_ATTRIBUTES, None).unwrap();
         assert_eq!((&*added["message.type"], &*added["reserve.time"]), ("FIFO", "-1"));
-        let left = changed("-reserve.time,+message.type=DELAY", OF_TOPICS, Some(&added)).unwrap();
-        assert_eq!(left, BTreeMap::from([("message.type".to_owned(), "DELAY".to_owned())]));
+        let remaining =
+            apply_changes("-reserve.time,+message.type=DELAY", TOPIC_ATTRIBUTES, Some(&added)).unwrap();
+        assert_eq!(remaining, BTreeMap::from([("message.type".to_owned(), "DELAY".to_owned())]));
     }
 }

@@ -10,7 +10,7 @@ use crate::state::{Change, GroupConfig, TopicConfig, WINDOW_ATTRIBUTE, may_have_
 
 /// How long an answer waits for the name servers to know a new topic: whoever asks for its route next should
 /// find it, and a name server that is down should not hold anybody up.
-const KNOWN_WITHIN: Duration = Duration::from_millis(500);
+const REGISTER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Creates those of `groups` and `topics` that do not exist, and waits a moment until name servers know the topics.
 ///
@@ -21,13 +21,13 @@ pub async fn create(
     topics: Vec<TopicConfig>,
     groups: Vec<GroupConfig>,
 ) -> Result<(), SubmitError> {
-    let are_topics_new = !topics.is_empty();
+    let has_topics = !topics.is_empty();
     let topics = topics.into_iter().map(|topic| with_default_window(node, topic)).collect();
     for change in changes(node.now_ms(), topics, groups) {
         node.group.submit(change).await?;
     }
-    if are_topics_new {
-        tell_name_servers(node).await;
+    if has_topics {
+        publish_routes(node).await;
     }
     Ok(())
 }
@@ -35,14 +35,14 @@ pub async fn create(
 /// A new topic with the window that the broker gives to those that name none (`idempotentWindowSeconds`).
 pub fn with_default_window(node: &Node, mut topic: TopicConfig) -> TopicConfig {
     let seconds = node.config.messages.idempotent_window_s;
-    if seconds > 0 && may_have_window(&topic.name) && knows_windows(node) {
+    if seconds > 0 && may_have_window(&topic.name) && supports_dedup(node) {
         topic.attributes.entry(WINDOW_ATTRIBUTE.to_owned()).or_insert_with(|| seconds.to_string());
     }
     topic
 }
 
 /// Whether all members of the group know what a window is.
-pub fn knows_windows(node: &Node) -> bool {
+pub fn supports_dedup(node: &Node) -> bool {
     node.group.views.borrow().group_feature_level >= MESSAGING_SINCE
 }
 
@@ -58,6 +58,6 @@ pub fn changes(
 }
 
 /// Waits a moment until the name servers that answer know the newest topics.
-pub async fn tell_name_servers(node: &Node) {
-    node.registrar.refresh(KNOWN_WITHIN).await;
+pub async fn publish_routes(node: &Node) {
+    node.registrar.refresh(REGISTER_TIMEOUT).await;
 }

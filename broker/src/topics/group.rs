@@ -6,12 +6,12 @@ use serde_json::json;
 
 use crate::node::Node;
 use crate::node::submit::{SubmitError, Ticket};
-use crate::request::{Refusal, Request};
+use crate::request::{Rejection, Request};
 use crate::state::{Change, GroupConfig, TopicConfig};
-use crate::topics::attributes::{self, AttributeError, OF_GROUPS};
+use crate::topics::attributes::{self, AttributeError, GROUP_ATTRIBUTES};
 use crate::topics::create;
-use crate::topics::removed::Removed;
-use crate::topics::unmade;
+use crate::topics::defaults;
+use crate::topics::recent_removals::RecentRemovals;
 
 /// As many as a topic may have.
 const QUEUES_MAX: i32 = 65_536;
@@ -22,7 +22,7 @@ const RETRY_POLICY_BYTES_MAX: usize = 4_096;
 #[derive(Debug, thiserror::Error)]
 pub enum GroupError {
     #[error(transparent)]
-    BadName(#[from] NameError),
+    InvalidName(#[from] NameError),
     #[error("retryQueueNums {0} is not in 0..={QUEUES_MAX}")]
     RetryQueues(i32),
     #[error("groupRetryPolicy of {bytes} bytes exceeds the limit of {RETRY_POLICY_BYTES_MAX} bytes")]
@@ -31,9 +31,9 @@ pub enum GroupError {
     Attributes(#[from] AttributeError),
     /// It does not exist, and may not be made.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Rejected(#[from] Rejection),
     #[error(transparent)]
-    NotSubmitted(#[from] SubmitError),
+    Submit(#[from] SubmitError),
 }
 
 /// Makes or changes groups, all of them or none.
@@ -46,16 +46,20 @@ pub async fn update(
     groups: Vec<SubscriptionGroupConfig>,
 ) -> Result<(), GroupError> {
     groups.iter().try_for_each(validate)?;
-    let groups = groups.into_iter().map(|asked| {
+    let groups = groups.into_iter().map(|requested| {
         // They come as `+name` and a value, or as `-name`.
-        let signed = asked.attributes.iter().map(|(name, value)| format!("{name}={value}"));
+        let signed = requested.attributes.iter().map(|(name, value)| format!("{name}={value}"));
         let signed = signed.collect::<Vec<_>>().join(",");
-        let group = GroupConfig::from(asked);
-        let before = node.group.tables().group(&group.name).map(|known| known.attributes.clone());
-        let signed =
-            node.own::<Removed>().without_second(&group.name, &signed, before.as_ref(), node.monotonic());
+        let group = GroupConfig::from(requested);
+        let before = node.group.tables().group(&group.name).map(|existing| existing.attributes.clone());
+        let signed = node.own::<RecentRemovals>().drop_repeats(
+            &group.name,
+            &signed,
+            before.as_ref(),
+            node.monotonic(),
+        );
         Ok::<_, AttributeError>(GroupConfig {
-            attributes: attributes::changed(&signed, OF_GROUPS, before.as_ref())?,
+            attributes: attributes::apply_changes(&signed, GROUP_ATTRIBUTES, before.as_ref())?,
             ..group
         })
     });
@@ -77,13 +81,13 @@ fn validate(group: &SubscriptionGroupConfig) -> Result<(), GroupError> {
 /// A group as it is; makes one that does not exist, as on RocketMQ. `None` where this node has not applied that yet.
 ///
 /// # Errors
-/// `Refused`, `NotSubmitted`.
-pub async fn find_or_make(node: &Node, name: &str) -> Result<Option<GroupConfig>, GroupError> {
+/// `Rejected`, `Submit`.
+pub async fn get_or_create(node: &Node, name: &str) -> Result<Option<GroupConfig>, GroupError> {
     let find = || node.group.tables().group(name).cloned();
-    if let Some(known) = find() {
-        return Ok(Some(known));
+    if let Some(existing) = find() {
+        return Ok(Some(existing));
     }
-    let group = unmade::new_group(name, &node.live())?;
+    let group = defaults::new_group(name, &node.live())?;
     put(node, Ticket::default(), vec![group], true).await?;
     Ok(find())
 }
@@ -97,18 +101,18 @@ async fn put(
     let Some(first) = groups.first() else { return Ok(()) };
     let is_system = names::is_system_group(&first.name);
     let retry_topics = wider_retry_topics(node, &groups);
-    let began = node.monotonic();
-    let (now_ms, are_wider) = (node.now_ms(), !retry_topics.is_empty());
+    let started = node.monotonic();
+    let (now_ms, widens_topics) = (node.now_ms(), !retry_topics.is_empty());
     let mut changes = vec![Change::PutGroups { groups, only_new, now_ms }];
-    if are_wider {
+    if widens_topics {
         changes.push(Change::PutTopics { topics: retry_topics, only_new: false, now_ms });
     }
     let submitted = node.group.submit_with(ticket, changes).await;
-    let took = node.monotonic().saturating_sub(began);
-    node.stats.group_creates.record(submitted.is_ok(), is_system, took);
+    let elapsed = node.monotonic().saturating_sub(started);
+    node.stats.group_creates.record(submitted.is_ok(), is_system, elapsed);
     submitted?;
-    if are_wider {
-        create::tell_name_servers(node).await;
+    if widens_topics {
+        create::publish_routes(node).await;
     }
     Ok(())
 }
@@ -118,13 +122,13 @@ async fn put(
 fn wider_retry_topics(node: &Node, groups: &[GroupConfig]) -> Vec<TopicConfig> {
     let tables = node.group.tables();
     let wider = groups.iter().filter_map(|group| {
-        let known = tables.topic(&names::retry_topic(&group.name))?;
-        let wanted = group.retry_queue_nums;
-        let is_wider = wanted > known.read_queue_nums || wanted > known.write_queue_nums;
+        let existing = tables.topic(&names::retry_topic(&group.name))?;
+        let queue_count = group.retry_queue_nums;
+        let is_wider = queue_count > existing.read_queue_nums || queue_count > existing.write_queue_nums;
         is_wider.then(|| TopicConfig {
-            read_queue_nums: wanted.max(known.read_queue_nums),
-            write_queue_nums: wanted.max(known.write_queue_nums),
-            ..known.clone()
+            read_queue_nums: queue_count.max(existing.read_queue_nums),
+            write_queue_nums: queue_count.max(existing.write_queue_nums),
+            ..existing.clone()
         })
     });
     wider.collect()
@@ -140,13 +144,13 @@ pub async fn delete(
     group: String,
     clean_offsets: bool,
 ) -> Result<(), SubmitError> {
-    node.clients().pulled.forget_group(&group);
+    node.clients().pull_offsets.forget_group(&group);
     let client = request.origin.client();
     let text = format!("{client} deleted group {group}");
-    let facts = json!({"by": client.to_string(), "consumerGroup": group});
+    let details = json!({"by": client.to_string(), "consumerGroup": group});
     let change = Change::DeleteGroup { group, clean_offsets, now_ms: node.now_ms() };
     node.group.submit_with(request.ticket(), vec![change]).await?;
-    node.events.note("configuration", text, facts);
+    node.events.record("configuration", text, details);
     Ok(())
 }
 
@@ -154,11 +158,15 @@ pub async fn delete(
 ///
 /// # Errors
 /// As [`SubmitError`] says.
-pub async fn forbid(node: &Node, ticket: Ticket, asked: &UpdateGroupForbidden) -> Result<bool, SubmitError> {
-    if let Some(readable) = asked.readable {
-        let (group, topic) = (asked.group.clone(), asked.topic.clone());
+pub async fn forbid(
+    node: &Node,
+    ticket: Ticket,
+    requested: &UpdateGroupForbidden,
+) -> Result<bool, SubmitError> {
+    if let Some(readable) = requested.readable {
+        let (group, topic) = (requested.group.clone(), requested.topic.clone());
         let change = Change::Forbid { group, topic, readable, now_ms: node.now_ms() };
         node.group.submit_with(ticket, vec![change]).await?;
     }
-    Ok(node.group.tables().may_read(&asked.group, &asked.topic))
+    Ok(node.group.tables().may_read(&requested.group, &requested.topic))
 }

@@ -2,8 +2,8 @@
 
 pub mod attributes;
 pub mod create;
+pub mod defaults;
 pub mod group;
-pub mod removed;
+pub mod recent_removals;
 pub mod requests;
 pub mod topic;
-pub mod unmade;

@@ -11,7 +11,7 @@ use protocol::command::admin::{
 use protocol::route::{TopicConfig as TopicJson, TopicList};
 
 use crate::node::Node;
-use crate::request::{Answered, Refused, Request, Told, done};
+use crate::request::{HandlerResult, Request, RequestError, Response, success};
 use crate::state::data_version;
 use crate::topics::group::{self, GroupError};
 use crate::topics::topic::{self, TopicError};
@@ -20,25 +20,25 @@ use crate::topics::topic::{self, TopicError};
 const FORBIDDEN_TO_READ: i32 = 1 << 2;
 
 /// Code 17.
-pub async fn update_topic(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn update_topic(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let topic = CreateTopic::read(&request)?;
     topic::update(&node, &request, vec![topic]).await?;
-    Ok(done(&request).into())
+    Ok(success(&request).into())
 }
 
 /// Code 18.
-pub async fn update_topic_list(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn update_topic_list(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let topics = CreateTopics::read(&request.body)?.topic_config_list;
-    topic::update(&node, &request, topics.into_iter().map(topic::asked).collect()).await?;
-    Ok(done(&request).into())
+    topic::update(&node, &request, topics.into_iter().map(topic::to_create_request).collect()).await?;
+    Ok(success(&request).into())
 }
 
-impl From<TopicError> for Refused {
+impl From<TopicError> for RequestError {
     fn from(error: TopicError) -> Self {
         let code = match error {
-            TopicError::NotSubmitted(error) => return error.into(),
-            TopicError::Attribute(_) | TopicError::TooEarly => code::SYSTEM_ERROR,
-            TopicError::BadName(_)
+            TopicError::Submit(error) => return error.into(),
+            TopicError::Attribute(_) | TopicError::DedupUnsupported => code::SYSTEM_ERROR,
+            TopicError::InvalidName(_)
             | TopicError::Blank
             | TopicError::System(_)
             | TopicError::Queues { .. }
@@ -47,18 +47,18 @@ impl From<TopicError> for Refused {
             | TopicError::Mixed
             | TopicError::Perm(_) => code::INVALID_PARAMETER,
         };
-        Self::no(code, error)
+        Self::rejected(code, error)
     }
 }
 
 /// Code 215.
-pub async fn delete_topic(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn delete_topic(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     topic::delete(&node, &request, TopicRequest::read(&request)?.topic).await?;
-    Ok(done(&request).into())
+    Ok(success(&request).into())
 }
 
 /// Code 21: all topics at once; a tool that reads pages takes the total for the end.
-pub fn all_topics(node: &Arc<Node>, request: &Request) -> Told {
+pub fn all_topics(node: &Arc<Node>, request: &Request) -> Response {
     let tables = node.group.tables();
     let wrapper = TopicConfigWrapper {
         data_version: data_version(tables.topic_version(), 0),
@@ -66,74 +66,75 @@ pub fn all_topics(node: &Arc<Node>, request: &Request) -> Told {
         ..TopicConfigWrapper::default()
     };
     let total = wrapper.topic_config_table.len();
-    done(request).with("totalTopicNum", total).with_body(wrapper.to_bytes()).into()
+    success(request).with("totalTopicNum", total).with_body(wrapper.to_bytes()).into()
 }
 
 /// Code 351.
-pub fn topic(node: &Arc<Node>, request: &Request) -> Answered {
+pub fn topic(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let name = GetTopicConfig::read(request)?.topic;
     let topic = node.group.tables().topic(&name).map(TopicJson::from);
-    let missing = || Refused::no(code::TOPIC_NOT_EXIST, format!("No topic in this broker. topic: {name}"));
-    Ok(done(request).with_body(topic.ok_or_else(missing)?.to_bytes()).into())
+    let missing =
+        || RequestError::rejected(code::TOPIC_NOT_EXIST, format!("No topic in this broker. topic: {name}"));
+    Ok(success(request).with_body(topic.ok_or_else(missing)?.to_bytes()).into())
 }
 
 /// Code 202.
-pub fn topic_stats(node: &Arc<Node>, request: &Request) -> Answered {
+pub fn topic_stats(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let name = TopicRequest::read(request)?.topic;
-    let missing = || Refused::no(code::TOPIC_NOT_EXIST, format!("topic[{name}] not exist"));
+    let missing = || RequestError::rejected(code::TOPIC_NOT_EXIST, format!("topic[{name}] not exist"));
     let table = topic::stats(node, &name).ok_or_else(missing)?;
-    Ok(done(request).with_body(table.to_bytes()).into())
+    Ok(success(request).with_body(table.to_bytes()).into())
 }
 
 /// Code 305.
-pub fn system_topics(node: &Arc<Node>, request: &Request) -> Told {
+pub fn system_topics(node: &Arc<Node>, request: &Request) -> Response {
     let topic_list = topic::system_topics(node).into_iter().collect();
-    done(request).with_body(TopicList { broker_addr: None, topic_list }.to_bytes()).into()
+    success(request).with_body(TopicList { broker_addr: None, topic_list }.to_bytes()).into()
 }
 
 /// Code 300: who consumes a topic.
-pub fn topic_consumed_by(node: &Arc<Node>, request: &Request) -> Answered {
+pub fn topic_consumed_by(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let name = TopicRequest::read(request)?.topic;
     let group_list = topic::consumed_by(node, &name).into_iter().collect();
-    Ok(done(request).with_body(GroupList { group_list }.to_bytes()).into())
+    Ok(success(request).with_body(GroupList { group_list }.to_bytes()).into())
 }
 
 /// Code 200.
-pub async fn update_group(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn update_group(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let group = SubscriptionGroupConfig::read(&request.body)?;
     group::update(&node, request.ticket(), vec![group]).await?;
-    Ok(done(&request).into())
+    Ok(success(&request).into())
 }
 
 /// Code 225.
-pub async fn update_group_list(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn update_group_list(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     group::update(&node, request.ticket(), CreateGroups::read(&request.body)?.group_config_list).await?;
-    Ok(done(&request).into())
+    Ok(success(&request).into())
 }
 
-impl From<GroupError> for Refused {
+impl From<GroupError> for RequestError {
     fn from(error: GroupError) -> Self {
         let code = match error {
-            GroupError::NotSubmitted(error) => return error.into(),
-            GroupError::Refused(refusal) => return refusal.into(),
+            GroupError::Submit(error) => return error.into(),
+            GroupError::Rejected(rejection) => return rejection.into(),
             GroupError::Attributes(_) => code::SYSTEM_ERROR,
-            GroupError::BadName(_) | GroupError::RetryQueues(_) | GroupError::RetryPolicyTooLong { .. } => {
-                code::INVALID_PARAMETER
-            }
+            GroupError::InvalidName(_)
+            | GroupError::RetryQueues(_)
+            | GroupError::RetryPolicyTooLong { .. } => code::INVALID_PARAMETER,
         };
-        Self::no(code, error)
+        Self::rejected(code, error)
     }
 }
 
 /// Code 207.
-pub async fn delete_group(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn delete_group(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = DeleteGroup::read(&request)?;
     group::delete(&node, &request, header.group_name, header.clean_offset).await?;
-    Ok(done(&request).into())
+    Ok(success(&request).into())
 }
 
 /// Code 201.
-pub fn all_groups(node: &Arc<Node>, request: &Request) -> Told {
+pub fn all_groups(node: &Arc<Node>, request: &Request) -> Response {
     let tables = node.group.tables();
     let wrapper = SubscriptionGroupWrapper {
         data_version: data_version(tables.group_version(), 0),
@@ -147,22 +148,22 @@ pub fn all_groups(node: &Arc<Node>, request: &Request) -> Told {
         subscription_group_table: tables.groups().map(|group| (group.name.clone(), group.into())).collect(),
     };
     let total = wrapper.subscription_group_table.len();
-    done(request).with("totalGroupNum", total).with_body(wrapper.to_bytes()).into()
+    success(request).with("totalGroupNum", total).with_body(wrapper.to_bytes()).into()
 }
 
 /// Code 352. Asking for an unknown group makes it, as on RocketMQ.
-pub async fn group(node: Arc<Node>, request: Arc<Request>) -> Answered {
-    let group = group::find_or_make(&node, &GroupRequest::read(&request)?.group).await?;
+pub async fn group(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    let group = group::get_or_create(&node, &GroupRequest::read(&request)?.group).await?;
     Ok(match group {
-        Some(group) => done(&request).with_body(SubscriptionGroupConfig::from(&group).to_bytes()).into(),
-        None => done(&request).into(),
+        Some(group) => success(&request).with_body(SubscriptionGroupConfig::from(&group).to_bytes()).into(),
+        None => success(&request).into(),
     })
 }
 
 /// Code 353: forbids a group to read a topic, or lets it again.
-pub async fn forbid(node: Arc<Node>, request: Arc<Request>) -> Answered {
+pub async fn forbid(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = UpdateGroupForbidden::read(&request)?;
     let readable = group::forbid(&node, request.ticket(), &header).await?;
     let body = GroupForbidden { group: header.group, readable, topic: header.topic };
-    Ok(done(&request).with_body(body.to_bytes()).into())
+    Ok(success(&request).with_body(body.to_bytes()).into())
 }

@@ -13,9 +13,9 @@ use crate::node::submit::SubmitError;
 use crate::request::Request;
 use crate::state::{Change, FilterType, TopicConfig, WINDOW_ATTRIBUTE};
 use crate::stats::name as stat;
-use crate::topics::attributes::{self, AttributeError, OF_TOPICS};
+use crate::topics::attributes::{self, AttributeError, TOPIC_ATTRIBUTES};
 use crate::topics::create;
-use crate::topics::removed::Removed;
+use crate::topics::recent_removals::RecentRemovals;
 
 /// More than all attributes there are need.
 const ATTRIBUTES_BYTES_MAX: usize = 4_096;
@@ -28,7 +28,7 @@ const QUEUES_MAX: i32 = 65_536;
 #[derive(Debug, thiserror::Error)]
 pub enum TopicError {
     #[error(transparent)]
-    BadName(#[from] NameError),
+    InvalidName(#[from] NameError),
     #[error("The specified topic is blank.")]
     Blank,
     #[error("The topic[{0}] is conflict with system topic.")]
@@ -47,9 +47,9 @@ pub enum TopicError {
     #[error(transparent)]
     Attribute(#[from] AttributeError),
     #[error("not all members of the group know the attribute {WINDOW_ATTRIBUTE} yet")]
-    TooEarly,
+    DedupUnsupported,
     #[error(transparent)]
-    NotSubmitted(#[from] SubmitError),
+    Submit(#[from] SubmitError),
 }
 
 /// Makes or changes topics, all of them or none, and takes note of who switched what. (RocketMQ stops at the first one
@@ -57,17 +57,17 @@ pub enum TopicError {
 ///
 /// # Errors
 /// As [`TopicError`] says.
-pub async fn update(node: &Node, request: &Request, asked: Vec<CreateTopic>) -> Result<(), TopicError> {
+pub async fn update(node: &Node, request: &Request, requested: Vec<CreateTopic>) -> Result<(), TopicError> {
     let mut topics = Vec::new();
-    for asked in asked {
-        let known = node.group.tables().topic(&asked.topic).cloned();
-        topics.push(wanted(node, asked, known.as_ref())?);
+    for requested in requested {
+        let existing = node.group.tables().topic(&requested.topic).cloned();
+        topics.push(build_config(node, requested, existing.as_ref())?);
     }
     Ok(put(node, request, topics).await?)
 }
 
 /// A topic of one form of the request in the other one.
-pub fn asked(config: TopicJson) -> CreateTopic {
+pub fn to_create_request(config: TopicJson) -> CreateTopic {
     let attributes = config.attributes.iter().map(|(name, value)| format!("{name}={value}"));
     CreateTopic {
         topic: config.topic_name,
@@ -83,33 +83,33 @@ pub fn asked(config: TopicJson) -> CreateTopic {
 }
 
 async fn put(node: &Node, request: &Request, topics: Vec<TopicConfig>) -> Result<(), SubmitError> {
-    let began = node.monotonic();
-    let is_known = topics.iter().all(|topic| node.group.tables().topic(&topic.name) == Some(topic));
-    if is_known {
+    let started = node.monotonic();
+    let is_unchanged = topics.iter().all(|topic| node.group.tables().topic(&topic.name) == Some(topic));
+    if is_unchanged {
         return Ok(());
     }
     // New topics are not switches: a script that makes thousands of them would push everything else out of the events.
-    let switched: Vec<String> = {
+    let description: Vec<String> = {
         let tables = node.group.tables();
-        topics.iter().filter_map(|topic| Some(switched(tables.topic(&topic.name)?, topic))).collect()
+        topics.iter().filter_map(|topic| Some(describe_change(tables.topic(&topic.name)?, topic))).collect()
     };
     let is_system = topics.first().is_some_and(|topic| names::is_system_topic(&topic.name));
     let change = Change::PutTopics { topics, only_new: false, now_ms: node.now_ms() };
     let submitted = node.group.submit_with(request.ticket(), vec![change]).await;
-    let took = node.monotonic().saturating_sub(began);
-    node.stats.topic_creates.record(submitted.is_ok(), is_system, took);
+    let elapsed = node.monotonic().saturating_sub(started);
+    node.stats.topic_creates.record(submitted.is_ok(), is_system, elapsed);
     submitted?;
     let client = request.origin.client();
-    for switched in switched.into_iter().filter(|switched| !switched.is_empty()) {
-        let facts = json!({"by": client.to_string()});
-        node.events.note("configuration", format!("{client} switched {switched}"), facts);
+    for description in description.into_iter().filter(|description| !description.is_empty()) {
+        let details = json!({"by": client.to_string()});
+        node.events.record("configuration", format!("{client} switched {description}"), details);
     }
-    create::tell_name_servers(node).await;
+    create::publish_routes(node).await;
     Ok(())
 }
 
 /// What is different of a topic, for the events; empty if nothing is.
-fn switched(before: &TopicConfig, after: &TopicConfig) -> String {
+fn describe_change(before: &TopicConfig, after: &TopicConfig) -> String {
     let numbers = [
         ("perm", before.perm, after.perm),
         ("readQueueNums", before.read_queue_nums, after.read_queue_nums),
@@ -130,59 +130,64 @@ fn switched(before: &TopicConfig, after: &TopicConfig) -> String {
     if parts.is_empty() { String::new() } else { format!("topic {}: {}", after.name, parts.join(", ")) }
 }
 
-fn wanted(node: &Node, asked: CreateTopic, known: Option<&TopicConfig>) -> Result<TopicConfig, TopicError> {
-    names::validate_topic(&asked.topic)?;
-    if is_system(node, &asked.topic) {
-        return Err(TopicError::System(asked.topic));
+fn build_config(
+    node: &Node,
+    requested: CreateTopic,
+    existing: Option<&TopicConfig>,
+) -> Result<TopicConfig, TopicError> {
+    names::validate_topic(&requested.topic)?;
+    if is_system(node, &requested.topic) {
+        return Err(TopicError::System(requested.topic));
     }
     for (field, queues) in
-        [("readQueueNums", asked.read_queue_nums), ("writeQueueNums", asked.write_queue_nums)]
+        [("readQueueNums", requested.read_queue_nums), ("writeQueueNums", requested.write_queue_nums)]
     {
         if !(0..=QUEUES_MAX).contains(&queues) {
             return Err(TopicError::Queues { field, queues });
         }
     }
-    if let Some(known) = known
-        && let Some(queue_id) = stranded_retry(node, known, asked.read_queue_nums)
+    if let Some(existing) = existing
+        && let Some(queue_id) = stranded_retry(node, existing, requested.read_queue_nums)
     {
-        let queues = asked.read_queue_nums;
-        return Err(TopicError::StrandsRetries { queues, queue_id, topic: asked.topic });
+        let queues = requested.read_queue_nums;
+        return Err(TopicError::StrandsRetries { queues, queue_id, topic: requested.topic });
     }
-    let attributes = asked.attributes.as_deref().unwrap_or_default();
+    let attributes = requested.attributes.as_deref().unwrap_or_default();
     if attributes.len() > ATTRIBUTES_BYTES_MAX {
         return Err(TopicError::AttributesTooLong { bytes: attributes.len() });
     }
     if attributes.split(',').any(|part| part == "+message.type=MIXED") {
         return Err(TopicError::Mixed);
     }
-    if asked.perm & !PERM_BITS != 0 {
-        return Err(TopicError::Perm(asked.perm));
+    if requested.perm & !PERM_BITS != 0 {
+        return Err(TopicError::Perm(requested.perm));
     }
-    let before = known.map(|topic| &topic.attributes);
-    let attributes = node.own::<Removed>().without_second(&asked.topic, attributes, before, node.monotonic());
-    let attributes = attributes::changed(&attributes, OF_TOPICS, before)?;
-    if attributes.contains_key(WINDOW_ATTRIBUTE) && !create::knows_windows(node) {
-        return Err(TopicError::TooEarly);
+    let before = existing.map(|topic| &topic.attributes);
+    let attributes =
+        node.own::<RecentRemovals>().drop_repeats(&requested.topic, attributes, before, node.monotonic());
+    let attributes = attributes::apply_changes(&attributes, TOPIC_ATTRIBUTES, before)?;
+    if attributes.contains_key(WINDOW_ATTRIBUTE) && !create::supports_dedup(node) {
+        return Err(TopicError::DedupUnsupported);
     }
     let topic = TopicConfig {
-        name: asked.topic,
-        read_queue_nums: asked.read_queue_nums,
-        write_queue_nums: asked.write_queue_nums,
-        perm: asked.perm,
-        filter_type: FilterType::from_name(asked.topic_filter_type.as_deref().unwrap_or_default()),
-        sys_flag: asked.topic_sys_flag.unwrap_or(0),
-        order: asked.order,
+        name: requested.topic,
+        read_queue_nums: requested.read_queue_nums,
+        write_queue_nums: requested.write_queue_nums,
+        perm: requested.perm,
+        filter_type: FilterType::from_name(requested.topic_filter_type.as_deref().unwrap_or_default()),
+        sys_flag: requested.topic_sys_flag.unwrap_or(0),
+        order: requested.order,
         attributes,
     };
-    Ok(if known.is_none() { create::with_default_window(node, topic) } else { topic })
+    Ok(if existing.is_none() { create::with_default_window(node, topic) } else { topic })
 }
 
 /// S14: a queue of a retry topic that would be read no more, though its group has not consumed all of it.
-fn stranded_retry(node: &Node, known: &TopicConfig, read_queue_nums: i32) -> Option<i32> {
-    let group = names::group_of_retry_topic(&known.name)?;
-    (read_queue_nums..known.read_queue_nums).find(|queue_id| {
-        let (min, max) = node.group.queue_ends(&known.name, *queue_id);
-        let consumed = node.group.tables().consumer_offset(group, &known.name, *queue_id);
+fn stranded_retry(node: &Node, existing: &TopicConfig, read_queue_nums: i32) -> Option<i32> {
+    let group = names::group_of_retry_topic(&existing.name)?;
+    (read_queue_nums..existing.read_queue_nums).find(|queue_id| {
+        let (min, max) = node.group.queue_ends(&existing.name, *queue_id);
+        let consumed = node.group.tables().consumer_offset(group, &existing.name, *queue_id);
         consumed.unwrap_or(min).max(min) < max
     })
 }
@@ -199,7 +204,7 @@ fn is_system(node: &Node, topic: &str) -> bool {
 /// Deletes a topic, and takes note of who wanted it.
 ///
 /// # Errors
-/// `Blank`, `System`, `NotSubmitted`.
+/// `Blank`, `System`, `Submit`.
 pub async fn delete(node: &Node, request: &Request, topic: String) -> Result<(), TopicError> {
     if topic.trim().is_empty() {
         return Err(TopicError::Blank);
@@ -211,10 +216,10 @@ pub async fn delete(node: &Node, request: &Request, topic: String) -> Result<(),
     node.group.submit_with(request.ticket(), vec![change]).await?;
     let client = request.origin.client();
     let text = format!("{client} deleted topic {topic}");
-    node.events.note("configuration", text, json!({"by": client.to_string(), "topic": topic}));
-    node.stats.forget_topic(&topic);
-    node.clients().pulled.forget_topic(&topic);
-    create::tell_name_servers(node).await;
+    node.events.record("configuration", text, json!({"by": client.to_string(), "topic": topic}));
+    node.stats.remove_topic(&topic);
+    node.clients().pull_offsets.forget_topic(&topic);
+    create::publish_routes(node).await;
     Ok(())
 }
 
@@ -238,8 +243,8 @@ pub fn stats(node: &Node, topic: &str) -> Option<TopicStatsTable> {
 /// RocketMQ's own topics, and those of them that are named after this broker.
 pub fn system_topics(node: &Node) -> BTreeSet<String> {
     let tables = node.group.tables();
-    let own = tables.topics().filter(|topic| is_system(node, &topic.name)).map(|topic| topic.name.clone());
-    names::SYSTEM_TOPICS.iter().map(|topic| (*topic).to_owned()).chain(own).collect()
+    let local = tables.topics().filter(|topic| is_system(node, &topic.name)).map(|topic| topic.name.clone());
+    names::SYSTEM_TOPICS.iter().map(|topic| (*topic).to_owned()).chain(local).collect()
 }
 
 /// The groups that subscribe to a topic or have offsets on it.

@@ -12,20 +12,20 @@ use raft::{Proposal, ProposeError};
 use store::codec::{self, CodecError};
 use tracing::{debug, warn};
 
-use super::claims::NotClaimed;
+use super::claims::ClaimError;
 use super::record::{self, TooManyReads};
 use crate::access;
 use crate::delay;
 use crate::node::Node;
-use crate::request::{Refusal, Request};
-use crate::state::{Action, End, HalfEnded, HalfState};
+use crate::request::{Rejection, Request};
+use crate::state::{Action, HalfEnded, HalfState, TransactionEnd};
 use crate::stats::{MessageType, name as stat};
 use crate::timer;
-use crate::transaction::Claims;
+use crate::transaction::HalfClaims;
 
 /// What a producer says of a half message.
 #[derive(Clone, Debug)]
-pub struct Said {
+pub struct Decision {
     /// It is to be delivered; else it is not.
     pub is_commit: bool,
     /// Who says so.
@@ -35,23 +35,23 @@ pub struct Said {
     /// Its offset in the half topic's queue.
     pub half: i64,
     /// The producer was asked.
-    pub was_asked: bool,
+    pub is_check_response: bool,
 }
 
 /// A transaction did not end as its producer said.
 #[derive(Debug, thiserror::Error)]
 pub enum EndError {
     #[error("Find prepared transaction message failed")]
-    NoRecord,
+    NotFound,
     #[error("The producer group wrong")]
     WrongGroup,
     #[error("The transaction state table offset wrong")]
     WrongHalf,
     #[error("The commit log offset wrong")]
-    WrongPlace,
+    WrongOffset,
     /// The first end stands.
     #[error("half message {half} was {} already", ended_as(*is_commit))]
-    EndedOtherwise { half: i64, is_commit: bool },
+    Conflict { half: i64, is_commit: bool },
     #[error("half message {0} ended so long ago that nobody knows how")]
     Forgotten(i64),
     /// Its own time is over: only an answer to a question ends it.
@@ -60,22 +60,22 @@ pub enum EndError {
     )]
     TooLate { half: i64, age_ms: u64, limit_ms: u64 },
     #[error("topic[{0}] was deleted, and the message with it")]
-    TopicGone(String),
+    TopicDeleted(String),
     /// The user may not send to its topic, or it asks for a time of delivery that the broker does not grant now.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Rejected(#[from] Rejection),
     #[error(transparent)]
     TooManyReads(#[from] TooManyReads),
     #[error(transparent)]
-    NoUnit(#[from] UnitError),
+    Malformed(#[from] UnitError),
     #[error(transparent)]
-    NoEffect(#[from] CodecError),
+    Encode(#[from] CodecError),
     /// Nothing was done, or nobody knows: to be said again to whoever leads next.
     #[error("another node leads, or none does")]
     NotLeader,
     /// Nothing was done.
     #[error(transparent)]
-    NotProposed(ProposeError),
+    Propose(ProposeError),
 }
 
 fn ended_as(is_commit: bool) -> &'static str {
@@ -86,97 +86,108 @@ fn ended_as(is_commit: bool) -> &'static str {
 ///
 /// # Errors
 /// As [`EndError`] says.
-pub async fn end(node: &Arc<Node>, request: &Request, term: u64, said: &Said) -> Result<(), EndError> {
-    let record = match record::at(node, said.commitlog_offset).await? {
+pub async fn end(
+    node: &Arc<Node>,
+    request: &Request,
+    term: u64,
+    decision: &Decision,
+) -> Result<(), EndError> {
+    let record = match record::read_at(node, decision.commitlog_offset).await? {
         Some(record) => record,
-        None => record::relocated(node, said.half).await?.ok_or(EndError::NoRecord)?,
+        None => record::read_relocated(node, decision.half).await?.ok_or(EndError::NotFound)?,
     };
     let view = message::parse(&record)?;
     if view.topic != names::HALF_TOPIC {
-        return Err(EndError::NoRecord);
+        return Err(EndError::NotFound);
     }
     access::permit_message(node, request, &[Action::Pub], &record)?;
-    if view.property(properties::PRODUCER_GROUP) != Some(&*said.group) {
+    if view.property(properties::PRODUCER_GROUP) != Some(&*decision.group) {
         return Err(EndError::WrongGroup);
     }
-    if view.queue_offset != said.half {
+    if view.queue_offset != decision.half {
         return Err(EndError::WrongHalf);
     }
     loop {
-        let mut claim = match node.own::<Claims>().claim(term, said.half) {
+        let mut claim = match node.own::<HalfClaims>().claim(term, decision.half) {
             Ok(claim) => claim,
-            Err(NotClaimed::Taken(done)) => {
-                let _ = done.await; // its channel ends when it is done
+            Err(ClaimError::Busy(released)) => {
+                let _ = released.await; // its channel ends when it is done
                 continue;
             }
-            Err(NotClaimed::Unsure | NotClaimed::OldTerm) => return Err(EndError::NotLeader),
+            Err(ClaimError::Unresolved | ClaimError::StaleTerm) => return Err(EndError::NotLeader),
         };
         // After the claim: what others ended before it is in the tables.
-        let checks = match standing(node, said)? {
-            Standing::Ended => return Ok(()),
-            Standing::Open { checks } => checks,
-            Standing::TopicGone(topic) => {
-                debug!(topic, half = said.half, "a half message ends with its topic");
-                claim.proposed();
-                let ended = propose(node, term, None, said.half, End::GivenUp).await;
-                if is_known(&ended) {
-                    claim.settled();
+        let checks = match current_state(node, decision)? {
+            TransactionState::Ended => return Ok(()),
+            TransactionState::Open { checks } => checks,
+            TransactionState::TopicDeleted(topic) => {
+                debug!(topic, half = decision.half, "a half message ends with its topic");
+                claim.mark_proposed();
+                let ended = propose(node, term, None, decision.half, TransactionEnd::Abandoned).await;
+                if is_outcome_known(&ended) {
+                    claim.mark_settled();
                 }
                 ended?;
-                return Err(EndError::TopicGone(topic));
+                return Err(EndError::TopicDeleted(topic));
             }
         };
-        let (end, last) = if said.is_commit {
-            (End::Committed, Some(committed(node, &view, checks)?))
+        let (end, unit) = if decision.is_commit {
+            (TransactionEnd::Committed, Some(committed_unit(node, &view, checks)?))
         } else {
-            (End::RolledBack, None)
+            (TransactionEnd::RolledBack, None)
         };
-        let bytes = last.as_ref().map_or(0, |last| last.len() as u64);
-        claim.proposed();
-        let ended = propose(node, term, last, said.half, end).await;
-        if is_known(&ended) {
-            claim.settled();
+        let bytes = unit.as_ref().map_or(0, |unit| unit.len() as u64);
+        claim.mark_proposed();
+        let ended = propose(node, term, unit, decision.half, end).await;
+        if is_outcome_known(&ended) {
+            claim.mark_settled();
         }
         ended?;
-        count(node, &view, said.is_commit, bytes);
+        record_stats(node, &view, decision.is_commit, bytes);
         return Ok(());
     }
 }
 
 /// What is to be done about a half message whose producer says how it ends.
-enum Standing {
+enum TransactionState {
     /// Nothing: it ended so.
     Ended,
     /// It waits for this.
     Open { checks: u32 },
     /// Its topic was deleted.
-    TopicGone(String),
+    TopicDeleted(String),
 }
 
-fn standing(node: &Node, said: &Said) -> Result<Standing, EndError> {
-    let half = said.half;
+fn current_state(node: &Node, decision: &Decision) -> Result<TransactionState, EndError> {
+    let half = decision.half;
     let tables = node.group.tables();
-    match tables.halves().state(half) {
-        HalfState::Ended { is_committed } if is_committed == said.is_commit => Ok(Standing::Ended),
+    match tables.half_messages().state(half) {
+        HalfState::Ended { is_committed } if is_committed == decision.is_commit => {
+            Ok(TransactionState::Ended)
+        }
         HalfState::Ended { is_committed } => {
-            let (group, was, asked) = (&said.group, ended_as(is_committed), ended_as(said.is_commit));
-            warn!(group, half, was, asked, "a second end of a transaction is refused: the first one stands");
-            Err(EndError::EndedOtherwise { half, is_commit: is_committed })
+            let (group, was, requested) =
+                (&decision.group, ended_as(is_committed), ended_as(decision.is_commit));
+            warn!(
+                group,
+                half, was, requested, "a second end of a transaction is refused: the first one stands"
+            );
+            Err(EndError::Conflict { half, is_commit: is_committed })
         }
         HalfState::Forgotten => Err(EndError::Forgotten(half)),
-        HalfState::Open { half: row, .. } if row.commitlog_offset != said.commitlog_offset as u64 => {
-            Err(EndError::WrongPlace)
+        HalfState::Open { half: row, .. } if row.commitlog_offset != decision.commitlog_offset as u64 => {
+            Err(EndError::WrongOffset)
         }
-        HalfState::Open { half: row, source, is_gone } => {
-            if said.is_commit && (is_gone || tables.topic(&source.topic).is_none()) {
-                return Ok(Standing::TopicGone(source.topic.clone()));
+        HalfState::Open { half: row, source, is_topic_deleted: is_gone } => {
+            if decision.is_commit && (is_gone || tables.topic(&source.topic).is_none()) {
+                return Ok(TransactionState::TopicDeleted(source.topic.clone()));
             }
             let limit_ms = node.live().messages.transaction_timeout_ms.max(u64::from(row.immunity_s) * 1_000);
             let age_ms = node.now_ms().saturating_sub(row.stored_ms.max(0) as u64);
-            if row.immunity_s > 0 && !said.was_asked && age_ms > limit_ms {
+            if row.immunity_s > 0 && !decision.is_check_response && age_ms > limit_ms {
                 return Err(EndError::TooLate { half, age_ms, limit_ms });
             }
-            Ok(Standing::Open { checks: row.checks })
+            Ok(TransactionState::Open { checks: row.checks })
         }
     }
 }
@@ -187,33 +198,33 @@ pub(super) async fn propose(
     term: u64,
     unit: Option<BytesMut>,
     half: i64,
-    end: End,
+    end: TransactionEnd,
 ) -> Result<(), EndError> {
     let proposal = unit.map_or_else(Proposal::default, |unit| Proposal::units(unit, 1));
     let effect = codec::encode(&HalfEnded { half, end })?;
-    settled(node.group.raft.propose_in_term(term, proposal.with_effect(effect)).await)
+    to_result(node.group.raft.propose_in_term(term, proposal.with_effect(effect)).await)
 }
 
 /// What came of a proposal.
-pub(super) fn settled(outcome: Result<raft::Receipt, ProposeError>) -> Result<(), EndError> {
+pub(super) fn to_result(outcome: Result<raft::Receipt, ProposeError>) -> Result<(), EndError> {
     match outcome {
         Ok(_) => Ok(()),
         // After an unknown outcome the term is over.
         Err(ProposeError::NotLeader { .. }) => Err(EndError::NotLeader),
-        Err(error) => Err(EndError::NotProposed(error)),
+        Err(error) => Err(EndError::Propose(error)),
     }
 }
 
 /// Whether it is known what came of a proposal.
-pub(super) fn is_known(outcome: &Result<(), EndError>) -> bool {
-    !matches!(outcome, Err(EndError::NotProposed(ProposeError::Unknown)))
+pub(super) fn is_outcome_known(outcome: &Result<(), EndError>) -> bool {
+    !matches!(outcome, Err(EndError::Propose(ProposeError::Unknown)))
 }
 
-fn count(node: &Node, half: &MessageView<'_>, is_commit: bool, bytes: u64) {
+fn record_stats(node: &Node, half: &MessageView<'_>, is_commit: bool, bytes: u64) {
     let topic = half.property(properties::REAL_TOPIC).unwrap_or_default();
     if is_commit {
         node.stats.counter(stat::TRANSACTION_COMMIT_NUMS, topic).add(1);
-        node.stats.topic_in(topic).took(MessageType::Transaction, 1, bytes);
+        node.stats.topic_ingress(topic).record(MessageType::Transaction, 1, bytes);
         node.stats.counter(stat::BROKER_PUT_NUMS, &node.config.identity.cluster).add(1);
     } else {
         node.stats.counter(stat::TRANSACTION_ROLLBACK_NUMS, topic).add(1);
@@ -222,17 +233,17 @@ fn count(node: &Node, half: &MessageView<'_>, is_commit: bool, bytes: u64) {
 
 /// The message that a half message becomes, where it goes next: into its queue, or where the messages wait that ask for a delay
 /// level or a time of delivery. What such a message waits for counts from now on.
-fn committed(node: &Node, half: &MessageView<'_>, checks: u32) -> Result<BytesMut, EndError> {
+fn committed_unit(node: &Node, half: &MessageView<'_>, checks: u32) -> Result<BytesMut, EndError> {
     let topic = half.property(properties::REAL_TOPIC).unwrap_or_default();
     let queue_id = half.property(properties::REAL_QUEUE_ID).and_then(|id| id.parse().ok()).unwrap_or(0);
     let queue_id = delay::readable_queue(&node.group.tables(), topic, queue_id);
     let mut properties = half.properties.clone().into_owned();
-    note_checks(&mut properties, checks);
+    stamp_check_count(&mut properties, checks);
     // What the clock of whoever sent it says now.
     let age_ms = (node.now_ms() as i64).saturating_sub(half.store_timestamp_ms).max(0);
     let client_ms = half.born_timestamp_ms.saturating_add(age_ms);
-    let waits = timer::put_off(node, &mut properties, topic, queue_id, true, || client_ms)?;
-    let (topic, queue_id) = waits.map_or((topic, queue_id), |waits| (waits.topic, waits.queue_id));
+    let holding = timer::defer(node, &mut properties, topic, queue_id, true, || client_ms)?;
+    let (topic, queue_id) = holding.map_or((topic, queue_id), |holding| (holding.topic, holding.queue_id));
     Ok(final_unit(half, &properties, (topic, queue_id), node.config.network.store_host)?)
 }
 
@@ -240,12 +251,12 @@ fn committed(node: &Node, half: &MessageView<'_>, checks: u32) -> Result<BytesMu
 fn final_unit(
     half: &MessageView<'_>,
     properties: &str,
-    place: (&str, i32),
+    destination: (&str, i32),
     store_host: SocketAddr,
 ) -> Result<BytesMut, UnitError> {
     let fields = UnitFields {
-        topic: place.0,
-        queue_id: place.1,
+        topic: destination.0,
+        queue_id: destination.1,
         sys_flag: sys_flag::with_transaction(half.sys_flag, sys_flag::TRANSACTION_COMMIT),
         store_host,
         prepared_transaction_offset: half.physical_offset,
@@ -257,14 +268,14 @@ fn final_unit(
 }
 
 /// Says in the properties how often the producer was asked, if he was and there is room for it.
-pub(super) fn note_checks(properties: &mut String, checks: u32) {
+pub(super) fn stamp_check_count(properties: &mut String, checks: u32) {
     if checks == 0 {
         return;
     }
-    let mut noted = properties.clone();
-    properties::set(&mut noted, properties::TRANSACTION_CHECK_TIMES, &checks.to_string());
-    if noted.len() <= PROPERTIES_BYTES_MAX {
-        *properties = noted;
+    let mut stamped = properties.clone();
+    properties::set(&mut stamped, properties::TRANSACTION_CHECK_TIMES, &checks.to_string());
+    if stamped.len() <= PROPERTIES_BYTES_MAX {
+        *properties = stamped;
     }
 }
 
@@ -272,7 +283,7 @@ pub(super) fn note_checks(properties: &mut String, checks: u32) {
 pub(super) fn given_up_unit(record: &Bytes, checks: u32) -> Result<BytesMut, UnitError> {
     let half = message::parse(record)?;
     let mut properties = half.properties.clone().into_owned();
-    note_checks(&mut properties, checks);
+    stamp_check_count(&mut properties, checks);
     let fields = UnitFields {
         topic: names::TRANS_CHECK_MAX_TIME_TOPIC,
         queue_id: 0,
@@ -290,7 +301,7 @@ mod tests {
     /// Every transaction that a Java broker has stored: what ours delivers for the same half message is the same.
     #[test]
     #[expect(clippy::disallowed_methods, reason = "a test reads recorded bytes")]
-    fn a_committed_message_is_what_a_java_broker_delivers() {
+    fn committed_messages_match_those_of_a_java_broker() {
         let mut compared = 0;
         for store in ["broker-5.3.3", "broker-4.9.7"] {
             let path =
@@ -305,19 +316,22 @@ mod tests {
                     unit.prepared_transaction_offset == half.physical_offset
                         && unit.topic != names::HALF_TOPIC
                 };
-                let Some(theirs) = units.iter().find(is_final) else { continue };
-                let place = (theirs.topic, theirs.queue_id);
-                let ours = final_unit(half, &half.properties, place, half.store_host).unwrap();
-                let ours = message::parse(&ours).unwrap();
-                assert_eq!(ours.properties, theirs.properties);
+                let Some(expected) = units.iter().find(is_final) else { continue };
+                let destination = (expected.topic, expected.queue_id);
+                let actual = final_unit(half, &half.properties, destination, half.store_host).unwrap();
+                let actual = message::parse(&actual).unwrap();
+                assert_eq!(actual.properties, expected.properties);
                 assert_eq!(
-                    (ours.topic, ours.queue_id, ours.flag),
-                    (theirs.topic, theirs.queue_id, theirs.flag)
+                    (actual.topic, actual.queue_id, actual.flag),
+                    (expected.topic, expected.queue_id, expected.flag)
                 );
-                assert_eq!((ours.sys_flag, ours.reconsume_times), (theirs.sys_flag, theirs.reconsume_times));
-                assert_eq!(ours.born_timestamp_ms, theirs.born_timestamp_ms);
-                assert_eq!((ours.born_host, ours.store_host), (theirs.born_host, theirs.store_host));
-                assert_eq!(ours.body, theirs.body);
+                assert_eq!(
+                    (actual.sys_flag, actual.reconsume_times),
+                    (expected.sys_flag, expected.reconsume_times)
+                );
+                assert_eq!(actual.born_timestamp_ms, expected.born_timestamp_ms);
+                assert_eq!((actual.born_host, actual.store_host), (expected.born_host, expected.store_host));
+                assert_eq!(actual.body, expected.body);
                 compared += 1;
             }
         }
@@ -325,14 +339,14 @@ mod tests {
     }
 
     #[test]
-    fn how_often_a_producer_was_asked_is_said_where_there_is_room() {
+    fn the_check_count_is_stamped_if_it_fits() {
         let mut properties = String::from("A\u{1}b\u{2}");
-        note_checks(&mut properties, 0);
+        stamp_check_count(&mut properties, 0);
         assert_eq!(properties, "A\u{1}b\u{2}");
-        note_checks(&mut properties, 2);
+        stamp_check_count(&mut properties, 2);
         assert_eq!(properties::get(&properties, properties::TRANSACTION_CHECK_TIMES), Some("2"));
         let mut full = format!("A\u{1}{}\u{2}", "x".repeat(PROPERTIES_BYTES_MAX - 5));
-        note_checks(&mut full, 2);
+        stamp_check_count(&mut full, 2);
         assert_eq!(properties::get(&full, properties::TRANSACTION_CHECK_TIMES), None);
     }
 }

@@ -11,7 +11,7 @@ use crate::lookup;
 use crate::node::Node;
 use crate::node::group::Group;
 use crate::pull::relocated::locate;
-use crate::pull::stored::{self, FRESH_BYTES, LookError, Tested};
+use crate::pull::verify::{self, FRESH_BYTES, QueueReadError, VerifiedEntry};
 
 /// Why a half message cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -22,9 +22,9 @@ pub enum RecordError {
     #[error("the half topic's queue has nothing at {0}")]
     NotQueued(i64),
     #[error(transparent)]
-    Record(#[from] LookError),
+    Record(#[from] QueueReadError),
     #[error(transparent)]
-    NoUnit(#[from] UnitError),
+    Malformed(#[from] UnitError),
 }
 
 /// What lies at a commitlog offset, wherever a client took that from; `None` if no message begins there. What was written lately is
@@ -32,15 +32,18 @@ pub enum RecordError {
 ///
 /// # Errors
 /// If too many requests wait for their turn to read.
-pub async fn at(node: &std::sync::Arc<Node>, commitlog_offset: i64) -> Result<Option<Bytes>, TooManyReads> {
-    let intact = |unit: &Bytes| message::parse(unit).is_ok_and(|view| view.verify_body().is_ok());
+pub async fn read_at(
+    node: &std::sync::Arc<Node>,
+    commitlog_offset: i64,
+) -> Result<Option<Bytes>, TooManyReads> {
+    let is_intact = |unit: &Bytes| message::parse(unit).is_ok_and(|view| view.verify_body().is_ok());
     let is_fresh = u64::try_from(commitlog_offset)
         .is_ok_and(|offset| CommitlogOffset(offset).plus(FRESH_BYTES) >= node.group.log.ends().appended);
     if is_fresh {
-        return Ok(lookup::named_unit(node, commitlog_offset).filter(intact));
+        return Ok(lookup::named_unit(node, commitlog_offset).filter(is_intact));
     }
     let reader = std::sync::Arc::clone(node);
-    let read = node.lookups.run(move || lookup::named_unit(&reader, commitlog_offset).filter(intact));
+    let read = node.lookups.run(move || lookup::named_unit(&reader, commitlog_offset).filter(is_intact));
     read.await.ok_or(TooManyReads)
 }
 
@@ -48,12 +51,12 @@ pub async fn at(node: &std::sync::Arc<Node>, commitlog_offset: i64) -> Result<Op
 ///
 /// # Errors
 /// If too many requests wait for their turn to read.
-pub async fn relocated(node: &std::sync::Arc<Node>, half: i64) -> Result<Option<Bytes>, TooManyReads> {
+pub async fn read_relocated(node: &std::sync::Arc<Node>, half: i64) -> Result<Option<Bytes>, TooManyReads> {
     if node.group.tables().relocations().copies_of(names::HALF_TOPIC, 0)(half as u64).is_none() {
         return Ok(None);
     }
     let reader = std::sync::Arc::clone(node);
-    node.lookups.run(move || of(&reader.group, half).ok()).await.ok_or(TooManyReads)
+    node.lookups.run(move || read_open(&reader.group, half).ok()).await.ok_or(TooManyReads)
 }
 
 /// A request was not done, because others that read old messages are in its way.
@@ -65,13 +68,13 @@ pub struct TooManyReads;
 ///
 /// # Errors
 /// If it is not there as it was stored. The next attempt may find it mended.
-pub fn of(group: &Group, half: i64) -> Result<Bytes, RecordError> {
+pub fn read_open(group: &Group, half: i64) -> Result<Bytes, RecordError> {
     let location = locate(group, names::HALF_TOPIC, 0, half as u64)?.ok_or(RecordError::NotQueued(half))?;
-    Ok(location.read(group, &mut Tested::default())?)
+    Ok(location.read(group, &mut VerifiedEntry::default())?)
 }
 
 /// Whether the record of a half message is damaged on every node, so that it cannot be repaired. Locks the tables.
 pub fn is_lost(group: &Group, half: i64) -> bool {
     let location = locate(group, names::HALF_TOPIC, 0, half as u64).ok().flatten();
-    location.is_some_and(|location| stored::is_lost(group, &location.unit))
+    location.is_some_and(|location| verify::is_lost(group, &location.unit))
 }

@@ -10,24 +10,24 @@ use raft::{Proposal, ProposeError};
 use super::record::{self, TooManyReads};
 use crate::access;
 use crate::node::Node;
-use crate::request::{Refusal, Request};
+use crate::request::{Rejection, Request};
 use crate::state::Action;
 
 /// A half message was not put back.
 #[derive(Debug, thiserror::Error)]
 pub enum ResumeError {
     #[error(transparent)]
-    BadId(#[from] id::IdError),
+    InvalidId(#[from] id::IdError),
     #[error("no half message that was given up is at commitlog offset {0}")]
-    NoRecord(i64),
+    NotFound(i64),
     #[error(transparent)]
     TooManyReads(#[from] TooManyReads),
     #[error(transparent)]
-    Denied(#[from] Refusal),
+    Denied(#[from] Rejection),
     #[error(transparent)]
-    NoUnit(#[from] UnitError),
+    Malformed(#[from] UnitError),
     #[error(transparent)]
-    NotProposed(#[from] ProposeError),
+    Propose(#[from] ProposeError),
 }
 
 /// Makes a half message anew of the copy that has this offset id: nobody was asked about it yet.
@@ -36,10 +36,10 @@ pub enum ResumeError {
 /// As [`ResumeError`] says.
 pub async fn resume(node: &Arc<Node>, request: &Request, message_id: &str) -> Result<(), ResumeError> {
     let (_, offset) = id::parse_offset_message_id(message_id)?;
-    let record = record::at(node, offset).await?.ok_or(ResumeError::NoRecord(offset))?;
+    let record = record::read_at(node, offset).await?.ok_or(ResumeError::NotFound(offset))?;
     let view = message::parse(&record)?;
     if view.topic != names::TRANS_CHECK_MAX_TIME_TOPIC {
-        return Err(ResumeError::NoRecord(offset));
+        return Err(ResumeError::NotFound(offset));
     }
     access::permit_message(node, request, &[Action::Update], &record)?;
     let mut properties = view.properties.clone().into_owned();

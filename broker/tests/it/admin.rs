@@ -8,27 +8,27 @@ use serde_json::json as value;
 use crate::support::*;
 
 #[tokio::test]
-async fn properties_may_be_set_while_the_node_runs_and_stay_set() {
+async fn properties_set_at_runtime_survive_a_restart() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     let set = |text: &str| Command::request(code::UPDATE_BROKER_CONFIG).with_body(text.to_owned());
     peer.ok(set("autoCreateTopicEnable=false\ntraceOn=false\n")).await;
-    let told = peer.call(send("New", 0, "", "x")).await;
-    assert_eq!((told.code, told.ext.get("TRACE_ON")), (ResponseCode::TOPIC_NOT_EXIST, Some("false")));
+    let response = peer.call(send("New", 0, "", "x")).await;
+    assert_eq!((response.code, response.ext.get("TRACE_ON")), (ResponseCode::TOPIC_NOT_EXIST, Some("false")));
     let listing = async |peer: &Peer| {
         String::from_utf8(peer.ok(Command::request(code::GET_BROKER_CONFIG)).await.body.to_vec()).unwrap()
     };
     assert!(listing(&peer).await.contains("autoCreateTopicEnable=false\n"));
-    for (text, code, why) in [
+    for (text, code, reason) in [
         ("httpPort=1\n", ResponseCode::SYSTEM_ERROR, "cannot be changed while the broker runs"),
         ("traceOn=true\nhttpPort=1\n", ResponseCode::SYSTEM_ERROR, "httpPort"),
         ("autoCreatTopicEnable=true\n", ResponseCode::SYSTEM_ERROR, "did you mean autoCreateTopicEnable?"),
         ("brokerPermission=7\n", ResponseCode::SYSTEM_ERROR, "allowed is 2 or 4 or 6"),
         ("rocketmqHome=/\n", ResponseCode::NO_PERMISSION, "black list"),
     ] {
-        let told = peer.call(set(text)).await;
-        assert_eq!(told.code, code, "{text}");
-        assert!(told.remark.as_deref().unwrap().contains(why), "{text}: {:?}", told.remark);
+        let response = peer.call(set(text)).await;
+        assert_eq!(response.code, code, "{text}");
+        assert!(response.remark.as_deref().unwrap().contains(reason), "{text}: {:?}", response.remark);
     }
     assert!(listing(&peer).await.contains("traceOn=false\n"), "all or none");
     let node = node.restart("").await;
@@ -36,8 +36,8 @@ async fn properties_may_be_set_while_the_node_runs_and_stay_set() {
     assert!(listing(&peer).await.contains("autoCreateTopicEnable=false\n"), "over a restart too");
     peer.create_topic("T", 1, 6).await;
     peer.ok(set("brokerPermission=2\n")).await;
-    let told = peer.pull("CG", "T", 0, 0).await.0;
-    assert_eq!((told.code, told.ext.get("forbiddenType")), (ResponseCode::NO_PERMISSION, Some("1")));
+    let response = peer.pull("CG", "T", 0, 0).await.0;
+    assert_eq!((response.code, response.ext.get("forbiddenType")), (ResponseCode::NO_PERMISSION, Some("1")));
     peer.ok(set("brokerPermission=6\nmaxMessageSize=100\n")).await;
     assert_eq!(peer.call(send("T", 0, "", vec![0; 101])).await.code, ResponseCode::MESSAGE_ILLEGAL);
     peer.ok(send("T", 0, "", vec![0; 100])).await;
@@ -45,15 +45,15 @@ async fn properties_may_be_set_while_the_node_runs_and_stay_set() {
 }
 
 #[tokio::test]
-async fn topics_and_groups_come_in_lists_all_or_none() {
+async fn topic_and_group_lists_are_applied_atomically() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     let topics = |names: [&str; 2]| {
-        let one = |name| {
+        let topic_json = |name| {
             value!({"topicName": name, "readQueueNums": 3, "writeQueueNums": 2, "perm": 6,
             "attributes": {"+message.type": "FIFO"}})
         };
-        let list = value!({"topicConfigList": names.map(one)});
+        let list = value!({"topicConfigList": names.map(topic_json)});
         Command::request(code::UPDATE_AND_CREATE_TOPIC_LIST).with_body(list.to_string())
     };
     let topic =
@@ -85,13 +85,13 @@ async fn topics_and_groups_come_in_lists_all_or_none() {
             .await;
     }
     assert_eq!(topic("L1").await.code, ResponseCode::TOPIC_NOT_EXIST);
-    let told = peer.call(Command::request(code::DELETE_TOPIC_IN_BROKER).with("topic", "TBW102")).await;
-    assert_eq!(told.code, ResponseCode::INVALID_PARAMETER);
+    let response = peer.call(Command::request(code::DELETE_TOPIC_IN_BROKER).with("topic", "TBW102")).await;
+    assert_eq!(response.code, ResponseCode::INVALID_PARAMETER);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_group_may_be_kept_from_a_topic() {
+async fn a_group_can_be_forbidden_to_read_a_topic() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.send("T", 0, "", "x").await;
@@ -100,13 +100,13 @@ async fn a_group_may_be_kept_from_a_topic() {
         Command::request(code::UPDATE_AND_GET_GROUP_FORBIDDEN).with("group", "CG").with("topic", "T");
     let bare = || pull("CG", "T", 0, 0, 0, 0);
     for (readable, code) in [(false, ResponseCode::NO_PERMISSION), (true, 0)] {
-        let told = json(&peer.ok(forbid.clone().with("readable", readable)).await.body);
-        assert_eq!(told, value!({"group": "CG", "readable": readable, "topic": "T"}));
+        let response = json(&peer.ok(forbid.clone().with("readable", readable)).await.body);
+        assert_eq!(response, value!({"group": "CG", "readable": readable, "topic": "T"}));
         assert_eq!(json(&peer.ok(forbid.clone()).await.body)["readable"], value!(readable), "asked only");
-        let told = peer.call(bare()).await;
-        assert_eq!(told.code, code);
+        let response = peer.call(bare()).await;
+        assert_eq!(response.code, code);
         if !readable {
-            assert_eq!(told.ext.get("forbiddenType"), Some("5"));
+            assert_eq!(response.ext.get("forbiddenType"), Some("5"));
             let all = json(&peer.ok(Command::request(code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG)).await.body);
             assert_eq!(all["forbiddenTable"], value!({"CG": {"T": 4}}));
         }
@@ -115,7 +115,7 @@ async fn a_group_may_be_kept_from_a_topic() {
 }
 
 #[tokio::test]
-async fn how_far_groups_are() {
+async fn consumer_progress_is_reported() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 2, 6).await;
@@ -125,18 +125,19 @@ async fn how_far_groups_are() {
     peer.pull("CG", "T", 0, 0).await;
     peer.pull("DG", "T", 0, 0).await;
     peer.store_offset("CG", "T", 0, 2).await;
-    let place = |queue_id: i32| format!(r#"{{"brokerName":"{BROKER}","queueId":{queue_id},"topic":"T"}}"#);
-    let ask = Command::request(code::GET_CONSUME_STATS).with("consumerGroup", "CG");
-    let stats = json(&peer.ok(ask).await.body);
-    let of = &stats["offsetTable"][place(0)];
-    assert_eq!((&of["brokerOffset"], &of["consumerOffset"]), (&value!(3), &value!(2)), "{stats}");
-    let of = &stats["offsetTable"][place(1)];
-    assert_eq!((&of["brokerOffset"], &of["consumerOffset"]), (&value!(1), &value!(0)), "{stats}");
+    let queue_key =
+        |queue_id: i32| format!(r#"{{"brokerName":"{BROKER}","queueId":{queue_id},"topic":"T"}}"#);
+    let request = Command::request(code::GET_CONSUME_STATS).with("consumerGroup", "CG");
+    let stats = json(&peer.ok(request).await.body);
+    let offsets = &stats["offsetTable"][queue_key(0)];
+    assert_eq!((&offsets["brokerOffset"], &offsets["consumerOffset"]), (&value!(3), &value!(2)), "{stats}");
+    let offsets = &stats["offsetTable"][queue_key(1)];
+    assert_eq!((&offsets["brokerOffset"], &offsets["consumerOffset"]), (&value!(1), &value!(0)), "{stats}");
     let all =
         json(&peer.ok(Command::request(code::GET_BROKER_CONSUME_STATS).with("isOrder", false)).await.body);
     assert_eq!(all["totalDiff"], value!(2));
     let of_group =
-        all["consumeStatsList"].as_array().unwrap().iter().find(|one| one.get("CG").is_some()).unwrap();
+        all["consumeStatsList"].as_array().unwrap().iter().find(|item| item.get("CG").is_some()).unwrap();
     assert_eq!(of_group["CG"].as_array().unwrap().len(), 1);
     let topics =
         json(&peer.ok(Command::request(code::QUERY_TOPICS_BY_CONSUMER).with("group", "CG")).await.body);
@@ -161,105 +162,110 @@ async fn how_far_groups_are() {
         .with("topic", "T")
         .with("compareGroup", "CG")
         .with("filterGroups", "CG");
-    let told = json(&peer.ok(correct).await.body);
-    assert_eq!(told, value!({"correctionOffsets": {"0": 1}}), "the other group is behind");
-    let who =
+    let response = json(&peer.ok(correct).await.body);
+    assert_eq!(response, value!({"correctionOffsets": {"0": 1}}), "the other group is behind");
+    let listing =
         json(&peer.ok(Command::request(code::QUERY_TOPIC_CONSUME_BY_WHO).with("topic", "T")).await.body);
-    assert_eq!(who, value!({"groupList": ["CG", "DG"]}));
-    let look = Command::request(code::QUERY_CONSUME_QUEUE)
+    assert_eq!(listing, value!({"groupList": ["CG", "DG"]}));
+    let inspect = Command::request(code::QUERY_CONSUME_QUEUE)
         .with("topic", "T")
         .with("queueId", 0)
         .with("index", 1)
         .with("count", 10);
-    let look = json(&peer.ok(look).await.body);
-    assert_eq!((&look["minQueueIndex"], &look["maxQueueIndex"]), (&value!(0), &value!(3)));
-    assert_eq!(look["queueData"].as_array().unwrap().len(), 2);
-    assert_eq!(look["queueData"][0]["physicOffset"], value!(pulled.units()[1].physical_offset));
-    assert_eq!(look["queueData"][0]["tagsCode"], value!(97));
+    let inspect = json(&peer.ok(inspect).await.body);
+    assert_eq!((&inspect["minQueueIndex"], &inspect["maxQueueIndex"]), (&value!(0), &value!(3)));
+    assert_eq!(inspect["queueData"].as_array().unwrap().len(), 2);
+    assert_eq!(inspect["queueData"][0]["physicOffset"], value!(pulled.units()[1].physical_offset));
+    assert_eq!(inspect["queueData"][0]["tagsCode"], value!(97));
     node.stop().await;
 }
 
 #[tokio::test]
-async fn clients_are_asked_on_behalf_of_the_operator() {
+async fn admin_requests_are_relayed_to_clients() {
     let node = Node::start("").await;
     let running =
         Command::request(0).with_body(r#"{"mqTable":{{"brokerName":"b","queueId":0,"topic":"T"}:{}}}"#);
     let status = Command::request(0)
         .with_body(r#"{"messageQueueTable":{{"brokerName":"broker-a","queueId":0,"topic":"T"}:5}}"#);
     let consumed = Command::request(0).with_body(r#"{"consumeResult":"CR_SUCCESS"}"#);
-    let answers = BTreeMap::from([
+    let responses = BTreeMap::from([
         (code::GET_CONSUMER_RUNNING_INFO, running.clone()),
         (code::GET_CONSUMER_STATUS_FROM_CLIENT, status),
         (code::CONSUME_MESSAGE_DIRECTLY, consumed.clone()),
     ]);
-    let mut client = Peer::connect(&node.addr, answers).await;
+    let mut client = Peer::connect(&node.addr, responses).await;
     let operator = node.connect().await;
     client.heartbeat(&consumer_heartbeat("c1", "CG", "T", "*", 1)).await;
     client.next_push("its own arrival").await;
-    let told = operator
+    let response = operator
         .ok(Command::request(code::GET_CONSUMER_RUNNING_INFO)
             .with("consumerGroup", "CG")
             .with("clientId", "c1"))
         .await;
-    assert_eq!(told.body, running.body, "byte for byte");
+    assert_eq!(response.body, running.body, "byte for byte");
     client.next_push("the question").await;
-    let told = operator
+    let response = operator
         .ok(Command::request(code::INVOKE_BROKER_TO_GET_CONSUMER_STATUS)
             .with("group", "CG")
             .with("topic", "T"))
         .await;
-    let place = format!(r#"{{"brokerName":"{BROKER}","queueId":0,"topic":"T"}}"#);
-    assert_eq!(json(&told.body)["consumerTable"]["c1"][place], value!(5));
-    let asked = client.next_push("the question").await;
-    assert_eq!((asked.ext.get("topic"), asked.ext.get("group")), (Some("T"), Some("CG")));
+    let queue_key = format!(r#"{{"brokerName":"{BROKER}","queueId":0,"topic":"T"}}"#);
+    assert_eq!(json(&response.body)["consumerTable"]["c1"][queue_key], value!(5));
+    let pushed = client.next_push("the question").await;
+    assert_eq!((pushed.ext.get("topic"), pushed.ext.get("group")), (Some("T"), Some("CG")));
     let sent = operator.ok(send("T", 0, "", "consume me")).await;
-    let told = operator
+    let response = operator
         .ok(Command::request(code::CONSUME_MESSAGE_DIRECTLY)
             .with("consumerGroup", "CG")
             .with("clientId", "c1")
             .with("msgId", sent.ext.get("msgId").unwrap()))
         .await;
-    assert_eq!(told.body, consumed.body);
-    let asked = client.next_push("the message").await;
-    assert_eq!(units(&asked.body)[0].body, b"consume me");
-    assert_eq!((asked.ext.get("brokerName"), asked.ext.get("topicSysFlag")), (Some(BROKER), Some("0")));
+    assert_eq!(response.body, consumed.body);
+    let pushed = client.next_push("the message").await;
+    assert_eq!(units(&pushed.body)[0].body, b"consume me");
+    assert_eq!((pushed.ext.get("brokerName"), pushed.ext.get("topicSysFlag")), (Some(BROKER), Some("0")));
     for code in [code::GET_CONSUMER_RUNNING_INFO, code::CONSUME_MESSAGE_DIRECTLY] {
-        let ask = Command::request(code).with("consumerGroup", "CG").with("clientId", "nobody");
-        assert_eq!(operator.call(ask).await.code, ResponseCode::SYSTEM_ERROR);
+        let request = Command::request(code).with("consumerGroup", "CG").with("clientId", "nobody");
+        assert_eq!(operator.call(request).await.code, ResponseCode::SYSTEM_ERROR);
     }
-    let gone =
+    let offline =
         Command::request(code::INVOKE_BROKER_TO_GET_CONSUMER_STATUS).with("group", "No").with("topic", "T");
-    assert_eq!(operator.call(gone).await.code, ResponseCode::SYSTEM_ERROR);
-    let who = json(
+    assert_eq!(operator.call(offline).await.code, ResponseCode::SYSTEM_ERROR);
+    let connections = json(
         &operator
             .ok(Command::request(code::GET_CONSUMER_CONNECTION_LIST).with("consumerGroup", "CG"))
             .await
             .body,
     );
-    assert_eq!(who["connectionSet"][0]["clientId"], value!("c1"));
-    let told =
+    assert_eq!(connections["connectionSet"][0]["clientId"], value!("c1"));
+    let response =
         operator.call(Command::request(code::GET_CONSUMER_CONNECTION_LIST).with("consumerGroup", "No")).await;
-    assert_eq!(told.code, ResponseCode::CONSUMER_NOT_ONLINE);
-    let wants = Command::request(code::QUERY_SUBSCRIPTION_BY_CONSUMER).with("group", "CG").with("topic", "T");
-    assert_eq!(json(&operator.ok(wants).await.body)["subscriptionData"]["subString"], value!("*"));
+    assert_eq!(response.code, ResponseCode::CONSUMER_NOT_ONLINE);
+    let subscription_query =
+        Command::request(code::QUERY_SUBSCRIPTION_BY_CONSUMER).with("group", "CG").with("topic", "T");
+    assert_eq!(
+        json(&operator.ok(subscription_query).await.body)["subscriptionData"]["subString"],
+        value!("*")
+    );
     node.stop().await;
 }
 
 #[tokio::test]
-async fn queues_are_shared_out_among_the_clients_of_a_group() {
+async fn queues_are_assigned_to_the_clients_of_a_group() {
     let node = Node::start("").await;
     let (first, second) = (node.connect().await, node.connect().await);
     first.create_topic("T", 3, 6).await;
     first.heartbeat(&consumer_heartbeat("c1", "CG", "T", "*", 1)).await;
     second.heartbeat(&consumer_heartbeat("c2", "CG", "T", "*", 1)).await;
     let assigned = async |client: &str, model: &str, strategy: &str| {
-        let ask = value!({"clientId": client, "consumerGroup": "CG", "messageModel": model,
+        let request = value!({"clientId": client, "consumerGroup": "CG", "messageModel": model,
             "strategyName": strategy, "topic": "T"});
-        let told = first.ok(Command::request(code::QUERY_ASSIGNMENT).with_body(ask.to_string())).await;
-        let list = json(&told.body)["messageQueueAssignments"].clone();
+        let response =
+            first.ok(Command::request(code::QUERY_ASSIGNMENT).with_body(request.to_string())).await;
+        let list = json(&response.body)["messageQueueAssignments"].clone();
         list.as_array().map(|list| {
-            assert!(list.iter().all(|one| one["mode"] == "PULL"));
-            list.iter().map(|one| one["messageQueue"]["queueId"].as_i64().unwrap()).collect::<Vec<_>>()
+            assert!(list.iter().all(|item| item["mode"] == "PULL"));
+            list.iter().map(|item| item["messageQueue"]["queueId"].as_i64().unwrap()).collect::<Vec<_>>()
         })
     };
     assert_eq!(assigned("c1", "CLUSTERING", "AVG").await, Some(vec![0, 1]));
@@ -290,8 +296,8 @@ async fn a_message_is_found_by_its_ids_and_keys() {
     let view = Command::request(code::VIEW_MESSAGE_BY_ID).with("offset", offset);
     assert_eq!(units(&peer.ok(view).await.body)[0].body, b"find me");
     for wrong in [offset + 1, -1, i64::MAX, 0] {
-        let told = peer.call(Command::request(code::VIEW_MESSAGE_BY_ID).with("offset", wrong)).await;
-        assert_eq!(told.code, ResponseCode::SYSTEM_ERROR, "{wrong}");
+        let response = peer.call(Command::request(code::VIEW_MESSAGE_BY_ID).with("offset", wrong)).await;
+        assert_eq!(response.code, ResponseCode::SYSTEM_ERROR, "{wrong}");
     }
     let query = |key: &str, unique: bool| {
         Command::request(code::QUERY_MESSAGE)
@@ -302,8 +308,8 @@ async fn a_message_is_found_by_its_ids_and_keys() {
             .with("endTimestamp", i64::MAX)
             .with("_UNIQUE_KEY_QUERY", unique)
     };
-    for (key, unique, wanted) in [("k1", false, 2), ("键2", false, 1), ("U2", true, 1)] {
-        assert_eq!(units(&peer.ok(query(key, unique)).await.body).len(), wanted, "{key}");
+    for (key, unique, expected) in [("k1", false, 2), ("键2", false, 1), ("U2", true, 1)] {
+        assert_eq!(units(&peer.ok(query(key, unique)).await.body).len(), expected, "{key}");
     }
     for nothing in ["k", "U3", ""] {
         assert_eq!(peer.call(query(nothing, false)).await.code, ResponseCode::QUERY_NOT_FOUND, "{nothing}");
@@ -314,21 +320,21 @@ async fn a_message_is_found_by_its_ids_and_keys() {
 }
 
 #[tokio::test]
-async fn what_is_not_known_is_told_so_and_the_connection_stays() {
+async fn unknown_requests_are_rejected_without_closing_the_connection() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     for unknown in [22, 23, 24, 47, 50, 999, -1, i32::MAX] {
-        let told = peer.call(Command::request(unknown)).await;
-        assert_eq!(told.code, ResponseCode::REQUEST_CODE_NOT_SUPPORTED);
-        assert_eq!(told.remark, Some(format!(" request type {unknown} not supported")));
+        let response = peer.call(Command::request(unknown)).await;
+        assert_eq!(response.code, ResponseCode::REQUEST_CODE_NOT_SUPPORTED);
+        assert_eq!(response.remark, Some(format!(" request type {unknown} not supported")));
     }
     let stats = |name: &str, key: &str| {
         Command::request(code::VIEW_BROKER_STATS_DATA).with("statsName", name).with("statsKey", key)
     };
-    let told = peer.call(stats("TOPIC_PUT_NUMS", "none")).await;
-    assert_eq!(told.remark.as_deref(), Some("The stats <TOPIC_PUT_NUMS> <none> not exist"));
+    let response = peer.call(stats("TOPIC_PUT_NUMS", "none")).await;
+    assert_eq!(response.remark.as_deref(), Some("The stats <TOPIC_PUT_NUMS> <none> not exist"));
     peer.send("T", 0, "", "x").await;
-    let told = json(&peer.ok(stats("TOPIC_PUT_NUMS", "T")).await.body);
-    assert!(["statsDay", "statsHour", "statsMinute"].iter().all(|name| told[*name]["sum"].is_number()));
+    let response = json(&peer.ok(stats("TOPIC_PUT_NUMS", "T")).await.body);
+    assert!(["statsDay", "statsHour", "statsMinute"].iter().all(|name| response[*name]["sum"].is_number()));
     node.stop().await;
 }

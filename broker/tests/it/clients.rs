@@ -7,10 +7,14 @@ use protocol::{Command, RequestCode as code, ResponseCode};
 use crate::support::*;
 
 async fn members(peer: &Peer, group: &str) -> (i32, Vec<String>) {
-    let told =
+    let response =
         peer.call(Command::request(code::GET_CONSUMER_LIST_BY_GROUP).with("consumerGroup", group)).await;
-    let list = if told.code == 0 { ConsumerList::read(&told.body).unwrap().consumer_id_list } else { vec![] };
-    (told.code, list)
+    let list = if response.code == 0 {
+        ConsumerList::read(&response.body).unwrap().consumer_id_list
+    } else {
+        vec![]
+    };
+    (response.code, list)
 }
 
 #[tokio::test]
@@ -45,21 +49,21 @@ async fn a_heartbeat_of_each_dialect_is_understood() {
             peer.heartbeat(body).await;
         }
         assert_eq!(members(&peer, group).await, (0, vec!["c".to_owned()]), "{group}");
-        let told = Pulled(peer.ok(pull(group, "T", 0, 0, 0, 0)).await);
-        assert_eq!(told.units().iter().map(|unit| unit.body).collect::<Vec<_>>(), [b"TagB"], "{group}");
+        let response = PullResponse(peer.ok(pull(group, "T", 0, 0, 0, 0)).await);
+        assert_eq!(response.units().iter().map(|unit| unit.body).collect::<Vec<_>>(), [b"TagB"], "{group}");
         // Its retry topic is there before the answer: it asks for that next.
         let retry = Command::request(code::GET_TOPIC_CONFIG).with("topic", format!("%RETRY%{group}"));
         peer.ok(retry).await;
     }
     for wrong in ["", "{not json", "[]", "7"] {
-        let told = peer.call(Command::request(code::HEART_BEAT).with_body(wrong)).await;
-        assert_eq!(told.code, ResponseCode::SYSTEM_ERROR, "{wrong:?}");
+        let response = peer.call(Command::request(code::HEART_BEAT).with_body(wrong)).await;
+        assert_eq!(response.code, ResponseCode::SYSTEM_ERROR, "{wrong:?}");
     }
     node.stop().await;
 }
 
 #[tokio::test]
-async fn the_others_of_a_group_are_told_who_comes_and_goes() {
+async fn members_are_notified_when_the_group_changes() {
     let node = Node::start("").await;
     let mut first = node.connect().await;
     let second = node.connect().await;
@@ -97,7 +101,7 @@ async fn the_others_of_a_group_are_told_who_comes_and_goes() {
 }
 
 #[tokio::test]
-async fn who_consumes_in_broadcast_mode_is_not_told() {
+async fn broadcast_consumers_are_not_notified() {
     let node = Node::start("").await;
     let mut first = node.connect().await;
     let second = node.connect().await;
@@ -121,8 +125,8 @@ async fn a_queue_lock_has_one_holder() {
         format!(r#"{{"clientId":"{client}","consumerGroup":"CG","mqSet":[{}]}}"#, queues.join(","))
     };
     let lock = async |client: &str, queues: &[i32]| {
-        let told = peer.ok(Command::request(code::LOCK_BATCH_MQ).with_body(body(client, queues))).await;
-        let locked = LockedQueues::read(&told.body).unwrap().lock_ok_mq_set;
+        let response = peer.ok(Command::request(code::LOCK_BATCH_MQ).with_body(body(client, queues))).await;
+        let locked = LockedQueues::read(&response.body).unwrap().lock_ok_mq_set;
         locked.into_iter().map(|queue| queue.queue_id).collect::<Vec<_>>()
     };
     let unlock = async |client: &str, queues: &[i32]| {
@@ -142,15 +146,15 @@ async fn a_queue_lock_has_one_holder() {
     // A restarted node does not hand a held queue to somebody else.
     let node = node.restart("").await;
     let peer = node.connect().await;
-    let told = peer.ok(Command::request(code::LOCK_BATCH_MQ).with_body(body("c", &[1, 3]))).await;
-    let locked = LockedQueues::read(&told.body).unwrap().lock_ok_mq_set;
+    let response = peer.ok(Command::request(code::LOCK_BATCH_MQ).with_body(body("c", &[1, 3]))).await;
+    let locked = LockedQueues::read(&response.body).unwrap().lock_ok_mq_set;
     assert_eq!(locked.iter().map(|queue| queue.queue_id).collect::<Vec<_>>(), [3]);
     node.stop().await;
 }
 
 /// Promise G9: who lost a queue, and does not know it yet, does not lead its holder past messages, or back.
 #[tokio::test]
-async fn only_the_holder_of_a_queue_tells_how_far_its_group_is() {
+async fn only_the_lock_holder_may_commit_offsets() {
     let node = Node::start("").await;
     let (first, second) = (node.connect().await, node.connect().await);
     first.create_topic("T", 2, 6).await;
@@ -161,9 +165,12 @@ async fn only_the_holder_of_a_queue_tells_how_far_its_group_is() {
     );
     second.ok(Command::request(code::LOCK_BATCH_MQ).with_body(lock)).await;
     assert_eq!(second.store_offset("CG", "T", 0, 5).await.code, 0);
-    let told = first.store_offset("CG", "T", 0, 9).await;
-    assert_eq!(told.code, ResponseCode::SYSTEM_ERROR);
-    assert!(told.remark.as_deref().is_some_and(|remark| remark.contains("locked by client c2")), "{told:?}");
+    let response = first.store_offset("CG", "T", 0, 9).await;
+    assert_eq!(response.code, ResponseCode::SYSTEM_ERROR);
+    assert!(
+        response.remark.as_deref().is_some_and(|remark| remark.contains("locked by client c2")),
+        "{response:?}"
+    );
     first.connection.oneway(update_offset("CG", "T", 0, 9).oneway()).unwrap();
     first.call(pull("CG", "T", 0, 0, sys_flag::COMMIT_OFFSET, 0).with("commitOffset", 9)).await;
     assert_eq!(first.store_offset("CG", "T", 1, 3).await.code, 0, "a queue without a lock");

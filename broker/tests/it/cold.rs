@@ -5,7 +5,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex};
 
-use platform::{Disk, DiskFile, DiskLock, FileBirth, OpenMode, OsDisk, Platform, Space};
+use platform::{Disk, DiskFile, DiskLock, FileIdentity, OpenMode, OsDisk, Platform, Space};
 use protocol::{Command, RequestCode as code};
 
 use crate::support::*;
@@ -15,25 +15,25 @@ const WITH_SUBSCRIPTION: i32 = 4;
 /// Reads of consume queues wait at it while it is shut.
 #[derive(Default)]
 struct Gate {
-    is_shut: Mutex<bool>,
+    is_closed: Mutex<bool>,
     opened: Condvar,
 }
 
 impl Gate {
-    fn set(&self, is_shut: bool) {
-        *self.is_shut.lock().unwrap() = is_shut;
+    fn set(&self, is_closed: bool) {
+        *self.is_closed.lock().unwrap() = is_closed;
         self.opened.notify_all();
     }
 
     fn pass(&self) {
-        drop(self.opened.wait_while(self.is_shut.lock().unwrap(), |is_shut| *is_shut).unwrap());
+        drop(self.opened.wait_while(self.is_closed.lock().unwrap(), |is_closed| *is_closed).unwrap());
     }
 }
 
 /// Opens the gate in the end, whatever came of the story: threads that wait there would be waited for.
-struct OpensAtLast(Arc<Gate>);
+struct OpenOnDrop(Arc<Gate>);
 
-impl Drop for OpensAtLast {
+impl Drop for OpenOnDrop {
     fn drop(&mut self) {
         self.0.set(false);
     }
@@ -93,8 +93,8 @@ impl Disk for GatedDisk {
         OsDisk.boot_id()
     }
 
-    fn birth(&self, path: &Path) -> Option<FileBirth> {
-        OsDisk.birth(path)
+    fn identity(&self, path: &Path) -> Option<FileIdentity> {
+        OsDisk.identity(path)
     }
 
     fn modified_ms(&self, path: &Path) -> Option<u64> {
@@ -143,7 +143,7 @@ impl DiskFile for GatedFile {
 
 /// Old messages lie on a disk that hangs. The same connection goes on meanwhile: sends, pulls of what is new, questions.
 #[tokio::test]
-async fn who_reads_old_messages_holds_up_nobody_else() {
+async fn cold_reads_do_not_block_other_requests() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     for topic in ["Old", "New"] {
@@ -152,7 +152,7 @@ async fn who_reads_old_messages_holds_up_nobody_else() {
     peer.send("Old", 0, "", "stored long ago").await;
     drop(peer);
     let gate = Arc::new(Gate::default());
-    let _opens = OpensAtLast(Arc::clone(&gate));
+    let _opens = OpenOnDrop(Arc::clone(&gate));
     let disk: Arc<dyn Disk> = Arc::new(GatedDisk(Arc::clone(&gate)));
     let node = node.restart_on("", Platform { disk, ..Platform::os() }).await;
     let peer = node.connect().await;
@@ -190,8 +190,8 @@ async fn who_reads_old_messages_holds_up_nobody_else() {
     }
     gate.set(false);
     for pull in pulls {
-        let told = Pulled(pull.await);
-        assert_eq!((told.units().len(), told.units()[0].body), (1, &b"stored long ago"[..]));
+        let response = PullResponse(pull.await);
+        assert_eq!((response.units().len(), response.units()[0].body), (1, &b"stored long ago"[..]));
     }
     for question in questions {
         assert_eq!(question.await.ext.get("offset"), Some("0"));
@@ -201,7 +201,7 @@ async fn who_reads_old_messages_holds_up_nobody_else() {
 
 /// Any growth counts as busy here, and one old message is worth many seconds of it.
 #[tokio::test]
-async fn old_messages_give_way_to_sends_until_the_operator_says_otherwise() {
+async fn cold_reads_are_throttled_unless_that_is_disabled() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 2, 6).await;
@@ -212,8 +212,8 @@ async fn old_messages_give_way_to_sends_until_the_operator_says_otherwise() {
     let peer = node.connect().await;
     let paced_after_a_pull_of = async |queue_id| {
         let (newest, _) = peer.send("T", 1, "", "new").await;
-        let (offset, wanted) = if queue_id == 0 { (0, &*body) } else { (newest, "new") };
-        assert_eq!(peer.pull("CG", "T", queue_id, offset).await.units()[0].body, wanted.as_bytes());
+        let (offset, expected) = if queue_id == 0 { (0, &*body) } else { (newest, "new") };
+        assert_eq!(peer.pull("CG", "T", queue_id, offset).await.units()[0].body, expected.as_bytes());
         node.metric("rocketmq_paced_pulls_total", &[]).await
     };
     within("a pull to give way", async { while paced_after_a_pull_of(0).await != Some(1.0) {} }).await;
@@ -225,7 +225,7 @@ async fn old_messages_give_way_to_sends_until_the_operator_says_otherwise() {
 
 /// Queues are built from the log, where the messages of a deleted topic still are.
 #[tokio::test]
-async fn messages_of_a_deleted_topic_do_not_come_back_when_the_queues_are_built_anew() {
+async fn rebuilding_the_queues_does_not_resurrect_a_deleted_topic() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
@@ -250,10 +250,13 @@ async fn messages_of_a_deleted_topic_do_not_come_back_when_the_queues_are_built_
         })
         .await;
         let peer = node.connect().await;
-        let told = peer.pull("CG", "T", 0, 0).await;
-        assert_eq!((told.0.remark.as_deref(), told.number("minOffset")), (Some("OFFSET_TOO_SMALL"), 3));
-        let told = peer.pull("CG", "T", 0, 3).await;
-        assert_eq!((told.units().len(), told.units()[0].body), (1, &b"new"[..]));
+        let response = peer.pull("CG", "T", 0, 0).await;
+        assert_eq!(
+            (response.0.remark.as_deref(), response.number("minOffset")),
+            (Some("OFFSET_TOO_SMALL"), 3)
+        );
+        let response = peer.pull("CG", "T", 0, 3).await;
+        assert_eq!((response.units().len(), response.units()[0].body), (1, &b"new"[..]));
     }
     node.stop().await;
 }

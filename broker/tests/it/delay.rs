@@ -10,34 +10,34 @@ use crate::support::*;
 const LEVELS: &str = "messageDelayLevel=1s 2s 3s";
 
 #[tokio::test]
-async fn a_message_of_level_1_comes_once_after_a_second() {
+async fn level_1_is_delivered_once_after_a_second() {
     let node = Node::start(LEVELS).await;
     let peer = node.connect().await;
     peer.create_topic("T", 2, 6).await;
-    let began = Instant::now();
-    let told = peer.ok(send("T", 1, "DELAY\u{1}1\u{2}TAGS\u{1}a\u{2}KEYS\u{1}k\u{2}", "later")).await;
-    assert_eq!(told.ext.get("queueId"), Some("1"));
+    let started = Instant::now();
+    let response = peer.ok(send("T", 1, "DELAY\u{1}1\u{2}TAGS\u{1}a\u{2}KEYS\u{1}k\u{2}", "later")).await;
+    assert_eq!(response.ext.get("queueId"), Some("1"));
     peer.ok(send("T", 1, "DELAY\u{1}99\u{2}", "of the last level")).await;
     assert_eq!(peer.max_offset("T", 1).await, 0);
     peer.wait_for_end("T", 1, 1).await;
-    assert!(began.elapsed() >= Duration::from_secs(1), "after {:?}", began.elapsed());
+    assert!(started.elapsed() >= Duration::from_secs(1), "after {:?}", started.elapsed());
     peer.wait_for_end("T", 1, 2).await;
-    assert!(began.elapsed() >= Duration::from_secs(3), "after {:?}", began.elapsed());
+    assert!(started.elapsed() >= Duration::from_secs(3), "after {:?}", started.elapsed());
     let pulled = peer.pull("CG", "T", 1, 0).await;
     let bodies: Vec<_> = pulled.units().iter().map(|unit| unit.body.to_vec()).collect();
     assert_eq!(bodies, [b"later".to_vec(), b"of the last level".to_vec()], "each once");
     let unit = &pulled.units()[0];
     assert_eq!((unit.property("TAGS"), unit.property("KEYS")), (Some("a"), Some("k")));
-    let told = ["DELAY", "REAL_TOPIC", "REAL_QID"].map(|name| unit.property(name));
-    assert_eq!(told, [Some("1"), Some("T"), Some("1")], "consumers read the level there");
+    let response = ["DELAY", "REAL_TOPIC", "REAL_QID"].map(|name| unit.property(name));
+    assert_eq!(response, [Some("1"), Some("T"), Some("1")], "consumers read the level there");
     // Its tag counts again.
     let tagged = pull("CG", "T", 1, 0, 4, 0).with("subscription", "a");
-    assert_eq!(Pulled(peer.ok(tagged).await).units().len(), 1);
+    assert_eq!(PullResponse(peer.ok(tagged).await).units().len(), 1);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_delayed_message_comes_after_a_restart_too_and_once() {
+async fn a_delayed_message_is_delivered_once_across_a_restart() {
     let node = Node::start(LEVELS).await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
@@ -53,14 +53,14 @@ async fn a_delayed_message_comes_after_a_restart_too_and_once() {
     let pulled = peer.pull("CG", "T", 0, 0).await;
     let bodies: Vec<_> =
         pulled.units().iter().map(|unit| String::from_utf8_lossy(unit.body).into_owned()).collect();
-    let wanted: Vec<_> = (0..20).map(|n| format!("m{n}")).chain(["last".to_owned()]).collect();
-    assert_eq!(bodies, wanted);
+    let expected: Vec<_> = (0..20).map(|n| format!("m{n}")).chain(["last".to_owned()]).collect();
+    assert_eq!(bodies, expected);
     node.stop().await;
 }
 
 /// The broker started again with a shorter list of levels, and what waited in the others never came.
 #[tokio::test]
-async fn a_message_of_a_level_that_is_gone_comes_all_the_same() {
+async fn messages_in_a_removed_level_are_still_delivered() {
     let node = Node::start(LEVELS).await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
@@ -72,7 +72,7 @@ async fn a_message_of_a_level_that_is_gone_comes_all_the_same() {
 
 /// Old segments went with messages in them that were still to be delivered.
 #[tokio::test]
-async fn what_waits_keeps_its_segment() {
+async fn a_pending_message_pins_its_segment() {
     let small =
         "maxMessageSize=16384\nmappedFileSizeCommitLog=131072\nfileReservedTime=0\nmessageDelayLevel=6s";
     let node = Node::start(small).await;
@@ -87,14 +87,14 @@ async fn what_waits_keeps_its_segment() {
     }
     within("the alarm", async {
         while !node.http("/status", "").await.1.contains("old segments are kept for 3 messages that wait") {
-            assert_eq!(peer.oldest_kept("Old").await, 0);
+            assert_eq!(peer.min_offset_after_retention("Old").await, 0);
         }
     })
     .await;
     peer.wait_for_end("T", 0, 3).await;
     assert_eq!(peer.pull("CG", "T", 0, 0).await.units().len(), 3);
     within("old segments to go when nothing waits in them", async {
-        while peer.oldest_kept("Old").await == 0 {}
+        while peer.min_offset_after_retention("Old").await == 0 {}
     })
     .await;
     node.stop().await;
@@ -103,7 +103,7 @@ async fn what_waits_keeps_its_segment() {
 /// Item 12 of what users ran into: what waits for a deleted topic holds nothing up, and is never seen in one made anew,
 /// neither by those who read the topic nor by a group that gave a message of it back.
 #[tokio::test]
-async fn a_topic_made_anew_gets_no_delayed_message_of_the_old_one() {
+async fn a_recreated_topic_gets_no_old_delayed_messages() {
     let node = Node::start(LEVELS).await;
     let peer = node.connect().await;
     for topic in ["T", "There"] {
@@ -137,7 +137,7 @@ fn send_back(group: &str, offset: i64, level: i32) -> Command {
 }
 
 #[tokio::test]
-async fn a_message_sent_back_comes_again_and_is_a_dead_letter_in_the_end() {
+async fn a_message_sent_back_is_retried_and_then_dead_lettered() {
     let node = Node::start(LEVELS).await;
     let peer = node.connect().await;
     let (_, mut offset) =
@@ -162,14 +162,14 @@ async fn a_message_sent_back_comes_again_and_is_a_dead_letter_in_the_end() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_sent_back_is_refused() {
+async fn invalid_send_backs_are_rejected() {
     let node = Node::start(LEVELS).await;
     let peer = node.connect().await;
     let (_, offset) = peer.send("T", 0, "", "x").await;
     assert_eq!(peer.call(send_back("CG", offset + 1, 1)).await.code, ResponseCode::SYSTEM_ERROR);
     assert_eq!(peer.call(send_back("CG", 1 << 40, 1)).await.code, ResponseCode::SYSTEM_ERROR);
-    let told = peer.call(send_back("bad group!", offset, 1)).await;
-    assert_eq!(told.code, ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST);
+    let response = peer.call(send_back("bad group!", offset, 1)).await;
+    assert_eq!(response.code, ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST);
     // At once a dead letter, if the consumer wants that.
     peer.ok(send_back("Now", offset, -1)).await;
     assert_eq!(peer.max_offset("%DLQ%Now", 0).await, 1);
@@ -183,7 +183,7 @@ async fn what_cannot_be_sent_back_is_refused() {
 
 /// Clients before 5.0 send it with as many tries as there may be, not with one more.
 #[tokio::test]
-async fn what_a_group_that_consumes_in_order_gives_up_is_a_dead_letter_at_once() {
+async fn an_ordered_group_dead_letters_immediately() {
     let node = Node::start(LEVELS).await;
     let peer = node.connect().await;
     let lock = r#"{"clientId":"c","consumerGroup":"CG",
@@ -202,7 +202,7 @@ async fn what_a_group_that_consumes_in_order_gives_up_is_a_dead_letter_at_once()
 }
 
 #[tokio::test]
-async fn a_retry_sent_by_the_client_itself_dies_after_its_tries() {
+async fn a_retry_sent_by_the_client_is_dead_lettered_after_its_attempts() {
     let node = Node::start(LEVELS).await;
     let peer = node.connect().await;
     let retry =
@@ -226,8 +226,8 @@ async fn a_delayed_message_whose_properties_just_fit_is_delivered_and_so_is_the_
     while too_many - fits > 1 {
         let middle = usize::midpoint(fits, too_many);
         // To a topic that is of no interest here.
-        let told = peer.call(send("Probe", 0, &padded(middle), "x")).await;
-        if told.code == 0 { fits = middle } else { too_many = middle }
+        let response = peer.call(send("Probe", 0, &padded(middle), "x")).await;
+        if response.code == 0 { fits = middle } else { too_many = middle }
     }
     // Topics of the same length: with another one the rest has another length too.
     let more = "Probe".len() - "T".len();
@@ -244,8 +244,8 @@ async fn a_delayed_message_whose_properties_just_fit_is_delivered_and_so_is_the_
     assert_eq!(pulled.units()[0].body, b"next");
     // Sent back, it has no room for what that adds: refused, and nobody waits for it.
     let pulled = peer.pull("CG", "T", 0, 0).await;
-    let told = peer.call(send_back("CG", pulled.units()[0].physical_offset, 1)).await;
-    assert_eq!(told.code, ResponseCode::SYSTEM_ERROR);
+    let response = peer.call(send_back("CG", pulled.units()[0].physical_offset, 1)).await;
+    assert_eq!(response.code, ResponseCode::SYSTEM_ERROR);
     peer.ok(send_back("CG", peer.pull("CG", "T", 0, 3).await.units()[0].physical_offset, 1)).await;
     peer.wait_for_end("%RETRY%CG", 0, 1).await;
     node.stop().await;
@@ -257,8 +257,8 @@ fn group(name: &str, retry_queues: i32) -> Command {
 }
 
 async fn retry_queues(peer: &Peer) -> i64 {
-    let ask = Command::request(code::GET_TOPIC_CONFIG).with("topic", "%RETRY%CG");
-    json(&peer.ok(ask).await.body)["readQueueNums"].as_i64().unwrap()
+    let request = Command::request(code::GET_TOPIC_CONFIG).with("topic", "%RETRY%CG");
+    json(&peer.ok(request).await.body)["readQueueNums"].as_i64().unwrap()
 }
 
 /// S14: every retry comes into a queue that the group's consumers read.

@@ -10,7 +10,7 @@ use super::support::{Node, create_topic, within};
 
 /// S25: who changed what was told nowhere.
 #[tokio::test]
-async fn switches_that_an_operator_throws_are_noted_and_kept() {
+async fn configuration_changes_are_recorded_and_persisted() {
     let node = Node::start("").await;
     let client = node.connect().await;
     let set = Command::request(code::UPDATE_BROKER_CONFIG).with_body("fileReservedTime=48\n");
@@ -45,13 +45,13 @@ async fn switches_that_an_operator_throws_are_noted_and_kept() {
 }
 
 #[tokio::test]
-async fn damage_that_no_node_can_mend_is_noted() {
+async fn unrepairable_damage_is_recorded() {
     let node = Node::start("").await;
     let client = node.connect().await;
     client.create_topic("T", 1, 6).await;
     client.send("T", 0, "", "a body that rots").await;
     client.wait_for_end("T", 0, 1).await;
-    rot(&node.store(), b"a body that rots");
+    corrupt(&node.store(), b"a body that rots");
     client.pull("CG", "T", 0, 0).await;
     within("the damage to be noted", async { while node.events("repair").await.len() < 2 {} }).await;
     let noted = node.events("repair").await;
@@ -61,7 +61,7 @@ async fn damage_that_no_node_can_mend_is_noted() {
 }
 
 /// Changes the first byte of `body` in the first segment of the log.
-fn rot(store: &Path, body: &[u8]) {
+fn corrupt(store: &Path, body: &[u8]) {
     let mut dirs = vec![store.to_owned()];
     while let Some(dir) = dirs.pop() {
         for path in OsDisk.list(&dir).unwrap() {

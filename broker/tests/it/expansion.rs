@@ -15,10 +15,10 @@ fn batch_of(count: usize, properties: &str) -> Command {
     send("T", 0, properties, body.freeze()).with("m", true)
 }
 
-async fn assert_refused(peer: &Peer, request: Command, wanted: i32, reason: &str) {
+async fn assert_rejected(peer: &Peer, request: Command, expected: i32, reason: &str) {
     let response = peer.call(request).await;
     let remark = response.remark.unwrap_or_default();
-    assert!(response.code == wanted && remark.contains(reason), "code {}: {remark}", response.code);
+    assert!(response.code == expected && remark.contains(reason), "code {}: {remark}", response.code);
 }
 
 #[tokio::test]
@@ -33,7 +33,7 @@ async fn a_batch_is_measured_before_it_is_expanded() {
         (batch_of(100, &keys), "1500000 keys"),
         (batch_of(150_000, ""), "bytes when stored"),
     ] {
-        assert_refused(&peer, request, ResponseCode::MESSAGE_ILLEGAL, reason).await;
+        assert_rejected(&peer, request, ResponseCode::MESSAGE_ILLEGAL, reason).await;
     }
     peer.ok(batch_of(100, &long)).await;
     assert_eq!(peer.max_offset("T", 0).await, 100);
@@ -49,16 +49,16 @@ async fn acknowledgements_locks_and_tags_are_bounded() {
     let invalid = ResponseCode::INVALID_PARAMETER;
 
     let acks = json!({"acks": [{"b": "////".repeat(4_000), "c": "CG", "t": "T", "r": "0"}]});
-    assert_refused(&peer, with_body(code::BATCH_ACK_MESSAGE, acks), invalid, "96000 messages").await;
+    assert_rejected(&peer, with_body(code::BATCH_ACK_MESSAGE, acks), invalid, "96000 messages").await;
 
     let queues: Vec<_> =
         (0..10_000).map(|id| json!({"topic": "T", "brokerName": BROKER, "queueId": id})).collect();
     let locks = json!({"clientId": "c".repeat(1_000), "consumerGroup": "CG", "mqSet": queues});
-    assert_refused(&peer, with_body(code::LOCK_BATCH_MQ, locks), invalid, "10000 queues").await;
+    assert_rejected(&peer, with_body(code::LOCK_BATCH_MQ, locks), invalid, "10000 queues").await;
 
     let tags: Vec<_> = (0..20_000).map(|tag: u32| tag.to_string()).collect();
     let request = pull("CG", "T", 0, 0, 4, 0).with("subscription", tags.join("||"));
-    assert_refused(&peer, request, ResponseCode::SUBSCRIPTION_PARSE_FAILED, "20000 tags").await;
+    assert_rejected(&peer, request, ResponseCode::SUBSCRIPTION_PARSE_FAILED, "20000 tags").await;
     node.stop().await;
 }
 
@@ -89,7 +89,7 @@ async fn a_heartbeat_is_bounded_before_it_creates_anything() {
     let heartbeat = |body: String| Command::request(code::HEART_BEAT).with_body(body);
     let groups: Vec<_> = (0..5_000).map(|n| json!({"groupName": format!("G{n}")})).collect();
     let invalid = ResponseCode::INVALID_PARAMETER;
-    for (body, wanted, reason) in [
+    for (body, expected, reason) in [
         (json!({"clientID": "c", "consumerDataSet": groups}).to_string(), invalid, "5000 groups"),
         (consumer_heartbeat(&"c".repeat(2_000), "G0", "T", "*", 1), invalid, "2000 bytes"),
         (
@@ -98,7 +98,7 @@ async fn a_heartbeat_is_bounded_before_it_creates_anything() {
             "20000 tags",
         ),
     ] {
-        assert_refused(&peer, heartbeat(body), wanted, reason).await;
+        assert_rejected(&peer, heartbeat(body), expected, reason).await;
     }
     let retry_topic = Command::request(code::GET_TOPIC_CONFIG).with("topic", "%RETRY%G0");
     assert_eq!(peer.call(retry_topic).await.code, ResponseCode::TOPIC_NOT_EXIST);

@@ -5,7 +5,7 @@ use protocol::{Command, RequestCode as code, ResponseCode};
 use crate::support::*;
 
 const WITH_SUBSCRIPTION: i32 = 4;
-const MAY_WAIT: i32 = 2;
+const SUSPEND: i32 = 2;
 const LONG_MS: u64 = 25_000;
 
 /// A consumer that filters `T` by SQL.
@@ -18,7 +18,7 @@ fn by_heartbeat(group: &str, offset: i64, version: i64) -> Command {
     pull(group, "T", 0, offset, 0, 0).with("subVersion", version).with("expressionType", "SQL92")
 }
 
-fn by_itself(sql: &str) -> Command {
+fn with_inline_filter(sql: &str) -> Command {
     pull("CG", "T", 0, 0, WITH_SUBSCRIPTION, 0).with("subscription", sql).with("expressionType", "SQL92")
 }
 
@@ -36,67 +36,72 @@ async fn send_numbers(peer: &Peer, count: i64) {
     }
 }
 
-fn bodies(pulled: &Pulled) -> Vec<String> {
+fn bodies(pulled: &PullResponse) -> Vec<String> {
     pulled.units().iter().map(|unit| String::from_utf8_lossy(unit.body).into_owned()).collect()
 }
 
 #[tokio::test]
-async fn only_what_fits_is_pulled() {
+async fn only_matching_messages_are_pulled() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
     send_numbers(&peer, 20).await;
-    let told = Pulled(peer.ok(by_itself("number BETWEEN 5 AND 8 OR (odd = TRUE AND number > 16)")).await);
+    let response = PullResponse(
+        peer.ok(with_inline_filter("number BETWEEN 5 AND 8 OR (odd = TRUE AND number > 16)")).await,
+    );
     assert_eq!(
-        (bodies(&told), told.number("nextBeginOffset")),
+        (bodies(&response), response.number("nextBeginOffset")),
         (["5", "6", "7", "8", "17", "19"].map(String::from).to_vec(), 20)
     );
-    let told = Pulled(peer.call(by_itself("number = 99")).await);
-    assert_eq!((told.0.code, told.number("nextBeginOffset")), (ResponseCode::PULL_RETRY_IMMEDIATELY, 20));
+    let response = PullResponse(peer.call(with_inline_filter("number = 99")).await);
+    assert_eq!(
+        (response.0.code, response.number("nextBeginOffset")),
+        (ResponseCode::PULL_RETRY_IMMEDIATELY, 20)
+    );
     // A property that is a text where a number is needed: the message does not fit, and the pull goes on.
     peer.send("T", 0, "number\u{1}many\u{2}", "many").await;
-    let told = Pulled(peer.ok(by_itself("number >= 19")).await);
-    assert_eq!((bodies(&told), told.number("nextBeginOffset")), (vec!["19".to_owned()], 21));
+    let response = PullResponse(peer.ok(with_inline_filter("number >= 19")).await);
+    assert_eq!((bodies(&response), response.number("nextBeginOffset")), (vec!["19".to_owned()], 21));
     node.stop().await;
 }
 
 #[tokio::test]
-async fn what_is_no_expression_is_refused_in_rocketmqs_words() {
+async fn invalid_expressions_are_rejected_with_rocketmq_texts() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
     peer.ok(check("TAG", "||")).await;
     peer.ok(check("SQL92", "a > 5")).await;
-    for (kind, bad, why) in [
+    for (kind, bad, reason) in [
         ("SQL92", "a BETWEEN 9 AND 1", "Illegal values of between, left value(9)"),
         ("SQL92", "a >", "Encountered \"<EOF>\""),
         ("FORTH", "a 5 >", "there is no expression type FORTH"),
     ] {
-        let told = peer.call(check(kind, bad)).await;
-        assert_eq!(told.code, ResponseCode::SUBSCRIPTION_PARSE_FAILED);
-        assert!(told.remark.unwrap().starts_with(why), "{kind} {bad}");
+        let response = peer.call(check(kind, bad)).await;
+        assert_eq!(response.code, ResponseCode::SUBSCRIPTION_PARSE_FAILED);
+        assert!(response.remark.unwrap().starts_with(reason), "{kind} {bad}");
     }
-    let told = peer.call(by_itself("a >")).await;
-    assert_eq!(told.code, ResponseCode::SUBSCRIPTION_PARSE_FAILED);
+    let response = peer.call(with_inline_filter("a >")).await;
+    assert_eq!(response.code, ResponseCode::SUBSCRIPTION_PARSE_FAILED);
     // A client that heartbeats it all the same gets nothing, and is told why.
     peer.heartbeat(&heartbeat("CG", "a >", 7)).await;
-    let told = peer.call(by_heartbeat("CG", 0, 7)).await;
-    assert_eq!(told.code, ResponseCode::FILTER_DATA_NOT_EXIST);
-    assert!(told.remark.unwrap().starts_with("The broker's consumer filter data is not exist!"));
+    let response = peer.call(by_heartbeat("CG", 0, 7)).await;
+    assert_eq!(response.code, ResponseCode::FILTER_DATA_NOT_EXIST);
+    assert!(response.remark.unwrap().starts_with("The broker's consumer filter data is not exist!"));
 
     let node = node.restart("enablePropertyFilter=false").await;
     let peer = node.connect().await;
     let refusal = Some("The broker does not support consumer to filter message by SQL92");
-    for refused in [check("SQL92", "a > 5"), by_itself("a > 5")] {
-        let told = peer.call(refused).await;
-        assert_eq!((told.code, told.remark.as_deref()), (ResponseCode::SYSTEM_ERROR, refusal));
+    for rejected in [check("SQL92", "a > 5"), with_inline_filter("a > 5")] {
+        let response = peer.call(rejected).await;
+        assert_eq!((response.code, response.remark.as_deref()), (ResponseCode::SYSTEM_ERROR, refusal));
     }
     node.stop().await;
 }
 
 /// A group whose filter is unknown gets nothing, never everything.
 #[tokio::test]
-async fn a_filter_outlives_a_restart_and_an_unknown_one_lets_nothing_through() {
+async fn a_filter_survives_a_restart_and_an_unknown_one_matches_nothing() {
     let node = Node::start("").await;
     within("the group's feature level, from which on it keeps filters", async {
         loop {
@@ -119,55 +124,62 @@ async fn a_filter_outlives_a_restart_and_an_unknown_one_lets_nothing_through() {
     // Nobody has sent a heartbeat to this node yet.
     let node = node.restart("").await;
     let peer = node.connect().await;
-    let told = Pulled(peer.ok(by_heartbeat("CG", 0, 7)).await);
-    assert_eq!(bodies(&told), ["8", "9"]);
-    for (group, version, why) in [
+    let response = PullResponse(peer.ok(by_heartbeat("CG", 0, 7)).await);
+    assert_eq!(bodies(&response), ["8", "9"]);
+    for (group, version, reason) in [
         ("CG", 8, "a newer subscription may want something else"),
         ("CG", 0, "a client without versions may have a newer one"),
         ("Left", 7, "the group filters by tags now"),
         ("Deleted", 7, "the group was deleted meanwhile"),
         ("New", 7, "it was never heard of"),
     ] {
-        let mut told = peer.call(by_heartbeat(group, 0, version)).await;
-        while told.code == ResponseCode::SERVICE_NOT_AVAILABLE {
-            told = peer.call(by_heartbeat(group, 0, version)).await; // the group is made at its first pull
+        let mut response = peer.call(by_heartbeat(group, 0, version)).await;
+        while response.code == ResponseCode::SERVICE_NOT_AVAILABLE {
+            response = peer.call(by_heartbeat(group, 0, version)).await; // the group is made at its first pull
         }
-        assert_eq!((told.code, told.body.len()), (ResponseCode::SUBSCRIPTION_NOT_EXIST, 0), "{group}: {why}");
+        assert_eq!(
+            (response.code, response.body.len()),
+            (ResponseCode::SUBSCRIPTION_NOT_EXIST, 0),
+            "{group}: {reason}"
+        );
     }
     // What a client says now counts.
     peer.heartbeat(&heartbeat("CG", "number = 3", 8)).await;
-    let told = Pulled(peer.ok(by_heartbeat("CG", 0, 8)).await);
-    assert_eq!(bodies(&told), ["3"]);
+    let response = PullResponse(peer.ok(by_heartbeat("CG", 0, 8)).await);
+    assert_eq!(bodies(&response), ["3"]);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_pull_waits_for_a_message_that_fits() {
+async fn a_pull_waits_for_a_matching_message() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
     send_numbers(&peer, 3).await;
-    peer.ok(by_itself("odd = TRUE")).await; // makes the group, so that the next pull is held at once
+    peer.ok(with_inline_filter("odd = TRUE")).await; // makes the group, so that the next pull is held at once
     let waiting = |offset, wait_ms| {
-        pull("CG", "T", 0, offset, WITH_SUBSCRIPTION | MAY_WAIT, wait_ms)
+        pull("CG", "T", 0, offset, WITH_SUBSCRIPTION | SUSPEND, wait_ms)
             .with("subscription", "odd = TRUE")
             .with("expressionType", "SQL92")
     };
     let mut held = Box::pin(peer.call(waiting(3, LONG_MS)));
     for number in ["4", "6", "8"] {
-        let told = step(&mut held).await;
-        assert!(told.is_none(), "before {number}: {told:?}");
+        let response = step(&mut held).await;
+        assert!(response.is_none(), "before {number}: {response:?}");
         peer.send("T", 0, "odd\u{1}false\u{2}", number).await;
     }
     peer.send("T", 0, "odd\u{1}true\u{2}", "9").await;
-    let told = Pulled(within("the message that fits", held).await);
-    assert_eq!((bodies(&told), told.number("nextBeginOffset")), (vec!["9".to_owned()], 7));
+    let response = PullResponse(within("the message that fits", held).await);
+    assert_eq!((bodies(&response), response.number("nextBeginOffset")), (vec!["9".to_owned()], 7));
 
     // Time is over: the client is told to go on behind what it does not want.
     let mut held = Box::pin(peer.call(waiting(7, 1_000)));
     assert!(step(&mut held).await.is_none());
     peer.send("T", 0, "odd\u{1}false\u{2}", "10").await;
-    let told = Pulled(within("the end of its time", held).await);
-    assert_eq!((told.0.code, told.number("nextBeginOffset")), (ResponseCode::PULL_RETRY_IMMEDIATELY, 8));
+    let response = PullResponse(within("the end of its time", held).await);
+    assert_eq!(
+        (response.0.code, response.number("nextBeginOffset")),
+        (ResponseCode::PULL_RETRY_IMMEDIATELY, 8)
+    );
     node.stop().await;
 }

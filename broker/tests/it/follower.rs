@@ -20,9 +20,9 @@ pub async fn group() -> ([Node; 3], PortBlock) {
     let leader = within("a leader", async {
         loop {
             for (at, node) in nodes.iter().enumerate() {
-                let (_, told) = node.http("/leader?local=true", "").await;
-                let told: Value = serde_json::from_str(&told).unwrap();
-                if told["ready"] == true {
+                let (_, response) = node.http("/leader?local=true", "").await;
+                let response: Value = serde_json::from_str(&response).unwrap();
+                if response["ready"] == true {
                     return at;
                 }
             }
@@ -46,12 +46,12 @@ async fn every_node_lists_all_members_of_a_group() {
         connected.last().unwrap().heartbeat(&beat).await;
     }
     follower.heartbeat(&consumer_heartbeat("only-here", "CG", "T", "*", 1)).await;
-    let ask = || Command::request(code::GET_CONSUMER_LIST_BY_GROUP).with("consumerGroup", "CG");
-    let members = |told: &Command| json(&told.body)["consumerIdList"].to_string();
+    let request = || Command::request(code::GET_CONSUMER_LIST_BY_GROUP).with("consumerGroup", "CG");
+    let members = |response: &Command| json(&response.body)["consumerIdList"].to_string();
     for connection in [leader, follower] {
         // A new group shares its registry only once its feature level has risen.
         within("all members", async {
-            while members(&connection.ok(ask()).await) != r#"["c1","c2","only-here"]"# {}
+            while members(&connection.ok(request()).await) != r#"["c1","c2","only-here"]"# {}
         })
         .await;
     }

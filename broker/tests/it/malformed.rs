@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::support::*;
 
-fn a_request() -> Command {
+fn valid_request() -> Command {
     Command::request(code::GET_MAX_OFFSET).with("topic", "T").with("queueId", 0)
 }
 
@@ -28,7 +28,7 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
 ];
 
 #[tokio::test]
-async fn recorded_malformed_bytes_end_as_recorded_and_never_the_node() {
+async fn recorded_malformed_input_is_handled_like_rocketmq() {
     let node = Node::start("").await;
     let mut complaints = Vec::new();
     let mut cases = 0;
@@ -45,14 +45,16 @@ async fn recorded_malformed_bytes_end_as_recorded_and_never_the_node() {
         raw.finish().await;
         let ended = if raw.read().await.is_some() { "answered" } else { "closed" };
         let recorded = if line["result"] == "answered" { "answered" } else { "closed" };
-        let wanted =
-            DIFFERENCES.iter().find(|(other, ..)| *other == case).map_or(recorded, |(_, wanted, _)| wanted);
-        if ended != wanted {
-            complaints.push(format!("{case}: {ended}, wanted {wanted}"));
+        let expected = DIFFERENCES
+            .iter()
+            .find(|(other, ..)| *other == case)
+            .map_or(recorded, |(_, expected, _)| expected);
+        if ended != expected {
+            complaints.push(format!("{case}: {ended}, wanted {expected}"));
         }
         let mut after = Raw::connect(&node.addr).await;
-        after.write(&a_request().encode().unwrap()).await;
-        assert_eq!(after.read().await.map(|told| told.code), Some(0), "after {case}");
+        after.write(&valid_request().encode().unwrap()).await;
+        assert_eq!(after.read().await.map(|response| response.code), Some(0), "after {case}");
     }
     assert_eq!(cases, 31);
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));
@@ -77,16 +79,16 @@ impl Random {
         self.0.wrapping_mul(0x2545_F491_4F6C_DD1D)
     }
 
-    fn bytes(&mut self, most: u64) -> Vec<u8> {
-        (0..self.next() % most).map(|_| (self.next() >> 32) as u8).collect()
+    fn bytes(&mut self, max_len: u64) -> Vec<u8> {
+        (0..self.next() % max_len).map(|_| (self.next() >> 32) as u8).collect()
     }
 }
 
 #[tokio::test]
-async fn random_bytes_do_not_keep_the_next_request_from_its_answer() {
+async fn random_bytes_do_not_affect_the_next_request() {
     let node = Node::start("").await;
     let mut random = Random::seeded();
-    let whole = [a_request(), send("T", 0, "TAGS\u{1}a\u{2}", "x"), pull("CG", "T", 0, 0, 4, 0)];
+    let whole = [valid_request(), send("T", 0, "TAGS\u{1}a\u{2}", "x"), pull("CG", "T", 0, 0, 4, 0)];
     for round in 0..300 {
         let bytes = match round % 3 {
             // Anything at all.
@@ -114,15 +116,15 @@ async fn random_bytes_do_not_keep_the_next_request_from_its_answer() {
         raw.write(&bytes).await;
         raw.finish().await;
         let mut after = Raw::connect(&node.addr).await;
-        after.write(&a_request().encode().unwrap()).await;
-        assert_eq!(after.read().await.map(|told| told.code), Some(0), "after round {round}");
+        after.write(&valid_request().encode().unwrap()).await;
+        assert_eq!(after.read().await.map(|response| response.code), Some(0), "after round {round}");
     }
     node.stop().await;
 }
 
 /// Sound frames, whose fields and bodies are nonsense, for every code there is.
 #[tokio::test]
-async fn every_code_answers_nonsense() {
+async fn every_code_responds_to_invalid_fields() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     let mut random = Random::seeded();
@@ -184,10 +186,10 @@ async fn every_code_answers_nonsense() {
             }
             // Held pulls are answered at their time, which is no more than a minute.
             request.ext.remove("suspendTimeoutMillis");
-            let told = peer.connection.call(request, DEADLINE).await;
-            assert!(told.is_ok(), "code {code}: {told:?}");
+            let response = peer.connection.call(request, DEADLINE).await;
+            assert!(response.is_ok(), "code {code}: {response:?}");
         }
     }
-    peer.ok(a_request()).await;
+    peer.ok(valid_request()).await;
     node.stop().await;
 }

@@ -38,7 +38,7 @@ const KNOWN: &[(&str, &[&str])] = &[
 ];
 
 #[tokio::test]
-async fn names_and_labels_stay_what_they_are_in_both_forms() {
+async fn names_and_labels_are_stable_in_both_formats() {
     let node = Node::start("").await;
     let client = node.connect().await;
     client.create_topic("T", 1, 6).await;
@@ -71,7 +71,7 @@ async fn names_and_labels_stay_what_they_are_in_both_forms() {
 
 /// S31: names that RocketMQ emits, and dashboards draw.
 #[tokio::test]
-async fn what_comes_in_and_waits_is_told_under_rocketmqs_names() {
+async fn traffic_and_lag_use_rocketmq_metric_names() {
     let node = Node::start("").await;
     let client = node.connect().await;
     client.create_topic("T", 1, 6).await;
@@ -82,7 +82,7 @@ async fn what_comes_in_and_waits_is_told_under_rocketmqs_names() {
     client.send("T", 0, "DELAY\u{1}18\u{2}", "in two hours").await;
     client.wait_for_end("T", 0, 3).await;
     client.call(pull("CG", "T", 0, 3, 2, 1)).await; // waits for a message in vain
-    let told = async |name: &str, labels: &[&str]| node.metric(name, labels).await;
+    let response = async |name: &str, labels: &[&str]| node.metric(name, labels).await;
     let (topic, normal, fifo) = ("topic=\"T\"", "message_type=\"normal\"", "message_type=\"fifo\"");
     for (name, labels, value) in [
         ("rocketmq_messages_in_total", &[topic, normal][..], 2.0),
@@ -114,37 +114,39 @@ async fn what_comes_in_and_waits_is_told_under_rocketmqs_names() {
         ("rocketmq_producer_connections", &["language=\"", "version=\"v", "protocol_type=\"remoting\""], 1.0),
         ("rocketmq_consumer_connections", &["consumer_group=\"CG\"", "consume_mode=\"push\""], 1.0),
     ] {
-        assert_eq!(told(name, labels).await, Some(value), "{name} {labels:?}");
+        assert_eq!(response(name, labels).await, Some(value), "{name} {labels:?}");
     }
     for name in [
         "rocketmq_storage_fsync_latency_milliseconds_count",
         "rocketmq_raft_append_latency_milliseconds_count",
     ] {
-        assert!(told(name, &[]).await.is_some_and(|count| count > 0.0), "{name}");
+        assert!(response(name, &[]).await.is_some_and(|count| count > 0.0), "{name}");
     }
-    assert!(told("rocketmq_storage_message_reserve_time_milliseconds", &[]).await.is_some());
+    assert!(response("rocketmq_storage_message_reserve_time_milliseconds", &[]).await.is_some());
     within("the election to be counted", async {
-        while told("rocketmq_raft_elections_total", &[]).await != Some(1.0) {}
+        while response("rocketmq_raft_elections_total", &[]).await != Some(1.0) {}
     })
     .await;
     within("the way to the lead to be told", async {
-        while told("rocketmq_raft_last_failover_milliseconds", &["part=\"first_ack\""]).await.is_none() {}
+        while response("rocketmq_raft_last_failover_milliseconds", &["part=\"first_ack\""]).await.is_none() {}
     })
     .await;
     // What waits has an age; what is consumed has none.
     let lag = ["consumer_group=\"CG\"", topic, "is_retry=\"false\""];
     client.store_offset("CG", "T", 0, 1).await;
     within("the lag to age", async {
-        while told("rocketmq_consumer_lag_latency_milliseconds", &lag).await.is_none_or(|age| age <= 0.0) {}
+        while response("rocketmq_consumer_lag_latency_milliseconds", &lag).await.is_none_or(|age| age <= 0.0)
+        {
+        }
     })
     .await;
-    assert_eq!(told("rocketmq_consumer_lag_messages", &lag).await, Some(2.0));
+    assert_eq!(response("rocketmq_consumer_lag_messages", &lag).await, Some(2.0));
     // All were pulled before.
-    assert_eq!(told("rocketmq_consumer_ready_messages", &lag).await, Some(0.0));
-    assert_eq!(told("rocketmq_consumer_queueing_latency_milliseconds", &lag).await, Some(0.0));
+    assert_eq!(response("rocketmq_consumer_ready_messages", &lag).await, Some(0.0));
+    assert_eq!(response("rocketmq_consumer_queueing_latency_milliseconds", &lag).await, Some(0.0));
     client.store_offset("CG", "T", 0, 3).await;
     within("the lag to end", async {
-        while told("rocketmq_consumer_lag_latency_milliseconds", &lag).await != Some(0.0) {}
+        while response("rocketmq_consumer_lag_latency_milliseconds", &lag).await != Some(0.0) {}
     })
     .await;
     node.stop().await;

@@ -6,7 +6,7 @@ use protocol::{Command, RequestCode as code, ResponseCode};
 use crate::support::*;
 
 #[tokio::test]
-async fn a_group_without_an_offset_begins_at_0_where_the_first_message_is_still_there_or_to_come() {
+async fn a_new_group_starts_at_0_unless_messages_were_purged() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 2, 6).await;
@@ -15,15 +15,15 @@ async fn a_group_without_an_offset_begins_at_0_where_the_first_message_is_still_
     assert_eq!(peer.consumer_offset("New", "T", 0).await, (0, Some(0)));
     assert_eq!(peer.consumer_offset("New", "T", 1).await, (0, Some(0)), "nothing was ever there");
     assert_eq!(peer.consumer_offset("New", "Nope", 0).await, none);
-    let ask = |zero: bool| {
+    let request = |zero: bool| {
         Command::request(code::QUERY_CONSUMER_OFFSET)
             .with("consumerGroup", "New")
             .with("topic", "T")
             .with("queueId", 0)
             .with("setZeroIfNotFound", zero)
     };
-    assert_eq!(peer.call(ask(false)).await.code, ResponseCode::QUERY_NOT_FOUND);
-    assert_eq!(peer.call(ask(true)).await.ext.get("offset"), Some("0"));
+    assert_eq!(peer.call(request(false)).await.code, ResponseCode::QUERY_NOT_FOUND);
+    assert_eq!(peer.call(request(true)).await.ext.get("offset"), Some("0"));
     node.stop().await;
 }
 
@@ -56,7 +56,7 @@ async fn a_stored_offset_is_read_back_at_once_and_after_a_restart() {
 }
 
 #[tokio::test]
-async fn a_time_between_two_messages_means_the_later_or_the_earlier_one() {
+async fn search_by_time_honors_the_boundary_type() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     // Until three of them have different times.
@@ -88,14 +88,14 @@ async fn a_time_between_two_messages_means_the_later_or_the_earlier_one() {
         cases.push((*time, "LOWER", count(&|other| other < *time)));
         cases.push((*time, "UPPER", count(&|other| other <= *time) - 1));
     }
-    for (time, boundary, wanted) in cases {
-        let ask = Command::request(code::SEARCH_OFFSET_BY_TIMESTAMP)
+    for (time, boundary, expected) in cases {
+        let request = Command::request(code::SEARCH_OFFSET_BY_TIMESTAMP)
             .with("topic", "T")
             .with("queueId", 0)
             .with("timestamp", time)
             .with("boundaryType", boundary);
-        let told = peer.ok(ask).await.ext.required_i64("offset").unwrap();
-        assert_eq!(told, wanted, "{boundary} of {time} in {times:?}");
+        let response = peer.ok(request).await.ext.required_i64("offset").unwrap();
+        assert_eq!(response, expected, "{boundary} of {time} in {times:?}");
     }
     let earliest = Command::request(code::GET_EARLIEST_MSG_STORETIME).with("topic", "T").with("queueId", 0);
     assert_eq!(peer.ok(earliest).await.ext.required_i64("timestamp").unwrap(), first);
@@ -103,7 +103,7 @@ async fn a_time_between_two_messages_means_the_later_or_the_earlier_one() {
 }
 
 #[tokio::test]
-async fn a_reset_stands_until_the_consumer_has_followed() {
+async fn a_reset_stays_pending_until_the_consumer_picks_it_up() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 2, 6).await;
@@ -119,22 +119,22 @@ async fn a_reset_stands_until_the_consumer_has_followed() {
             .with("timestamp", timestamp)
             .with("isForce", true)
     };
-    let told = ResetOffsetBody::read(&peer.ok(reset(0)).await.body).unwrap();
-    assert_eq!(told.offset_table.values().copied().collect::<Vec<_>>(), [0, 0]);
-    let told = peer.store_offset("CG", "T", 0, 2).await;
-    assert_eq!((told.code, told.remark.as_deref()), (0, Some("Offset has been previously reset")));
+    let response = ResetOffsetBody::read(&peer.ok(reset(0)).await.body).unwrap();
+    assert_eq!(response.offset_table.values().copied().collect::<Vec<_>>(), [0, 0]);
+    let response = peer.store_offset("CG", "T", 0, 2).await;
+    assert_eq!((response.code, response.remark.as_deref()), (0, Some("Offset has been previously reset")));
     assert_eq!(peer.consumer_offset("CG", "T", 0).await, (0, Some(0)));
-    let told = peer.pull("CG", "T", 0, 3).await;
+    let response = peer.pull("CG", "T", 0, 3).await;
     assert_eq!(
-        (told.0.code, told.0.remark.as_deref()),
+        (response.0.code, response.0.remark.as_deref()),
         (ResponseCode::PULL_OFFSET_MOVED, Some("OFFSET_RESET"))
     );
-    assert_eq!(told.number("nextBeginOffset"), 0);
+    assert_eq!(response.number("nextBeginOffset"), 0);
     assert_eq!(peer.pull("CG", "T", 0, 3).await.0.code, ResponseCode::PULL_NOT_FOUND, "told once");
     assert_eq!(peer.store_offset("CG", "T", 0, 2).await.remark, None);
     assert_eq!(peer.consumer_offset("CG", "T", 0).await, (0, Some(2)));
-    let told = ResetOffsetBody::read(&peer.ok(reset(-1)).await.body).unwrap();
-    assert_eq!(told.offset_table.values().copied().collect::<Vec<_>>(), [3, 1], "-1 is the end");
+    let response = ResetOffsetBody::read(&peer.ok(reset(-1)).await.body).unwrap();
+    assert_eq!(response.offset_table.values().copied().collect::<Vec<_>>(), [3, 1], "-1 is the end");
     let beyond = reset(-1).with("queueId", 0).with("offset", 5);
     assert_eq!(peer.call(beyond).await.code, ResponseCode::SYSTEM_ERROR);
     let just = reset(-1).with("queueId", 1).with("offset", 1);
@@ -144,14 +144,14 @@ async fn a_reset_stands_until_the_consumer_has_followed() {
 
 /// S33, S16: neither a negative offset nor one of a queue that there is not.
 #[tokio::test]
-async fn an_offset_that_makes_no_sense_is_refused() {
+async fn invalid_offsets_are_rejected() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 2, 6).await;
     peer.pull("CG", "T", 0, 0).await;
     for (queue_id, offset) in [(0, -1), (0, i64::MIN), (2, 1), (-1, 1), (i32::MAX, 1)] {
-        let told = peer.store_offset("CG", "T", queue_id, offset).await;
-        assert_eq!(told.code, ResponseCode::INVALID_PARAMETER, "queue {queue_id}, offset {offset}");
+        let response = peer.store_offset("CG", "T", queue_id, offset).await;
+        assert_eq!(response.code, ResponseCode::INVALID_PARAMETER, "queue {queue_id}, offset {offset}");
     }
     assert_eq!(peer.store_offset("CG", "T", 1, 0).await.code, 0);
     // A topic that has fewer queues than once: what its old ones hold is still consumed.
@@ -163,7 +163,7 @@ async fn an_offset_that_makes_no_sense_is_refused() {
 
 /// S13: a topic that was deleted and made again is a new one to every group.
 #[tokio::test]
-async fn a_topic_made_again_is_read_from_its_first_message_on() {
+async fn a_recreated_topic_is_read_from_its_first_message() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
@@ -191,8 +191,9 @@ async fn a_topic_made_again_is_read_from_its_first_message_on() {
     let node = node.restart("").await;
     let peer = node.connect().await;
     assert_eq!(peer.consumer_offset("CG", "T", 0).await, (0, Some(10)), "after a restart too");
-    let ask = Command::request(code::GET_CONSUME_STATS).with("consumerGroup", "CG").with("topicList", "T");
-    let stats = String::from_utf8(peer.ok(ask).await.body.to_vec()).unwrap();
+    let request =
+        Command::request(code::GET_CONSUME_STATS).with("consumerGroup", "CG").with("topicList", "T");
+    let stats = String::from_utf8(peer.ok(request).await.body.to_vec()).unwrap();
     assert!(stats.contains(r#""brokerOffset":22"#) && stats.contains(r#""consumerOffset":10"#), "{stats}");
     node.stop().await;
 }

@@ -21,7 +21,7 @@ struct Message {
     handle: Handle,
 }
 
-fn asked(topic: &str, invisible_ms: i64, poll_ms: i64) -> PopRequest {
+fn pop_header(topic: &str, invisible_ms: i64, poll_ms: i64) -> PopRequest {
     PopRequest {
         consumer_group: "G".into(),
         topic: topic.into(),
@@ -33,15 +33,15 @@ fn asked(topic: &str, invisible_ms: i64, poll_ms: i64) -> PopRequest {
     }
 }
 
-fn request(asked: &PopRequest) -> Command {
-    Command::request(code::POP_MESSAGE).with_header(asked)
+fn request(header: &PopRequest) -> Command {
+    Command::request(code::POP_MESSAGE).with_header(header)
 }
 
 /// The messages of an answer, with the handles that a Java client makes.
-fn messages(answer: &Command) -> Vec<Message> {
-    let header = PopResponse::read(answer).unwrap();
-    if answer.code != 0 {
-        assert_eq!(answer.code, ResponseCode::POLLING_TIMEOUT, "{:?}", answer.remark);
+fn messages(response: &Command) -> Vec<Message> {
+    let header = PopResponse::read(response).unwrap();
+    if response.code != 0 {
+        assert_eq!(response.code, ResponseCode::POLLING_TIMEOUT, "{:?}", response.remark);
         return Vec::new();
     }
     let parts = Parts::read(header.start_offsets.as_deref().unwrap(), header.offsets.as_deref().unwrap());
@@ -70,7 +70,7 @@ fn messages(answer: &Command) -> Vec<Message> {
             handle,
         }
     };
-    units(&answer.body).into_iter().map(message).collect()
+    units(&response.body).into_iter().map(message).collect()
 }
 
 impl Message {
@@ -88,15 +88,15 @@ impl Message {
     }
 }
 
-async fn pop(peer: &Peer, asked: &PopRequest) -> Vec<Message> {
-    messages(&peer.call(request(asked)).await)
+async fn pop(peer: &Peer, header: &PopRequest) -> Vec<Message> {
+    messages(&peer.call(request(header)).await)
 }
 
 /// Pops until there is something.
-async fn pop_some(peer: &Peer, asked: &PopRequest) -> Vec<Message> {
+async fn pop_some(peer: &Peer, header: &PopRequest) -> Vec<Message> {
     within("messages to pop", async {
         loop {
-            let popped = pop(peer, asked).await;
+            let popped = pop(peer, header).await;
             if !popped.is_empty() {
                 return popped;
             }
@@ -106,19 +106,21 @@ async fn pop_some(peer: &Peer, asked: &PopRequest) -> Vec<Message> {
 }
 
 /// Waits until the group may write what popping needs: its level rises once it is founded.
-async fn node_that_pops(more: &str) -> (Node, Peer) {
+async fn start_with_pop(more: &str) -> (Node, Peer) {
     let node = Node::start(more).await;
     let peer = node.connect().await;
     peer.create_topic("first", 1, 6).await;
     within("the feature level", async {
-        while peer.call(request(&asked("first", 1, 0))).await.code == ResponseCode::SERVICE_NOT_AVAILABLE {}
+        while peer.call(request(&pop_header("first", 1, 0))).await.code == ResponseCode::SERVICE_NOT_AVAILABLE
+        {
+        }
     })
     .await;
     (node, peer)
 }
 
 async fn with_messages(topic: &str, queues: i32, bodies: &[&str]) -> (Node, Peer) {
-    let (node, peer) = node_that_pops("").await;
+    let (node, peer) = start_with_pop("").await;
     peer.create_topic(topic, queues, 6).await;
     for (at, body) in bodies.iter().enumerate() {
         let properties = format!("TAGS\u{1}{}\u{2}UNIQ_KEY\u{1}{body}\u{2}", &body[..1]);
@@ -129,26 +131,26 @@ async fn with_messages(topic: &str, queues: i32, bodies: &[&str]) -> (Node, Peer
 
 /// Old segments went with messages in them that consumers had popped.
 #[tokio::test]
-async fn what_is_popped_keeps_its_segment() {
+async fn a_popped_message_pins_its_segment() {
     let small = "maxMessageSize=16384\nmappedFileSizeCommitLog=131072\nfileReservedTime=0";
-    let (node, peer) = node_that_pops(small).await;
+    let (node, peer) = start_with_pop(small).await;
     peer.create_topic("T", 1, 6).await;
     peer.send("T", 0, "UNIQ_KEY\u{1}K\u{2}", "held").await;
-    assert_eq!(pop_some(&peer, &asked("T", 4_000, 1_000)).await.len(), 1);
+    assert_eq!(pop_some(&peer, &pop_header("T", 4_000, 1_000)).await.len(), 1);
     let body = "x".repeat(10_000);
     for _ in 0..60 {
         peer.send("Old", 0, "", &body).await;
     }
     within("the alarm", async {
         while !node.http("/status", "").await.1.contains("kept for 1 messages that consumers have popped") {
-            assert_eq!(peer.oldest_kept("Old").await, 0);
+            assert_eq!(peer.min_offset_after_retention("Old").await, 0);
         }
     })
     .await;
-    let again = pop_some(&peer, &asked("T", 60_000, 1_000)).await.remove(0);
+    let again = pop_some(&peer, &pop_header("T", 60_000, 1_000)).await.remove(0);
     assert_eq!((&*again.body, again.ack(&peer).await), ("held", 0));
     within("old segments to go when nobody has anything of them", async {
-        while peer.oldest_kept("Old").await == 0 {}
+        while peer.min_offset_after_retention("Old").await == 0 {}
     })
     .await;
     node.stop().await;
@@ -156,10 +158,10 @@ async fn what_is_popped_keeps_its_segment() {
 
 /// Clients of RocketMQ 5.5 that are stopped give back what they have not got to.
 #[tokio::test]
-async fn a_message_that_is_given_back_untried_uses_up_no_try() {
+async fn giving_a_message_back_does_not_count_as_an_attempt() {
     let (node, peer) = with_messages("T", 1, &["a1"]).await;
     for (suspend, rounds) in [(true, 0), (false, 0), (true, 1), (false, 1)] {
-        let popped = pop_some(&peer, &asked("T", 60_000, 1_000)).await.remove(0);
+        let popped = pop_some(&peer, &pop_header("T", 60_000, 1_000)).await.remove(0);
         assert_eq!(popped.rounds, rounds, "before suspend={suspend}");
         let back = popped.request(code::CHANGE_MESSAGE_INVISIBLETIME).with("invisibleTime", 100);
         peer.ok(if suspend { back.with("suspend", true) } else { back }).await;
@@ -168,20 +170,20 @@ async fn a_message_that_is_given_back_untried_uses_up_no_try() {
 }
 
 #[tokio::test]
-async fn a_message_that_is_not_acknowledged_comes_again_after_its_time_and_others_do_not() {
+async fn only_unacknowledged_messages_are_redelivered() {
     let (node, peer) = with_messages("T", 2, &["a1", "a2", "b3"]).await;
     let begun = Instant::now();
     let mut popped = Vec::new();
     while popped.len() < 3 {
-        popped.extend(pop_some(&peer, &asked("T", 700, 1_000)).await);
+        popped.extend(pop_some(&peer, &pop_header("T", 700, 1_000)).await);
     }
-    assert!(pop(&peer, &asked("T", 700, 0)).await.is_empty(), "all are with a consumer");
+    assert!(pop(&peer, &pop_header("T", 700, 0)).await.is_empty(), "all are with a consumer");
     let lost = popped.remove(1);
     for message in &popped {
         assert_eq!(message.ack(&peer).await, 0);
         assert_eq!(message.ack(&peer).await, 0, "a second time");
     }
-    let again = pop_some(&peer, &asked("T", 60_000, 10_000)).await;
+    let again = pop_some(&peer, &pop_header("T", 60_000, 10_000)).await;
     assert!(begun.elapsed() >= Duration::from_millis(700));
     let [again] = &again[..] else { panic!("{again:?}") };
     assert_eq!((&again.body, again.rounds), (&lost.body, 1));
@@ -191,29 +193,29 @@ async fn a_message_that_is_not_acknowledged_comes_again_after_its_time_and_other
     // What the group has done it has done, after a restart too.
     let node = node.restart("").await;
     let peer = node.connect().await;
-    assert!(pop(&peer, &asked("T", 700, 0)).await.is_empty());
+    assert!(pop(&peer, &pop_header("T", 700, 0)).await.is_empty());
     node.stop().await;
 }
 
 #[tokio::test]
-async fn what_a_consumer_has_it_has_after_a_restart_and_it_comes_again_then() {
+async fn leases_survive_a_restart_and_then_expire() {
     let (node, peer) = with_messages("T", 1, &["a1", "a2"]).await;
-    let popped = pop_some(&peer, &asked("T", 60_000, 0)).await;
+    let popped = pop_some(&peer, &pop_header("T", 60_000, 0)).await;
     assert_eq!(popped.len(), 2);
     let node = node.restart("").await;
     let peer = node.connect().await;
     assert_eq!(popped[0].ack(&peer).await, 0);
     peer.ok(popped[1].request(code::CHANGE_MESSAGE_INVISIBLETIME).with("invisibleTime", 100)).await;
-    let again = pop_some(&peer, &asked("T", 60_000, 10_000)).await;
+    let again = pop_some(&peer, &pop_header("T", 60_000, 10_000)).await;
     assert_eq!(again.iter().map(|message| &*message.body).collect::<Vec<_>>(), ["a2"]);
     node.stop().await;
 }
 
 /// What users of RocketMQ ran into: after a change in the millisecond of the pop the old handle ended the message.
 #[tokio::test]
-async fn after_a_change_the_new_handle_ends_the_message_and_the_old_one_is_refused() {
+async fn changing_the_invisible_time_invalidates_the_old_handle() {
     let (node, peer) = with_messages("T", 1, &["a1"]).await;
-    let mut message = pop_some(&peer, &asked("T", 60_000, 0)).await.remove(0);
+    let mut message = pop_some(&peer, &pop_header("T", 60_000, 0)).await.remove(0);
     let change =
         |message: &Message, ms| message.request(code::CHANGE_MESSAGE_INVISIBLETIME).with("invisibleTime", ms);
     let changed = ChangeInvisibleResponse::read(&peer.ok(change(&message, 30_000)).await).unwrap();
@@ -222,7 +224,7 @@ async fn after_a_change_the_new_handle_ends_the_message_and_the_old_one_is_refus
     (message.handle.pop_ms, message.handle.invisible_ms) = (changed.pop_ms, changed.invisible_ms);
     // Sooner than it would: it comes again at once.
     let changed = ChangeInvisibleResponse::read(&peer.ok(change(&message, 1)).await).unwrap();
-    let again = pop_some(&peer, &asked("T", 60_000, 10_000)).await.remove(0);
+    let again = pop_some(&peer, &pop_header("T", 60_000, 10_000)).await.remove(0);
     message.handle.pop_ms = changed.pop_ms;
     assert_eq!(message.ack(&peer).await, ResponseCode::NO_MESSAGE);
     assert_eq!(again.ack(&peer).await, 0);
@@ -230,9 +232,9 @@ async fn after_a_change_the_new_handle_ends_the_message_and_the_old_one_is_refus
 }
 
 #[tokio::test]
-async fn a_pop_waits_for_its_message_and_takes_tags_only() {
+async fn a_pop_waits_for_a_message_with_a_matching_tag() {
     let (node, peer) = with_messages("T", 2, &["b1"]).await;
-    let tagged = PopRequest { expression: Some("a".into()), ..asked("T", 60_000, 20_000) };
+    let tagged = PopRequest { expression: Some("a".into()), ..pop_header("T", 60_000, 20_000) };
     let other = node.connect().await;
     let waiting = tokio::spawn(async move { pop(&other, &tagged).await });
     let info = Command::request(code::POLLING_INFO)
@@ -250,7 +252,7 @@ async fn a_pop_waits_for_its_message_and_takes_tags_only() {
     let sql = PopRequest {
         expression: Some("x > 1".into()),
         expression_type: Some("SQL92".into()),
-        ..asked("T", 1, 0)
+        ..pop_header("T", 1, 0)
     };
     assert_ne!(peer.call(request(&sql)).await.code, 0);
     node.stop().await;
@@ -258,13 +260,13 @@ async fn a_pop_waits_for_its_message_and_takes_tags_only() {
 
 /// The largest number first, whichever came first, unless the group does not go by it.
 #[tokio::test]
-async fn messages_with_a_priority_are_popped_by_it() {
-    let (node, peer) = node_that_pops("").await;
+async fn messages_are_popped_in_priority_order() {
+    let (node, peer) = start_with_pop("").await;
     peer.ok(create_topic("P", 4, 6).with("attributes", "+message.type=PRIORITY")).await;
     for (priority, body) in [("1", "b"), ("0", "a"), ("9", "d"), ("2", "c"), ("3", "d too")] {
         peer.send("P", 0, &format!("_SYS_MSG_PRIORITY_\u{1}{priority}\u{2}"), body).await;
     }
-    let one = PopRequest { max_msg_nums: 1, ..asked("P", 60_000, 1_000) };
+    let one = PopRequest { max_msg_nums: 1, ..pop_header("P", 60_000, 1_000) };
     let mut bodies = Vec::new();
     for _ in 0..5 {
         bodies.extend(pop_some(&peer, &one).await.into_iter().map(|message| message.body));
@@ -279,16 +281,19 @@ async fn messages_with_a_priority_are_popped_by_it() {
         Command::request(code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP).with_body(group.into_bytes())
     };
     peer.ok(group("+priority.factor")).await;
-    let refused = peer.call(group("+priority")).await;
-    assert_eq!(refused.remark.as_deref(), Some("unsupported key: priority"));
+    let rejected = peer.call(group("+priority")).await;
+    assert_eq!(rejected.remark.as_deref(), Some("unsupported key: priority"));
     node.stop().await;
 }
 
 #[tokio::test]
-async fn in_order_the_next_messages_come_when_the_last_are_done() {
+async fn an_ordered_pop_waits_for_earlier_acknowledgements() {
     let (node, peer) = with_messages("T", 1, &["a1", "a2", "a3"]).await;
-    let in_order =
-        |count, invisible_ms| PopRequest { order: true, max_msg_nums: count, ..asked("T", invisible_ms, 0) };
+    let in_order = |count, invisible_ms| PopRequest {
+        order: true,
+        max_msg_nums: count,
+        ..pop_header("T", invisible_ms, 0)
+    };
     let first = pop(&peer, &in_order(2, 400)).await;
     assert_eq!(first.iter().map(|message| &*message.body).collect::<Vec<_>>(), ["a1", "a2"]);
     assert!(first[0].handle.is_order());
@@ -296,21 +301,21 @@ async fn in_order_the_next_messages_come_when_the_last_are_done() {
     let again = pop_some(&peer, &PopRequest { poll_ms: 10_000, ..in_order(2, 60_000) }).await;
     assert_eq!(again.iter().map(|message| &*message.body).collect::<Vec<_>>(), ["a1", "a2"]);
     assert_eq!([again[0].ack(&peer).await, again[1].ack(&peer).await], [0, 0]);
-    let answer = peer.ok(request(&in_order(2, 60_000))).await;
-    assert_eq!(messages(&answer)[0].body, "a3");
-    assert_eq!(answer.ext.get("orderCountInfo"), Some("0 0 0"));
+    let response = peer.ok(request(&in_order(2, 60_000))).await;
+    assert_eq!(messages(&response)[0].body, "a3");
+    assert_eq!(response.ext.get("orderCountInfo"), Some("0 0 0"));
     node.stop().await;
 }
 
 /// As RocketMQ's own tests have it: order counts for more than an acknowledgement ahead of it.
 #[tokio::test]
-async fn in_order_what_lies_behind_an_open_message_comes_again_and_a_reset_ends_what_is_held() {
+async fn an_ordered_pop_redelivers_from_the_first_gap_and_a_reset_ends_its_leases() {
     let (node, peer) = with_messages("T", 1, &["a1", "a2", "a3", "a4"]).await;
     let in_order = |count, invisible_ms, poll_ms| PopRequest {
         order: true,
         max_msg_nums: count,
         poll_ms,
-        ..asked("T", invisible_ms, 0)
+        ..pop_header("T", invisible_ms, 0)
     };
     let bodies = |popped: &[Message]| popped.iter().map(|message| message.body.clone()).collect::<Vec<_>>();
     let first = pop(&peer, &in_order(3, 400, 0)).await;
@@ -337,29 +342,32 @@ async fn in_order_what_lies_behind_an_open_message_comes_again_and_a_reset_ends_
 }
 
 #[tokio::test]
-async fn a_group_is_told_what_it_may_not() {
+async fn invalid_pops_are_rejected() {
     let (node, peer) = with_messages("T", 1, &["a1"]).await;
-    let told = |asked: PopRequest| {
+    let response = |header: PopRequest| {
         let peer = &peer;
         async move {
-            let answer = peer.call(request(&asked)).await;
+            let response = peer.call(request(&header)).await;
             // Java reads the header whatever the code is.
-            PopResponse::read(&answer).unwrap();
-            answer.code
+            PopResponse::read(&response).unwrap();
+            response.code
         }
     };
-    assert_eq!(told(asked("nothing", 1, 0)).await, ResponseCode::TOPIC_NOT_EXIST);
+    assert_eq!(response(pop_header("nothing", 1, 0)).await, ResponseCode::TOPIC_NOT_EXIST);
     assert_eq!(
-        told(PopRequest { max_msg_nums: 33, ..asked("T", 1, 0) }).await,
+        response(PopRequest { max_msg_nums: 33, ..pop_header("T", 1, 0) }).await,
         ResponseCode::INVALID_PARAMETER
     );
-    assert_eq!(told(PopRequest { queue_id: 1, ..asked("T", 1, 0) }).await, ResponseCode::INVALID_PARAMETER);
     assert_eq!(
-        told(PopRequest { expression: Some("||".into()), ..asked("T", 1, 0) }).await,
+        response(PopRequest { queue_id: 1, ..pop_header("T", 1, 0) }).await,
+        ResponseCode::INVALID_PARAMETER
+    );
+    assert_eq!(
+        response(PopRequest { expression: Some("||".into()), ..pop_header("T", 1, 0) }).await,
         ResponseCode::SUBSCRIPTION_PARSE_FAILED
     );
     peer.create_topic("closed", 1, 2).await;
-    assert_eq!(told(asked("closed", 1, 0)).await, ResponseCode::NO_PERMISSION);
+    assert_eq!(response(pop_header("closed", 1, 0)).await, ResponseCode::NO_PERMISSION);
     let ack = Command::request(code::ACK_MESSAGE)
         .with("consumerGroup", "G")
         .with("topic", "T")
@@ -377,40 +385,40 @@ async fn a_group_is_told_what_it_may_not() {
 }
 
 #[tokio::test]
-async fn more_messages_than_a_group_may_have_are_refused() {
-    let (node, peer) = node_that_pops("popInflightMessageThreshold=32\n").await;
+async fn pops_beyond_the_lease_limit_are_rejected() {
+    let (node, peer) = start_with_pop("popInflightMessageThreshold=32\n").await;
     peer.create_topic("T", 1, 6).await;
     for number in 0..40 {
         peer.send("T", 0, "", &number.to_string()).await;
     }
-    let popped = pop(&peer, &asked("T", 60_000, 0)).await;
+    let popped = pop(&peer, &pop_header("T", 60_000, 0)).await;
     assert_eq!(popped.len(), 32);
-    let refused = peer.call(request(&asked("T", 60_000, 0))).await;
-    assert_eq!(refused.code, ResponseCode::POLLING_FULL);
-    assert!(refused.remark.unwrap().contains("32 messages of T"));
+    let rejected = peer.call(request(&pop_header("T", 60_000, 0))).await;
+    assert_eq!(rejected.code, ResponseCode::POLLING_FULL);
+    assert!(rejected.remark.unwrap().contains("32 messages of T"));
     popped[3].ack(&peer).await;
-    assert_eq!(pop(&peer, &asked("T", 60_000, 0)).await.len(), 8);
+    assert_eq!(pop(&peer, &pop_header("T", 60_000, 0)).await.len(), 8);
     node.stop().await;
 }
 
 #[tokio::test]
 async fn a_batch_is_acknowledged_by_bits() {
     let (node, peer) = with_messages("T", 1, &["a1", "a2", "a3"]).await;
-    let popped = pop(&peer, &asked("T", 600, 0)).await;
+    let popped = pop(&peer, &pop_header("T", 600, 0)).await;
     let pop_ms = popped[0].handle.pop_ms;
     let body = format!(
         r#"{{"acks":[{{"b":"BQ==","c":"G","it":600,"pt":{pop_ms},"q":0,"r":"0","rq":0,"so":0,"t":"T"}}],"brokerName":"broker-a"}}"#
     );
     peer.ok(Command::request(code::BATCH_ACK_MESSAGE).with_body(body)).await;
-    let again = pop_some(&peer, &asked("T", 60_000, 10_000)).await;
+    let again = pop_some(&peer, &pop_header("T", 60_000, 10_000)).await;
     assert_eq!(again.iter().map(|message| &*message.body).collect::<Vec<_>>(), ["a2"]);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_deleted_topic_leaves_nothing_behind_for_one_made_anew() {
+async fn a_recreated_topic_inherits_no_pop_state() {
     let (node, peer) = with_messages("T", 1, &["a1", "a2"]).await;
-    let popped = pop(&peer, &asked("T", 300, 0)).await;
+    let popped = pop(&peer, &pop_header("T", 300, 0)).await;
     assert_eq!(popped.len(), 2);
     // One comes again, and nobody takes it.
     let notice = Command::request(code::NOTIFICATION)
@@ -423,21 +431,21 @@ async fn a_deleted_topic_leaves_nothing_behind_for_one_made_anew() {
     let topics = peer.ok(Command::request(code::GET_ALL_TOPIC_CONFIG)).await.body;
     assert!(!String::from_utf8_lossy(&topics).contains("%RETRY%G+T"));
     peer.ok(create_topic("T", 1, 6)).await;
-    assert!(pop(&peer, &asked("T", 300, 600)).await.is_empty());
+    assert!(pop(&peer, &pop_header("T", 300, 600)).await.is_empty());
     peer.send("T", 0, "", "new").await;
-    assert_eq!(pop(&peer, &asked("T", 300, 0)).await[0].body, "new");
+    assert_eq!(pop(&peer, &pop_header("T", 300, 0)).await[0].body, "new");
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_group_that_pops_is_told_so_and_its_lag_counts_what_consumers_have() {
+async fn pop_mode_is_assigned_and_lag_includes_leased_messages() {
     let (node, peer) = with_messages("T", 2, &["a1", "a2", "a3", "a4"]).await;
     let mode = r#"{"consumerGroup":"G","mode":"POP","popShareQueueNum":0,"topic":"T"}"#;
     peer.ok(Command::request(code::SET_MESSAGE_REQUEST_MODE).with_body(mode)).await;
     peer.heartbeat(&crate::support::consumer_heartbeat("c1", "G", "T", "*", 1)).await;
     let ask = r#"{"clientId":"c1","consumerGroup":"G","messageModel":"CLUSTERING","strategyName":"AVG","topic":"T"}"#;
-    let told = json(&peer.ok(Command::request(code::QUERY_ASSIGNMENT).with_body(ask)).await.body);
-    let assigned = told["messageQueueAssignments"].as_array().unwrap();
+    let response = json(&peer.ok(Command::request(code::QUERY_ASSIGNMENT).with_body(ask)).await.body);
+    let assigned = response["messageQueueAssignments"].as_array().unwrap();
     assert_eq!(assigned.len(), 1);
     assert_eq!(
         (&assigned[0]["mode"], &assigned[0]["messageQueue"]["queueId"]),
@@ -445,7 +453,7 @@ async fn a_group_that_pops_is_told_so_and_its_lag_counts_what_consumers_have() {
     );
     let modes = json(&peer.ok(Command::request(code::GET_ALL_MESSAGE_REQUEST_MODE)).await.body);
     assert_eq!(modes["messageRequestModeMap"]["T"]["G"]["mode"], "POP");
-    let popped = pop(&peer, &PopRequest { queue_id: 0, ..asked("T", 60_000, 0) }).await;
+    let popped = pop(&peer, &PopRequest { queue_id: 0, ..pop_header("T", 60_000, 0) }).await;
     assert_eq!((popped.len(), popped[0].ack(&peer).await), (2, 0));
     let stats = Command::request(code::GET_CONSUME_STATS).with("consumerGroup", "G").with("topic", "");
     let stats = String::from_utf8(peer.ok(stats).await.body.to_vec()).unwrap();
@@ -466,7 +474,8 @@ async fn consumers_share_messages_one_by_one() {
         consumers.spawn(async move {
             let mut bodies = Vec::new();
             loop {
-                let popped = pop(&peer, &PopRequest { max_msg_nums: 7, ..asked("T", 60_000, 300) }).await;
+                let popped =
+                    pop(&peer, &PopRequest { max_msg_nums: 7, ..pop_header("T", 60_000, 300) }).await;
                 if popped.is_empty() {
                     return bodies;
                 }

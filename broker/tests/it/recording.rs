@@ -23,13 +23,13 @@ pub struct Recording {
     pub requests: Vec<(Recorded, Option<Command>)>,
     pub pushes: Vec<Recorded>,
     /// Answers of the client to what the server asked.
-    pub told: Vec<Recorded>,
+    pub response: Vec<Recorded>,
 }
 
 impl Recording {
     pub fn load(file: &str, bytes: &[u8]) -> Self {
         let (mut requests, mut pushes, mut told) = (Vec::new(), Vec::new(), Vec::new());
-        let mut answers = BTreeMap::new();
+        let mut responses = BTreeMap::new();
         for line in include_str!("../vectors/index.jsonl").lines() {
             let line: Value = serde_json::from_str(line).unwrap();
             if line["file"] != file {
@@ -45,16 +45,16 @@ impl Recording {
                 (true, false) => told.push(one),
                 (false, true) => pushes.push(one),
                 (false, false) => {
-                    answers.insert(number("responds_to"), one.command);
+                    responses.insert(number("responds_to"), one.command);
                 }
             }
         }
         assert!(!requests.is_empty(), "nothing of {file} in the index");
         let with_answer = |request: Recorded| {
-            let answer = answers.remove(&request.id);
-            (request, answer)
+            let response = responses.remove(&request.id);
+            (request, response)
         };
-        Self { requests: requests.into_iter().map(with_answer).collect(), pushes, told }
+        Self { requests: requests.into_iter().map(with_answer).collect(), pushes, response: told }
     }
 }
 

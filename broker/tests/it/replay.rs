@@ -107,7 +107,7 @@ const DIFFERENCES: &[(&str, &[Part], &str)] = &[
 // - A success has no left-over remark; a remark may say more than RocketMQ's, and has no Java exception in it.
 
 /// Fields that RocketMQ does not have.
-const OURS: [&str; 5] = ["term", "index", "outcome", "totalTopicNum", "totalGroupNum"];
+const EXTENSION_FIELDS: [&str; 5] = ["term", "index", "outcome", "totalTopicNum", "totalGroupNum"];
 
 /// Members that no two runs have alike.
 const VOLATILE: [&str; 20] = [
@@ -133,7 +133,7 @@ const VOLATILE: [&str; 20] = [
     "pullOffset", // counts what was handed out; here what was consumed
 ];
 /// Members of RocketMQ's that no reader reads.
-const LEFT_OUT: [&str; 8] = [
+const OMITTED: [&str; 8] = [
     "consumeTimeStampStr",
     "maxTimeStampStr",
     "minTimeStampStr",
@@ -168,9 +168,9 @@ struct Replay {
 #[tokio::test]
 async fn the_long_handmade_session() {
     let recording = recording!("handmade-broker-5.3.3");
-    let answers = recording.told.iter().filter_map(|told| {
-        let code = told.scenario.split('-').next()?.parse::<i32>().ok()?;
-        Some((if code == 223 { 221 } else { code }, told.command.clone()))
+    let answers = recording.response.iter().filter_map(|response| {
+        let code = response.scenario.split('-').next()?.parse::<i32>().ok()?;
+        Some((if code == 223 { 221 } else { code }, response.command.clone()))
     });
     let node =
         Node::start_newest("messageDelayLevel=1s 2s 3s 5s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h")
@@ -189,20 +189,20 @@ async fn the_long_handmade_session() {
         |recorded: &Recorded| (1199..=1865).contains(&recorded.id) || (2684..=2892).contains(&recorded.id);
     let mut replayed = 0;
     let mut woken = None;
-    for (request, answer) in recording.requests.iter().filter(|(request, _)| session(request)) {
+    for (request, response) in recording.requests.iter().filter(|(request, _)| session(request)) {
         replayed += 1;
         if request.scenario == "11-suspend-woken" {
             // Held until the next message comes.
             let command = request.command.clone();
             let connection = replay.peer.connection.clone();
             let held = tokio::spawn(async move { connection.call(command, DEADLINE).await.unwrap() });
-            woken = Some((request, answer.as_ref().unwrap(), held));
+            woken = Some((request, response.as_ref().unwrap(), held));
             continue;
         }
-        replay.step(request, answer.as_ref()).await;
-        if let Some((request, answer, held)) = woken.take() {
+        replay.step(request, response.as_ref()).await;
+        if let Some((request, response, held)) = woken.take() {
             let ours = held.await.unwrap();
-            replay.compare(request, answer, &ours);
+            replay.compare(request, response, &ours);
         }
     }
     replay.compare_pushes(&recording);
@@ -301,7 +301,7 @@ impl Replay {
         if !topic.starts_with("Raw") {
             return;
         }
-        let differs = |(scenario, ..): &(&str, &[Part], &str)| names_it(scenario, &request.scenario);
+        let differs = |(scenario, ..): &(&str, &[Part], &str)| matches_scenario(scenario, &request.scenario);
         let refused_here = DIFFERENCES.iter().any(|line| differs(line) && line.1.contains(&Code));
         // A delayed message's offset is that of the schedule topic, a half message's that of the half topic.
         let waits = request.scenario == "310-delay1" || request.scenario.starts_with("310-half");
@@ -332,7 +332,7 @@ impl Replay {
     fn compare(&mut self, request: &Recorded, expected: &Command, ours: &Command) {
         let differs = |part| {
             DIFFERENCES.iter().any(|(scenario, parts, _)| {
-                names_it(scenario, &request.scenario) && (parts.contains(&part) || parts.is_empty())
+                matches_scenario(scenario, &request.scenario) && (parts.contains(&part) || parts.is_empty())
             })
         };
         let mut complaints = Vec::new();
@@ -351,18 +351,18 @@ impl Replay {
     }
 
     fn ext_differs(&mut self, request: &Recorded, expected: &Command, ours: &Command) -> Option<String> {
-        if expected.remark.as_deref().is_some_and(is_javas) {
+        if expected.remark.as_deref().is_some_and(is_java_exception) {
             return None;
         }
         let mut theirs: BTreeMap<&str, String> =
             expected.ext.iter().map(|(name, value)| (name, value.to_owned())).collect();
-        let mut mine: BTreeMap<&str, String> = ours
+        let mut actual: BTreeMap<&str, String> = ours
             .ext
             .iter()
-            .filter(|(name, _)| !OURS.contains(name))
+            .filter(|(name, _)| !EXTENSION_FIELDS.contains(name))
             .map(|(name, value)| (name, value.to_owned()))
             .collect();
-        if let (Some(recorded), Some(own)) = (theirs.remove("msgId"), mine.remove("msgId")) {
+        if let (Some(recorded), Some(own)) = (theirs.remove("msgId"), actual.remove("msgId")) {
             let (recorded, own): (Vec<_>, Vec<_>) = (recorded.split(',').collect(), own.split(',').collect());
             if recorded.len() != own.len() {
                 return Some(format!("{} message ids, recorded {}", own.len(), recorded.len()));
@@ -375,7 +375,7 @@ impl Replay {
         // Made by the broker where the sender had none.
         if theirs.get("transactionId").is_some_and(|id| id.starts_with("FD00")) {
             theirs.remove("transactionId");
-            if mine.remove("transactionId").is_none_or(|id| id.len() != 32) {
+            if actual.remove("transactionId").is_none_or(|id| id.len() != 32) {
                 return Some("no unique key".into());
             }
         }
@@ -387,9 +387,9 @@ impl Replay {
         }
         for name in ["timestamp", "indexLastUpdatePhyoffset", "indexLastUpdateTimestamp", "version"] {
             // Ours tells how far the index is whether it found something or not.
-            if theirs.contains_key(name) && mine.contains_key(name) {
+            if theirs.contains_key(name) && actual.contains_key(name) {
                 theirs.remove(name);
-                mine.remove(name);
+                actual.remove(name);
             }
         }
         let by_time = request.command.code == code::SEARCH_OFFSET_BY_TIMESTAMP;
@@ -398,65 +398,65 @@ impl Replay {
         }
         if request.scenario.starts_with("310-half") {
             // The place in the half topic, which others had used before.
-            let places = (theirs.remove("queueOffset"), mine.remove("queueOffset"));
+            let places = (theirs.remove("queueOffset"), actual.remove("queueOffset"));
             self.halves.extend(places.0.zip(places.1));
         }
         if ["310-delay1", "310-timer-sec"].contains(&request.scenario.as_str()) {
             // The place in the schedule topic or the timer topic, which others had used before, and the time.
             for name in ["queueOffset", "recallHandle"] {
-                if theirs.remove(name).is_some() != mine.remove(name).is_some() {
+                if theirs.remove(name).is_some() != actual.remove(name).is_some() {
                     return Some(format!("only one has a {name}; ours says {:?}", ours.remark));
                 }
             }
         }
-        (mine != theirs).then(|| format!("fields {mine:?}, recorded {theirs:?}"))
+        (actual != theirs).then(|| format!("fields {actual:?}, recorded {theirs:?}"))
     }
 
     fn body_differs(&self, request: &Recorded, expected: &Command, ours: &Command) -> Option<String> {
-        let (theirs, mine) = (&expected.body, &ours.body);
+        let (theirs, actual) = (&expected.body, &ours.body);
         match request.command.code {
             code::PULL_MESSAGE
             | code::LITE_PULL_MESSAGE
             | code::POP_MESSAGE
             | code::PEEK_MESSAGE
             | code::VIEW_MESSAGE_BY_ID
-            | code::QUERY_MESSAGE => self.units_differ(theirs, mine),
-            code::GET_BROKER_CONFIG => names_missing(&config_names(theirs), &config_names(mine)),
+            | code::QUERY_MESSAGE => self.units_differ(theirs, actual),
+            code::GET_BROKER_CONFIG => missing_names(&config_names(theirs), &config_names(actual)),
             code::GET_BROKER_RUNTIME_INFO => {
                 let names = |body: &[u8]| json(body)["table"].as_object().unwrap().keys().cloned().collect();
-                names_missing(&names(theirs), &names(mine))
+                missing_names(&names(theirs), &names(actual))
             }
             // Groups of earlier sessions with RocketMQ; `admin.rs` has it.
             code::GET_BROKER_CONSUME_STATS
             | code::GET_ALL_MESSAGE_REQUEST_MODE
             | code::GET_ALL_DELAY_OFFSET => None,
             asked => {
-                if theirs.is_empty() || mine.is_empty() {
-                    return (theirs != mine).then(|| format!("body {mine:?}, recorded {theirs:?}"));
+                if theirs.is_empty() || actual.is_empty() {
+                    return (theirs != actual).then(|| format!("body {actual:?}, recorded {theirs:?}"));
                 }
                 let whole = |body: &[u8]| comparable(json(body), asked);
-                let (mine, theirs) = (whole(mine), whole(theirs));
+                let (actual, theirs) = (whole(actual), whole(theirs));
                 let mut found = Vec::new();
-                differing("", &mine, &theirs, &mut found);
+                collect_differences("", &actual, &theirs, &mut found);
                 (!found.is_empty()).then(|| format!("body: {}", found.join("; ")))
             }
         }
     }
 
-    fn units_differ(&self, theirs: &[u8], mine: &[u8]) -> Option<String> {
+    fn units_differ(&self, theirs: &[u8], actual: &[u8]) -> Option<String> {
         let readable: Vec<_> = message::walk(theirs)
             .filter_map(|unit| message::parse(unit.unwrap()).ok())
             .filter(|unit| !(unit.topic == "RawT" && unit.queue_id == 0 && unit.queue_offset == UNREADABLE))
             .map(|unit| self.unit_text(&unit, true))
             .collect();
-        let mine: Vec<_> = units(mine).iter().map(|unit| self.unit_text(unit, false)).collect();
+        let actual: Vec<_> = units(actual).iter().map(|unit| self.unit_text(unit, false)).collect();
         let theirs: Vec<_> = readable.into_iter().flatten().collect();
-        let mine: Vec<_> = mine.into_iter().flatten().collect();
-        if theirs.len() != mine.len() {
-            return Some(format!("units\n  {}\n recorded\n  {}", mine.join("\n  "), theirs.join("\n  ")));
+        let actual: Vec<_> = actual.into_iter().flatten().collect();
+        if theirs.len() != actual.len() {
+            return Some(format!("units\n  {}\n recorded\n  {}", actual.join("\n  "), theirs.join("\n  ")));
         }
-        let differing = mine.iter().zip(&theirs).find(|(mine, theirs)| mine != theirs)?;
-        Some(format!("unit\n  {}\n recorded\n  {}", differing.0, differing.1))
+        let collect_differences = actual.iter().zip(&theirs).find(|(actual, theirs)| actual != theirs)?;
+        Some(format!("unit\n  {}\n recorded\n  {}", collect_differences.0, collect_differences.1))
     }
 
     /// Everything of a message that a consumer reads; `None` where ours stands in for it.
@@ -513,7 +513,7 @@ fn code_differs(expected: &Command, ours: &Command) -> Option<String> {
         .then(|| format!("code {} ({:?}), recorded {}", ours.code, ours.remark, expected.code))
 }
 
-fn is_javas(remark: &str) -> bool {
+fn is_java_exception(remark: &str) -> bool {
     ["java.", "org.", "com."].iter().any(|package| remark.starts_with(package))
 }
 
@@ -523,7 +523,7 @@ fn remark_differs(expected: &Command, ours: &Command) -> Option<String> {
     }
     let theirs = expected.remark.as_deref().unwrap_or_default();
     let said = ours.remark.as_deref().unwrap_or_default();
-    if ours.code != 0 && (is_javas(theirs) || theirs.contains("maybe msg body or properties")) {
+    if ours.code != 0 && (is_java_exception(theirs) || theirs.contains("maybe msg body or properties")) {
         return (said.is_empty() || said.contains("Exception")).then(|| format!("remark {said:?}"));
     }
     let leftover = ours.code == 0 && theirs != "FOUND" && theirs != "Offset has been previously reset";
@@ -534,7 +534,7 @@ fn remark_differs(expected: &Command, ours: &Command) -> Option<String> {
     (!leftover && !said.starts_with(theirs)).then(|| format!("remark {said:?}, recorded {theirs:?}"))
 }
 
-fn names_it(pattern: &str, scenario: &str) -> bool {
+fn matches_scenario(pattern: &str, scenario: &str) -> bool {
     pattern.strip_suffix('*').map_or(pattern == scenario, |start| scenario.starts_with(start))
 }
 
@@ -544,7 +544,7 @@ fn config_names(body: &[u8]) -> BTreeSet<String> {
 }
 
 /// Names that tools read, of those that RocketMQ has and we have not.
-fn names_missing(theirs: &BTreeSet<String>, ours: &BTreeSet<String>) -> Option<String> {
+fn missing_names(theirs: &BTreeSet<String>, ours: &BTreeSet<String>) -> Option<String> {
     const READ_BY_TOOLS: [&str; 40] = [
         "brokerClusterName",
         "brokerId",
@@ -593,26 +593,26 @@ fn names_missing(theirs: &BTreeSet<String>, ours: &BTreeSet<String>) -> Option<S
 }
 
 /// Says where two bodies differ.
-fn differing(path: &str, mine: &Value, theirs: &Value, found: &mut Vec<String>) {
-    match (mine, theirs) {
+fn collect_differences(path: &str, actual: &Value, theirs: &Value, found: &mut Vec<String>) {
+    match (actual, theirs) {
         (Value::Object(ours), Value::Object(recorded)) => {
             let names: BTreeSet<&String> = ours.keys().chain(recorded.keys()).collect();
             for name in names {
                 let path = format!("{path}/{name}");
                 match (ours.get(name), recorded.get(name)) {
-                    (Some(mine), Some(theirs)) => differing(&path, mine, theirs, found),
-                    (mine, theirs) => found.push(format!("{path} is {mine:?}, recorded {theirs:?}")),
+                    (Some(actual), Some(theirs)) => collect_differences(&path, actual, theirs, found),
+                    (actual, theirs) => found.push(format!("{path} is {actual:?}, recorded {theirs:?}")),
                 }
             }
         }
-        _ if mine != theirs => found.push(format!("{path} is {mine}, recorded {theirs}")),
+        _ if actual != theirs => found.push(format!("{path} is {actual}, recorded {theirs}")),
         _ => {}
     }
 }
 
 /// Without what no two runs have alike, and of tables of everything only what this session made.
-fn comparable(value: Value, asked: i32) -> Value {
-    let table = match asked {
+fn comparable(value: Value, request_code: i32) -> Value {
+    let table = match request_code {
         code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG => "subscriptionGroupTable",
         code::GET_ALL_TOPIC_CONFIG => "topicConfigTable",
         code::GET_ALL_CONSUMER_OFFSET => "offsetTable",
@@ -634,7 +634,7 @@ fn plain(value: Value) -> Value {
             Value::Array(items)
         }
         Value::Object(members) => {
-            let members = members.into_iter().filter(|(name, _)| !LEFT_OUT.contains(&name.as_str()));
+            let members = members.into_iter().filter(|(name, _)| !OMITTED.contains(&name.as_str()));
             // An offset below 0 is none.
             let members = members.filter(|(_, value)| value.as_i64() != Some(-1));
             let sorted: BTreeMap<String, Value> = members

@@ -11,7 +11,7 @@ use crate::recording::{Recording, recording};
 use crate::support::*;
 
 /// Codes of features that are not built.
-const NOT_BUILT: [i32; 8] = [
+const UNSUPPORTED: [i32; 8] = [
     code::SEND_REPLY_MESSAGE,
     code::SEND_REPLY_MESSAGE_V2,
     code::RECALL_MESSAGE,
@@ -29,14 +29,14 @@ fn topic_of(request: &protocol::Command) -> Option<&str> {
     request.ext.get(name)
 }
 
-async fn understood(recording: Recording) -> (usize, Vec<String>) {
+async fn replay(recording: Recording) -> (usize, Vec<String>) {
     let node = Node::start("").await;
     let peer = node.connect().await;
     let with_answer: Vec<_> = recording.requests.iter().collect();
     let topics: BTreeSet<&str> = with_answer
         .iter()
-        .filter(|(_, answer)| {
-            answer.as_ref().is_none_or(|answer| answer.code != ResponseCode::TOPIC_NOT_EXIST)
+        .filter(|(_, response)| {
+            response.as_ref().is_none_or(|response| response.code != ResponseCode::TOPIC_NOT_EXIST)
         })
         .filter_map(|(request, _)| topic_of(&request.command))
         .collect();
@@ -47,7 +47,7 @@ async fn understood(recording: Recording) -> (usize, Vec<String>) {
     let (mut complaints, mut replayed) = (Vec::new(), 0);
     for (request, answer) in with_answer {
         let mut command = request.command.clone();
-        if NOT_BUILT.contains(&command.code) {
+        if UNSUPPORTED.contains(&command.code) {
             continue;
         }
         replayed += 1;
@@ -103,7 +103,7 @@ macro_rules! understands {
     ($($name:ident: $file:literal, $least:literal;)+) => {$(
         #[tokio::test]
         async fn $name() {
-            let (replayed, complaints) = understood(recording!($file)).await;
+            let (replayed, complaints) = replay(recording!($file)).await;
             assert!(replayed >= $least, "only {replayed} were replayed");
             assert!(complaints.is_empty(), "{}", complaints.join("\n"));
         }

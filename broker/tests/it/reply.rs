@@ -32,14 +32,14 @@ fn producer_heartbeat(client: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_reply_goes_to_the_client_that_waits_for_it_and_into_the_reply_topic() {
+async fn a_reply_is_pushed_to_the_requester_and_stored() {
     let node = Node::start("").await;
     let mut waiting = requester(&node).await;
     let mut other = requester(&node).await;
     waiting.heartbeat(&producer_heartbeat("r@1")).await;
     other.heartbeat(&producer_heartbeat("r@2")).await;
     let replier = node.connect().await;
-    let answer = replier.ok(reply("r@1", "42")).await;
+    let response = replier.ok(reply("r@1", "42")).await;
     let push = waiting.next_push("the reply").await;
     assert_eq!((push.code, &push.body[..]), (code::PUSH_REPLY_MESSAGE_TO_CLIENT, &b"42"[..]));
     let sent = push.ext.get("properties").unwrap();
@@ -57,8 +57,8 @@ async fn a_reply_goes_to_the_client_that_waits_for_it_and_into_the_reply_topic()
     {
         assert!(push.ext.contains(name), "{name}");
     }
-    assert_eq!(answer.ext.required_i64("queueOffset").unwrap(), 0);
-    assert_eq!(answer.ext.get("msgId").unwrap().len(), 32, "it is stored");
+    assert_eq!(response.ext.required_i64("queueOffset").unwrap(), 0);
+    assert_eq!(response.ext.get("msgId").unwrap().len(), 32, "it is stored");
     let stored = replier.pull("CG", REPLY_TOPIC, 0, 0).await;
     assert_eq!(stored.units()[0].body, b"42");
     assert!(other.pushes.try_recv().is_err(), "nobody else is told");
@@ -67,7 +67,7 @@ async fn a_reply_goes_to_the_client_that_waits_for_it_and_into_the_reply_topic()
 
 /// After a change of the leader a producer sends its next heartbeat up to 30 s later.
 #[tokio::test]
-async fn who_sent_a_request_is_found_without_a_heartbeat() {
+async fn a_requester_is_found_without_a_heartbeat() {
     let node = Node::start("storeReplyMessageEnable=false\n").await;
     let mut waiting = requester(&node).await;
     waiting.create_topic("T", 1, 6).await;
@@ -84,22 +84,26 @@ async fn who_sent_a_request_is_found_without_a_heartbeat() {
         .with("flag", 0)
         .with("properties", properties("r@1"));
     // Go's client makes replies without a body.
-    let answer = replier.ok(long).await;
-    assert_eq!(answer.ext.get("msgId"), Some("0"), "replies are not stored here");
+    let response = replier.ok(long).await;
+    assert_eq!(response.ext.get("msgId"), Some("0"), "replies are not stored here");
     assert!(waiting.next_push("the reply").await.body.is_empty());
     assert_eq!(replier.max_offset(REPLY_TOPIC, 0).await, 0);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn who_replies_is_told_at_once_that_the_requester_is_gone() {
+async fn a_reply_to_a_missing_requester_fails_immediately() {
     let node = Node::start("").await;
     let replier = node.connect().await;
-    let refused = |answer: Command, why: &str| {
-        assert_eq!(answer.code, ResponseCode::SYSTEM_ERROR);
-        assert!(answer.remark.as_deref().is_some_and(|remark| remark.contains(why)), "{:?}", answer.remark);
+    let rejected = |response: Command, reason: &str| {
+        assert_eq!(response.code, ResponseCode::SYSTEM_ERROR);
+        assert!(
+            response.remark.as_deref().is_some_and(|remark| remark.contains(reason)),
+            "{:?}",
+            response.remark
+        );
     };
-    refused(
+    rejected(
         replier.call(reply("nobody", "x")).await,
         "push reply message fail, channel of <nobody> not found.",
     );
@@ -107,14 +111,14 @@ async fn who_replies_is_told_at_once_that_the_requester_is_gone() {
     let strange = BTreeMap::from([(code::PUSH_REPLY_MESSAGE_TO_CLIENT, Command::request(3))]);
     let strange = Peer::connect(&node.addr, strange).await;
     strange.heartbeat(&producer_heartbeat("strange")).await;
-    refused(replier.call(reply("strange", "x")).await, "push reply message to strange fail");
+    rejected(replier.call(reply("strange", "x")).await, "push reply message to strange fail");
     strange.connection.close();
     within("the broker to see that it is gone", async {
         while replier.call(reply("strange", "x")).await.remark.unwrap().contains("to strange") {}
     })
     .await;
     let unaddressed = reply("x", "x").with("i", "MSG_TYPE\u{1}reply\u{2}");
-    refused(replier.call(unaddressed).await, "reply message properties[REPLY_TO_CLIENT] is null");
+    rejected(replier.call(unaddressed).await, "reply message properties[REPLY_TO_CLIENT] is null");
     let nowhere = replier.call(reply("x", "x").with("b", "SCHEDULE_TOPIC_XXXX")).await;
     assert_eq!(nowhere.code, ResponseCode::NO_PERMISSION);
     let push = Command::request(code::PUSH_REPLY_MESSAGE_TO_CLIENT).with("properties", properties("x"));
@@ -127,7 +131,7 @@ async fn who_replies_is_told_at_once_that_the_requester_is_gone() {
 }
 
 #[tokio::test]
-async fn a_reply_reaches_its_requester_at_whichever_node_he_is() {
+async fn a_reply_reaches_its_requester_on_any_node() {
     let (nodes, _ports) = group().await;
     for at in 0..3 {
         let mut waiting = requester(&nodes[at]).await;
@@ -136,9 +140,9 @@ async fn a_reply_reaches_its_requester_at_whichever_node_he_is() {
         for (from, node) in nodes.iter().enumerate() {
             let replier = node.connect().await;
             let body = format!("from {from} to {at}");
-            let answer = replier.ok(reply(&client, &body)).await;
+            let response = replier.ok(reply(&client, &body)).await;
             assert_eq!(waiting.next_push(&body).await.body, body);
-            assert_eq!(answer.ext.get("msgId").unwrap().len(), 32, "stored at the leader");
+            assert_eq!(response.ext.get("msgId").unwrap().len(), 32, "stored at the leader");
         }
     }
     // A request that a follower takes tells it who waits behind its connection.

@@ -10,15 +10,15 @@ const BODY_MAX: usize = 4_194_304;
 const PROPERTIES_MAX: usize = 32_767;
 
 #[tokio::test]
-async fn a_body_of_the_limit_is_taken_whole_and_one_byte_more_is_not() {
+async fn the_body_size_limit_is_exact() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("Big", 1, 6).await;
     let body: Vec<u8> = (0..BODY_MAX).map(|n| (n % 251) as u8).collect();
     peer.ok(send("Big", 0, "", body.clone())).await;
-    let told = peer.call(send("Big", 0, "", vec![7; BODY_MAX + 1])).await;
-    assert_eq!(told.code, ResponseCode::MESSAGE_ILLEGAL, "{:?}", told.remark);
-    let remark = told.remark.unwrap();
+    let response = peer.call(send("Big", 0, "", vec![7; BODY_MAX + 1])).await;
+    assert_eq!(response.code, ResponseCode::MESSAGE_ILLEGAL, "{:?}", response.remark);
+    let remark = response.remark.unwrap();
     assert!(remark.contains("4194305") && remark.contains("4194304"), "{remark}");
     assert_eq!(peer.max_offset("Big", 0).await, 1);
     let pulled = peer.pull("CG", "Big", 0, 0).await;
@@ -27,30 +27,30 @@ async fn a_body_of_the_limit_is_taken_whole_and_one_byte_more_is_not() {
 }
 
 #[tokio::test]
-async fn properties_of_the_limit_are_taken_and_one_byte_more_is_not() {
+async fn the_properties_size_limit_is_exact() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("Props", 1, 6).await;
     let with_bytes = |bytes: usize| format!("UNIQ_KEY\u{1}K\u{2}long\u{1}{}\u{2}", "v".repeat(bytes - 17));
-    let told = peer.ok(send("Props", 0, &with_bytes(1_000), "x")).await;
+    let response = peer.ok(send("Props", 0, &with_bytes(1_000), "x")).await;
     let stored = peer.pull("CG", "Props", 0, 0).await.units()[0].properties.len();
     let added = stored - 1_000; // region, trace switch and cluster
-    assert_eq!(told.ext.get("transactionId"), Some("K"));
+    assert_eq!(response.ext.get("transactionId"), Some("K"));
     peer.ok(send("Props", 0, &with_bytes(PROPERTIES_MAX - added), "x")).await;
     assert_eq!(peer.pull("CG", "Props", 0, 1).await.units()[0].properties.len(), PROPERTIES_MAX);
-    let told = peer.call(send("Props", 0, &with_bytes(PROPERTIES_MAX - added + 1), "x")).await;
-    assert_eq!(told.code, ResponseCode::MESSAGE_ILLEGAL, "{:?}", told.remark);
-    assert!(told.remark.unwrap().contains("32768"), "tells both numbers");
+    let response = peer.call(send("Props", 0, &with_bytes(PROPERTIES_MAX - added + 1), "x")).await;
+    assert_eq!(response.code, ResponseCode::MESSAGE_ILLEGAL, "{:?}", response.remark);
+    assert!(response.remark.unwrap().contains("32768"), "tells both numbers");
     node.stop().await;
 }
 
 #[tokio::test]
-async fn topics_and_queues_that_cannot_be_are_refused() {
+async fn invalid_topics_and_queues_are_rejected() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 2, 6).await;
     let long = "x".repeat(128);
-    for (topic, queue_id, wanted) in [
+    for (topic, queue_id, expected) in [
         ("T", 1, 0),
         ("T", 2, ResponseCode::INVALID_PARAMETER),
         ("T", i32::MAX, ResponseCode::INVALID_PARAMETER),
@@ -63,15 +63,15 @@ async fn topics_and_queues_that_cannot_be_are_refused() {
         ("SCHEDULE_TOPIC_XXXX", 0, ResponseCode::NO_PERMISSION),
         ("RMQ_SYS_TRANS_HALF_TOPIC", 0, ResponseCode::NO_PERMISSION),
     ] {
-        let told = peer.call(send(topic, queue_id, "", "x")).await;
-        assert_eq!(told.code, wanted, "{topic}/{queue_id}: {:?}", told.remark);
-        assert_eq!(told.ext.get("MSG_REGION"), Some("DefaultRegion"));
+        let response = peer.call(send(topic, queue_id, "", "x")).await;
+        assert_eq!(response.code, expected, "{topic}/{queue_id}: {:?}", response.remark);
+        assert_eq!(response.ext.get("MSG_REGION"), Some("DefaultRegion"));
     }
     let unknown = send("Nope", 0, "", "x").with("c", "NoTemplate");
     assert_eq!(peer.call(unknown).await.code, ResponseCode::TOPIC_NOT_EXIST);
     for _ in 0..16 {
-        let told = peer.ok(send("T", -1, "", "x")).await;
-        assert!((0..2).contains(&told.ext.required_i32("queueId").unwrap()), "any queue of the topic");
+        let response = peer.ok(send("T", -1, "", "x")).await;
+        assert!((0..2).contains(&response.ext.required_i32("queueId").unwrap()), "any queue of the topic");
     }
     node.stop().await;
 }
@@ -88,7 +88,7 @@ async fn an_empty_body_is_a_message_too() {
 
 /// RocketMQ keeps the bits, and the record cannot be read any more.
 #[tokio::test]
-async fn a_client_cannot_claim_hosts_of_another_kind() {
+async fn host_type_flags_from_the_client_are_ignored() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     for sys_flag in [0x10, 0x20, 0x30] {
@@ -120,15 +120,15 @@ async fn a_one_way_request_is_never_answered() {
     let mut raw = Raw::connect(&node.addr).await;
     let mut send_then_ask = send("T", 0, "", "c").oneway();
     send_then_ask.opaque = 1;
-    let mut ask = Command::request(code::GET_MAX_OFFSET).with("topic", "T").with("queueId", 0);
-    ask.opaque = 2;
-    raw.write(&[send_then_ask.encode().unwrap(), ask.encode().unwrap()].concat()).await;
+    let mut request = Command::request(code::GET_MAX_OFFSET).with("topic", "T").with("queueId", 0);
+    request.opaque = 2;
+    raw.write(&[send_then_ask.encode().unwrap(), request.encode().unwrap()].concat()).await;
     assert_eq!(raw.read().await.unwrap().opaque, 2, "the first answer is the second request's");
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_batch_takes_one_place_a_member() {
+async fn a_batch_takes_one_queue_offset_per_message() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("Batch", 1, 6).await;
@@ -148,9 +148,9 @@ async fn a_batch_takes_one_place_a_member() {
     let of_all = "UNIQ_KEY\u{1}ALL\u{2}traceparent\u{1}00-ab-cd-01\u{2}TAGS\u{1}all\u{2}";
     let mut batch = send("Batch", 0, of_all, body.clone()).with("m", true);
     batch.code = code::SEND_BATCH_MESSAGE;
-    let told = peer.ok(batch.clone()).await;
-    assert_eq!(told.ext.get("msgId").unwrap().split(',').count(), 3);
-    assert_eq!(told.ext.get("transactionId"), Some("ALL"));
+    let response = peer.ok(batch.clone()).await;
+    assert_eq!(response.ext.get("msgId").unwrap().split(',').count(), 3);
+    assert_eq!(response.ext.get("transactionId"), Some("ALL"));
     let pulled = peer.pull("CG", "Batch", 0, 0).await;
     let ids: Vec<_> =
         pulled.units().iter().map(|unit| unit.property(properties::UNIQ_KEY).map(str::to_owned)).collect();
@@ -180,7 +180,7 @@ async fn a_batch_takes_one_place_a_member() {
 }
 
 #[tokio::test]
-async fn a_topic_made_by_sending_is_at_the_name_server_when_the_send_is_answered() {
+async fn an_auto_created_topic_is_registered_before_the_response() {
     let name_server = NameServer::start().await;
     let node = Node::start(&format!("namesrvAddr={}", name_server.addr)).await;
     let peer = node.connect().await;
@@ -203,14 +203,14 @@ async fn a_topic_made_by_sending_is_at_the_name_server_when_the_send_is_answered
 }
 
 #[tokio::test]
-async fn topics_are_not_made_where_that_is_switched_off() {
+async fn topics_are_not_auto_created_when_that_is_disabled() {
     let node = Node::start("autoCreateTopicEnable=false\nautoCreateSubscriptionGroup=false").await;
     let peer = node.connect().await;
-    let told = peer.call(send("New", 0, "", "x")).await;
-    assert_eq!(told.code, ResponseCode::TOPIC_NOT_EXIST, "{:?}", told.remark);
+    let response = peer.call(send("New", 0, "", "x")).await;
+    assert_eq!(response.code, ResponseCode::TOPIC_NOT_EXIST, "{:?}", response.remark);
     peer.create_topic("T", 1, 6).await;
-    let told = peer.pull("NewGroup", "T", 0, 0).await.0;
-    assert_eq!(told.code, ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST);
+    let response = peer.pull("NewGroup", "T", 0, 0).await.0;
+    assert_eq!(response.code, ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST);
     node.stop().await;
 }
 
@@ -220,15 +220,15 @@ async fn a_name_that_would_stay_in_a_table_is_bounded() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
-    let told = peer.call(send("T", 0, "TRAN_MSG\u{1}true\u{2}", "x").with("a", "g".repeat(28_000))).await;
-    assert_eq!(told.code, ResponseCode::INVALID_PARAMETER);
-    assert!(told.remark.unwrap().contains("28000 bytes exceeds the limit of 255 bytes"));
+    let response = peer.call(send("T", 0, "TRAN_MSG\u{1}true\u{2}", "x").with("a", "g".repeat(28_000))).await;
+    assert_eq!(response.code, ResponseCode::INVALID_PARAMETER);
+    assert!(response.remark.unwrap().contains("28000 bytes exceeds the limit of 255 bytes"));
     node.stop().await;
 }
 
 /// S15: what a single message is refused for, a batch is too, in its header and in each of its members.
 #[tokio::test]
-async fn a_batch_is_refused_what_a_single_message_is() {
+async fn batches_are_validated_like_single_messages() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("Batch", 1, 6).await;
@@ -254,9 +254,9 @@ async fn a_batch_is_refused_what_a_single_message_is() {
         in_member.code = code::SEND_BATCH_MESSAGE;
         in_header.code = code::SEND_BATCH_MESSAGE;
         for batch in [in_member, in_header] {
-            let told = peer.call(batch).await;
-            let wanted = single.as_ref().map_or(ResponseCode::MESSAGE_ILLEGAL, |single| single.code);
-            assert_eq!(told.code, wanted, "{named}: {:?}", told.remark);
+            let response = peer.call(batch).await;
+            let expected = single.as_ref().map_or(ResponseCode::MESSAGE_ILLEGAL, |single| single.code);
+            assert_eq!(response.code, expected, "{named}: {:?}", response.remark);
         }
     }
     assert_eq!(peer.max_offset("Batch", 0).await, 0);
@@ -270,8 +270,8 @@ async fn without_automatic_creation_every_template_is_closed() {
     let peer = node.connect().await;
     peer.create_topic("Template", 1, 7).await;
     for template in ["TBW102", "Template"] {
-        let told = peer.call(send("New", 0, "", "x").with("c", template)).await;
-        assert_eq!(told.code, ResponseCode::TOPIC_NOT_EXIST, "{template}");
+        let response = peer.call(send("New", 0, "", "x").with("c", template)).await;
+        assert_eq!(response.code, ResponseCode::TOPIC_NOT_EXIST, "{template}");
     }
     node.stop().await;
 }

@@ -42,11 +42,11 @@ enum Fault {
     /// The node settles a term when it hears of a later one, before it has applied that one's first entry.
     SettleEarly,
     /// The node gives new numbers to the sends that it sends again within a term.
-    NumberAnew,
+    Renumber,
     /// The node settles as if it had seen the entries that a snapshot skipped.
     SettleAcrossSnapshot,
     /// The node sends in the new term while frames of the old one have no answer.
-    PassShutGate,
+    BypassSequencer,
     /// The leader proposes a refused entry again, behind a later one.
     RefusedBehindLater,
     /// The leader takes a frame although it has not taken the frame before.
@@ -58,7 +58,7 @@ enum Fault {
 /// Bit `n` stands for number `n`. The first number is 1.
 type Numbers = u16;
 
-fn each(numbers: Numbers) -> impl Iterator<Item = u32> {
+fn iter_numbers(numbers: Numbers) -> impl Iterator<Item = u32> {
     (1..Numbers::BITS).filter(move |number| numbers & (1 << number) != 0)
 }
 
@@ -101,7 +101,7 @@ struct Leader {
 }
 
 impl Leader {
-    fn has_taken(&self, frame: Frame) -> bool {
+    fn has_accepted(&self, frame: Frame) -> bool {
         self.taken & frame.numbers != 0
     }
 
@@ -113,7 +113,7 @@ impl Leader {
 
 /// What the node answers to its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Answer {
+enum Response {
     /// The leader reported the send as stored.
     Stored,
     /// The node found the send in the log.
@@ -126,7 +126,7 @@ enum Answer {
 
 /// A frame that the node sent and that has no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Open {
+struct OpenFrame {
     frame: Frame,
     /// The node has installed a snapshot since it sent the frame.
     is_blind: bool,
@@ -139,10 +139,10 @@ struct State {
     /// The leader of term 1 comes first.
     leaders: Vec<Leader>,
     /// The answer to each send. The first send has number 1.
-    answers: Vec<Option<Answer>>,
+    answers: Vec<Option<Response>>,
     /// Sends that wait at the gate.
     waiting: Numbers,
-    open: Vec<Open>,
+    open: Vec<OpenFrame>,
     /// The term in which the node sent last.
     sent_term: u8,
     /// The last number that the node sent in that term.
@@ -172,28 +172,28 @@ impl State {
         self.leader(term).log.starts_with(&self.committed)
     }
 
-    /// The index of the send with this number. Only [`Fault::NumberAnew`] gives a send a second number.
+    /// The index of the send with this number. Only [`Fault::Renumber`] gives a send a second number.
     fn send_of(&self, number: u32) -> usize {
         (number as usize - 1) % self.answers.len()
     }
 
     /// The sends in the committed log, in its order.
     fn stored(&self) -> impl Iterator<Item = usize> {
-        self.committed.iter().flat_map(|entry| each(entry.numbers)).map(|number| self.send_of(number))
+        self.committed.iter().flat_map(|entry| iter_numbers(entry.numbers)).map(|number| self.send_of(number))
     }
 
-    fn answer(&mut self, number: u32, answer: Answer) {
+    fn answer(&mut self, number: u32, answer: Response) {
         let send = self.send_of(number);
         self.answers[send] = Some(answer);
     }
 
     /// Whether the oldest send of a frame is too old.
     fn is_too_old(&self, frame: Frame) -> bool {
-        each(frame.numbers).any(|number| self.send_of(number) < self.too_old as usize)
+        iter_numbers(frame.numbers).any(|number| self.send_of(number) < self.too_old as usize)
     }
 
     /// Removes what cannot matter to a later step, so that the search has fewer states.
-    fn tidy(&mut self) {
+    fn normalize(&mut self) {
         for term in 1..=self.leaders.len() as u8 {
             if !self.is_live(term) {
                 self.leader_mut(term).log.clear();
@@ -202,11 +202,11 @@ impl State {
                 }
             }
         }
-        while self.stream.first().is_some_and(|frame| self.leader(frame.term).has_taken(*frame)) {
+        while self.stream.first().is_some_and(|frame| self.leader(frame.term).has_accepted(*frame)) {
             self.stream.remove(0);
         }
         let mut late = std::mem::take(&mut self.late);
-        late.retain(|frame| self.is_live(frame.term) && !self.leader(frame.term).has_taken(*frame));
+        late.retain(|frame| self.is_live(frame.term) && !self.leader(frame.term).has_accepted(*frame));
         late.sort_unstable();
         late.dedup();
         self.late = late;
@@ -243,7 +243,7 @@ impl Limits {
 
 /// What the leader does with the sends of a frame that it takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Taking {
+enum Acceptance {
     Append,
     /// The leader refuses the send with this number and appends the others.
     AppendWithout(u32),
@@ -261,7 +261,7 @@ enum Step {
     /// The leader reads the next frame of the newest stream, or a late one.
     Read {
         late: Option<usize>,
-        taking: Taking,
+        acceptance: Acceptance,
     },
     /// The leader proposes an entry again that it held back.
     ProposeAgain {
@@ -304,14 +304,14 @@ impl Sends {
         state.committed.last().map_or(1, |entry| entry.term)
     }
 
-    fn takes(&self, state: &State, frame: Frame) -> bool {
+    fn accepts(&self, state: &State, frame: Frame) -> bool {
         let leader = state.leader(frame.term);
         let is_next = frame.previous == leader.last_taken || self.has(Fault::IgnorePrevious);
-        is_next && !leader.has_taken(frame)
+        is_next && !leader.has_accepted(frame)
     }
 
-    fn read(&self, state: &mut State, frame: Frame, taking: Taking) {
-        if !self.takes(state, frame) {
+    fn read(&self, state: &mut State, frame: Frame, acceptance: Acceptance) {
+        if !self.accepts(state, frame) {
             return;
         }
         let leader = state.leader_mut(frame.term);
@@ -320,16 +320,16 @@ impl Sends {
         if frame.is_given_up {
             return;
         }
-        match taking {
-            Taking::Append => leader.append(frame.term, frame.numbers),
-            Taking::AppendWithout(number) => {
+        match acceptance {
+            Acceptance::Append => leader.append(frame.term, frame.numbers),
+            Acceptance::AppendWithout(number) => {
                 let valid = frame.numbers & !(1 << number);
                 if valid != 0 {
                     leader.append(frame.term, valid);
                 }
                 state.left.invalid -= 1;
             }
-            Taking::Hold => {
+            Acceptance::Hold => {
                 leader.held.push(frame.numbers);
                 state.left.refusals -= 1;
             }
@@ -337,35 +337,35 @@ impl Sends {
     }
 
     /// What the leader answers for one number that it has taken, once it knows.
-    fn answer(state: &State, term: u8, number: u32) -> Option<Answer> {
+    fn answer(state: &State, term: u8, number: u32) -> Option<Response> {
         let leader = state.leader(term);
         let stored = numbers_in(state.committed.iter().filter(|entry| entry.term == term));
         let has = |numbers: Numbers| numbers & (1 << number) != 0;
         if has(stored) {
-            return Some(Answer::Stored);
+            return Some(Response::Stored);
         }
         let is_held = leader.held.iter().any(|held| has(*held));
         let is_behind = last(stored) > number;
         let is_under_way = has(leader.appended) || (is_held && !is_behind);
-        (!is_under_way).then_some(Answer::Refused)
+        (!is_under_way).then_some(Response::Refused)
     }
 
     /// Answers every frame of a term that is over, or puts its sends back to the gate.
     fn settle(&self, state: &mut State) {
         let reached = self.reached(state);
         let seen = numbers_in(&state.committed[state.skipped..]);
-        for Open { frame, is_blind } in std::mem::take(&mut state.open) {
+        for OpenFrame { frame, is_blind } in std::mem::take(&mut state.open) {
             if frame.term >= reached {
-                state.open.push(Open { frame, is_blind });
+                state.open.push(OpenFrame { frame, is_blind });
                 continue;
             }
-            for number in each(frame.numbers) {
+            for number in iter_numbers(frame.numbers) {
                 if seen & (1 << number) != 0 {
-                    state.answer(number, Answer::Found);
+                    state.answer(number, Response::Found);
                 } else if is_blind && !self.has(Fault::SettleAcrossSnapshot) {
-                    state.answer(number, Answer::Unknown);
+                    state.answer(number, Response::Unknown);
                 } else if last(seen) > number || number <= state.too_old {
-                    state.answer(number, Answer::Refused);
+                    state.answer(number, Response::Refused);
                 } else {
                     state.waiting |= 1 << number;
                 }
@@ -374,26 +374,26 @@ impl Sends {
     }
 
     /// Puts every frame without an answer on a new stream.
-    fn send_again(&self, state: &mut State) {
-        for Open { mut frame, is_blind } in std::mem::take(&mut state.open) {
+    fn resend(&self, state: &mut State) {
+        for OpenFrame { mut frame, is_blind } in std::mem::take(&mut state.open) {
             if frame.term == state.sent_term {
                 frame.is_given_up = state.is_too_old(frame);
                 if frame.is_given_up && self.has(Fault::SkipAged) {
-                    each(frame.numbers).for_each(|number| state.answer(number, Answer::Unknown));
+                    iter_numbers(frame.numbers).for_each(|number| state.answer(number, Response::Unknown));
                     continue;
                 }
-                if self.has(Fault::NumberAnew) {
+                if self.has(Fault::Renumber) {
                     frame.numbers <<= state.answers.len();
                     frame.previous = std::mem::replace(&mut state.last_sent, last(frame.numbers));
                 }
                 state.stream.push(frame);
             }
-            state.open.push(Open { frame, is_blind });
+            state.open.push(OpenFrame { frame, is_blind });
         }
     }
 
     /// Whether every send gets an answer if nothing more fails and no late frame arrives.
-    fn comes_to_an_end(&self, state: &State) -> bool {
+    fn terminates(&self, state: &State) -> bool {
         let mut state = state.clone();
         let mut steps = Vec::new();
         while state.answers.contains(&None) {
@@ -403,7 +403,7 @@ impl Sends {
             let next = steps.iter().find_map(|step| {
                 let is_progress = match step {
                     Step::Send { term, .. } => *term == newest,
-                    Step::Read { late, taking } => late.is_none() && *taking == Taking::Append,
+                    Step::Read { late, acceptance } => late.is_none() && *acceptance == Acceptance::Append,
                     Step::ProposeAgain { .. } | Step::Answer { .. } | Step::Commit | Step::Settle => true,
                     _ => false,
                 };
@@ -441,24 +441,24 @@ impl Model for Sends {
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {
         for term in state.sent_term.max(self.reached(state))..=state.leaders.len() as u8 {
             let is_shut = state.open.iter().any(|open| open.frame.term != term);
-            if !is_shut || self.has(Fault::PassShutGate) {
-                let count_max = each(state.waiting).count().min(FRAME_SENDS_MAX);
+            if !is_shut || self.has(Fault::BypassSequencer) {
+                let count_max = iter_numbers(state.waiting).count().min(FRAME_SENDS_MAX);
                 steps.extend((1..=count_max).map(|count| Step::Send { term, count }));
             }
         }
         let next = state.stream.first().map(|frame| (None, *frame));
         let late = state.late.iter().enumerate().map(|(at, frame)| (Some(at), *frame));
         for (late, frame) in next.into_iter().chain(late) {
-            steps.push(Step::Read { late, taking: Taking::Append });
-            if !self.takes(state, frame) || frame.is_given_up {
+            steps.push(Step::Read { late, acceptance: Acceptance::Append });
+            if !self.accepts(state, frame) || frame.is_given_up {
                 continue;
             }
             if state.left.refusals > 0 {
-                steps.push(Step::Read { late, taking: Taking::Hold });
+                steps.push(Step::Read { late, acceptance: Acceptance::Hold });
             }
             if state.left.invalid > 0 {
-                let takings = each(frame.numbers).map(Taking::AppendWithout);
-                steps.extend(takings.map(|taking| Step::Read { late, taking }));
+                let takings = iter_numbers(frame.numbers).map(Acceptance::AppendWithout);
+                steps.extend(takings.map(|acceptance| Step::Read { late, acceptance }));
             }
         }
         for (leader, term) in state.leaders.iter().zip(1..) {
@@ -502,19 +502,20 @@ impl Model for Sends {
                     state.late.append(&mut state.stream);
                     (state.sent_term, state.last_sent) = (term, 0);
                 }
-                let numbers = each(state.waiting).take(count).fold(0, |all, number| all | 1 << number);
+                let numbers =
+                    iter_numbers(state.waiting).take(count).fold(0, |all, number| all | 1 << number);
                 state.waiting &= !numbers;
                 let previous = std::mem::replace(&mut state.last_sent, last(numbers));
                 let frame = Frame { term, previous, numbers, is_given_up: false };
-                state.open.push(Open { frame, is_blind: false });
+                state.open.push(OpenFrame { frame, is_blind: false });
                 state.stream.push(frame);
             }
-            Step::Read { late, taking } => {
+            Step::Read { late, acceptance } => {
                 let frame = match late {
                     Some(at) => state.late.remove(at),
                     None => state.stream.remove(0),
                 };
-                self.read(&mut state, frame, taking);
+                self.read(&mut state, frame, acceptance);
             }
             Step::ProposeAgain { term, held } => {
                 let leader = state.leader_mut(term);
@@ -526,17 +527,17 @@ impl Model for Sends {
             }
             Step::Answer { open } => {
                 let frame = state.open.remove(open).frame;
-                if !before.leader(frame.term).has_taken(frame) {
+                if !before.leader(frame.term).has_accepted(frame) {
                     return None;
                 }
-                for number in each(frame.numbers) {
+                for number in iter_numbers(frame.numbers) {
                     state.answer(number, Self::answer(before, frame.term, number)?);
                 }
             }
             Step::BreakStream => {
                 state.left.breaks -= 1;
                 state.late.append(&mut state.stream);
-                self.send_again(&mut state);
+                self.resend(&mut state);
             }
             Step::Elect { older, length } => {
                 let mut log = state.leaders[older].log[..length].to_vec();
@@ -563,14 +564,14 @@ impl Model for Sends {
                 if state.waiting & (1 << oldest) != 0 {
                     // The log does not have this send, and no leader can still store it.
                     state.waiting &= !(1 << oldest);
-                    state.answer(oldest, Answer::Refused);
+                    state.answer(oldest, Response::Refused);
                 }
             }
         }
         if self.limits.sum() - state.left.sum() > self.limits.failures {
             return None;
         }
-        state.tidy();
+        state.normalize();
         (state != *before).then_some(state)
     }
 
@@ -584,22 +585,22 @@ impl Model for Sends {
             Property::always(ACKNOWLEDGED, |_, state: &State| {
                 let is_stored = |send| state.stored().any(|stored| stored == send);
                 (0..state.answers.len()).all(|send| match state.answers[send] {
-                    Some(Answer::Stored | Answer::Found) => is_stored(send),
+                    Some(Response::Stored | Response::Found) => is_stored(send),
                     _ => true,
                 })
             }),
             Property::always(REFUSED, |_, state: &State| {
-                state.stored().all(|send| state.answers[send] != Some(Answer::Refused))
+                state.stored().all(|send| state.answers[send] != Some(Response::Refused))
             }),
             Property::always(NO_GAP, |_, state: &State| {
                 state.stream.first().is_none_or(|frame| frame.previous == state.leader(frame.term).last_taken)
             }),
-            Property::always(ANSWERED, |model: &Self, state: &State| model.comes_to_an_end(state)),
+            Property::always(ANSWERED, |model: &Self, state: &State| model.terminates(state)),
             Property::sometimes("the node finds all sends in the log", |_, state: &State| {
-                state.answers.iter().all(|answer| *answer == Some(Answer::Found))
+                state.answers.iter().all(|answer| *answer == Some(Response::Found))
             }),
             Property::sometimes("a send is refused and the next one is stored", |_, state: &State| {
-                state.answers.starts_with(&[Some(Answer::Refused), Some(Answer::Stored)])
+                state.answers.starts_with(&[Some(Response::Refused), Some(Response::Stored)])
             }),
             Property::sometimes("the node gives up a frame that is stored", |_, state: &State| {
                 let stored = numbers_in(&state.committed);
@@ -608,7 +609,7 @@ impl Model for Sends {
             Property::sometimes(
                 "the leader takes a given up frame, and then a later one",
                 |_, state: &State| {
-                    state.open.iter().any(|Open { frame, .. }| {
+                    state.open.iter().any(|OpenFrame { frame, .. }| {
                         let leader = state.leader(frame.term);
                         let is_dropped = leader.taken & !leader.appended & frame.numbers == frame.numbers;
                         frame.is_given_up && is_dropped && leader.last_taken > last(frame.numbers)
@@ -652,7 +653,7 @@ fn a_node_that_settles_before_it_applies_the_later_term_stores_a_send_twice() {
 
 #[test]
 fn a_node_that_sends_again_with_new_numbers_stores_a_send_twice() {
-    assert_breaks(Fault::NumberAnew, ONCE);
+    assert_breaks(Fault::Renumber, ONCE);
 }
 
 #[test]
@@ -661,8 +662,8 @@ fn a_node_that_settles_across_a_snapshot_stores_a_send_twice() {
 }
 
 #[test]
-fn a_new_send_that_passes_the_shut_gate_overtakes_an_older_one() {
-    assert_breaks(Fault::PassShutGate, IN_ORDER);
+fn a_send_that_bypasses_the_closed_sequencer_overtakes_an_older_one() {
+    assert_breaks(Fault::BypassSequencer, IN_ORDER);
 }
 
 #[test]

@@ -57,14 +57,14 @@ impl Node {
         self.dir.path()
     }
 
-    /// With the properties `more`, and once it has its system topics and groups.
-    pub async fn start(more: &str) -> Self {
-        Self::start_in(tempfile::tempdir().unwrap(), more).await
+    /// With the properties `extra`, and once it has its system topics and groups.
+    pub async fn start(extra: &str) -> Self {
+        Self::start_in(tempfile::tempdir().unwrap(), extra).await
     }
 
     /// Once its group writes all that this build can, a moment later.
-    pub async fn start_newest(more: &str) -> Self {
-        let node = Self::start(more).await;
+    pub async fn start_newest(extra: &str) -> Self {
+        let node = Self::start(extra).await;
         within("the group's feature level to rise", async {
             loop {
                 let status: Value = serde_json::from_str(&node.http("/status", "").await.1).unwrap();
@@ -78,17 +78,17 @@ impl Node {
     }
 
     /// On what another has left.
-    pub async fn start_in(dir: tempfile::TempDir, more: &str) -> Self {
-        Self::start_on(dir, more, Platform::os()).await
+    pub async fn start_in(dir: tempfile::TempDir, extra: &str) -> Self {
+        Self::start_on(dir, extra, Platform::os()).await
     }
 
-    async fn start_on(dir: tempfile::TempDir, more: &str, platform: Platform) -> Self {
+    async fn start_on(dir: tempfile::TempDir, extra: &str, platform: Platform) -> Self {
         let ports = PortBlock::claim().unwrap();
         // Old clients come in two below it.
         let (port, http) = (ports.port(3), ports.port(4));
         let text = format!(
             "brokerClusterName={CLUSTER}\nbrokerName={BROKER}\nbrokerIP1=127.0.0.1\nbindAddress=127.0.0.1\n\
-             listenPort={port}\nhttpPort={http}\nstorePathRootDir={}\nmappedFileSizeCommitLog=33554432\n{more}",
+             listenPort={port}\nhttpPort={http}\nstorePathRootDir={}\nmappedFileSizeCommitLog=33554432\n{extra}",
             dir.path().join("store").display()
         );
         let properties = Properties::parse(text.as_bytes(), "story.conf").unwrap();
@@ -99,17 +99,19 @@ impl Node {
         });
         let (addr, http) = (format!("127.0.0.1:{port}"), format!("127.0.0.1:{http}"));
         let node = Self { addr, http, stop, running, dir, _ports: ports };
-        within("a node with its system topics and groups", node.is_up()).await;
+        within("a node with its system topics and groups", node.wait_until_up()).await;
         node
     }
 
-    async fn is_up(&self) {
+    async fn wait_until_up(&self) {
         let client = Client::new(Platform::os(), ClientConfig::default(), None);
         loop {
             assert!(!self.running.is_finished(), "the node ended at its start");
             let ask = Command::request(code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG);
-            let told = client.call(&self.addr, ask, DEADLINE).await;
-            if told.is_ok_and(|told| String::from_utf8_lossy(&told.body).contains("CID_RMQ_SYS_TRANS")) {
+            let response = client.call(&self.addr, ask, DEADLINE).await;
+            if response
+                .is_ok_and(|response| String::from_utf8_lossy(&response.body).contains("CID_RMQ_SYS_TRANS"))
+            {
                 return;
             }
             tokio::task::yield_now().await;
@@ -123,13 +125,13 @@ impl Node {
     }
 
     /// Stops it, and starts it again on what it has written.
-    pub async fn restart(self, more: &str) -> Self {
-        Self::start_in(self.stop().await, more).await
+    pub async fn restart(self, extra: &str) -> Self {
+        Self::start_in(self.stop().await, extra).await
     }
 
     /// Stops it, and starts it again on what it has written, with another disk, clock or network.
-    pub async fn restart_on(self, more: &str, platform: Platform) -> Self {
-        Self::start_on(self.stop().await, more, platform).await
+    pub async fn restart_on(self, extra: &str, platform: Platform) -> Self {
+        Self::start_on(self.stop().await, extra, platform).await
     }
 
     pub async fn connect(&self) -> Peer {
@@ -143,8 +145,8 @@ impl Node {
 
     /// The texts of its events of a kind.
     pub async fn events(&self, kind: &str) -> Vec<String> {
-        let told: Value = serde_json::from_str(&self.http("/events", "").await.1).unwrap();
-        let events = told["events"].as_array().unwrap().iter().filter(|event| event["kind"] == kind);
+        let response: Value = serde_json::from_str(&self.http("/events", "").await.1).unwrap();
+        let events = response["events"].as_array().unwrap().iter().filter(|event| event["kind"] == kind);
         events.map(|event| event["text"].as_str().unwrap().to_owned()).collect()
     }
 
@@ -154,9 +156,9 @@ impl Node {
         let request =
             format!("GET {path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n{headers}\r\n", self.http);
         socket.writer.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        within("the HTTP answer", socket.reader.read_to_string(&mut answer)).await.unwrap();
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+        let mut response = String::new();
+        within("the HTTP answer", socket.reader.read_to_string(&mut response)).await.unwrap();
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
         (head.to_lowercase(), body.to_owned())
     }
 
@@ -183,13 +185,13 @@ pub struct Peer {
 /// Notes what the broker asks, and answers what there is an answer for.
 struct Pushes {
     seen: mpsc::UnboundedSender<Command>,
-    answers: BTreeMap<i32, Command>,
+    responses: BTreeMap<i32, Command>,
 }
 
 impl Handler for Pushes {
     fn on_request(&self, _: &Arc<Connection>, request: Command, responder: Responder) {
-        if let Some(answer) = self.answers.get(&request.code) {
-            let reply = Command::response_to(&request, answer.code).with_body(answer.body.clone());
+        if let Some(response) = self.responses.get(&request.code) {
+            let reply = Command::response_to(&request, response.code).with_body(response.body.clone());
             responder.send(reply);
         }
         let _ = self.seen.send(request); // the story may be over
@@ -197,10 +199,10 @@ impl Handler for Pushes {
 }
 
 impl Peer {
-    /// `answers`: what it says when the broker asks, by request code.
-    pub async fn connect(addr: &str, answers: BTreeMap<i32, Command>) -> Self {
+    /// `responses`: what it says when the broker asks, by request code.
+    pub async fn connect(addr: &str, responses: BTreeMap<i32, Command>) -> Self {
         let (seen, pushes) = mpsc::unbounded_channel();
-        let handler = Arc::new(Pushes { seen, answers });
+        let handler = Arc::new(Pushes { seen, responses });
         let client = Client::new(Platform::os(), ClientConfig::default(), Some(handler));
         let connection = client.connection(addr).await.unwrap();
         Self { connection, pushes, _client: client }
@@ -213,9 +215,9 @@ impl Peer {
     /// Calls, and wants success.
     pub async fn ok(&self, command: Command) -> Command {
         let request = command.code;
-        let answer = self.call(command).await;
-        assert_eq!(answer.code, 0, "request {request}: {:?}", answer.remark);
-        answer
+        let response = self.call(command).await;
+        assert_eq!(response.code, 0, "request {request}: {:?}", response.remark);
+        response
     }
 
     pub async fn next_push(&mut self, what: &str) -> Command {
@@ -229,9 +231,9 @@ impl Peer {
 
     /// Sends one message and returns its queue offset and its commitlog offset.
     pub async fn send(&self, topic: &str, queue_id: i32, properties: &str, body: &str) -> (i64, i64) {
-        let answer = self.ok(send(topic, queue_id, properties, body.to_owned().into_bytes())).await;
-        let id = protocol::message::id::parse_offset_message_id(answer.ext.get("msgId").unwrap()).unwrap();
-        (answer.ext.required_i64("queueOffset").unwrap(), id.1)
+        let response = self.ok(send(topic, queue_id, properties, body.to_owned().into_bytes())).await;
+        let id = protocol::message::id::parse_offset_message_id(response.ext.get("msgId").unwrap()).unwrap();
+        (response.ext.required_i64("queueOffset").unwrap(), id.1)
     }
 
     pub async fn max_offset(&self, topic: &str, queue_id: i32) -> i64 {
@@ -248,7 +250,7 @@ impl Peer {
     }
 
     /// Has retention look, and says where the first queue of a topic begins then.
-    pub async fn oldest_kept(&self, topic: &str) -> i64 {
+    pub async fn min_offset_after_retention(&self, topic: &str) -> i64 {
         self.ok(Command::request(code::DELETE_EXPIRED_COMMITLOG)).await;
         let ask = Command::request(code::GET_MIN_OFFSET).with("topic", topic).with("queueId", 0);
         self.ok(ask).await.ext.required_i64("offset").unwrap()
@@ -265,13 +267,13 @@ impl Peer {
             .with("consumerGroup", group)
             .with("topic", topic)
             .with("queueId", queue_id);
-        let told = self.call(ask).await;
-        (told.code, told.ext.i64("offset").unwrap())
+        let response = self.call(ask).await;
+        (response.code, response.ext.i64("offset").unwrap())
     }
 
     /// The messages of a queue from `offset` on, of one pull.
-    pub async fn pull(&self, group: &str, topic: &str, queue_id: i32, offset: i64) -> Pulled {
-        Pulled(self.call(pull(group, topic, queue_id, offset, 4, 0)).await)
+    pub async fn pull(&self, group: &str, topic: &str, queue_id: i32, offset: i64) -> PullResponse {
+        PullResponse(self.call(pull(group, topic, queue_id, offset, 4, 0)).await)
     }
 
     pub async fn heartbeat(&self, body: &str) -> Command {
@@ -280,9 +282,9 @@ impl Peer {
 }
 
 /// The answer to a pull.
-pub struct Pulled(pub Command);
+pub struct PullResponse(pub Command);
 
-impl Pulled {
+impl PullResponse {
     pub fn units(&self) -> Vec<MessageView<'_>> {
         units(&self.0.body)
     }
@@ -366,9 +368,9 @@ pub struct NameServer {
     _server: Server,
 }
 
-struct Notes(Arc<Mutex<BTreeMap<String, i32>>>);
+struct Registrations(Arc<Mutex<BTreeMap<String, i32>>>);
 
-impl Handler for Notes {
+impl Handler for Registrations {
     fn on_request(&self, _: &Arc<Connection>, request: Command, responder: Responder) {
         if request.code == code::REGISTER_BROKER {
             let header = RegisterBroker::read(&request).unwrap();
@@ -384,8 +386,12 @@ impl NameServer {
     pub async fn start() -> Self {
         let topics = Arc::default();
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let server =
-            Server::start(&TokioNet, any, Arc::new(Notes(Arc::clone(&topics))), ServerConfig::default());
+        let server = Server::start(
+            &TokioNet,
+            any,
+            Arc::new(Registrations(Arc::clone(&topics))),
+            ServerConfig::default(),
+        );
         let server = server.await.unwrap();
         Self { addr: server.local_addr(), topics, _server: server }
     }

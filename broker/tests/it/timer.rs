@@ -34,7 +34,7 @@ fn recall(topic: &str, handle: &str) -> Command {
 }
 
 /// A node whose group has the feature level that it takes: a moment after its first start.
-async fn started(more: &str) -> Node {
+async fn start_with_timers(more: &str) -> Node {
     let node = Node::start(more).await;
     within("the feature level", async {
         loop {
@@ -54,31 +54,32 @@ async fn bodies(peer: &Peer, topic: &str, queue_id: i32) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_message_comes_once_at_its_time_whichever_way_it_is_asked_for() {
-    let node = started("").await;
+async fn each_timer_property_delivers_once_and_on_time() {
+    let node = start_with_timers("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 3, 6).await;
-    let (began, at_ms) = (Instant::now(), now_ms() + 1_200);
+    let (start_time, at_ms) = (Instant::now(), now_ms() + 1_200);
     for (queue_id, asked) in [
         (0, "TIMER_DELAY_SEC\u{1}1\u{2}".to_owned()),
         (1, "TIMER_DELAY_MS\u{1}700\u{2}TAGS\u{1}a\u{2}KEYS\u{1}k\u{2}".to_owned()),
         (2, format!("TIMER_DELIVER_MS\u{1}{at_ms}\u{2}")),
     ] {
-        let told = peer.ok(send_now("T", queue_id, &asked, "later")).await;
-        assert_eq!(told.ext.get("queueId"), Some(&*queue_id.to_string()), "the queue that was asked for");
-        assert!(told.ext.get("recallHandle").is_some());
+        let response = peer.ok(send_now("T", queue_id, &asked, "later")).await;
+        assert_eq!(response.ext.get("queueId"), Some(&*queue_id.to_string()), "the queue that was asked for");
+        assert!(response.ext.get("recallHandle").is_some());
         assert_eq!(peer.max_offset("T", queue_id).await, 0);
     }
     assert_eq!(peer.max_offset(TIMER_TOPIC, 0).await, 3);
     for (queue_id, after_ms) in [(1, 700), (0, 1_000), (2, 1_200)] {
         peer.wait_for_end("T", queue_id, 1).await;
-        let took_ms = began.elapsed().as_millis() as i64;
+        let took_ms = start_time.elapsed().as_millis() as i64;
         assert!(took_ms >= after_ms, "queue {queue_id}: {took_ms} of {after_ms} ms");
     }
     let pulled = peer.pull("CG", "T", 1, 0).await;
     let unit = &pulled.units()[0];
-    let told = ["TAGS", "KEYS", "REAL_TOPIC", "REAL_QID", "TIMER_DELAY_MS"].map(|name| unit.property(name));
-    assert_eq!(told, [Some("a"), Some("k"), Some("T"), Some("1"), Some("700")], "as on RocketMQ");
+    let response =
+        ["TAGS", "KEYS", "REAL_TOPIC", "REAL_QID", "TIMER_DELAY_MS"].map(|name| unit.property(name));
+    assert_eq!(response, [Some("a"), Some("k"), Some("T"), Some("1"), Some("700")], "as on RocketMQ");
     assert!(unit.property("TIMER_DEQUEUE_MS") > unit.property("TIMER_ENQUEUE_MS"));
     // What is due already waits for nothing, and a delay level counts more than a time.
     let past = peer.ok(send_now("T", 1, "TIMER_DELIVER_MS\u{1}1000\u{2}", "now")).await;
@@ -93,8 +94,8 @@ async fn a_message_comes_once_at_its_time_whichever_way_it_is_asked_for() {
 
 /// The consume queue keeps the times without a checksum, and the log knows better.
 #[tokio::test]
-async fn a_time_that_changed_on_the_disk_makes_no_message_early_or_late() {
-    let node = started("").await;
+async fn a_corrupt_due_time_does_not_shift_the_delivery() {
+    let node = start_with_timers("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
     let due_ms = now_ms() + 4_000;
@@ -121,8 +122,8 @@ async fn a_time_that_changed_on_the_disk_makes_no_message_early_or_late() {
 }
 
 #[tokio::test]
-async fn what_is_too_far_or_no_time_is_illegal_and_never_delivered_at_once() {
-    let node = started("timerMaxDelaySec=100").await;
+async fn out_of_range_and_malformed_times_are_rejected() {
+    let node = start_with_timers("timerMaxDelaySec=100").await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
     let far_ms = (now_ms() + 101_000).to_string();
@@ -137,48 +138,48 @@ async fn what_is_too_far_or_no_time_is_illegal_and_never_delivered_at_once() {
     ];
     for (name, value) in wrong {
         let asked = format!("{name}\u{1}{value}\u{2}");
-        let told = peer.call(send_now("T", 0, &asked, "x")).await;
-        assert_eq!(told.code, ILLEGAL, "{name} {value}: {:?}", told.remark);
+        let response = peer.call(send_now("T", 0, &asked, "x")).await;
+        assert_eq!(response.code, ILLEGAL, "{name} {value}: {:?}", response.remark);
         let mut body = bytes::BytesMut::new();
         for properties in ["", &*asked] {
             let item = BatchItem { flag: 0, body: b"x", properties: properties.into() };
             batch::encode(&item, &mut body).unwrap();
         }
-        let told = peer.call(send("T", 0, "", body).with("m", true)).await;
-        assert_eq!(told.code, ILLEGAL, "in a batch, {name} {value}: {:?}", told.remark);
+        let response = peer.call(send("T", 0, "", body).with("m", true)).await;
+        assert_eq!(response.code, ILLEGAL, "in a batch, {name} {value}: {:?}", response.remark);
     }
-    let told = peer.call(send_now(TIMER_TOPIC, 0, "", "x")).await;
-    assert_eq!(told.code, ResponseCode::NO_PERMISSION);
+    let response = peer.call(send_now(TIMER_TOPIC, 0, "", "x")).await;
+    assert_eq!(response.code, ResponseCode::NO_PERMISSION);
     assert_eq!((peer.max_offset("T", 0).await, peer.max_offset(TIMER_TOPIC, 0).await), (0, 0));
     let node = node.restart("timerWheelEnable=false\nrecallMessageEnable=false").await;
     let peer = node.connect().await;
-    let told = peer.call(send_now("T", 0, "TIMER_DELAY_SEC\u{1}1\u{2}", "x")).await;
-    assert_eq!(told.code, ResponseCode::SYSTEM_ERROR, "{:?}", told.remark);
+    let response = peer.call(send_now("T", 0, "TIMER_DELAY_SEC\u{1}1\u{2}", "x")).await;
+    assert_eq!(response.code, ResponseCode::SYSTEM_ERROR, "{:?}", response.remark);
     assert_eq!(peer.call(recall("T", "x")).await.code, ResponseCode::NO_PERMISSION);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_recalled_message_never_comes_and_a_delivered_one_cannot_be_recalled() {
-    let node = started("").await;
+async fn recall_and_delivery_are_mutually_exclusive() {
+    let node = start_with_timers("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
     let key = |key: &str| format!("TIMER_DELAY_MS\u{1}800\u{2}UNIQ_KEY\u{1}{key}\u{2}");
-    let handle = |told: &Command| told.ext.get("recallHandle").unwrap().to_owned();
+    let handle = |response: &Command| response.ext.get("recallHandle").unwrap().to_owned();
     let first = handle(&peer.ok(send_now("T", 0, &key("K1"), "recalled")).await);
     let second = handle(&peer.ok(send_now("T", 0, &key("K2"), "delivered")).await);
     // Sent twice by a client that got no answer.
     let third = handle(&peer.ok(send_now("T", 0, &key("K3"), "twice")).await);
     peer.ok(send_now("T", 0, &key("K3"), "twice")).await;
     for handle in [&first, &first, &third] {
-        let told = peer.ok(recall("T", handle)).await;
-        assert!(["K1", "K3"].contains(&told.ext.get("msgId").unwrap()));
-        assert_eq!(told.ext.get("MSG_REGION"), Some("DefaultRegion"));
+        let response = peer.ok(recall("T", handle)).await;
+        assert!(["K1", "K3"].contains(&response.ext.get("msgId").unwrap()));
+        assert_eq!(response.ext.get("MSG_REGION"), Some("DefaultRegion"));
     }
     peer.wait_for_end("T", 0, 1).await;
-    let told = peer.call(recall("T", &second)).await;
-    assert_eq!(told.code, ResponseCode::ILLEGAL_OPERATION);
-    assert!(told.remark.unwrap().contains("has been delivered"));
+    let response = peer.call(recall("T", &second)).await;
+    assert_eq!(response.code, ResponseCode::ILLEGAL_OPERATION);
+    assert!(response.remark.unwrap().contains("has been delivered"));
     peer.ok(recall("T", &first)).await;
     // One that is due behind them has come: they had their time.
     peer.ok(send_now("T", 0, &key("K4"), "last")).await;
@@ -190,20 +191,20 @@ async fn a_recalled_message_never_comes_and_a_delivered_one_cannot_be_recalled()
         RecallHandle { topic, broker_name, timestamp_ms, unique_key }.encode()
     };
     assert_eq!(peer.ok(recall("T", &unsent(u64::MAX))).await.ext.get("msgId"), Some("K9"));
-    for (topic, handle, wanted) in [
+    for (topic, handle, expected) in [
         ("T", "bm90IGEgaGFuZGxl", ResponseCode::ILLEGAL_OPERATION),
         ("T", &*unsent(1), ResponseCode::ILLEGAL_OPERATION),
         ("U", &*first, ResponseCode::TOPIC_NOT_EXIST),
         ("TBW102", &*first, ResponseCode::ILLEGAL_OPERATION),
     ] {
-        assert_eq!(peer.call(recall(topic, handle)).await.code, wanted, "{topic} {handle}");
+        assert_eq!(peer.call(recall(topic, handle)).await.code, expected, "{topic} {handle}");
     }
     node.stop().await;
 }
 
 #[tokio::test]
-async fn messages_come_in_order_of_their_time_after_a_restart_too_and_each_once() {
-    let node = started("").await;
+async fn messages_are_delivered_once_and_in_order_across_a_restart() {
+    let node = start_with_timers("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
     let base_ms = now_ms() + 1_500;
@@ -219,14 +220,14 @@ async fn messages_come_in_order_of_their_time_after_a_restart_too_and_each_once(
     let peer = node.connect().await;
     peer.ok(send_now("T", 0, "TIMER_DELAY_MS\u{1}300\u{2}", "last")).await;
     peer.wait_for_end("T", 0, 31).await;
-    let wanted: Vec<_> = (0..30).rev().map(|n| format!("m{n}")).chain(["last".to_owned()]).collect();
-    assert_eq!(bodies(&peer, "T", 0).await, wanted);
+    let expected: Vec<_> = (0..30).rev().map(|n| format!("m{n}")).chain(["last".to_owned()]).collect();
+    assert_eq!(bodies(&peer, "T", 0).await, expected);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_topic_made_anew_gets_nothing_that_waited_for_the_old_one() {
-    let node = started("").await;
+async fn a_recreated_topic_gets_no_old_timer_messages() {
+    let node = start_with_timers("").await;
     let peer = node.connect().await;
     for topic in ["Gone", "There"] {
         peer.create_topic(topic, 1, 6).await;
@@ -242,9 +243,9 @@ async fn a_topic_made_anew_gets_nothing_that_waited_for_the_old_one() {
 }
 
 /// The wall clock, and how far it was set forward, in milliseconds.
-struct Shifted(OsClock, AtomicI64);
+struct ShiftedClock(OsClock, AtomicI64);
 
-impl Clock for Shifted {
+impl Clock for ShiftedClock {
     fn wall_ms(&self) -> u64 {
         self.0.wall_ms().saturating_add_signed(self.1.load(Ordering::Relaxed))
     }
@@ -256,10 +257,10 @@ impl Clock for Shifted {
 
 /// S8: neither early nor late, whatever somebody does to the clock while messages wait, and whatever it says when they come.
 #[tokio::test]
-async fn a_clock_that_is_set_makes_no_message_early_or_late() {
-    let clock = Arc::new(Shifted(OsClock::new(), AtomicI64::new(0)));
+async fn a_clock_step_does_not_shift_the_delivery() {
+    let clock = Arc::new(ShiftedClock(OsClock::new(), AtomicI64::new(0)));
     let platform = Platform { clock: Arc::clone(&clock) as Arc<_>, ..Platform::os() };
-    let node = started("").await.restart_on("", platform).await;
+    let node = start_with_timers("").await.restart_on("", platform).await;
     let peer = node.connect().await;
     peer.create_topic("T", 2, 6).await;
     // Only a node that has been level with its group for a second tells when a message came by its own clock.
@@ -267,7 +268,7 @@ async fn a_clock_that_is_set_makes_no_message_early_or_late() {
     peer.wait_for_end("T", 0, 1).await;
     let mut count = 0;
     for shift_ms in [60_000, -600_000, 3_000, 0] {
-        let began = Instant::now();
+        let start_time = Instant::now();
         let at_ms = now_ms() + 1_000;
         peer.ok(send_now("T", 0, "TIMER_DELAY_MS\u{1}1000\u{2}", "x")).await;
         clock.1.store(shift_ms, Ordering::Relaxed);
@@ -275,9 +276,9 @@ async fn a_clock_that_is_set_makes_no_message_early_or_late() {
         count += 1;
         for queue_id in [0, 1] {
             peer.wait_for_end("T", queue_id, count + i64::from(queue_id == 0)).await;
-            let took = began.elapsed();
-            assert!(took >= Duration::from_secs(1), "set by {shift_ms} ms: after {took:?}");
-            assert!(took < Duration::from_secs(10), "set by {shift_ms} ms: after {took:?}");
+            let elapsed = start_time.elapsed();
+            assert!(elapsed >= Duration::from_secs(1), "set by {shift_ms} ms: after {elapsed:?}");
+            assert!(elapsed < Duration::from_secs(10), "set by {shift_ms} ms: after {elapsed:?}");
         }
     }
     node.stop().await;
@@ -285,15 +286,16 @@ async fn a_clock_that_is_set_makes_no_message_early_or_late() {
 
 /// A message that waits does not keep the log from being purged, and is not purged with it.
 #[tokio::test]
-async fn a_message_that_waits_moves_on_when_old_segments_go() {
-    let node = started("maxMessageSize=16384\nmappedFileSizeCommitLog=131072\nfileReservedTime=0").await;
+async fn a_pending_message_is_relocated_when_its_segment_expires() {
+    let node =
+        start_with_timers("maxMessageSize=16384\nmappedFileSizeCommitLog=131072\nfileReservedTime=0").await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
     peer.create_topic("Early", 1, 6).await;
     let gone = peer.ok(send_now("Early", 0, "TIMER_DELAY_MS\u{1}100\u{2}UNIQ_KEY\u{1}G\u{2}", "gone")).await;
     peer.wait_for_end("Early", 0, 1).await;
-    let began = Instant::now();
-    let told = peer.ok(send_now("T", 0, "TIMER_DELAY_SEC\u{1}12\u{2}UNIQ_KEY\u{1}K\u{2}", "waits")).await;
+    let start_time = Instant::now();
+    let response = peer.ok(send_now("T", 0, "TIMER_DELAY_SEC\u{1}12\u{2}UNIQ_KEY\u{1}K\u{2}", "waits")).await;
     let recalled =
         peer.ok(send_now("T", 0, "TIMER_DELAY_SEC\u{1}12\u{2}UNIQ_KEY\u{1}R\u{2}", "recalled")).await;
     let body = "x".repeat(10_000);
@@ -301,31 +303,31 @@ async fn a_message_that_waits_moves_on_when_old_segments_go() {
         peer.send("Old", 0, "", &body).await;
     }
     within("the segment of the first record to go", async {
-        while peer.oldest_kept(TIMER_TOPIC).await < 3 {}
+        while peer.min_offset_after_retention(TIMER_TOPIC).await < 3 {}
     })
     .await;
     assert!(
-        began.elapsed() < Duration::from_secs(12),
+        start_time.elapsed() < Duration::from_secs(12),
         "it was due before it could move: {:?}",
-        began.elapsed()
+        start_time.elapsed()
     );
-    let refused = peer.call(recall("Early", gone.ext.get("recallHandle").unwrap())).await;
-    assert_eq!(refused.code, ResponseCode::ILLEGAL_OPERATION, "{:?}", refused.remark);
+    let rejected = peer.call(recall("Early", gone.ext.get("recallHandle").unwrap())).await;
+    assert_eq!(rejected.code, ResponseCode::ILLEGAL_OPERATION, "{:?}", rejected.remark);
     // A handle is good for as long as the message waits.
     peer.ok(recall("T", recalled.ext.get("recallHandle").unwrap())).await;
     peer.wait_for_end("T", 0, 1).await;
-    assert!(began.elapsed() >= Duration::from_secs(12), "after {:?}", began.elapsed());
+    assert!(start_time.elapsed() >= Duration::from_secs(12), "after {:?}", start_time.elapsed());
     let pulled = peer.pull("CG", "T", 0, 0).await;
     assert_eq!((pulled.units().len(), pulled.units()[0].body), (1, &b"waits"[..]));
-    let late = peer.call(recall("T", told.ext.get("recallHandle").unwrap())).await;
+    let late = peer.call(recall("T", response.ext.get("recallHandle").unwrap())).await;
     assert_eq!(late.code, ResponseCode::ILLEGAL_OPERATION);
     node.stop().await;
 }
 
 /// In a topic with a window a repeat is known only while its first send comes to consumers, or still will.
 #[tokio::test]
-async fn what_was_recalled_or_went_with_its_topic_is_sent_anew() {
-    let node = started("").await;
+async fn a_recalled_or_deleted_message_can_be_sent_again() {
+    let node = start_with_timers("").await;
     let peer = node.connect().await;
     let make = || create_topic("T", 1, 6).with("attributes", "+idempotent.window.seconds=600");
     peer.ok(make()).await;
@@ -361,7 +363,8 @@ async fn what_was_recalled_or_went_with_its_topic_is_sent_anew() {
 /// A copy further on in the log would count as a message of the new topic, and its key would swallow the second send.
 #[tokio::test]
 async fn a_waiting_message_of_a_deleted_topic_is_not_moved_into_its_successor() {
-    let node = started("maxMessageSize=16384\nmappedFileSizeCommitLog=131072\nfileReservedTime=0").await;
+    let node =
+        start_with_timers("maxMessageSize=16384\nmappedFileSizeCommitLog=131072\nfileReservedTime=0").await;
     let peer = node.connect().await;
     let create = || create_topic("T", 1, 6).with("attributes", "+idempotent.window.seconds=600");
     let after = |delay_ms: u64| {
@@ -375,8 +378,10 @@ async fn a_waiting_message_of_a_deleted_topic_is_not_moved_into_its_successor() 
     for _ in 0..60 {
         peer.send("Old", 0, "", &filler).await;
     }
-    within("the first record's segment to go", async { while peer.oldest_kept(TIMER_TOPIC).await < 1 {} })
-        .await;
+    within("the first record's segment to go", async {
+        while peer.min_offset_after_retention(TIMER_TOPIC).await < 1 {}
+    })
+    .await;
     assert_eq!(peer.max_offset(TIMER_TOPIC, 0).await, 1, "the record was copied");
     peer.ok(after(100)).await;
     peer.wait_for_end("T", 0, 1).await;

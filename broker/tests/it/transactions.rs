@@ -45,7 +45,7 @@ async fn bodies(peer: &Peer, topic: &str) -> Vec<String> {
 }
 
 /// Tells the broker that this connection is a producer's.
-async fn produce(peer: &Peer) {
+async fn register_producer(peer: &Peer) {
     let beat = r#"{"clientID":"p","consumerDataSet":[],"producerDataSet":[{"groupName":"PG"}]}"#;
     peer.heartbeat(beat).await;
 }
@@ -57,7 +57,7 @@ async fn half_messages(node: &Node) -> u64 {
 
 /// Item 12: the first end stands. An equal one later is answered with success and does nothing, another one is refused.
 #[tokio::test]
-async fn the_first_end_of_a_transaction_stands() {
+async fn the_first_decision_is_final() {
     let node = Node::start_newest(NEVER).await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
@@ -73,32 +73,33 @@ async fn the_first_end_of_a_transaction_stands() {
         peer.ok(end(committed, COMMIT)).await;
         peer.ok(end(rolled_back, ROLLBACK)).await;
         assert_eq!(peer.call(end(committed, ROLLBACK)).await.code, ResponseCode::SYSTEM_ERROR);
-        let told = peer.call(end(rolled_back, COMMIT)).await;
-        assert_eq!(told.code, ResponseCode::SYSTEM_ERROR);
-        assert_eq!(told.remark.as_deref(), Some("half message 1 was rolled back or given up already"));
+        let response = peer.call(end(rolled_back, COMMIT)).await;
+        assert_eq!(response.code, ResponseCode::SYSTEM_ERROR);
+        assert_eq!(response.remark.as_deref(), Some("half message 1 was rolled back or given up already"));
     }
     assert_eq!((bodies(&peer, "T").await, half_messages(&node).await), (vec!["yes".to_owned()], 0));
     let pulled = peer.pull("CG", "T", 0, 0).await;
     let unit = &pulled.units()[0];
     assert_eq!((unit.sys_flag & 0b1100, unit.prepared_transaction_offset), (8, committed.1));
-    let told = ["TRAN_MSG", "REAL_TOPIC", "REAL_QID", "__transactionId__"].map(|name| unit.property(name));
-    assert_eq!(told, [Some("true"), Some("T"), Some("0"), Some("K-yes")]);
+    let response =
+        ["TRAN_MSG", "REAL_TOPIC", "REAL_QID", "__transactionId__"].map(|name| unit.property(name));
+    assert_eq!(response, [Some("true"), Some("T"), Some("0"), Some("K-yes")]);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn many_ends_of_one_transaction_at_once_deliver_it_once() {
+async fn concurrent_commits_deliver_once() {
     let node = Node::start_newest(NEVER).await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
     for n in 0..20 {
         let half = begin(&peer, "T", &format!("m{n}")).await;
-        let told = tokio::join!(
+        let response = tokio::join!(
             peer.call(end(half, COMMIT)),
             peer.call(end(half, ROLLBACK)),
             peer.call(end(half, COMMIT)),
         );
-        let codes = [told.0.code, told.1.code, told.2.code];
+        let codes = [response.0.code, response.1.code, response.2.code];
         assert!(codes == [0, 1, 0] || codes == [1, 0, 1], "{codes:?}");
         let there = bodies(&peer, "T").await.iter().filter(|body| **body == format!("m{n}")).count();
         assert_eq!(there, usize::from(codes[0] == 0));
@@ -107,7 +108,7 @@ async fn many_ends_of_one_transaction_at_once_deliver_it_once() {
 }
 
 #[tokio::test]
-async fn who_names_another_half_message_ends_none() {
+async fn mismatched_decisions_are_rejected() {
     let node = Node::start_newest(NEVER).await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
@@ -123,8 +124,8 @@ async fn who_names_another_half_message_ends_none() {
         (end(Half(half.0, -1), COMMIT), "Find prepared transaction message failed"),
         (end(half, 5), "commitOrRollback field wrong"),
     ] {
-        let told = peer.call(wrong).await;
-        assert_eq!((told.code, told.remark.as_deref()), (ResponseCode::SYSTEM_ERROR, Some(remark)));
+        let response = peer.call(wrong).await;
+        assert_eq!((response.code, response.remark.as_deref()), (ResponseCode::SYSTEM_ERROR, Some(remark)));
     }
     // "I do not know" is not answered.
     peer.connection.oneway(end(half, 0)).unwrap();
@@ -135,7 +136,7 @@ async fn who_names_another_half_message_ends_none() {
 
 /// Item 12: decided ones are never asked about, also after a restart; a question that reaches nobody uses up no try.
 #[tokio::test]
-async fn producers_are_asked_until_they_know_and_what_stays_unknown_is_set_aside() {
+async fn check_backs_repeat_until_resolved_or_given_up() {
     let node = Node::start_newest(SOON).await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
@@ -150,13 +151,13 @@ async fn producers_are_asked_until_they_know_and_what_stays_unknown_is_set_aside
         peer.wait_for_end("T", 0, 1 + second).await;
     }
     assert_eq!(half_messages(&node).await, 2, "none was given up");
-    produce(&peer).await;
+    register_producer(&peer).await;
     let mut questions = Vec::new();
     while questions.len() < 3 {
-        let question = peer.next_push("a question about a transaction").await;
-        assert_eq!(question.code, code::CHECK_TRANSACTION_STATE);
-        let header = CheckTransactionState::read(&question).unwrap();
-        let half = &units(&question.body)[0];
+        let check = peer.next_push("a question about a transaction").await;
+        assert_eq!(check.code, code::CHECK_TRANSACTION_STATE);
+        let header = CheckTransactionState::read(&check).unwrap();
+        let half = &units(&check.body)[0];
         assert_eq!((half.topic, half.queue_id, half.property("PGROUP")), ("T", 0, Some("PG")));
         assert_eq!(header.commit_log_offset, half.physical_offset);
         let times = half.property("TRANSACTION_CHECK_TIMES").unwrap().to_owned();
@@ -166,8 +167,8 @@ async fn producers_are_asked_until_they_know_and_what_stays_unknown_is_set_aside
         }
     }
     questions.sort();
-    let wanted = [("asked", "1"), ("silent", "1"), ("silent", "2")];
-    assert_eq!(questions, wanted.map(|(body, times)| (body.to_owned(), times.to_owned())));
+    let expected = [("asked", "1"), ("silent", "1"), ("silent", "2")];
+    assert_eq!(questions, expected.map(|(body, times)| (body.to_owned(), times.to_owned())));
     peer.wait_for_end(GIVEN_UP, 0, 1).await;
     let given_up = peer.pull("CG", GIVEN_UP, 0, 0).await;
     let unit = &given_up.units()[0];
@@ -180,11 +181,11 @@ async fn producers_are_asked_until_they_know_and_what_stays_unknown_is_set_aside
 }
 
 #[tokio::test]
-async fn a_message_may_ask_for_more_time_and_then_only_an_answer_ends_it() {
+async fn after_the_immunity_time_only_a_check_back_can_end_a_transaction() {
     let node = Node::start_newest(SOON).await;
     let mut peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
-    produce(&peer).await;
+    register_producer(&peer).await;
     let patient = begin_with(&peer, "T", "patient", "CHECK_IMMUNITY_TIME_IN_SECONDS\u{1}1\u{2}").await;
     begin(&peer, "T", "other").await;
     let mut order = Vec::new();
@@ -193,15 +194,15 @@ async fn a_message_may_ask_for_more_time_and_then_only_an_answer_ends_it() {
         order.push(units(&peer.next_push("a question").await.body)[0].body.to_vec());
     }
     assert_eq!(order, [b"other".to_vec(), b"patient".to_vec(), b"other".to_vec()]);
-    let told = peer.call(end(patient, COMMIT)).await;
-    assert_eq!(told.code, ResponseCode::ILLEGAL_OPERATION, "{:?}", told.remark);
+    let response = peer.call(end(patient, COMMIT)).await;
+    assert_eq!(response.code, ResponseCode::ILLEGAL_OPERATION, "{:?}", response.remark);
     peer.ok(end(patient, COMMIT).with("fromTransactionCheck", "true")).await;
     assert_eq!(bodies(&peer, "T").await, ["patient"]);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_committed_message_that_asks_for_a_delay_comes_after_it() {
+async fn a_committed_message_keeps_its_delay() {
     let node = Node::start_newest(&format!("messageDelayLevel=1s 2s\n{NEVER}")).await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
@@ -221,7 +222,7 @@ async fn a_committed_message_that_asks_for_a_delay_comes_after_it() {
 
 /// The commit was refused, and the message lost.
 #[tokio::test]
-async fn a_delay_that_was_granted_stays_granted_when_less_is_allowed() {
+async fn lowering_the_delay_limit_does_not_affect_open_transactions() {
     let node = Node::start_newest(&format!("timerMaxDelaySec=100\n{NEVER}")).await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
@@ -243,8 +244,11 @@ async fn a_half_message_ends_with_its_topic() {
     let (committed, forgotten) = (begin(&peer, "T", "ghost").await, begin(&peer, "T", "forgotten").await);
     peer.ok(Command::request(code::DELETE_TOPIC_IN_BROKER).with("topic", "T")).await;
     peer.create_topic("T", 1, 6).await;
-    let told = peer.call(end(committed, COMMIT)).await;
-    assert!([ResponseCode::TOPIC_NOT_EXIST, ResponseCode::SYSTEM_ERROR].contains(&told.code), "{told:?}");
+    let response = peer.call(end(committed, COMMIT)).await;
+    assert!(
+        [ResponseCode::TOPIC_NOT_EXIST, ResponseCode::SYSTEM_ERROR].contains(&response.code),
+        "{response:?}"
+    );
     within("the other one to be forgotten", async { while half_messages(&node).await > 0 {} }).await;
     assert_eq!(peer.call(end(forgotten, COMMIT)).await.code, ResponseCode::SYSTEM_ERROR);
     let new = begin(&peer, "T", "new").await;
@@ -255,15 +259,15 @@ async fn a_half_message_ends_with_its_topic() {
 }
 
 #[tokio::test]
-async fn half_messages_are_refused_where_the_operator_wants_none_and_counted_elsewhere() {
+async fn half_messages_are_counted_and_can_be_disabled() {
     let node = Node::start_newest("rejectTransactionMessage=true\n").await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
     let half = send("T", 0, "TRAN_MSG\u{1}true\u{2}PGROUP\u{1}PG\u{2}", "x");
-    let told = peer.call(half).await;
-    assert_eq!(told.code, ResponseCode::NO_PERMISSION);
+    let response = peer.call(half).await;
+    assert_eq!(response.code, ResponseCode::NO_PERMISSION);
     let remark = "the broker[127.0.0.1] sending transaction message is forbidden";
-    assert_eq!(told.remark.as_deref(), Some(remark));
+    assert_eq!(response.remark.as_deref(), Some(remark));
     let node = node.restart(NEVER).await;
     let peer = node.connect().await;
     let halves = [begin(&peer, "T", "a").await, begin(&peer, "T", "b").await, begin(&peer, "T", "c").await];

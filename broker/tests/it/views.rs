@@ -25,7 +25,7 @@ async fn what_a_single_node_serves_reads_back_equal() {
     assert!(confirmed.linearizable && confirmed.read_index.is_some(), "{confirmed:?}");
     let status: Status = read(&node, "/status").await;
     assert_eq!((&*status.node, status.role, status.term), ("n0", Role::Leader, confirmed.term));
-    assert!(status.leads() && status.disk.is_some() && status.topics > Some(0), "{status:?}");
+    assert!(status.is_ready_leader() && status.disk.is_some() && status.topics > Some(0), "{status:?}");
     node.stop().await;
 }
 

@@ -3,7 +3,7 @@
 use protocol::command::access::{AclInfo, AclRequest, DeleteAcl, ListAcls, ListUsers, UserInfo, UserRequest};
 use protocol::{Command, Header, RequestCode as code, json};
 
-use super::{Admin, body};
+use super::{Admin, parse_body};
 use crate::error::ClientError;
 
 impl Admin {
@@ -44,7 +44,7 @@ impl Admin {
     /// If the node refuses.
     pub async fn user_at(&self, addr: &str, name: &str) -> Result<Option<UserInfo>, ClientError> {
         let header = UserRequest { username: Some(name.to_owned()) };
-        self.info(addr, code::AUTH_GET_USER, &header, UserInfo::read).await
+        self.get_optional(addr, code::AUTH_GET_USER, &header, UserInfo::read).await
     }
 
     /// The users of a broker group whose names contain `filter`.
@@ -53,7 +53,10 @@ impl Admin {
     /// If the node refuses.
     pub async fn users_at(&self, addr: &str, filter: &str) -> Result<Vec<UserInfo>, ClientError> {
         let header = ListUsers { filter: Some(filter.to_owned()) };
-        Ok(self.info(addr, code::AUTH_LIST_USER, &header, json::from_slice).await?.unwrap_or_default())
+        Ok(self
+            .get_optional(addr, code::AUTH_LIST_USER, &header, json::from_slice)
+            .await?
+            .unwrap_or_default())
     }
 
     /// Sets what is allowed to a user in one broker group. What is set about other resources stays.
@@ -90,7 +93,7 @@ impl Admin {
     /// If the node refuses: code 16 if there is no such user.
     pub async fn acl_at(&self, addr: &str, subject: &str) -> Result<Option<AclInfo>, ClientError> {
         let header = AclRequest { subject: Some(subject.to_owned()) };
-        self.info(addr, code::AUTH_GET_ACL, &header, AclInfo::read).await
+        self.get_optional(addr, code::AUTH_GET_ACL, &header, AclInfo::read).await
     }
 
     /// What is allowed to users, where subject and resource contain these texts.
@@ -105,18 +108,18 @@ impl Admin {
     ) -> Result<Vec<AclInfo>, ClientError> {
         let header =
             ListAcls { subject_filter: Some(subject.to_owned()), resource_filter: Some(resource.to_owned()) };
-        Ok(self.info(addr, code::AUTH_LIST_ACL, &header, json::from_slice).await?.unwrap_or_default())
+        Ok(self.get_optional(addr, code::AUTH_LIST_ACL, &header, json::from_slice).await?.unwrap_or_default())
     }
 
     /// Reads an answer that has no body where there is nothing.
-    async fn info<T>(
+    async fn get_optional<T>(
         &self,
         addr: &str,
         code: i32,
         header: &impl Header,
         read: impl FnOnce(&[u8]) -> Result<T, json::JsonError>,
     ) -> Result<Option<T>, ClientError> {
-        let answer = self.call_with(addr, code, header).await?;
-        if answer.body.is_empty() { Ok(None) } else { body(addr, code, &answer, read).map(Some) }
+        let response = self.call_with(addr, code, header).await?;
+        if response.body.is_empty() { Ok(None) } else { parse_body(addr, code, &response, read).map(Some) }
     }
 }

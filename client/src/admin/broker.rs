@@ -8,7 +8,7 @@ use protocol::command::admin::{
 use protocol::route::KvTable;
 use protocol::{Command, RequestCode};
 
-use super::{Admin, body};
+use super::{Admin, parse_body};
 use crate::error::ClientError;
 
 impl Admin {
@@ -18,8 +18,8 @@ impl Admin {
     /// If it does not answer.
     pub async fn runtime_info_at(&self, addr: &str) -> Result<BTreeMap<String, String>, ClientError> {
         let code = RequestCode::GET_BROKER_RUNTIME_INFO;
-        let answer = self.call(addr, Command::request(code)).await?;
-        Ok(body(addr, code, &answer, KvTable::read)?.table)
+        let response = self.call(addr, Command::request(code)).await?;
+        Ok(parse_body(addr, code, &response, KvTable::read)?.table)
     }
 
     /// The configuration in force at a node, `name=value` a line.
@@ -27,8 +27,8 @@ impl Admin {
     /// # Errors
     /// If it does not answer.
     pub async fn broker_config_at(&self, addr: &str) -> Result<String, ClientError> {
-        let answer = self.call(addr, Command::request(RequestCode::GET_BROKER_CONFIG)).await?;
-        Ok(String::from_utf8_lossy(&answer.body).into_owned())
+        let response = self.call(addr, Command::request(RequestCode::GET_BROKER_CONFIG)).await?;
+        Ok(String::from_utf8_lossy(&response.body).into_owned())
     }
 
     /// Changes the configuration of a node; `lines` as in a property file.
@@ -52,8 +52,8 @@ impl Admin {
     ) -> Result<BrokerStatsData, ClientError> {
         let code = RequestCode::VIEW_BROKER_STATS_DATA;
         let header = ViewBrokerStats { stats_name: name.to_owned(), stats_key: key.to_owned() };
-        let answer = self.call_with(addr, code, &header).await?;
-        body(addr, code, &answer, BrokerStatsData::read)
+        let response = self.call_with(addr, code, &header).await?;
+        parse_body(addr, code, &response, BrokerStatsData::read)
     }
 
     /// How far every consumer group of a node has come.
@@ -66,8 +66,8 @@ impl Admin {
         is_order: bool,
     ) -> Result<BrokerConsumeStats, ClientError> {
         let code = RequestCode::GET_BROKER_CONSUME_STATS;
-        let answer = self.call_with(addr, code, &GetBrokerConsumeStats { is_order }).await?;
-        body(addr, code, &answer, BrokerConsumeStats::read)
+        let response = self.call_with(addr, code, &GetBrokerConsumeStats { is_order }).await?;
+        parse_body(addr, code, &response, BrokerConsumeStats::read)
     }
 
     /// How the copies of a node's log are.
@@ -76,8 +76,8 @@ impl Admin {
     /// If it refuses, as brokers in DLedger mode do.
     pub async fn ha_status_at(&self, addr: &str) -> Result<HaStatus, ClientError> {
         let code = RequestCode::GET_BROKER_HA_STATUS;
-        let answer = self.call(addr, Command::request(code)).await?;
-        body(addr, code, &answer, HaStatus::read)
+        let response = self.call(addr, Command::request(code)).await?;
+        parse_body(addr, code, &response, HaStatus::read)
     }
 
     /// Has a node drop consume queue files behind its retention.

@@ -10,9 +10,9 @@ use protocol::route::TopicList;
 use protocol::{Command, RequestCode, ResponseCode, names};
 
 use super::topic::with_signs;
-use super::{Admin, body};
+use super::{Admin, parse_body};
 use crate::error::ClientError;
-use crate::message::check_group;
+use crate::message::validate_group;
 
 impl Admin {
     /// Creates a consumer group in every broker group of a cluster, or changes it.
@@ -39,7 +39,7 @@ impl Admin {
         addr: &str,
         config: &SubscriptionGroupConfig,
     ) -> Result<(), ClientError> {
-        check_group(&config.group_name)?;
+        validate_group(&config.group_name)?;
         let config = SubscriptionGroupConfig { attributes: with_signs(&config.attributes), ..config.clone() };
         let request =
             Command::request(RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP).with_body(config.to_bytes());
@@ -57,7 +57,7 @@ impl Admin {
         configs: &[SubscriptionGroupConfig],
     ) -> Result<(), ClientError> {
         for config in configs {
-            check_group(&config.group_name)?;
+            validate_group(&config.group_name)?;
         }
         let mut list = CreateGroups { group_config_list: configs.to_vec() };
         for config in &mut list.group_config_list {
@@ -105,8 +105,8 @@ impl Admin {
         group: &str,
     ) -> Result<SubscriptionGroupConfig, ClientError> {
         let code = RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG;
-        let answer = self.call_with(addr, code, &GroupRequest { group: group.to_owned() }).await?;
-        body(addr, code, &answer, SubscriptionGroupConfig::read)
+        let response = self.call_with(addr, code, &GroupRequest { group: group.to_owned() }).await?;
+        parse_body(addr, code, &response, SubscriptionGroupConfig::read)
     }
 
     /// All consumer groups of one node.
@@ -115,8 +115,8 @@ impl Admin {
     /// If it refuses.
     pub async fn group_configs_at(&self, addr: &str) -> Result<SubscriptionGroupWrapper, ClientError> {
         let code = RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG;
-        let answer = self.call(addr, Command::request(code)).await?;
-        body(addr, code, &answer, SubscriptionGroupWrapper::read)
+        let response = self.call(addr, Command::request(code)).await?;
+        parse_body(addr, code, &response, SubscriptionGroupWrapper::read)
     }
 
     /// The members of a consumer group and what they subscribe.
@@ -156,8 +156,8 @@ impl Admin {
     ) -> Result<ConsumerConnection, ClientError> {
         let code = RequestCode::GET_CONSUMER_CONNECTION_LIST;
         let header = GetConsumerConnections { consumer_group: group.to_owned() };
-        let answer = self.call_with(addr, code, &header).await?;
-        body(addr, code, &answer, ConsumerConnection::read)
+        let response = self.call_with(addr, code, &header).await?;
+        parse_body(addr, code, &response, ConsumerConnection::read)
     }
 
     /// The members of a producer group that a topic's leaders know.
@@ -171,19 +171,19 @@ impl Admin {
     ) -> Result<ProducerConnection, ClientError> {
         let code = RequestCode::GET_PRODUCER_CONNECTION_LIST;
         let mut all = ProducerConnection::default();
-        let mut nobody = None;
+        let mut offline = None;
         for (_, addr) in self.leaders_of_topic(topic).await? {
             let header = GetProducerConnections { producer_group: group.to_owned() };
             match self.call_with(&addr, code, &header).await {
-                Ok(answer) => {
+                Ok(response) => {
                     all.connection_set
-                        .extend(body(&addr, code, &answer, ProducerConnection::read)?.connection_set);
+                        .extend(parse_body(&addr, code, &response, ProducerConnection::read)?.connection_set);
                 }
-                Err(error) if error.code() == Some(ResponseCode::SYSTEM_ERROR) => nobody = Some(error),
+                Err(error) if error.code() == Some(ResponseCode::SYSTEM_ERROR) => offline = Some(error),
                 Err(error) => return Err(error),
             }
         }
-        match nobody {
+        match offline {
             Some(error) if all.connection_set.is_empty() => Err(error),
             _ => Ok(all),
         }
@@ -195,8 +195,8 @@ impl Admin {
     /// If it refuses.
     pub async fn producers_at(&self, addr: &str) -> Result<ProducerTable, ClientError> {
         let code = RequestCode::GET_ALL_PRODUCER_INFO;
-        let answer = self.call(addr, Command::request(code)).await?;
-        body(addr, code, &answer, ProducerTable::read)
+        let response = self.call(addr, Command::request(code)).await?;
+        parse_body(addr, code, &response, ProducerTable::read)
     }
 
     /// What one member of a consumer group says of itself: JSON as Java's clients write it, objects as keys
@@ -219,7 +219,7 @@ impl Admin {
         let mut last = ClientError::NoRoute { topic: names::retry_topic(group) };
         for (_, addr) in self.leaders_of_topic(&names::retry_topic(group)).await? {
             match self.call_with(&addr, code, &header).await {
-                Ok(answer) => return Ok(answer.body),
+                Ok(response) => return Ok(response.body),
                 Err(error) => last = error,
             }
         }
@@ -232,8 +232,8 @@ impl Admin {
     /// If it refuses.
     pub async fn topics_of_group_at(&self, addr: &str, group: &str) -> Result<Vec<String>, ClientError> {
         let code = RequestCode::QUERY_TOPICS_BY_CONSUMER;
-        let answer = self.call_with(addr, code, &GroupRequest { group: group.to_owned() }).await?;
-        Ok(body(addr, code, &answer, TopicList::read)?.topic_list)
+        let response = self.call_with(addr, code, &GroupRequest { group: group.to_owned() }).await?;
+        Ok(parse_body(addr, code, &response, TopicList::read)?.topic_list)
     }
 }
 

@@ -10,7 +10,7 @@ use protocol::{Command, RequestCode, ResponseCode};
 use super::Admin;
 use crate::error::ClientError;
 use crate::received::ReceivedMessage;
-use crate::transport::bad_answer;
+use crate::transport::invalid_response;
 
 pub use protocol::message::id::IdError;
 
@@ -29,9 +29,9 @@ impl TimeRange {
 }
 
 /// What a message is looked up by.
-enum Key<'a> {
+enum QueryKey<'a> {
     /// One of its keys.
-    Own(&'a str),
+    User(&'a str),
     /// Its unique key.
     Unique(&'a str),
 }
@@ -47,11 +47,11 @@ impl Admin {
         commitlog_offset: i64,
     ) -> Result<ReceivedMessage, ClientError> {
         let code = RequestCode::VIEW_MESSAGE_BY_ID;
-        let answer =
+        let response =
             self.call_with(addr, code, &ViewMessage { offset: commitlog_offset, topic: None }).await?;
-        let messages = ReceivedMessage::all_of(&answer.body, "")
-            .map_err(|error| bad_answer(addr, code, "message", error))?;
-        messages.into_iter().next().ok_or_else(|| bad_answer(addr, code, "message", "there is none"))
+        let messages = ReceivedMessage::decode_all(&response.body, "")
+            .map_err(|error| invalid_response(addr, code, "message", error))?;
+        messages.into_iter().next().ok_or_else(|| invalid_response(addr, code, "message", "there is none"))
     }
 
     /// The message of an offset message id, which names a node and a commitlog offset. If that node does not
@@ -94,10 +94,10 @@ impl Admin {
     /// If no name server answers.
     pub async fn group_of_node(&self, addr: &str) -> Result<Option<BrokerData>, ClientError> {
         let mut groups = self.cluster_info().await?.broker_addr_table;
-        let is_one = groups.len() == 1;
+        let is_only_group = groups.len() == 1;
         let name = groups
             .iter()
-            .find(|(_, group)| is_one || group.broker_addrs.values().any(|node| *node == addr))
+            .find(|(_, group)| is_only_group || group.broker_addrs.values().any(|node| *node == addr))
             .map(|(name, _)| name.clone());
         Ok(name.and_then(|name| groups.remove(&name)))
     }
@@ -165,7 +165,7 @@ impl Admin {
         messages_max: i32,
         range: TimeRange,
     ) -> Result<Vec<ReceivedMessage>, ClientError> {
-        self.query(topic, &Key::Own(key), messages_max, range).await
+        self.query(topic, &QueryKey::User(key), messages_max, range).await
     }
 
     /// Messages with this unique key: more than one if a send was repeated.
@@ -178,20 +178,20 @@ impl Admin {
         unique_key: &str,
         range: TimeRange,
     ) -> Result<Vec<ReceivedMessage>, ClientError> {
-        self.query(topic, &Key::Unique(unique_key), UNIQUE_MESSAGES_MAX, range).await
+        self.query(topic, &QueryKey::Unique(unique_key), UNIQUE_MESSAGES_MAX, range).await
     }
 
     async fn query(
         &self,
         topic: &str,
-        key: &Key<'_>,
+        key: &QueryKey<'_>,
         messages_max: i32,
         range: TimeRange,
     ) -> Result<Vec<ReceivedMessage>, ClientError> {
         let code = RequestCode::QUERY_MESSAGE;
         let (text, is_unique_key) = match key {
-            Key::Own(text) => (*text, false),
-            Key::Unique(text) => (*text, true),
+            QueryKey::User(text) => (*text, false),
+            QueryKey::Unique(text) => (*text, true),
         };
         let header = QueryMessage {
             topic: topic.to_owned(),
@@ -203,20 +203,20 @@ impl Admin {
         };
         let mut found = Vec::new();
         for (broker_name, addr) in self.leaders_of_topic(topic).await? {
-            let answer = self.core.transport.answer(
+            let response = self.core.transport.response(
                 &addr,
                 Command::request(code).with_header(&header),
                 self.core.config.call_timeout,
             );
-            let answer = answer.await?;
-            match answer.code {
+            let response = response.await?;
+            match response.code {
                 ResponseCode::SUCCESS => {
-                    let messages = ReceivedMessage::all_of(&answer.body, &broker_name)
-                        .map_err(|error| bad_answer(&addr, code, "messages", error))?;
-                    found.extend(messages.into_iter().filter(|message| is_meant(message, key)));
+                    let messages = ReceivedMessage::decode_all(&response.body, &broker_name)
+                        .map_err(|error| invalid_response(&addr, code, "messages", error))?;
+                    found.extend(messages.into_iter().filter(|message| has_key(message, key)));
                 }
                 ResponseCode::QUERY_NOT_FOUND => {}
-                _ => return Err(crate::transport::refused(&addr, code, &answer)),
+                _ => return Err(crate::transport::rejection_error(&addr, code, &response)),
             }
         }
         found.sort_by_key(|message| (message.store_timestamp_ms, message.commitlog_offset));
@@ -228,9 +228,9 @@ impl Admin {
 const UNIQUE_MESSAGES_MAX: i32 = 32;
 
 /// Whether a message found by the hash of a key really has it.
-fn is_meant(message: &ReceivedMessage, key: &Key<'_>) -> bool {
+fn has_key(message: &ReceivedMessage, key: &QueryKey<'_>) -> bool {
     match key {
-        Key::Own(key) => message.keys().any(|one| one == *key),
-        Key::Unique(key) => message.msg_id() == *key,
+        QueryKey::User(key) => message.keys().any(|one| one == *key),
+        QueryKey::Unique(key) => message.msg_id() == *key,
     }
 }

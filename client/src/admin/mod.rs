@@ -17,15 +17,15 @@ use protocol::signature::Credentials;
 use protocol::{Command, Header, names};
 
 use crate::config::ClientConfig;
-use crate::core::Core;
+use crate::core::ClientCore;
 use crate::error::ClientError;
-use crate::transport::bad_answer;
+use crate::transport::invalid_response;
 
 pub use message::{IdError, TimeRange};
 pub use offset::ResetTo;
 
 /// Pause before the name server is asked again for a leader that it did not know.
-const LEADER_PAUSE: Duration = Duration::from_millis(100);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Asks and sets what operators want to know and set.
 ///
@@ -53,7 +53,7 @@ const LEADER_PAUSE: Duration = Duration::from_millis(100);
 /// # }
 /// ```
 pub struct Admin {
-    core: Arc<Core>,
+    core: Arc<ClientCore>,
 }
 
 impl Admin {
@@ -63,7 +63,7 @@ impl Admin {
     /// # Errors
     /// If the configuration names no name server.
     pub async fn start(config: impl Into<ClientConfig>) -> Result<Self, ClientError> {
-        Ok(Self { core: Core::start(config.into(), None, None).await? })
+        Ok(Self { core: ClientCore::start(config.into(), None, None).await? })
     }
 
     /// The same as a user, for brokers that want to know who asks.
@@ -74,7 +74,7 @@ impl Admin {
         config: impl Into<ClientConfig>,
         credentials: Credentials,
     ) -> Result<Self, ClientError> {
-        Ok(Self { core: Core::start(config.into(), Some(credentials), None).await? })
+        Ok(Self { core: ClientCore::start(config.into(), Some(credentials), None).await? })
     }
 
     /// The name servers, as configured.
@@ -92,7 +92,7 @@ impl Admin {
     /// # Errors
     /// If there is none.
     pub async fn ask_at(&self, addr: &str, request: Command) -> Result<Command, ClientError> {
-        self.core.transport.answer(addr, request, self.core.config.call_timeout).await
+        self.core.transport.response(addr, request, self.core.config.call_timeout).await
     }
 
     /// Closes all connections.
@@ -154,18 +154,18 @@ impl Admin {
 
     async fn wait_for_leaders(
         &self,
-        ask: impl AsyncFn() -> Result<Vec<(String, Option<String>)>, ClientError>,
+        fetch: impl AsyncFn() -> Result<Vec<(String, Option<String>)>, ClientError>,
     ) -> Result<Vec<(String, String)>, ClientError> {
-        let begun = self.core.now();
+        let start = self.core.now();
         loop {
-            let groups = ask().await?;
+            let groups = fetch().await?;
             let Some((broker_name, _)) = groups.iter().find(|(_, leader)| leader.is_none()) else {
                 return Ok(groups.into_iter().filter_map(|(name, leader)| Some((name, leader?))).collect());
             };
-            if self.core.now().saturating_sub(begun) >= self.core.config.call_timeout {
+            if self.core.now().saturating_sub(start) >= self.core.config.call_timeout {
                 return Err(ClientError::NoLeader { broker_name: broker_name.clone() });
             }
-            tokio::time::sleep(LEADER_PAUSE).await;
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
     }
 
@@ -189,11 +189,11 @@ fn groups_of(info: &ClusterInfo, cluster: &str) -> Result<Vec<String>, ClientErr
 }
 
 /// Reads the body of an answer.
-fn body<T>(
+fn parse_body<T>(
     addr: &str,
     code: i32,
-    answer: &Command,
+    response: &Command,
     read: impl FnOnce(&[u8]) -> Result<T, JsonError>,
 ) -> Result<T, ClientError> {
-    read(&answer.body).map_err(|error| bad_answer(addr, code, "body", error))
+    read(&response.body).map_err(|error| invalid_response(addr, code, "body", error))
 }

@@ -9,9 +9,9 @@ use protocol::command::route::{
 use protocol::route::{ClusterInfo, KvTable, TopicList, TopicRouteData};
 use protocol::{Command, Header, RequestCode, ResponseCode, names};
 
-use super::{Admin, body};
+use super::{Admin, parse_body};
 use crate::error::ClientError;
-use crate::transport::{bad_answer, refused};
+use crate::transport::{invalid_response, rejection_error};
 
 impl Admin {
     /// All clusters, broker groups and nodes. A group's second name is left out: it leads to the same nodes.
@@ -19,11 +19,12 @@ impl Admin {
     /// # Errors
     /// If no name server answers.
     pub async fn cluster_info(&self) -> Result<ClusterInfo, ClientError> {
-        let (answer, code) = self.ask_namesrv(Command::request(RequestCode::GET_BROKER_CLUSTER_INFO)).await?;
-        let mut info = body(&self.all_namesrv(), code, &answer, ClusterInfo::read)?;
-        let is_first = |name: &String| names::first_name(name).is_none();
-        info.broker_addr_table.retain(|name, _| is_first(name));
-        info.cluster_addr_table.values_mut().for_each(|groups| groups.retain(is_first));
+        let (response, code) =
+            self.call_any_namesrv(Command::request(RequestCode::GET_BROKER_CLUSTER_INFO)).await?;
+        let mut info = parse_body(&self.namesrv_list(), code, &response, ClusterInfo::read)?;
+        let is_primary = |name: &String| names::first_name(name).is_none();
+        info.broker_addr_table.retain(|name, _| is_primary(name));
+        info.cluster_addr_table.values_mut().for_each(|groups| groups.retain(is_primary));
         Ok(info)
     }
 
@@ -42,8 +43,8 @@ impl Admin {
     /// If no name server answers.
     pub async fn topics(&self) -> Result<Vec<String>, ClientError> {
         let request = Command::request(RequestCode::GET_ALL_TOPIC_LIST_FROM_NAMESERVER);
-        let (answer, code) = self.ask_namesrv(request).await?;
-        Ok(body(&self.all_namesrv(), code, &answer, TopicList::read)?.topic_list)
+        let (response, code) = self.call_any_namesrv(request).await?;
+        Ok(parse_body(&self.namesrv_list(), code, &response, TopicList::read)?.topic_list)
     }
 
     /// The topics that have a queue in a cluster.
@@ -53,8 +54,8 @@ impl Admin {
     pub async fn topics_of_cluster(&self, cluster: &str) -> Result<Vec<String>, ClientError> {
         let header = GetTopicsByCluster { cluster: cluster.to_owned() };
         let request = Command::request(RequestCode::GET_TOPICS_BY_CLUSTER).with_header(&header);
-        let (answer, code) = self.ask_namesrv(request).await?;
-        Ok(body(&self.all_namesrv(), code, &answer, TopicList::read)?.topic_list)
+        let (response, code) = self.call_any_namesrv(request).await?;
+        Ok(parse_body(&self.namesrv_list(), code, &response, TopicList::read)?.topic_list)
     }
 
     /// Removes a topic from every name server; with a cluster, only what that cluster has of it.
@@ -68,7 +69,7 @@ impl Admin {
     ) -> Result<(), ClientError> {
         let header =
             DeleteTopicInNamesrv { topic: topic.to_owned(), cluster_name: cluster.map(str::to_owned) };
-        self.tell_all(RequestCode::DELETE_TOPIC_IN_NAMESRV, &header).await
+        self.update_every_namesrv(RequestCode::DELETE_TOPIC_IN_NAMESRV, &header).await
     }
 
     /// Puts a value into the key-value store of every name server.
@@ -78,7 +79,7 @@ impl Admin {
     pub async fn put_kv(&self, namespace: &str, key: &str, value: &str) -> Result<(), ClientError> {
         let header =
             PutKvConfig { namespace: namespace.to_owned(), key: key.to_owned(), value: value.to_owned() };
-        self.tell_all(RequestCode::PUT_KV_CONFIG, &header).await
+        self.update_every_namesrv(RequestCode::PUT_KV_CONFIG, &header).await
     }
 
     /// A value of the key-value store; `None` if there is none.
@@ -88,12 +89,12 @@ impl Admin {
     pub async fn get_kv(&self, namespace: &str, key: &str) -> Result<Option<String>, ClientError> {
         let header = GetKvConfig { namespace: namespace.to_owned(), key: key.to_owned() };
         let request = Command::request(RequestCode::GET_KV_CONFIG).with_header(&header);
-        match self.ask_namesrv(request).await {
+        match self.call_any_namesrv(request).await {
             Err(error) if error.code() == Some(ResponseCode::QUERY_NOT_FOUND) => Ok(None),
             Err(error) => Err(error),
-            Ok((answer, code)) => GetKvConfigResponse::read(&answer)
+            Ok((response, code)) => GetKvConfigResponse::read(&response)
                 .map(|header| header.value)
-                .map_err(|error| bad_answer(&self.all_namesrv(), code, "header", error)),
+                .map_err(|error| invalid_response(&self.namesrv_list(), code, "header", error)),
         }
     }
 
@@ -103,7 +104,7 @@ impl Admin {
     /// The first failure; name servers before it have done it.
     pub async fn delete_kv(&self, namespace: &str, key: &str) -> Result<(), ClientError> {
         let header = DeleteKvConfig { namespace: namespace.to_owned(), key: key.to_owned() };
-        self.tell_all(RequestCode::DELETE_KV_CONFIG, &header).await
+        self.update_every_namesrv(RequestCode::DELETE_KV_CONFIG, &header).await
     }
 
     /// All values of a namespace of the key-value store.
@@ -113,10 +114,12 @@ impl Admin {
     pub async fn list_kv(&self, namespace: &str) -> Result<BTreeMap<String, String>, ClientError> {
         let header = GetKvList { namespace: namespace.to_owned() };
         let request = Command::request(RequestCode::GET_KVLIST_BY_NAMESPACE).with_header(&header);
-        match self.ask_namesrv(request).await {
+        match self.call_any_namesrv(request).await {
             Err(error) if error.code() == Some(ResponseCode::QUERY_NOT_FOUND) => Ok(BTreeMap::new()),
             Err(error) => Err(error),
-            Ok((answer, code)) => Ok(body(&self.all_namesrv(), code, &answer, KvTable::read)?.table),
+            Ok((response, code)) => {
+                Ok(parse_body(&self.namesrv_list(), code, &response, KvTable::read)?.table)
+            }
         }
     }
 
@@ -129,9 +132,9 @@ impl Admin {
         let header = WritePerm { broker_name: broker_name.to_owned() };
         let code = RequestCode::WIPE_WRITE_PERM_OF_BROKER;
         let mut counts = Vec::new();
-        for (addr, answer) in self.ask_all(code, &header).await? {
+        for (addr, answer) in self.call_every_namesrv(code, &header).await? {
             let response = WipeWritePermResponse::read(&answer)
-                .map_err(|error| bad_answer(&addr, code, "header", error))?;
+                .map_err(|error| invalid_response(&addr, code, "header", error))?;
             counts.push((addr, response.wipe_topic_count));
         }
         Ok(counts)
@@ -145,9 +148,9 @@ impl Admin {
         let header = WritePerm { broker_name: broker_name.to_owned() };
         let code = RequestCode::ADD_WRITE_PERM_OF_BROKER;
         let mut counts = Vec::new();
-        for (addr, answer) in self.ask_all(code, &header).await? {
+        for (addr, answer) in self.call_every_namesrv(code, &header).await? {
             let response = AddWritePermResponse::read(&answer)
-                .map_err(|error| bad_answer(&addr, code, "header", error))?;
+                .map_err(|error| invalid_response(&addr, code, "header", error))?;
             counts.push((addr, response.add_topic_count));
         }
         Ok(counts)
@@ -158,8 +161,8 @@ impl Admin {
     /// # Errors
     /// If it does not answer.
     pub async fn namesrv_config_at(&self, addr: &str) -> Result<String, ClientError> {
-        let answer = self.call(addr, Command::request(RequestCode::GET_NAMESRV_CONFIG)).await?;
-        Ok(String::from_utf8_lossy(&answer.body).into_owned())
+        let response = self.call(addr, Command::request(RequestCode::GET_NAMESRV_CONFIG)).await?;
+        Ok(String::from_utf8_lossy(&response.body).into_owned())
     }
 
     /// Changes the configuration of one name server; `lines` as in a property file.
@@ -171,29 +174,33 @@ impl Admin {
         self.call(addr, request).await.map(drop)
     }
 
-    async fn ask_namesrv(&self, request: Command) -> Result<(Command, i32), ClientError> {
+    async fn call_any_namesrv(&self, request: Command) -> Result<(Command, i32), ClientError> {
         let code = request.code;
-        let answer = self.core.routes.namesrv().ask(&request).await?;
-        if answer.code == ResponseCode::SUCCESS {
-            Ok((answer, code))
+        let response = self.core.routes.namesrv().request_any(&request).await?;
+        if response.code == ResponseCode::SUCCESS {
+            Ok((response, code))
         } else {
-            Err(refused(&self.all_namesrv(), code, &answer))
+            Err(rejection_error(&self.namesrv_list(), code, &response))
         }
     }
 
-    async fn ask_all(&self, code: i32, header: &impl Header) -> Result<Vec<(String, Command)>, ClientError> {
-        let mut answers = Vec::new();
+    async fn call_every_namesrv(
+        &self,
+        code: i32,
+        header: &impl Header,
+    ) -> Result<Vec<(String, Command)>, ClientError> {
+        let mut responses = Vec::new();
         for addr in self.namesrv_addrs() {
-            answers.push((addr.clone(), self.call_with(addr, code, header).await?));
+            responses.push((addr.clone(), self.call_with(addr, code, header).await?));
         }
-        Ok(answers)
+        Ok(responses)
     }
 
-    async fn tell_all(&self, code: i32, header: &impl Header) -> Result<(), ClientError> {
-        self.ask_all(code, header).await.map(drop)
+    async fn update_every_namesrv(&self, code: i32, header: &impl Header) -> Result<(), ClientError> {
+        self.call_every_namesrv(code, header).await.map(drop)
     }
 
-    fn all_namesrv(&self) -> String {
+    fn namesrv_list(&self) -> String {
         self.namesrv_addrs().join(";")
     }
 }

@@ -7,12 +7,12 @@ use protocol::command::admin::{ConsumeStats, GetConsumeStats};
 use protocol::command::offset::{ResetOffset, ResetOffsetBody};
 use protocol::{RequestCode, names};
 
-use super::{Admin, body};
+use super::{Admin, parse_body};
 use crate::error::ClientError;
 use crate::queue::MessageQueue;
 
 /// Time to store one offset.
-const STORE_PATIENCE: Duration = Duration::from_secs(5);
+const STORE_OFFSET_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where a reset leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,8 +68,8 @@ impl Admin {
             topic: topic.map(str::to_owned),
             topic_list: None,
         };
-        let answer = self.call_with(addr, code, &header).await?;
-        body(addr, code, &answer, ConsumeStats::read)
+        let response = self.call_with(addr, code, &header).await?;
+        parse_body(addr, code, &response, ConsumeStats::read)
     }
 
     /// Moves a consumer group, members online or not: they go on from there with their next pull. Returns the new
@@ -117,8 +117,8 @@ impl Admin {
             queue_id: Some(queue_id.unwrap_or(-1)),
             offset: Some(offset.unwrap_or(-1)),
         };
-        let answer = self.call_with(addr, code, &header).await?;
-        let table = body(addr, code, &answer, ResetOffsetBody::read)?.offset_table;
+        let response = self.call_with(addr, code, &header).await?;
+        let table = parse_body(addr, code, &response, ResetOffsetBody::read)?.offset_table;
         Ok(table.into_iter().map(|(queue, offset)| (queue.into(), offset)).collect())
     }
 
@@ -132,7 +132,7 @@ impl Admin {
         queue: &MessageQueue,
         offset: i64,
     ) -> Result<(), ClientError> {
-        self.core.store_offset(group, queue, offset, STORE_PATIENCE).await
+        self.core.store_offset(group, queue, offset, STORE_OFFSET_TIMEOUT).await
     }
 
     /// A consumer group's offset of one queue; `None` if none is stored.

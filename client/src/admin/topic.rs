@@ -8,9 +8,9 @@ use protocol::command::admin::{
 use protocol::route::{TopicConfig, TopicList};
 use protocol::{Command, RequestCode, names};
 
-use super::{Admin, body};
+use super::{Admin, parse_body};
 use crate::error::ClientError;
-use crate::message::check_topic;
+use crate::message::validate_topic;
 
 impl Admin {
     /// Creates a topic in every broker group of a cluster, or changes it.
@@ -29,9 +29,9 @@ impl Admin {
     /// # Errors
     /// A bad name or permission, a node that refuses.
     pub async fn create_topic_at(&self, addr: &str, config: &TopicConfig) -> Result<(), ClientError> {
-        check_topic(&config.topic_name)?;
+        validate_topic(&config.topic_name)?;
         let attributes: Vec<String> =
-            config.attributes.iter().map(|(key, value)| signed(key, value)).collect();
+            config.attributes.iter().map(|(key, value)| format_attribute(key, value)).collect();
         let header = CreateTopic {
             topic: config.topic_name.clone(),
             default_topic: Some(names::AUTO_CREATE_TOPIC.to_owned()),
@@ -53,7 +53,7 @@ impl Admin {
     /// A bad name, a node that refuses; code 3 if it does not know the request.
     pub async fn create_topics_at(&self, addr: &str, configs: &[TopicConfig]) -> Result<(), ClientError> {
         for config in configs {
-            check_topic(&config.topic_name)?;
+            validate_topic(&config.topic_name)?;
         }
         let mut list = CreateTopics { topic_config_list: configs.to_vec() };
         for config in &mut list.topic_config_list {
@@ -104,8 +104,8 @@ impl Admin {
     /// If it refuses; code 17 if it does not know the topic.
     pub async fn topic_stats_at(&self, addr: &str, topic: &str) -> Result<TopicStatsTable, ClientError> {
         let code = RequestCode::GET_TOPIC_STATS_INFO;
-        let answer = self.call_with(addr, code, &TopicRequest { topic: topic.to_owned() }).await?;
-        body(addr, code, &answer, TopicStatsTable::read)
+        let response = self.call_with(addr, code, &TopicRequest { topic: topic.to_owned() }).await?;
+        parse_body(addr, code, &response, TopicStatsTable::read)
     }
 
     /// The configuration of a topic at one node.
@@ -115,8 +115,8 @@ impl Admin {
     pub async fn topic_config_at(&self, addr: &str, topic: &str) -> Result<TopicConfig, ClientError> {
         let code = RequestCode::GET_TOPIC_CONFIG;
         let header = GetTopicConfig { topic: topic.to_owned(), is_logical: true };
-        let answer = self.call_with(addr, code, &header).await?;
-        body(addr, code, &answer, TopicConfig::read)
+        let response = self.call_with(addr, code, &header).await?;
+        parse_body(addr, code, &response, TopicConfig::read)
     }
 
     /// All topics of one node.
@@ -125,8 +125,8 @@ impl Admin {
     /// If it refuses.
     pub async fn topic_configs_at(&self, addr: &str) -> Result<TopicConfigWrapper, ClientError> {
         let code = RequestCode::GET_ALL_TOPIC_CONFIG;
-        let answer = self.call(addr, Command::request(code)).await?;
-        body(addr, code, &answer, TopicConfigWrapper::read)
+        let response = self.call(addr, Command::request(code)).await?;
+        parse_body(addr, code, &response, TopicConfigWrapper::read)
     }
 
     /// The topics that one node has for itself.
@@ -135,8 +135,8 @@ impl Admin {
     /// If it refuses.
     pub async fn system_topics_at(&self, addr: &str) -> Result<Vec<String>, ClientError> {
         let code = RequestCode::GET_SYSTEM_TOPIC_LIST_FROM_BROKER;
-        let answer = self.call(addr, Command::request(code)).await?;
-        Ok(body(addr, code, &answer, TopicList::read)?.topic_list)
+        let response = self.call(addr, Command::request(code)).await?;
+        Ok(parse_body(addr, code, &response, TopicList::read)?.topic_list)
     }
 
     /// The consumer groups that subscribe a topic or have offsets of it.
@@ -147,8 +147,8 @@ impl Admin {
         let code = RequestCode::QUERY_TOPIC_CONSUME_BY_WHO;
         let mut groups = Vec::new();
         for (_, addr) in self.leaders_of_topic(topic).await? {
-            let answer = self.call_with(&addr, code, &TopicRequest { topic: topic.to_owned() }).await?;
-            groups.extend(body(&addr, code, &answer, GroupList::read)?.group_list);
+            let response = self.call_with(&addr, code, &TopicRequest { topic: topic.to_owned() }).await?;
+            groups.extend(parse_body(&addr, code, &response, GroupList::read)?.group_list);
         }
         groups.sort();
         groups.dedup();
@@ -157,7 +157,7 @@ impl Admin {
 }
 
 /// Brokers want to be told whether an attribute is set or removed; what has a sign keeps it.
-fn signed(key: &str, value: &str) -> String {
+fn format_attribute(key: &str, value: &str) -> String {
     if key.starts_with('-') { key.to_owned() } else { format!("+{}={value}", key.trim_start_matches('+')) }
 }
 
@@ -172,10 +172,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn attributes_say_whether_they_are_set_or_removed() {
-        assert_eq!(signed("message.type", "FIFO"), "+message.type=FIFO");
-        assert_eq!(signed("+message.type", "FIFO"), "+message.type=FIFO");
-        assert_eq!(signed("-message.type", ""), "-message.type");
+    fn attributes_are_prefixed_with_a_sign() {
+        assert_eq!(format_attribute("message.type", "FIFO"), "+message.type=FIFO");
+        assert_eq!(format_attribute("+message.type", "FIFO"), "+message.type=FIFO");
+        assert_eq!(format_attribute("-message.type", ""), "-message.type");
         let of = |names: [&str; 2]| BTreeMap::from(names.map(|name| (name.to_owned(), "1".to_owned())));
         assert_eq!(
             with_signs(&of(["message.type", "-reserve.time"])),

@@ -8,52 +8,52 @@ use protocol::{Command, RequestCode};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::JoinSet;
 
-use super::assigned::Assigned;
+use super::assigned_queue::AssignedQueue;
 use super::member::Member;
-use super::outlet::{Consume, HandedOver};
+use super::sink::{Consume, PolledMessage};
 use crate::error::ClientError;
 use crate::received::ReceivedMessage;
 
 /// Time for a broker to take a message back. Java: 5 s.
-const GIVE_BACK_PATIENCE: Duration = Duration::from_secs(5);
+const SEND_BACK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause before a message that no broker took back is delivered again here. Java: 5 s.
-const REDELIVER_AFTER: Duration = Duration::from_secs(5);
+const LOCAL_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Hands the messages of one queue over in their order, as fast as they are polled, until the queue is given up.
-pub(super) async fn handing_over(assigned: Arc<Assigned>, outlet: mpsc::Sender<HandedOver>) {
+pub(super) async fn forward_to_poller(assigned: Arc<AssignedQueue>, sender: mpsc::Sender<PolledMessage>) {
     loop {
-        let place = async {
-            assigned.has_next().await;
-            outlet.reserve().await
+        let slot = async {
+            assigned.wait_for_message().await;
+            sender.reserve().await
         };
-        let place = tokio::select! {
+        let slot = tokio::select! {
             biased;
-            () = assigned.gone() => return,
-            place = place => place,
+            () = assigned.wait_until_revoked() => return,
+            slot = slot => slot,
         };
-        let Ok(place) = place else { return }; // nobody polls any more
+        let Ok(slot) = slot else { return }; // nobody polls any more
         if let Some(message) = assigned.next() {
-            place.send(HandedOver { assigned: assigned.clone(), message });
+            slot.send(PolledMessage { assigned: assigned.clone(), message });
         }
     }
 }
 
 /// Hands out the messages of one queue, many at a time, until the queue is given up; then waits for those being
 /// handled.
-pub(super) async fn concurrently(member: Arc<Member>, assigned: Arc<Assigned>) {
+pub(super) async fn run_concurrently(member: Arc<Member>, assigned: Arc<AssignedQueue>) {
     let mut running = JoinSet::new();
     loop {
         // No place is taken while there is nothing to hand out, and no message before there is a place for it:
         // either wait may be cut short by the other branches.
-        let place = async {
-            assigned.has_next().await;
-            member.permit().await
+        let slot = async {
+            assigned.wait_for_message().await;
+            member.acquire_permit().await
         };
         tokio::select! {
             biased;
-            () = assigned.gone() => break,
+            () = assigned.wait_until_revoked() => break,
             Some(_) = running.join_next(), if !running.is_empty() => {}
-            permit = place => {
+            permit = slot => {
                 if let Some(message) = assigned.next() {
                     running.spawn(handle(member.clone(), assigned.clone(), message, permit));
                 }
@@ -66,7 +66,7 @@ pub(super) async fn concurrently(member: Arc<Member>, assigned: Arc<Assigned>) {
 /// One message until it is consumed or taken back.
 async fn handle(
     member: Arc<Member>,
-    assigned: Arc<Assigned>,
+    assigned: Arc<AssignedQueue>,
     mut message: Arc<ReceivedMessage>,
     permit: OwnedSemaphorePermit,
 ) {
@@ -78,32 +78,32 @@ async fn handle(
             Consume::LaterAt { delay_level } => i32::try_from(delay_level).unwrap_or(i32::MAX),
             Consume::Success | Consume::Later => 0,
         };
-        if outcome == Consume::Success || give_back(&member, &assigned, &message, delay_level).await {
-            member.consumed(&assigned, &message);
+        if outcome == Consume::Success || try_send_back(&member, &assigned, &message, delay_level).await {
+            member.mark_consumed(&assigned, &message);
             return;
         }
         tokio::select! {
-            () = assigned.gone() => return, // whoever has the queue next begins with this message
-            () = tokio::time::sleep(REDELIVER_AFTER) => {}
+            () = assigned.wait_until_revoked() => return, // whoever has the queue next begins with this message
+            () = tokio::time::sleep(LOCAL_RETRY_DELAY) => {}
         }
-        let again = ReceivedMessage { reconsume_times: message.reconsume_times + 1, ..(*message).clone() };
-        message = Arc::new(again);
-        permit = Some(member.permit().await);
+        let retry = ReceivedMessage { reconsume_times: message.reconsume_times + 1, ..(*message).clone() };
+        message = Arc::new(retry);
+        permit = Some(member.acquire_permit().await);
     }
 }
 
 /// Hands out the messages of one queue one after the other, as long as its lock is ours.
-pub(super) async fn in_order(member: Arc<Member>, assigned: Arc<Assigned>) {
+pub(super) async fn run_in_order(member: Arc<Member>, assigned: Arc<AssignedQueue>) {
     loop {
-        let place = async {
-            assigned.has_next().await;
-            assigned.locked(|| member.core.now()).await;
-            member.permit().await
+        let slot = async {
+            assigned.wait_for_message().await;
+            assigned.wait_for_lock(|| member.core.now()).await;
+            member.acquire_permit().await
         };
         let permit = tokio::select! {
             biased;
-            () = assigned.gone() => return,
-            permit = place => permit,
+            () = assigned.wait_until_revoked() => return,
+            permit = slot => permit,
         };
         if assigned.locked_until() <= member.core.now() {
             continue; // the lock ran out while we waited for a place
@@ -111,15 +111,15 @@ pub(super) async fn in_order(member: Arc<Member>, assigned: Arc<Assigned>) {
         let Some(mut message) = assigned.next() else { continue };
         let outcome = member.consume(&assigned, message.clone()).await;
         drop(permit);
-        if outcome == Consume::Success || to_dead_letters(&member, &assigned, &message).await {
-            member.consumed(&assigned, &message);
+        if outcome == Consume::Success || dead_letter_if_exhausted(&member, &assigned, &message).await {
+            member.mark_consumed(&assigned, &message);
             continue;
         }
         message =
             Arc::new(ReceivedMessage { reconsume_times: message.reconsume_times + 1, ..(*message).clone() });
         assigned.process().put_back(message);
         tokio::select! {
-            () = assigned.gone() => return,
+            () = assigned.wait_until_revoked() => return,
             () = tokio::time::sleep(member.settings.order_pause) => {}
         }
     }
@@ -127,9 +127,9 @@ pub(super) async fn in_order(member: Arc<Member>, assigned: Arc<Assigned>) {
 
 /// Gives a message back to its broker, which delivers it again after a delay that grows with each time:
 /// `delay_level` 0 for that, negative for the dead letters at once. Whether the broker took it.
-async fn give_back(
+async fn try_send_back(
     member: &Member,
-    assigned: &Assigned,
+    assigned: &AssignedQueue,
     message: &ReceivedMessage,
     delay_level: i32,
 ) -> bool {
@@ -153,14 +153,18 @@ async fn give_back(
 }
 
 /// In order mode a message is tried forever, unless a bound is set; beyond it the queue goes on without it.
-async fn to_dead_letters(member: &Member, assigned: &Assigned, message: &ReceivedMessage) -> bool {
-    let is_beyond = member.settings.reconsume_max.is_some_and(|max| message.reconsume_times >= max);
-    is_beyond && give_back(member, assigned, message, -1).await
+async fn dead_letter_if_exhausted(
+    member: &Member,
+    assigned: &AssignedQueue,
+    message: &ReceivedMessage,
+) -> bool {
+    let is_exhausted = member.settings.reconsume_max.is_some_and(|max| message.reconsume_times >= max);
+    is_exhausted && try_send_back(member, assigned, message, -1).await
 }
 
 async fn send_back(
     member: &Member,
-    assigned: &Assigned,
+    assigned: &AssignedQueue,
     message: &ReceivedMessage,
     delay_level: i32,
 ) -> Result<(), ClientError> {
@@ -175,5 +179,5 @@ async fn send_back(
     };
     let request = Command::request(RequestCode::CONSUMER_SEND_MSG_BACK).with_header(&header);
     let queue = &assigned.queue;
-    member.core.ask_leader(&queue.topic, &queue.broker_name, request, GIVE_BACK_PATIENCE).await.map(drop)
+    member.core.call_leader(&queue.topic, &queue.broker_name, request, SEND_BACK_TIMEOUT).await.map(drop)
 }

@@ -4,10 +4,10 @@ use protocol::command::heartbeat::CheckClientConfig;
 use protocol::subscription::{SQL92, SubscriptionData};
 use protocol::{Command, RequestCode, ResponseCode};
 
-use crate::core::Core;
+use crate::core::ClientCore;
 use crate::error::ClientError;
 use crate::received::ReceivedMessage;
-use crate::route_cache::Missing;
+use crate::route_cache::MissingTopic;
 
 /// Which messages of a topic are wanted. A text stands for tags: `"*"` for all messages, or `"TagA || TagB"`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ impl<T: Into<String>> From<T> for Selector {
 }
 
 /// What a broker says to SQL that is none, and to all of it if it does not filter so.
-const REFUSED: [i32; 2] = [ResponseCode::SUBSCRIPTION_PARSE_FAILED, ResponseCode::SYSTEM_ERROR];
+const SQL_REJECTION_CODES: [i32; 2] = [ResponseCode::SUBSCRIPTION_PARSE_FAILED, ResponseCode::SYSTEM_ERROR];
 
 /// A subscription.
 ///
@@ -44,7 +44,7 @@ impl Filter {
     /// Reads the expression of a subscription to `topic`.
     pub(crate) fn new(topic: &str, selector: &Selector) -> Result<Self, ClientError> {
         let (Selector::Tags(expression) | Selector::Sql(expression)) = selector;
-        let bad = |reason: &str| ClientError::Subscription {
+        let invalid = |reason: &str| ClientError::Subscription {
             topic: topic.to_owned(),
             expression: expression.to_owned(),
             reason: reason.to_owned(),
@@ -52,7 +52,7 @@ impl Filter {
         let expression = expression.trim();
         if matches!(selector, Selector::Sql(_)) {
             if expression.is_empty() {
-                return Err(bad("it is empty"));
+                return Err(invalid("it is empty"));
             }
             return Ok(Self(SubscriptionData {
                 topic: topic.to_owned(),
@@ -61,9 +61,9 @@ impl Filter {
                 ..SubscriptionData::default()
             }));
         }
-        let data = SubscriptionData::parse(topic, expression).map_err(|error| bad(&error.to_string()))?;
+        let data = SubscriptionData::parse(topic, expression).map_err(|error| invalid(&error.to_string()))?;
         if data.tags_set.is_empty() && data.expression() != protocol::subscription::ALL {
-            return Err(bad("it names no tag")); // brokers would never deliver anything
+            return Err(invalid("it names no tag")); // brokers would never deliver anything
         }
         Ok(Self(data))
     }
@@ -82,12 +82,16 @@ impl Filter {
     ///
     /// # Errors
     /// If a broker refuses it. One that does not answer has not.
-    pub(crate) async fn check(&self, core: &Core, group: &str) -> Result<(), ClientError> {
+    pub(crate) async fn validate_with_broker(
+        &self,
+        core: &ClientCore,
+        group: &str,
+    ) -> Result<(), ClientError> {
         if self.0.is_tag_type() {
             return Ok(());
         }
         let topic = &self.0.topic;
-        let Ok(route) = core.routes.get(topic, Missing::Fail).await else { return Ok(()) };
+        let Ok(route) = core.routes.get(topic, MissingTopic::Fail).await else { return Ok(()) };
         let Some(queue) = route.read_queues(topic).pop() else { return Ok(()) };
         let body = CheckClientConfig {
             client_id: core.client_id.clone(),
@@ -96,20 +100,22 @@ impl Filter {
             subscription_data: Some(self.0.clone()),
         };
         let request = Command::request(RequestCode::CHECK_CLIENT_CONFIG).with_body(body.to_bytes());
-        match core.ask_leader(topic, &queue.broker_name, request, core.config.call_timeout).await {
-            Err(error) if REFUSED.into_iter().any(|code| error.code() == Some(code)) => Err(error),
+        match core.call_leader(topic, &queue.broker_name, request, core.config.call_timeout).await {
+            Err(error) if SQL_REJECTION_CODES.into_iter().any(|code| error.code() == Some(code)) => {
+                Err(error)
+            }
             _ => Ok(()),
         }
     }
 
     /// Whether the consumer wants the message.
-    pub(crate) fn passes(&self, message: &ReceivedMessage) -> bool {
+    pub(crate) fn matches(&self, message: &ReceivedMessage) -> bool {
         let tags = &self.0.tags_set;
         tags.is_empty() || message.tag().is_some_and(|tag| tags.iter().any(|wanted| wanted == tag))
     }
 
     /// The subscription as a heartbeat has it.
-    pub(crate) fn data(&self, sub_version: i64) -> SubscriptionData {
+    pub(crate) fn to_subscription_data(&self, sub_version: i64) -> SubscriptionData {
         SubscriptionData { sub_version, ..self.0.clone() }
     }
 }
@@ -120,21 +126,21 @@ mod tests {
     use crate::received::tests::tagged;
 
     #[test]
-    fn the_tag_itself_decides() {
+    fn tags_are_compared_by_value_not_hash() {
         let filter = Filter::new("T", &" TagA ||TagB|| ".into()).unwrap();
-        assert!(filter.passes(&tagged(0, "x", "TagA")));
-        assert!(filter.passes(&tagged(0, "x", "TagB")));
-        assert!(!filter.passes(&tagged(0, "x", "TagC")));
-        assert!(!filter.passes(&tagged(0, "x", "")));
+        assert!(filter.matches(&tagged(0, "x", "TagA")));
+        assert!(filter.matches(&tagged(0, "x", "TagB")));
+        assert!(!filter.matches(&tagged(0, "x", "TagC")));
+        assert!(!filter.matches(&tagged(0, "x", "")));
         // Two texts with one hash code.
         let collision = Filter::new("T", &"Aa".into()).unwrap();
-        assert!(!collision.passes(&tagged(0, "x", "BB")));
+        assert!(!collision.matches(&tagged(0, "x", "BB")));
     }
 
     #[test]
-    fn a_star_and_nothing_stand_for_everything() {
+    fn a_star_or_an_empty_expression_matches_everything() {
         for expression in ["*", "", "  "] {
-            assert!(Filter::new("T", &expression.into()).unwrap().passes(&tagged(0, "x", "")));
+            assert!(Filter::new("T", &expression.into()).unwrap().matches(&tagged(0, "x", "")));
         }
         assert!(Filter::new("T", &"||".into()).is_err());
         assert!(Filter::new("T", &" || ||".into()).is_err());
@@ -142,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_heartbeat_carries_tags_and_their_hashes() {
-        let data = Filter::new("T", &"TagA".into()).unwrap().data(7);
+        let data = Filter::new("T", &"TagA".into()).unwrap().to_subscription_data(7);
         assert_eq!(
             (data.code_set, data.tags_set, data.sub_version),
             (vec![2_598_919], vec!["TagA".to_owned()], 7)
@@ -152,8 +158,8 @@ mod tests {
     #[test]
     fn sql_is_left_to_the_broker() {
         let filter = Filter::new("T", &Selector::sql(" a = 'TagA || TagB' ")).unwrap();
-        assert!(filter.passes(&tagged(0, "x", "TagC")));
-        let data = filter.data(7);
+        assert!(filter.matches(&tagged(0, "x", "TagC")));
+        let data = filter.to_subscription_data(7);
         assert_eq!((data.expression_type.as_str(), data.expression()), (SQL92, "a = 'TagA || TagB'"));
         assert!(data.tags_set.is_empty() && data.code_set.is_empty());
         assert!(Filter::new("T", &Selector::sql("  ")).is_err());

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use super::outlet::HandedOver;
 use super::push::PushConsumer;
+use super::sink::PolledMessage;
 use crate::error::ClientError;
 use crate::queue::MessageQueue;
 use crate::received::ReceivedMessage;
@@ -40,15 +40,15 @@ const POLL_MESSAGES_MAX: usize = 32;
 /// ```
 pub struct LitePullConsumer {
     consumer: PushConsumer,
-    messages: mpsc::Receiver<HandedOver>,
+    messages: mpsc::Receiver<PolledMessage>,
     /// Returned and not consumed.
-    open: Vec<HandedOver>,
+    uncommitted: Vec<PolledMessage>,
     auto_commit: bool,
 }
 
 impl LitePullConsumer {
-    pub(super) fn new(consumer: PushConsumer, messages: mpsc::Receiver<HandedOver>) -> Self {
-        Self { consumer, messages, open: Vec::new(), auto_commit: true }
+    pub(super) fn new(consumer: PushConsumer, messages: mpsc::Receiver<PolledMessage>) -> Self {
+        Self { consumer, messages, uncommitted: Vec::new(), auto_commit: true }
     }
 
     /// Whether a poll counts what the one before returned as consumed. It does, unless this turns it off.
@@ -62,7 +62,7 @@ impl LitePullConsumer {
     /// If the consumer was shut down.
     pub async fn poll(&mut self, wait: Duration) -> Result<Vec<Arc<ReceivedMessage>>, ClientError> {
         if self.auto_commit {
-            self.consume_open();
+            self.mark_polled_consumed();
         }
         let deadline = tokio::time::Instant::now() + wait;
         let first = loop {
@@ -70,20 +70,20 @@ impl LitePullConsumer {
                 Err(_) => return Ok(Vec::new()),
                 Ok(None) => return Err(ClientError::Stopped),
                 // A queue that another member has by now: the message is that one's.
-                Ok(Some(handed)) if handed.assigned.is_dropped() => {}
-                Ok(Some(handed)) => break handed,
+                Ok(Some(polled)) if polled.assigned.is_revoked() => {}
+                Ok(Some(polled)) => break polled,
             }
         };
-        let from = self.open.len();
-        self.open.push(first);
-        while self.open.len() < from + POLL_MESSAGES_MAX
-            && let Ok(handed) = self.messages.try_recv()
+        let from = self.uncommitted.len();
+        self.uncommitted.push(first);
+        while self.uncommitted.len() < from + POLL_MESSAGES_MAX
+            && let Ok(polled) = self.messages.try_recv()
         {
-            if !handed.assigned.is_dropped() {
-                self.open.push(handed);
+            if !polled.assigned.is_revoked() {
+                self.uncommitted.push(polled);
             }
         }
-        Ok(self.open[from..].iter().map(|handed| handed.message.clone()).collect())
+        Ok(self.uncommitted[from..].iter().map(|polled| polled.message.clone()).collect())
     }
 
     /// Everything that was returned is consumed; stores the offsets at the broker.
@@ -92,7 +92,7 @@ impl LitePullConsumer {
     /// The first failure; the other queues were tried all the same, and all that failed are tried again every 5 s and
     /// at the end.
     pub async fn commit(&mut self) -> Result<(), ClientError> {
-        self.consume_open();
+        self.mark_polled_consumed();
         self.consumer.store_offsets().await
     }
 
@@ -102,7 +102,7 @@ impl LitePullConsumer {
     /// # Errors
     /// If the queue is another member's.
     pub async fn seek(&mut self, queue: &MessageQueue, offset: i64) -> Result<(), ClientError> {
-        if self.consumer.engine.clone().restart(queue.clone(), offset).await {
+        if self.consumer.rebalancer.clone().restart(queue.clone(), offset).await {
             Ok(())
         } else {
             Err(ClientError::NotAssigned { queue: queue.clone() })
@@ -126,9 +126,9 @@ impl LitePullConsumer {
         self.consumer.shutdown().await;
     }
 
-    fn consume_open(&mut self) {
-        for handed in self.open.drain(..) {
-            self.consumer.engine.member.consumed(&handed.assigned, &handed.message);
+    fn mark_polled_consumed(&mut self) {
+        for polled in self.uncommitted.drain(..) {
+            self.consumer.rebalancer.member.mark_consumed(&polled.assigned, &polled.message);
         }
     }
 }

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_stored_is_there_the_next_time() {
+    fn stored_offsets_are_loaded_again() {
         let dir = tempfile::tempdir().unwrap();
         let offsets = LocalOffsets::open(Arc::new(OsDisk), dir.path(), "group").unwrap();
         assert!(offsets.load().unwrap().is_empty());
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_file_is_named() {
+    fn the_error_for_a_corrupt_file_names_it() {
         let dir = tempfile::tempdir().unwrap();
         let offsets = LocalOffsets::open(Arc::new(OsDisk), dir.path(), "group").unwrap();
         offsets.store([(MessageQueue::new("T", "b", 0), 1)]).unwrap();

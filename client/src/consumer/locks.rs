@@ -8,29 +8,29 @@ use bytes::Bytes;
 use protocol::command::heartbeat::{LockBatch, LockedQueues};
 use protocol::{Command, RequestCode};
 
-use super::assigned::Assigned;
+use super::assigned_queue::AssignedQueue;
 use super::member::Member;
 use crate::error::ClientError;
 use crate::queue::MessageQueue;
-use crate::transport::bad_answer;
+use crate::transport::invalid_response;
 
 /// Time to give one lock back.
-const UNLOCK_PATIENCE: Duration = Duration::from_secs(3);
+const UNLOCK_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Member {
     /// Renews the locks of the queues in hand.
-    pub(super) async fn renew_locks(&self, in_hand: Vec<Arc<Assigned>>) {
-        let mut by_group: BTreeMap<String, Vec<Arc<Assigned>>> = BTreeMap::new();
-        for assigned in in_hand {
+    pub(super) async fn renew_locks(&self, assigned_queues: Vec<Arc<AssignedQueue>>) {
+        let mut by_group: BTreeMap<String, Vec<Arc<AssignedQueue>>> = BTreeMap::new();
+        for assigned in assigned_queues {
             by_group.entry(assigned.queue.broker_name.clone()).or_default().push(assigned);
         }
         for (broker_name, assigned) in by_group {
-            let begun = self.core.now();
+            let start = self.core.now();
             let queues: Vec<_> = assigned.iter().map(|assigned| assigned.queue.clone()).collect();
             match self.lock_queues(&broker_name, &queues).await {
                 Ok(locked) => {
                     for assigned in assigned {
-                        let until = begun + self.settings.lock_lifetime;
+                        let until = start + self.settings.lock_lifetime;
                         assigned.lock_until(if locked.contains(&assigned.queue) {
                             until
                         } else {
@@ -59,18 +59,18 @@ impl Member {
         let Some(first) = queues.first() else { return Ok(BTreeSet::new()) };
         let code = RequestCode::LOCK_BATCH_MQ;
         let request = Command::request(code).with_body(self.lock_body(queues));
-        let (node, answer) =
-            self.core.ask_leader(&first.topic, broker_name, request, self.core.config.call_timeout).await?;
-        let locked =
-            LockedQueues::read(&answer.body).map_err(|error| bad_answer(&node, code, "body", error))?;
+        let (node, response) =
+            self.core.call_leader(&first.topic, broker_name, request, self.core.config.call_timeout).await?;
+        let locked = LockedQueues::read(&response.body)
+            .map_err(|error| invalid_response(&node, code, "body", error))?;
         Ok(locked.lock_ok_mq_set.into_iter().map(MessageQueue::from).collect())
     }
 
     pub(super) async fn unlock_queue(&self, queue: &MessageQueue) {
         let body = self.lock_body(std::slice::from_ref(queue));
         let request = Command::request(RequestCode::UNLOCK_BATCH_MQ).with_body(body);
-        let told = self.core.ask_leader(&queue.topic, &queue.broker_name, request, UNLOCK_PATIENCE).await;
-        if let Err(error) = told {
+        let result = self.core.call_leader(&queue.topic, &queue.broker_name, request, UNLOCK_TIMEOUT).await;
+        if let Err(error) = result {
             let queue = queue.to_string();
             tracing::debug!(
                 queue,

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use super::assigned::Assigned;
+use super::assigned_queue::AssignedQueue;
 use super::local_offsets::LocalOffsets;
 use super::member::Member;
 use crate::error::ClientError;
 use crate::queue::MessageQueue;
 
 /// Time to store the offset of one queue.
-const STORE_PATIENCE: Duration = Duration::from_secs(3);
+const STORE_OFFSET_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Member {
     /// What is stored for a queue.
@@ -25,7 +25,7 @@ impl Member {
     }
 
     /// Stores how far a queue is consumed, for the last time.
-    pub(super) async fn close_account(&self, assigned: &Assigned) {
+    pub(super) async fn store_final_offset(&self, assigned: &AssignedQueue) {
         let consumed_to = assigned.process().consumed_to();
         let unstored = {
             let mut offsets = self.offsets();
@@ -64,9 +64,9 @@ impl Member {
         if let Some(local) = &self.local {
             return store_locally(local, vec![(queue.clone(), offset)]).await;
         }
-        let stored = self.core.store_offset(&self.group, queue, offset, STORE_PATIENCE).await;
+        let stored = self.core.store_offset(&self.group, queue, offset, STORE_OFFSET_TIMEOUT).await;
         match &stored {
-            Ok(()) => self.offsets().stored(queue, offset),
+            Ok(()) => self.offsets().mark_stored(queue, offset),
             Err(error) => {
                 let queue = queue.to_string();
                 tracing::warn!(

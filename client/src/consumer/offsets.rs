@@ -6,7 +6,7 @@ use crate::queue::MessageQueue;
 
 /// Consumer offsets of the queues in hand.
 #[derive(Debug, Default)]
-pub(crate) struct Offsets {
+pub(crate) struct OffsetTable {
     table: BTreeMap<MessageQueue, Entry>,
 }
 
@@ -18,9 +18,9 @@ struct Entry {
     stored: Option<i64>,
 }
 
-impl Offsets {
+impl OffsetTable {
     /// Begins with what the broker has for a queue, or with nothing stored yet.
-    pub(crate) fn begin(&mut self, queue: MessageQueue, offset: i64, stored: Option<i64>) {
+    pub(crate) fn insert(&mut self, queue: MessageQueue, offset: i64, stored: Option<i64>) {
         self.table.insert(queue, Entry { offset, stored });
     }
 
@@ -42,7 +42,7 @@ impl Offsets {
     }
 
     /// The broker has `offset` for the queue.
-    pub(crate) fn stored(&mut self, queue: &MessageQueue, offset: i64) {
+    pub(crate) fn mark_stored(&mut self, queue: &MessageQueue, offset: i64) {
         if let Some(entry) = self.table.get_mut(queue) {
             entry.stored = Some(offset);
         }
@@ -69,42 +69,42 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_broker_does_not_have_is_told_to_it() {
-        let mut offsets = Offsets::default();
-        offsets.begin(queue(0), 5, Some(5));
-        offsets.begin(queue(1), 0, None);
+    fn only_changed_offsets_are_unstored() {
+        let mut offsets = OffsetTable::default();
+        offsets.insert(queue(0), 5, Some(5));
+        offsets.insert(queue(1), 0, None);
         assert_eq!(offsets.unstored(), [(queue(1), 0)]);
-        offsets.stored(&queue(1), 0);
+        offsets.mark_stored(&queue(1), 0);
         offsets.advance(&queue(0), 9);
         assert_eq!(offsets.unstored(), [(queue(0), 9)]);
     }
 
     #[test]
     fn an_offset_that_moved_while_it_was_stored_is_stored_again() {
-        let mut offsets = Offsets::default();
-        offsets.begin(queue(0), 5, Some(5));
+        let mut offsets = OffsetTable::default();
+        offsets.insert(queue(0), 5, Some(5));
         offsets.advance(&queue(0), 7);
-        let told = offsets.unstored();
+        let pending = offsets.unstored();
         offsets.advance(&queue(0), 8);
-        offsets.stored(&told[0].0, told[0].1);
+        offsets.mark_stored(&pending[0].0, pending[0].1);
         assert_eq!(offsets.unstored(), [(queue(0), 8)]);
     }
 
     #[test]
-    fn offsets_only_move_forward_and_only_those_of_queues_in_hand() {
-        let mut offsets = Offsets::default();
-        offsets.begin(queue(0), 5, Some(5));
+    fn offsets_advance_only_forward_and_only_for_assigned_queues() {
+        let mut offsets = OffsetTable::default();
+        offsets.insert(queue(0), 5, Some(5));
         offsets.advance(&queue(0), 3);
         offsets.advance(&queue(9), 1);
         assert_eq!(offsets.iter().collect::<Vec<_>>(), [(&queue(0), 5)]);
     }
 
     #[test]
-    fn a_dropped_queue_tells_what_is_left_to_store() {
-        let mut offsets = Offsets::default();
-        offsets.begin(queue(0), 5, Some(5));
+    fn removing_a_queue_returns_its_unstored_offset() {
+        let mut offsets = OffsetTable::default();
+        offsets.insert(queue(0), 5, Some(5));
         assert_eq!(offsets.remove(&queue(0)), None);
-        offsets.begin(queue(0), 6, Some(5));
+        offsets.insert(queue(0), 6, Some(5));
         assert_eq!(offsets.remove(&queue(0)), Some(6));
     }
 }

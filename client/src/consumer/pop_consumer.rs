@@ -16,20 +16,20 @@ use protocol::{Command, RequestCode, ResponseCode};
 use super::filter::{Filter, Selector};
 use super::start::ConsumeFrom;
 use crate::config::ClientConfig;
-use crate::core::{Core, Tasks};
+use crate::core::{ClientCore, Tasks};
 use crate::error::ClientError;
-use crate::message::check_group;
+use crate::message::validate_group;
 use crate::received::ReceivedMessage;
-use crate::route_cache::Missing;
-use crate::transport::{bad_answer, refused};
+use crate::route_cache::MissingTopic;
+use crate::transport::{invalid_response, rejection_error};
 
 /// What the broker gives a consumer for a message unless it says otherwise.
-const INVISIBLE: Duration = Duration::from_secs(60);
+const DEFAULT_INVISIBLE_TIME: Duration = Duration::from_secs(60);
 /// How much longer than the broker may hold a pop its answer is waited for.
-const ANSWER_MARGIN: Duration = Duration::from_secs(10);
+const RESPONSE_MARGIN: Duration = Duration::from_secs(10);
 
 /// One queue's part of one pop: topic, queue, origin, time, and where it began.
-type Part<'a> = (&'a str, i32, &'a str, i64, i64);
+type BatchAckKey<'a> = (&'a str, i32, &'a str, i64, i64);
 
 /// Settings of a pop consumer that is not started yet.
 pub struct PopConsumerBuilder {
@@ -62,7 +62,7 @@ pub struct PopConsumerBuilder {
 /// # }
 /// ```
 pub struct PopConsumer {
-    core: Arc<Core>,
+    core: Arc<ClientCore>,
     group: String,
     selector: Selector,
     messages_max: i32,
@@ -128,9 +128,9 @@ impl PopConsumerBuilder {
     /// A bad group name or expression, or no name server in the configuration.
     pub async fn start(self) -> Result<PopConsumer, ClientError> {
         let Self { group, config, credentials, selector, messages_max, invisible, consume_from } = self;
-        check_group(&group)?;
+        validate_group(&group)?;
         Filter::new("", &selector)?;
-        let core = Core::start(config, credentials, None).await?;
+        let core = ClientCore::start(config, credentials, None).await?;
         let tasks = Tasks::new(vec![core.spawn_route_poll()]);
         Ok(PopConsumer { core, group, selector, messages_max, invisible, consume_from, tasks })
     }
@@ -146,7 +146,7 @@ impl PopConsumer {
             credentials: None,
             selector: Selector::from("*"),
             messages_max: protocol::pop::MESSAGES_MAX,
-            invisible: INVISIBLE,
+            invisible: DEFAULT_INVISIBLE_TIME,
             consume_from: ConsumeFrom::default(),
         }
     }
@@ -166,33 +166,33 @@ impl PopConsumer {
         if brokers.is_empty() {
             return Err(ClientError::NoQueue { topic: topic.to_owned(), what: "read from" });
         }
-        let broker_name = brokers.swap_remove(self.core.next_number() as usize % brokers.len());
+        let broker_name = brokers.swap_remove(self.core.next_id() as usize % brokers.len());
         let node = route.write_target(&broker_name, None, 1).map(str::to_owned);
         let node = node.ok_or_else(|| ClientError::NoLeader { broker_name: broker_name.clone() })?;
-        let asked = tokio::select! {
+        let result = tokio::select! {
             biased;
-            asked = self.ask(topic, &filter, &node, &broker_name, hold) => asked,
-            () = self.core.led_elsewhere(topic, &broker_name, &node), if !hold.is_zero() => {
+            result = self.pop_from(topic, &filter, &node, &broker_name, hold) => result,
+            () = self.core.wait_for_leader_change(topic, &broker_name, &node), if !hold.is_zero() => {
                 Err(ClientError::NoLeader { broker_name: broker_name.clone() })
             }
         };
-        let messages = match asked {
+        let messages = match result {
             Ok(messages) => messages,
             Err(error) => {
                 // The error of the pop is the one to tell.
-                let missing = Missing::Fail;
+                let missing = MissingTopic::Fail;
                 let _ = self.core.routes.refresh_after_failure(topic, &broker_name, &node, missing).await;
                 return Err(error);
             }
         };
-        let (wanted, others): (Vec<_>, Vec<_>) =
-            messages.into_iter().partition(|message: &PoppedMessage| filter.passes(message));
+        let (wanted, collisions): (Vec<_>, Vec<_>) =
+            messages.into_iter().partition(|message: &PoppedMessage| filter.matches(message));
         // Their tags only have the hash of a wanted one: they are nobody's, and must not come again.
-        self.ack_all(&others).await?;
+        self.ack_all(&collisions).await?;
         Ok(wanted)
     }
 
-    async fn ask(
+    async fn pop_from(
         &self,
         topic: &str,
         filter: &Filter,
@@ -215,12 +215,12 @@ impl PopConsumer {
         };
         let code = RequestCode::POP_MESSAGE;
         let request = Command::request(code).with_header(&header);
-        let timeout = if hold.is_zero() { self.core.config.call_timeout } else { hold + ANSWER_MARGIN };
-        let answer = self.core.transport.answer(node, request, timeout).await?;
-        match answer.code {
-            ResponseCode::SUCCESS => popped(&answer, node, broker_name),
+        let timeout = if hold.is_zero() { self.core.config.call_timeout } else { hold + RESPONSE_MARGIN };
+        let response = self.core.transport.response(node, request, timeout).await?;
+        match response.code {
+            ResponseCode::SUCCESS => parse_response(&response, node, broker_name),
             ResponseCode::POLLING_TIMEOUT | ResponseCode::PULL_NOT_FOUND => Ok(Vec::new()),
-            _ => Err(refused(node, code, &answer)),
+            _ => Err(rejection_error(node, code, &response)),
         }
     }
 
@@ -237,8 +237,8 @@ impl PopConsumer {
             handle: message.handle.to_string(),
         };
         let request = Command::request(RequestCode::ACK_MESSAGE).with_header(&header);
-        let (topic, patience) = (&message.topic, self.core.config.call_timeout);
-        self.core.ask_leader(topic, &message.handle.broker_name, request, patience).await.map(drop)
+        let (topic, timeout) = (&message.topic, self.core.config.call_timeout);
+        self.core.call_leader(topic, &message.handle.broker_name, request, timeout).await.map(drop)
     }
 
     /// All of these messages are done, told in one request a broker group. It is much faster than one by one, but nobody says
@@ -247,10 +247,10 @@ impl PopConsumer {
     /// # Errors
     /// If a leader could not be told. Those of other broker groups may be done then.
     pub async fn ack_all(&self, messages: &[PoppedMessage]) -> Result<(), ClientError> {
-        let mut requests: BTreeMap<&str, BTreeMap<Part<'_>, BatchAck>> = BTreeMap::new();
+        let mut requests: BTreeMap<&str, BTreeMap<BatchAckKey<'_>, BatchAck>> = BTreeMap::new();
         for message in messages {
             let handle = &message.handle;
-            let Ok(at) = u16::try_from(message.queue_offset - handle.start_offset) else {
+            let Ok(position) = u16::try_from(message.queue_offset - handle.start_offset) else {
                 self.ack(message).await?;
                 continue;
             };
@@ -262,13 +262,13 @@ impl PopConsumer {
                 handle.start_offset,
             );
             let parts = requests.entry(&handle.broker_name).or_default();
-            parts.entry(part).or_insert_with(|| self.batch_ack(message)).mark(at);
+            parts.entry(part).or_insert_with(|| self.batch_ack(message)).mark(position);
         }
         for (broker_name, parts) in requests {
             let Some((topic, ..)) = parts.keys().next().copied() else { continue };
             let body = BatchAckRequest { acks: parts.into_values().collect() }.to_json(broker_name);
             let request = Command::request(RequestCode::BATCH_ACK_MESSAGE).with_body(body);
-            self.core.ask_leader(topic, broker_name, request, self.core.config.call_timeout).await?;
+            self.core.call_leader(topic, broker_name, request, self.core.config.call_timeout).await?;
         }
         Ok(())
     }
@@ -305,11 +305,11 @@ impl PopConsumer {
         };
         let code = RequestCode::CHANGE_MESSAGE_INVISIBLETIME;
         let request = Command::request(code).with_header(&header);
-        let (topic, patience) = (&message.topic, self.core.config.call_timeout);
+        let (topic, timeout) = (&message.topic, self.core.config.call_timeout);
         let broker_name = &message.handle.broker_name;
-        let (node, answer) = self.core.ask_leader(topic, broker_name, request, patience).await?;
-        let changed = ChangeInvisibleResponse::read(&answer);
-        let changed = changed.map_err(|error| bad_answer(&node, code, "header", error))?;
+        let (node, response) = self.core.call_leader(topic, broker_name, request, timeout).await?;
+        let changed = ChangeInvisibleResponse::read(&response);
+        let changed = changed.map_err(|error| invalid_response(&node, code, "header", error))?;
         // The old handle is worth nothing from now on.
         message.handle.pop_ms = changed.pop_ms;
         message.handle.invisible_ms = changed.invisible_ms;
@@ -324,7 +324,7 @@ impl PopConsumer {
     /// Ends the consumer. What it has and did not acknowledge comes again in time.
     pub async fn shutdown(self) {
         self.core.shutdown().await;
-        self.tasks.ended().await;
+        self.tasks.join().await;
     }
 }
 
@@ -337,16 +337,22 @@ impl Drop for PopConsumer {
 
 /// The messages of an answer of `node` with their handles: of those that come again the broker writes it, of the others it is
 /// made of what stands beside them.
-fn popped(answer: &Command, node: &str, broker_name: &str) -> Result<Vec<PoppedMessage>, ClientError> {
+fn parse_response(
+    response: &Command,
+    node: &str,
+    broker_name: &str,
+) -> Result<Vec<PoppedMessage>, ClientError> {
     let code = RequestCode::POP_MESSAGE;
-    let header = PopResponse::read(answer).map_err(|error| bad_answer(node, code, "header", error))?;
+    let header =
+        PopResponse::read(response).map_err(|error| invalid_response(node, code, "header", error))?;
     let parts =
         Parts::read(header.start_offsets.as_deref().unwrap_or(""), header.offsets.as_deref().unwrap_or(""));
-    let messages = ReceivedMessage::all_of(&answer.body, broker_name)
-        .map_err(|error| bad_answer(node, code, "messages", error))?;
+    let messages = ReceivedMessage::decode_all(&response.body, broker_name)
+        .map_err(|error| invalid_response(node, code, "messages", error))?;
     let popped = |message: ReceivedMessage| {
         if let Some(handle) = message.property(properties::POP_CK) {
-            let handle = handle.parse::<Handle>().map_err(|error| bad_answer(node, code, "handle", error))?;
+            let handle =
+                handle.parse::<Handle>().map_err(|error| invalid_response(node, code, "handle", error))?;
             return Ok(PoppedMessage { message, handle });
         }
         let origin = Origin::of_topic(&message.queue.topic);
@@ -395,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_has_the_handle_that_the_broker_wrote_or_one_made_of_the_header() {
+    fn handles_come_from_the_property_or_the_header() {
         let header = PopResponse {
             pop_ms: 9,
             invisible_ms: 60_000,
@@ -405,8 +411,8 @@ mod tests {
         };
         let mut body = unit("", 121);
         body.extend_from_slice(&unit("POP_CK\u{1}7 8 60000 0 2 b 0 7\u{2}", 7));
-        let answer = Command::request(0).with_header(&header).with_body(body.freeze());
-        let popped = popped(&answer, "n", "b").unwrap();
+        let response = Command::request(0).with_header(&header).with_body(body.freeze());
+        let popped = parse_response(&response, "n", "b").unwrap();
         let handles: Vec<_> = popped.iter().map(|message| message.handle.to_string()).collect();
         assert_eq!(handles, ["120 9 60000 0 0 b 3 121", "7 8 60000 0 2 b 0 7"]);
     }

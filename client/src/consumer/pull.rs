@@ -6,14 +6,14 @@ use protocol::command::pull::{PullRequest, PullResponse, sys_flag};
 use protocol::{Command, RequestCode, ResponseCode};
 
 use super::filter::Filter;
-use crate::core::Core;
+use crate::core::ClientCore;
 use crate::error::ClientError;
 use crate::queue::MessageQueue;
 use crate::received::ReceivedMessage;
-use crate::transport::{bad_answer, refused};
+use crate::transport::{invalid_response, rejection_error};
 
 /// How much longer than the broker may hold a pull its answer is waited for: brokers look at held pulls every 5 s.
-const ANSWER_MARGIN: Duration = Duration::from_secs(10);
+const RESPONSE_MARGIN: Duration = Duration::from_secs(10);
 
 /// What came of a pull.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ pub(crate) struct Pull<'a> {
 
 impl Pull<'_> {
     /// Asks one node.
-    pub(crate) async fn ask(&self, core: &Core, node: &str) -> Result<PullResult, ClientError> {
+    pub(crate) async fn send(&self, core: &ClientCore, node: &str) -> Result<PullResult, ClientError> {
         let header = PullRequest {
             consumer_group: self.group.to_owned(),
             topic: self.queue.topic.clone(),
@@ -78,24 +78,26 @@ impl Pull<'_> {
             ..PullRequest::default()
         };
         let request = Command::request(RequestCode::PULL_MESSAGE).with_header(&header);
-        let timeout = if self.hold.is_zero() { core.config.call_timeout } else { self.hold + ANSWER_MARGIN };
-        let answer = core.transport.answer(node, request, timeout).await?;
-        self.read(node, &answer)
+        let timeout =
+            if self.hold.is_zero() { core.config.call_timeout } else { self.hold + RESPONSE_MARGIN };
+        let response = core.transport.response(node, request, timeout).await?;
+        self.parse_response(node, &response)
     }
 
-    fn read(&self, node: &str, answer: &Command) -> Result<PullResult, ClientError> {
+    fn parse_response(&self, node: &str, response: &Command) -> Result<PullResult, ClientError> {
         let code = RequestCode::PULL_MESSAGE;
-        let status = match answer.code {
+        let status = match response.code {
             ResponseCode::SUCCESS => PullStatus::Found,
             ResponseCode::PULL_NOT_FOUND => PullStatus::NoNewMessage,
             ResponseCode::PULL_RETRY_IMMEDIATELY => PullStatus::NoMatchedMessage,
             ResponseCode::PULL_OFFSET_MOVED => PullStatus::OffsetMoved,
-            _ => return Err(refused(node, code, answer)),
+            _ => return Err(rejection_error(node, code, response)),
         };
-        let header = PullResponse::read(answer).map_err(|error| bad_answer(node, code, "header", error))?;
+        let header =
+            PullResponse::read(response).map_err(|error| invalid_response(node, code, "header", error))?;
         let messages = if status == PullStatus::Found {
-            ReceivedMessage::all_of(&answer.body, &self.queue.broker_name)
-                .map_err(|error| bad_answer(node, code, "messages", error))?
+            ReceivedMessage::decode_all(&response.body, &self.queue.broker_name)
+                .map_err(|error| invalid_response(node, code, "messages", error))?
         } else {
             Vec::new()
         };

@@ -12,18 +12,18 @@ use super::start::{ConsumeFrom, StartAt};
 use protocol::signature::Credentials;
 
 use crate::config::ClientConfig;
-use crate::core::{Core, Tasks};
+use crate::core::{ClientCore, Tasks};
 use crate::error::ClientError;
-use crate::message::check_group;
+use crate::message::validate_group;
 use crate::queue::MessageQueue;
 use crate::received::ReceivedMessage;
 
 /// Pause after a pull that failed, before the next one of the same queue.
-const FAILURE_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long a broker may hold a pull of [`PullConsumer::poll`].
-const HOLD: Duration = Duration::from_secs(15);
+const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time to store one offset.
-const STORE_PATIENCE: Duration = Duration::from_secs(5);
+const STORE_OFFSET_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How one pull differs from the usual.
 #[derive(Clone, Debug)]
@@ -78,14 +78,14 @@ pub struct PullConsumerBuilder {
 /// # }
 /// ```
 pub struct PullConsumer {
-    core: Arc<Core>,
+    core: Arc<ClientCore>,
     group: Arc<str>,
     filter: Arc<Filter>,
     messages_max: i32,
     consume_from: ConsumeFrom,
     assigned: BTreeMap<MessageQueue, Position>,
     /// One pull for each assigned queue at most.
-    pulls: JoinSet<Pulled>,
+    pulls: JoinSet<CompletedPull>,
     tasks: Tasks,
 }
 
@@ -94,13 +94,13 @@ struct Position {
     /// The next message to return.
     next: i64,
     /// Changes with each seek, so that a pull begun before it is not taken for one after it.
-    seeks: u64,
+    generation: u64,
     is_pulling: bool,
 }
 
-struct Pulled {
+struct CompletedPull {
     queue: MessageQueue,
-    seeks: u64,
+    generation: u64,
     result: Result<PullResult, ClientError>,
 }
 
@@ -145,9 +145,9 @@ impl PullConsumerBuilder {
     /// # Errors
     /// A bad group name or expression, or no name server in the configuration.
     pub async fn start(self) -> Result<PullConsumer, ClientError> {
-        check_group(&self.group)?;
+        validate_group(&self.group)?;
         let filter = Filter::new("", &self.wanted)?;
-        let core = Core::start(self.config, self.credentials, None).await?;
+        let core = ClientCore::start(self.config, self.credentials, None).await?;
         let tasks = Tasks::new(vec![core.spawn_route_poll()]);
         Ok(PullConsumer {
             core,
@@ -181,7 +181,7 @@ impl PullConsumer {
     /// # Errors
     /// If there is no route.
     pub async fn queues(&self, topic: &str) -> Result<Vec<MessageQueue>, ClientError> {
-        let route = self.core.routes.refresh(topic, crate::route_cache::Missing::Fail).await?;
+        let route = self.core.routes.refresh(topic, crate::route_cache::MissingTopic::Fail).await?;
         Ok(route.read_queues(topic))
     }
 
@@ -212,7 +212,7 @@ impl PullConsumer {
     /// # Errors
     /// If the leader could not be told.
     pub async fn commit_offset(&self, queue: &MessageQueue, offset: i64) -> Result<(), ClientError> {
-        self.core.store_offset(&self.group, queue, offset, STORE_PATIENCE).await
+        self.core.store_offset(&self.group, queue, offset, STORE_OFFSET_TIMEOUT).await
     }
 
     /// The end of a queue, exclusive.
@@ -252,7 +252,7 @@ impl PullConsumer {
         for queue in queues {
             let next = match self.assigned.get(&queue) {
                 Some(position) => position.next,
-                None => self.beginning(&queue).await?,
+                None => self.start_offset(&queue).await?,
             };
             assigned.insert(queue, next);
         }
@@ -260,7 +260,7 @@ impl PullConsumer {
         for (queue, next) in assigned {
             self.assigned.entry(queue).or_insert(Position {
                 next,
-                seeks: self.core.next_number(),
+                generation: self.core.next_id(),
                 is_pulling: false,
             });
         }
@@ -282,11 +282,11 @@ impl PullConsumer {
     /// # Errors
     /// If the queue is not assigned.
     pub fn seek(&mut self, queue: &MessageQueue, offset: i64) -> Result<(), ClientError> {
-        let seeks = self.core.next_number();
+        let generation = self.core.next_id();
         let Some(position) = self.assigned.get_mut(queue) else {
             return Err(ClientError::NotAssigned { queue: queue.clone() });
         };
-        *position = Position { next: offset, seeks, is_pulling: false };
+        *position = Position { next: offset, generation, is_pulling: false };
         Ok(())
     }
 
@@ -301,7 +301,7 @@ impl PullConsumer {
             if self.core.is_stopped() {
                 return Err(ClientError::Stopped);
             }
-            self.begin_pulls();
+            self.start_pulls();
             let pulled = match tokio::time::timeout_at(deadline, self.pulls.join_next()).await {
                 Err(_) => return Ok(Vec::new()),
                 Ok(None) => {
@@ -311,7 +311,7 @@ impl PullConsumer {
                 Ok(Some(Ok(pulled))) => pulled,
                 Ok(Some(Err(error))) => std::panic::resume_unwind(error.into_panic()),
             };
-            let messages = self.take(pulled);
+            let messages = self.finish_pull(pulled);
             if !messages.is_empty() {
                 return Ok(messages);
             }
@@ -325,7 +325,8 @@ impl PullConsumer {
     pub async fn commit(&mut self) -> Result<(), ClientError> {
         let mut first_error = None;
         for (queue, position) in &self.assigned {
-            let stored = self.core.store_offset(&self.group, queue, position.next, STORE_PATIENCE).await;
+            let stored =
+                self.core.store_offset(&self.group, queue, position.next, STORE_OFFSET_TIMEOUT).await;
             if let Err(error) = stored {
                 first_error.get_or_insert(error);
             }
@@ -337,11 +338,11 @@ impl PullConsumer {
     pub async fn shutdown(&mut self) {
         self.core.stop();
         self.pulls.shutdown().await;
-        self.tasks.ended().await;
+        self.tasks.join().await;
         self.core.shutdown().await;
     }
 
-    async fn beginning(&self, queue: &MessageQueue) -> Result<i64, ClientError> {
+    async fn start_offset(&self, queue: &MessageQueue) -> Result<i64, ClientError> {
         let stored = self.core.stored_offset(&self.group, queue).await?;
         match self.consume_from.start(stored, false) {
             StartAt::Offset(0) => self.core.min_offset(queue).await,
@@ -352,29 +353,32 @@ impl PullConsumer {
     }
 
     /// Sees to it that every assigned queue has a pull under way.
-    fn begin_pulls(&mut self) {
+    fn start_pulls(&mut self) {
         for (queue, position) in &mut self.assigned {
             if position.is_pulling {
                 continue;
             }
             position.is_pulling = true;
             let (core, group, filter) = (self.core.clone(), self.group.clone(), self.filter.clone());
-            let (queue, offset, seeks) = (queue.clone(), position.next, position.seeks);
-            let options =
-                PullOptions { messages_max: self.messages_max, hold: HOLD, ..PullOptions::default() };
+            let (queue, offset, generation) = (queue.clone(), position.next, position.generation);
+            let options = PullOptions {
+                messages_max: self.messages_max,
+                hold: LONG_POLL_TIMEOUT,
+                ..PullOptions::default()
+            };
             self.pulls.spawn(async move {
                 let result = pull_once(&core, &group, &queue, offset, &filter, &options).await;
                 if result.is_err() {
-                    tokio::time::sleep(FAILURE_PAUSE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
-                Pulled { queue, seeks, result }
+                CompletedPull { queue, generation, result }
             });
         }
     }
 
-    fn take(&mut self, pulled: Pulled) -> Vec<ReceivedMessage> {
+    fn finish_pull(&mut self, pulled: CompletedPull) -> Vec<ReceivedMessage> {
         let Some(position) =
-            self.assigned.get_mut(&pulled.queue).filter(|position| position.seeks == pulled.seeks)
+            self.assigned.get_mut(&pulled.queue).filter(|position| position.generation == pulled.generation)
         else {
             return Vec::new(); // unassigned or moved in the meantime
         };
@@ -402,7 +406,7 @@ impl Drop for PullConsumer {
 
 /// One pull from the leader, or from `options.via`. After a failure the route is asked anew before it is told.
 async fn pull_once(
-    core: &Core,
+    core: &ClientCore,
     group: &str,
     queue: &MessageQueue,
     offset: i64,
@@ -428,20 +432,20 @@ async fn pull_once(
     };
     // A node of the caller's own choice need not lead.
     let may_be_deposed = options.via.is_none() && !options.hold.is_zero();
-    let asked = tokio::select! {
+    let outcome = tokio::select! {
         biased;
-        asked = pull.ask(core, &node) => asked,
-        () = core.led_elsewhere(&queue.topic, &queue.broker_name, &node), if may_be_deposed => {
+        outcome = pull.send(core, &node) => outcome,
+        () = core.wait_for_leader_change(&queue.topic, &queue.broker_name, &node), if may_be_deposed => {
             Err(ClientError::NoLeader { broker_name: queue.broker_name.clone() })
         }
     };
-    match asked {
+    match outcome {
         Ok(mut result) => {
-            result.messages.retain(|message| filter.passes(message));
+            result.messages.retain(|message| filter.matches(message));
             Ok(result)
         }
         Err(error) => {
-            let missing = crate::route_cache::Missing::Fail;
+            let missing = crate::route_cache::MissingTopic::Fail;
             // The error of the pull is the one to tell.
             let _ = core.routes.refresh_after_failure(&queue.topic, &queue.broker_name, &node, missing).await;
             Err(error)
@@ -454,7 +458,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pull_asks_for_everything_at_once_unless_told_otherwise() {
+    fn default_options_select_everything_without_waiting() {
         let options = PullOptions::default();
         assert_eq!((options.wanted, options.messages_max, options.hold), ("*".into(), 32, Duration::ZERO));
     }

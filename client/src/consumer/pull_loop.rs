@@ -5,25 +5,25 @@ use std::time::Duration;
 
 use protocol::ResponseCode;
 
-use super::assigned::Assigned;
+use super::assigned_queue::AssignedQueue;
 use super::member::Member;
 use super::pull::{Pull, PullResult, PullStatus};
 use crate::error::ClientError;
-use crate::route_cache::Missing;
+use crate::route_cache::MissingTopic;
 
 /// Pause after a failed pull; doubles up to the second one.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// The longest pause while an election may explain the failures: what is waited beyond it is a pause in consuming
 /// that the client makes itself.
-const ELECTION_PAUSE_MAX: Duration = Duration::from_millis(80);
+const ELECTION_BACKOFF_MAX: Duration = Duration::from_millis(80);
 /// An election may explain this many failures: with the pauses between them and a broker's own waiting for a leader,
 /// some 3 s at least.
 const ELECTION_FAILURES: u32 = 40;
 
 /// What one pull leaves for the next.
 #[derive(Default)]
-struct Memory {
+struct PullState {
     /// Id of the node that the broker wants us to ask; 0 is the leader.
     node_id: i64,
     failed_node: Option<String>,
@@ -31,13 +31,13 @@ struct Memory {
 }
 
 /// Pulls until the queue is given up, or until the broker wants us to go on at another offset: at which.
-pub(super) async fn run(member: &Member, assigned: &Assigned) -> Option<i64> {
-    let mut memory = Memory::default();
+pub(super) async fn run(member: &Member, assigned: &AssignedQueue) -> Option<i64> {
+    let mut state = PullState::default();
     loop {
         tokio::select! {
             biased;
-            () = assigned.gone() => return None,
-            moved_to = step(member, assigned, &mut memory) => {
+            () = assigned.wait_until_revoked() => return None,
+            moved_to = step(member, assigned, &mut state) => {
                 if moved_to.is_some() {
                     return moved_to;
                 }
@@ -47,30 +47,30 @@ pub(super) async fn run(member: &Member, assigned: &Assigned) -> Option<i64> {
 }
 
 /// One pull and what it brings; the offset to go on at if the broker moved it.
-async fn step(member: &Member, assigned: &Assigned, memory: &mut Memory) -> Option<i64> {
-    assigned.room(member.settings.cached_messages_max, member.settings.cached_bytes_max).await;
+async fn step(member: &Member, assigned: &AssignedQueue, state: &mut PullState) -> Option<i64> {
+    assigned.wait_for_capacity(member.settings.cached_messages_max, member.settings.cached_bytes_max).await;
     if member.settings.locks_queues() {
-        assigned.locked(|| member.core.now()).await;
+        assigned.wait_for_lock(|| member.core.now()).await;
     }
-    match pull(member, assigned, memory).await {
+    match pull(member, assigned, state).await {
         Ok(None) => None, // the subscription has changed
         Ok(Some(result)) => {
-            *memory = Memory { node_id: result.suggested_node, ..Memory::default() };
+            *state = PullState { node_id: result.suggested_node, ..PullState::default() };
             assigned.activity.pulled_ms.store(member.core.wall_ms(), Ordering::Relaxed);
-            take(member, assigned, result)
+            accept_result(member, assigned, result)
         }
         Err(error) => {
-            memory.node_id = 0;
-            memory.failures += 1;
+            state.node_id = 0;
+            state.failures += 1;
             let queue = assigned.queue.to_string();
-            let failures = memory.failures;
+            let failures = state.failures;
             tracing::debug!(
                 queue,
                 failures,
                 error = &error as &dyn std::error::Error,
                 "pull failed, trying again"
             );
-            tokio::time::sleep(pause(failures)).await;
+            tokio::time::sleep(backoff(failures)).await;
             None
         }
     }
@@ -79,21 +79,19 @@ async fn step(member: &Member, assigned: &Assigned, memory: &mut Memory) -> Opti
 /// One pull; `None` if it was given up because the subscription has changed.
 async fn pull(
     member: &Member,
-    assigned: &Assigned,
-    memory: &mut Memory,
+    assigned: &AssignedQueue,
+    state: &mut PullState,
 ) -> Result<Option<PullResult>, ClientError> {
     let queue = &assigned.queue;
     let route = member.core.route(&queue.topic).await?;
-    let suggested = if memory.node_id == 0 { None } else { route.node(&queue.broker_name, memory.node_id) };
+    let suggested = if state.node_id == 0 { None } else { route.node(&queue.broker_name, state.node_id) };
     let node = suggested
-        .or_else(|| {
-            route.write_target(&queue.broker_name, memory.failed_node.as_deref(), memory.failures + 1)
-        })
+        .or_else(|| route.write_target(&queue.broker_name, state.failed_node.as_deref(), state.failures + 1))
         .ok_or_else(|| ClientError::NoLeader { broker_name: queue.broker_name.clone() });
     let node = match node {
         Ok(node) => node.to_owned(),
         Err(error) => {
-            member.core.routes.refresh(&queue.topic, Missing::Fail).await?;
+            member.core.routes.refresh(&queue.topic, MissingTopic::Fail).await?;
             return Err(error);
         }
     };
@@ -112,43 +110,43 @@ async fn pull(
         sub_version: subscribed.version(),
         hold: member.settings.hold,
     };
-    let asked = tokio::select! {
+    let outcome = tokio::select! {
         biased;
-        asked = pull.ask(&member.core, &node) => asked,
+        outcome = pull.send(&member.core, &node) => outcome,
         _ = subscriptions.changed() => return Ok(None),
-        () = member.core.led_elsewhere(&queue.topic, &queue.broker_name, &node), if memory.node_id == 0 => {
+        () = member.core.wait_for_leader_change(&queue.topic, &queue.broker_name, &node), if state.node_id == 0 => {
             Err(ClientError::NoLeader { broker_name: queue.broker_name.clone() })
         }
     };
-    let error = match asked {
+    let error = match outcome {
         Ok(mut result) => {
-            if memory.node_id == 0 && route.leader(&queue.broker_name) != Some(&node) {
-                member.core.routes.doubt(&queue.topic);
+            if state.node_id == 0 && route.leader(&queue.broker_name) != Some(&node) {
+                member.core.routes.mark_stale(&queue.topic);
             }
-            result.messages.retain(|message| filter.passes(message));
+            result.messages.retain(|message| filter.matches(message));
             return Ok(Some(result));
         }
         Err(error) => error,
     };
-    if is_stranger(&error) {
-        member.introduce_ourselves();
+    if is_unknown_subscription(&error) {
+        member.request_heartbeat();
     }
     // The error of the pull is the one to tell.
     let _ = member
         .core
         .routes
-        .refresh_after_failure(&queue.topic, &queue.broker_name, &node, Missing::Fail)
+        .refresh_after_failure(&queue.topic, &queue.broker_name, &node, MissingTopic::Fail)
         .await;
-    memory.failed_node = Some(node);
+    state.failed_node = Some(node);
     Err(error)
 }
 
 /// Whether the broker refused because it does not know this consumer, or an older self of it.
-fn is_stranger(error: &ClientError) -> bool {
+fn is_unknown_subscription(error: &ClientError) -> bool {
     matches!(error.code(), Some(ResponseCode::SUBSCRIPTION_NOT_EXIST | ResponseCode::SUBSCRIPTION_NOT_LATEST))
 }
 
-fn take(member: &Member, assigned: &Assigned, result: PullResult) -> Option<i64> {
+fn accept_result(member: &Member, assigned: &AssignedQueue, result: PullResult) -> Option<i64> {
     if result.status == PullStatus::OffsetMoved {
         let queue = assigned.queue.to_string();
         tracing::warn!(
@@ -166,9 +164,9 @@ fn take(member: &Member, assigned: &Assigned, result: PullResult) -> Option<i64>
     None
 }
 
-fn pause(failures: u32) -> Duration {
-    let longest = if failures <= ELECTION_FAILURES { ELECTION_PAUSE_MAX } else { PAUSE_MAX };
-    PAUSE_MIN.saturating_mul(1 << (failures - 1).min(10)).min(longest)
+fn backoff(failures: u32) -> Duration {
+    let longest = if failures <= ELECTION_FAILURES { ELECTION_BACKOFF_MAX } else { BACKOFF_MAX };
+    BACKOFF_MIN.saturating_mul(1 << (failures - 1).min(10)).min(longest)
 }
 
 #[cfg(test)]
@@ -176,8 +174,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_to_their_bound() {
-        let pauses: Vec<_> = [1, 2, 3, 7, 40, 41, 100].map(|failures| pause(failures).as_millis()).to_vec();
-        assert_eq!(pauses, [10, 20, 40, 80, 80, 1_000, 1_000]);
+    fn backoff_grows_to_its_limit() {
+        let backoffs: Vec<_> =
+            [1, 2, 3, 7, 40, 41, 100].map(|failures| backoff(failures).as_millis()).to_vec();
+        assert_eq!(backoffs, [10, 20, 40, 80, 80, 1_000, 1_000]);
     }
 }

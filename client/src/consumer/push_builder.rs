@@ -12,16 +12,16 @@ use super::filter::{Filter, Selector};
 use super::lite_pull::LitePullConsumer;
 use super::local_offsets::LocalOffsets;
 use super::member::Member;
-use super::outlet::{Handler, Outlet};
 use super::push::PushConsumer;
 use super::settings::{MessageModel, Settings};
+use super::sink::{Handler, MessageSink};
 use super::start::ConsumeFrom;
 use super::subscriptions::Subscriptions;
 use crate::config::ClientConfig;
-use crate::core::Core;
+use crate::core::ClientCore;
 use crate::error::ClientError;
-use crate::inbound::Inbound;
-use crate::message::{check_group, check_topic};
+use crate::inbound::InboundRouter;
+use crate::message::{validate_group, validate_topic};
 
 /// Settings of a push consumer that is not started yet.
 pub struct PushConsumerBuilder {
@@ -127,8 +127,8 @@ impl PushConsumerBuilder {
     /// message comes again as if it had said [`Consume::Later`](crate::Consume::Later). Without a bound, one handler
     /// that never ends would hold back the offset of its queue forever.
     #[must_use]
-    pub fn consume_timeout(mut self, patience: Duration) -> Self {
-        self.settings.consume_timeout = patience;
+    pub fn consume_timeout(mut self, timeout: Duration) -> Self {
+        self.settings.consume_timeout = timeout;
         self
     }
 
@@ -174,7 +174,7 @@ impl PushConsumerBuilder {
     /// # Errors
     /// A bad name or expression, or no name server in the configuration. SQL is read by a broker, if one can be asked.
     pub async fn start(self, handler: impl Handler) -> Result<PushConsumer, ClientError> {
-        self.launch(Outlet::Handler(Box::new(handler))).await
+        self.launch(MessageSink::Handler(Box::new(handler))).await
     }
 
     /// Starts consuming, one message of a queue after the other: none before its predecessor is consumed, and
@@ -184,7 +184,7 @@ impl PushConsumerBuilder {
     /// As [`start`](Self::start).
     pub async fn start_in_order(mut self, handler: impl Handler) -> Result<PushConsumer, ClientError> {
         self.settings.in_order = true;
-        self.launch(Outlet::Handler(Box::new(handler))).await
+        self.launch(MessageSink::Handler(Box::new(handler))).await
     }
 
     /// Starts a member of the group whose messages the application fetches itself: RocketMQ's lite pull consumer.
@@ -193,18 +193,18 @@ impl PushConsumerBuilder {
     /// # Errors
     /// As [`start`](Self::start).
     pub async fn start_polled(self) -> Result<LitePullConsumer, ClientError> {
-        let (outlet, messages) = mpsc::channel(self.settings.pull_messages_max as usize);
-        Ok(LitePullConsumer::new(self.launch(Outlet::Polled(outlet)).await?, messages))
+        let (sink, messages) = mpsc::channel(self.settings.pull_messages_max as usize);
+        Ok(LitePullConsumer::new(self.launch(MessageSink::Polled(sink)).await?, messages))
     }
 
-    async fn launch(self, outlet: Outlet) -> Result<PushConsumer, ClientError> {
-        check_group(&self.group)?;
+    async fn launch(self, sink: MessageSink) -> Result<PushConsumer, ClientError> {
+        validate_group(&self.group)?;
         let mut filters = BTreeMap::new();
         for (topic, wanted) in &self.subscriptions {
-            check_topic(topic)?;
+            validate_topic(topic)?;
             filters.insert(topic.clone(), Filter::new(topic, wanted)?);
         }
-        let has_retries = matches!(outlet, Outlet::Handler(_)) && !self.settings.is_broadcasting();
+        let has_retries = matches!(sink, MessageSink::Handler(_)) && !self.settings.is_broadcasting();
         if has_retries {
             let retry_topic = protocol::names::retry_topic(&self.group);
             filters.insert(retry_topic.clone(), Filter::new(&retry_topic, &"*".into())?);
@@ -215,16 +215,16 @@ impl PushConsumerBuilder {
         } else {
             None
         };
-        let inbound = Inbound::new();
-        let core = Core::start(self.config, self.credentials, Some(inbound.clone())).await?;
+        let inbound = InboundRouter::new();
+        let core = ClientCore::start(self.config, self.credentials, Some(inbound.clone())).await?;
         for filter in filters.values() {
-            if let Err(error) = filter.check(&core, &self.group).await {
+            if let Err(error) = filter.validate_with_broker(&core, &self.group).await {
                 core.shutdown().await;
                 return Err(error);
             }
         }
         let subscriptions = Subscriptions::new(filters, core.wall_ms());
-        let member = Member::new(core, inbound, self.group, self.settings, subscriptions, outlet, local);
+        let member = Member::new(core, inbound, self.group, self.settings, subscriptions, sink, local);
         Ok(PushConsumer::start(member))
     }
 }

@@ -19,7 +19,7 @@ pub enum MessageModel {
 
 impl MessageModel {
     /// As a heartbeat has it.
-    pub(super) fn on_wire(self) -> heartbeat::MessageModel {
+    pub(super) fn to_wire(self) -> heartbeat::MessageModel {
         match self {
             Self::Clustering => heartbeat::MessageModel::Clustering,
             Self::Broadcasting => heartbeat::MessageModel::Broadcasting,

@@ -41,7 +41,7 @@ impl ConsumeFrom {
     }
 
     /// As a heartbeat has it.
-    pub(crate) fn on_wire(self) -> ConsumeFromWhere {
+    pub(crate) fn to_wire(self) -> ConsumeFromWhere {
         match self {
             Self::Last => ConsumeFromWhere::LastOffset,
             Self::First => ConsumeFromWhere::FirstOffset,
@@ -55,14 +55,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stored_offset_wins_over_every_wish() {
+    fn a_stored_offset_takes_precedence() {
         for from in [ConsumeFrom::First, ConsumeFrom::Last, ConsumeFrom::Timestamp(7)] {
             assert_eq!(from.start(Some(12), false), StartAt::Offset(12));
         }
     }
 
     #[test]
-    fn a_new_group_begins_where_it_wants() {
+    fn a_new_group_starts_as_configured() {
         assert_eq!(ConsumeFrom::First.start(None, false), StartAt::Offset(0));
         assert_eq!(ConsumeFrom::Last.start(None, false), StartAt::Max);
         assert_eq!(ConsumeFrom::Timestamp(7).start(None, false), StartAt::Time(7));

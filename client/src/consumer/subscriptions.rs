@@ -51,8 +51,8 @@ impl Subscriptions {
     }
 
     /// As a heartbeat has them.
-    pub(super) fn data(&self) -> Vec<SubscriptionData> {
-        self.filters.values().map(|filter| filter.data(self.version)).collect()
+    pub(super) fn to_subscription_data(&self) -> Vec<SubscriptionData> {
+        self.filters.values().map(|filter| filter.to_subscription_data(self.version)).collect()
     }
 }
 
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn the_retry_topic_and_what_is_not_there_cannot_be_taken_away() {
+    fn removing_the_retry_topic_or_an_unknown_topic_changes_nothing() {
         let all = Subscriptions::new(BTreeMap::from([("%RETRY%g".into(), filter("%RETRY%g", "*"))]), 100);
         assert_eq!(all.without("%RETRY%g", 200), all);
         assert_eq!(all.without("T", 200), all);

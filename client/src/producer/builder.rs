@@ -5,17 +5,17 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use super::compress::Compression;
-use super::reply::Replies;
-use super::window::Window;
+use super::reply::PendingReplies;
+use super::window::SendWindow;
 use super::{Producer, Sender};
 use protocol::signature::Credentials;
 
 use crate::config::ClientConfig;
-use crate::core::{Core, Tasks};
+use crate::core::{ClientCore, Tasks};
 use crate::error::ClientError;
 use crate::heartbeat::{self, Membership};
-use crate::inbound::{Inbound, Inbox};
-use crate::message::{BODY_BYTES_MAX, check_group};
+use crate::inbound::{InboundRouter, RequestReceiver};
+use crate::message::{BODY_BYTES_MAX, validate_group};
 use crate::retry::RetryPolicy;
 
 /// Bodies of this size and above are compressed. Java: `compressMsgBodyOverHowmuch`.
@@ -149,13 +149,13 @@ impl ProducerBuilder {
     }
 
     /// The producer, and where it hears what brokers ask.
-    pub(super) async fn launch(self) -> Result<(Producer, Arc<Inbound>), ClientError> {
-        check_group(&self.group)?;
-        let inbound = Inbound::new();
-        let replies = Arc::new(Replies::default());
-        let as_inbox: Arc<dyn Inbox> = replies.clone();
-        inbound.deliver_to(Arc::downgrade(&as_inbox));
-        let core = Core::start(self.config, self.credentials, Some(inbound.clone())).await?;
+    pub(super) async fn launch(self) -> Result<(Producer, Arc<InboundRouter>), ClientError> {
+        validate_group(&self.group)?;
+        let inbound = InboundRouter::new();
+        let replies = Arc::new(PendingReplies::default());
+        let receiver: Arc<dyn RequestReceiver> = replies.clone();
+        inbound.register(Arc::downgrade(&receiver));
+        let core = ClientCore::start(self.config, self.credentials, Some(inbound.clone())).await?;
         let mut tasks = vec![core.spawn_route_poll()];
         if self.heartbeats {
             let membership = Membership::Producer { group: self.group.clone() };
@@ -172,7 +172,7 @@ impl ProducerBuilder {
             turn: AtomicUsize::new(0),
             unique_keys,
         };
-        let window = Window::new(self.async_sends_max, self.async_bytes_max);
+        let window = SendWindow::new(self.async_sends_max, self.async_bytes_max);
         let producer = Producer { sender: Arc::new(sender), window, replies, tasks: Tasks::new(tasks) };
         Ok((producer, inbound))
     }

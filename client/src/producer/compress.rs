@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_compressed_can_be_read_again() {
+    fn compressed_bodies_round_trip() {
         let body = "压缩 compressible ".repeat(500);
         for kind in [Compression::Zlib, Compression::Lz4, Compression::Zstd] {
             let sent = kind.compress(body.as_bytes()).unwrap();
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_grow_stays_as_it_is() {
+    fn incompressible_bodies_are_left_alone() {
         for kind in [Compression::Zlib, Compression::Lz4, Compression::Zstd] {
             assert_eq!(kind.compress(b"abc"), None, "{kind:?}");
         }

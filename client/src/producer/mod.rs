@@ -18,16 +18,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use protocol::message::id::UniqueKeys;
 use tokio::sync::oneshot;
 
-use crate::core::{Core, Tasks};
+use crate::core::{ClientCore, Tasks};
 use crate::error::{ClientError, Outcome, SendError};
 use crate::heartbeat;
 use crate::message::Message;
 use crate::queue::MessageQueue;
 use crate::retry::RetryPolicy;
-use crate::route_cache::Missing;
-use prepare::Prepared;
-use reply::Replies;
-use window::Window;
+use crate::route_cache::MissingTopic;
+use prepare::PreparedSend;
+use reply::PendingReplies;
+use window::SendWindow;
 
 pub use builder::ProducerBuilder;
 pub use compress::Compression;
@@ -83,14 +83,14 @@ pub struct SendOptions {
 /// ```
 pub struct Producer {
     sender: Arc<Sender>,
-    window: Window,
-    replies: Arc<Replies>,
+    window: SendWindow,
+    replies: Arc<PendingReplies>,
     tasks: Tasks,
 }
 
 /// What a send needs, shared with the tasks of asynchronous ones.
 struct Sender {
-    core: Arc<Core>,
+    core: Arc<ClientCore>,
     group: String,
     retry: RetryPolicy,
     /// How, and from how many bytes on.
@@ -201,16 +201,16 @@ impl Producer {
         options: SendOptions,
     ) -> Result<Sending, SendError> {
         let prepared = self.sender.prepare(message)?;
-        let Some(place) = self.window.enter(prepared.body.len()).await else {
-            return Err(unsent(ClientError::Stopped));
+        let Some(permit) = self.window.acquire(prepared.body.len()).await else {
+            return Err(unsent_error(ClientError::Stopped));
         };
-        let (done, answer) = oneshot::channel();
-        let sending = Sending::new(prepared.msg_id.clone(), answer);
+        let (result_tx, result_rx) = oneshot::channel();
+        let sending = Sending::new(prepared.msg_id.clone(), result_rx);
         let sender = self.sender.clone();
         tokio::spawn(async move {
             // Whether anybody wants to know is not our business.
-            let _ = done.send(sender.deliver(prepared, &options).await);
-            drop(place);
+            let _ = result_tx.send(sender.deliver(prepared, &options).await);
+            drop(permit);
         });
         Ok(sending)
     }
@@ -248,7 +248,7 @@ impl Producer {
     /// # Errors
     /// If there is no route.
     pub async fn queues(&self, topic: &str) -> Result<Vec<MessageQueue>, ClientError> {
-        Ok(self.sender.core.routes.get(topic, self.sender.missing()).await?.write_queues(topic))
+        Ok(self.sender.core.routes.get(topic, self.sender.missing_topic_policy()).await?.write_queues(topic))
     }
 
     /// The leader of each broker group of the topic, as a name server tells it now.
@@ -256,7 +256,7 @@ impl Producer {
     /// # Errors
     /// If there is no route.
     pub async fn leaders(&self, topic: &str) -> Result<Vec<(String, Option<String>)>, ClientError> {
-        let route = self.sender.core.routes.refresh(topic, self.sender.missing()).await?;
+        let route = self.sender.core.routes.refresh(topic, self.sender.missing_topic_policy()).await?;
         Ok(route
             .broker_names()
             .map(|name| (name.to_owned(), route.leader(name).map(str::to_owned)))
@@ -277,7 +277,7 @@ impl Producer {
         self.window.close();
         let core = &self.sender.core;
         core.stop();
-        self.tasks.ended().await;
+        self.tasks.join().await;
         heartbeat::unregister(core, Some(&self.sender.group), None).await;
         core.shutdown().await;
     }
@@ -291,22 +291,22 @@ impl Drop for Producer {
 }
 
 impl Sender {
-    fn prepare(&self, message: Message) -> Result<Prepared, SendError> {
-        prepare::single(message, || self.unique_key(), self.compression, self.body_bytes_max)
-            .map_err(|error| unsent(error.into()))
+    fn prepare(&self, message: Message) -> Result<PreparedSend, SendError> {
+        prepare::encode_single(message, || self.unique_key(), self.compression, self.body_bytes_max)
+            .map_err(|error| unsent_error(error.into()))
     }
 
-    fn prepare_batch(&self, messages: Vec<Message>) -> Result<Prepared, SendError> {
-        prepare::many(messages, || self.unique_key(), self.body_bytes_max)
-            .map_err(|error| unsent(error.into()))
+    fn prepare_batch(&self, messages: Vec<Message>) -> Result<PreparedSend, SendError> {
+        prepare::encode_batch(messages, || self.unique_key(), self.body_bytes_max)
+            .map_err(|error| unsent_error(error.into()))
     }
 
     fn unique_key(&self) -> String {
         self.unique_keys.next(self.core.wall_ms())
     }
 
-    fn missing(&self) -> Missing {
-        Missing::UseTemplate { queues: self.new_topic_queues }
+    fn missing_topic_policy(&self) -> MissingTopic {
+        MissingTopic::UseTemplate { queues: self.new_topic_queues }
     }
 
     fn next_turn(&self) -> usize {
@@ -315,6 +315,6 @@ impl Sender {
 }
 
 /// The error for a message that was refused before it left.
-fn unsent(error: ClientError) -> SendError {
+fn unsent_error(error: ClientError) -> SendError {
     SendError { attempts: 0, outcome: Outcome::Failed, msg_id: String::new(), source: Box::new(error) }
 }

@@ -48,7 +48,7 @@ impl Producer {
         let mut request = Command::request(RequestCode::RECALL_MESSAGE);
         Header::write(&header, &mut request.ext);
         let deadline = self.sender.retry.deadline;
-        match self.sender.core.ask_leader(topic, &broker_name, request, deadline).await {
+        match self.sender.core.call_leader(topic, &broker_name, request, deadline).await {
             Ok(_) => Ok(Recalled::Yes),
             Err(error) if error.code() == Some(ResponseCode::ILLEGAL_OPERATION) => Ok(Recalled::No),
             Err(error) => Err(error),

@@ -11,9 +11,9 @@ use remoting::Responder;
 use tokio::sync::oneshot;
 
 use crate::error::MessageError;
-use crate::inbound::Inbox;
+use crate::inbound::RequestReceiver;
 use crate::message::Message;
-use crate::received::{PLAIN_BYTES_MAX, ReceivedMessage};
+use crate::received::{DECOMPRESSED_BYTES_MAX, ReceivedMessage};
 
 /// How a reply is marked.
 pub(super) const REPLY: &str = "reply";
@@ -35,55 +35,55 @@ pub struct Reply {
 
 /// The reply to `request`, as any producer may send it.
 pub(super) fn reply_to(request: &ReceivedMessage, body: impl Into<Bytes>) -> Result<Message, MessageError> {
-    let needed = |name: &'static str| {
+    let required = |name: &'static str| {
         request
             .property(name)
             .ok_or_else(|| MessageError::NoRequest { msg_id: request.msg_id(), missing: name })
     };
-    let reply = Message::new(names::reply_topic(needed(properties::CLUSTER)?), body)
+    let reply = Message::new(names::reply_topic(required(properties::CLUSTER)?), body)
         .with_property(properties::MESSAGE_TYPE, REPLY)
-        .with_property(properties::CORRELATION_ID, needed(properties::CORRELATION_ID)?)
-        .with_property(properties::MESSAGE_REPLY_TO_CLIENT, needed(properties::MESSAGE_REPLY_TO_CLIENT)?);
+        .with_property(properties::CORRELATION_ID, required(properties::CORRELATION_ID)?)
+        .with_property(properties::MESSAGE_REPLY_TO_CLIENT, required(properties::MESSAGE_REPLY_TO_CLIENT)?);
     let ttl = request.property(properties::MESSAGE_TTL).unwrap_or_default();
     Ok(reply.with_property(properties::MESSAGE_TTL, ttl))
 }
 
 /// The requests of one producer that wait for their replies, by correlation id.
 #[derive(Default)]
-pub(super) struct Replies(Mutex<HashMap<String, oneshot::Sender<Reply>>>);
+pub(super) struct PendingReplies(Mutex<HashMap<String, oneshot::Sender<Reply>>>);
 
 /// One of them, for as long as somebody waits for it.
-pub(super) struct Waiting<'a> {
-    replies: &'a Replies,
+pub(super) struct PendingReply<'a> {
+    replies: &'a PendingReplies,
     correlation_id: String,
     pub(super) reply: oneshot::Receiver<Reply>,
 }
 
-impl<'a> Waiting<'a> {
-    pub(super) fn new(replies: &'a Replies, correlation_id: String) -> Self {
+impl<'a> PendingReply<'a> {
+    pub(super) fn new(replies: &'a PendingReplies, correlation_id: String) -> Self {
         let (sender, reply) = oneshot::channel();
         replies.0.lock().expect("no panic while it is held").insert(correlation_id.clone(), sender);
         Self { replies, correlation_id, reply }
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for PendingReply<'_> {
     fn drop(&mut self) {
         self.replies.0.lock().expect("no panic while it is held").remove(&self.correlation_id);
     }
 }
 
-impl Inbox for Replies {
-    fn wants(&self, code: i32) -> bool {
+impl RequestReceiver for PendingReplies {
+    fn accepts(&self, code: i32) -> bool {
         code == RequestCode::PUSH_REPLY_MESSAGE_TO_CLIENT
     }
 
     /// A reply that nobody waits for any more is taken all the same, as by other clients: it came too late, or is the second.
-    fn take(self: Arc<Self>, request: Command, responder: Responder) {
-        let answer = match read(&request) {
+    fn handle(self: Arc<Self>, request: Command, responder: Responder) {
+        let response = match parse_reply(&request) {
             Ok((correlation_id, reply)) => {
-                let waiting = self.0.lock().expect("no panic while it is held").remove(&correlation_id);
-                if waiting.is_none_or(|waiting| waiting.send(reply).is_err()) {
+                let pending = self.0.lock().expect("no panic while it is held").remove(&correlation_id);
+                if pending.is_none_or(|pending| pending.send(reply).is_err()) {
                     tracing::debug!(correlation_id, "a reply came that nobody waits for");
                 }
                 Command::response_to(&request, ResponseCode::SUCCESS)
@@ -92,13 +92,13 @@ impl Inbox for Replies {
                 Command::response_to(&request, ResponseCode::SYSTEM_ERROR).with_remark(error.to_string())
             }
         };
-        responder.send(answer);
+        responder.send(response);
     }
 }
 
 /// Why a pushed reply cannot be read.
 #[derive(Debug, thiserror::Error)]
-enum Unreadable {
+enum ReplyError {
     #[error(transparent)]
     Header(#[from] FieldError),
     #[error("it has no {}", properties::CORRELATION_ID)]
@@ -107,12 +107,12 @@ enum Unreadable {
     Body(String),
 }
 
-fn read(push: &Command) -> Result<(String, Reply), Unreadable> {
+fn parse_reply(push: &Command) -> Result<(String, Reply), ReplyError> {
     let header = PushReply::read(push)?;
     let properties = properties::to_map(header.properties.as_deref().unwrap_or_default());
-    let correlation_id = properties.get(properties::CORRELATION_ID).ok_or(Unreadable::NoCorrelation)?.clone();
-    let body = message::decompress(&push.body, header.sys_flag, PLAIN_BYTES_MAX)
-        .map_err(|error| Unreadable::Body(error.to_string()))?;
+    let correlation_id = properties.get(properties::CORRELATION_ID).ok_or(ReplyError::NoCorrelation)?.clone();
+    let body = message::decompress(&push.body, header.sys_flag, DECOMPRESSED_BYTES_MAX)
+        .map_err(|error| ReplyError::Body(error.to_string()))?;
     let reply = Reply {
         body: Bytes::copy_from_slice(&body),
         properties,
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_carries_what_leads_it_back() {
+    fn a_reply_carries_the_routing_properties() {
         let reply = reply_to(&request(), "42").unwrap();
         assert_eq!(reply.topic, "C_REPLY_TOPIC");
         let carried =
@@ -152,11 +152,11 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_nobody_waits_for_any_more_is_forgotten() {
-        let replies = Replies::default();
-        let waiting = Waiting::new(&replies, "c1".to_owned());
+    fn a_dropped_request_is_unregistered() {
+        let replies = PendingReplies::default();
+        let pending = PendingReply::new(&replies, "c1".to_owned());
         assert_eq!(replies.0.lock().unwrap().len(), 1);
-        drop(waiting);
+        drop(pending);
         assert!(replies.0.lock().unwrap().is_empty());
     }
 }

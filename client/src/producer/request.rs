@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::message::properties;
 
-use super::reply::{Reply, Waiting, reply_to};
-use super::{Producer, SendOptions, SendResult, unsent};
+use super::reply::{PendingReply, Reply, reply_to};
+use super::{Producer, SendOptions, SendResult, unsent_error};
 use crate::error::{RequestError, SendError};
 use crate::message::Message;
 use crate::received::ReceivedMessage;
@@ -32,22 +32,22 @@ impl Producer {
     /// # Errors
     /// `NotSent` if the request could not be sent, `NoReply` if it was and nobody replied in time.
     pub async fn request(&self, message: Message, timeout: Duration) -> Result<Reply, RequestError> {
-        let begun = self.sender.core.now();
+        let start = self.sender.core.now();
         let correlation_id = self.sender.unique_key();
         let message = message
             .with_property(properties::CORRELATION_ID, &correlation_id)
             .with_property(properties::MESSAGE_REPLY_TO_CLIENT, self.client_id())
             .with_property(properties::MESSAGE_TTL, timeout.as_millis().to_string());
-        let mut waiting = Waiting::new(&self.replies, correlation_id);
+        let mut pending = PendingReply::new(&self.replies, correlation_id);
         let retry = RetryPolicy { deadline: timeout, ..self.sender.retry };
         let sending = self.send_with(message, SendOptions { retry: Some(retry), ..SendOptions::default() });
         let sent = tokio::select! {
             biased;
-            reply = &mut waiting.reply => return reply.map_err(|_| RequestError::Stopped),
+            reply = &mut pending.reply => return reply.map_err(|_| RequestError::Stopped),
             sent = sending => sent.map_err(RequestError::NotSent)?,
         };
-        let left = timeout.saturating_sub(self.sender.core.now().saturating_sub(begun));
-        match tokio::time::timeout(left, &mut waiting.reply).await {
+        let remaining = timeout.saturating_sub(self.sender.core.now().saturating_sub(start));
+        match tokio::time::timeout(remaining, &mut pending.reply).await {
             Ok(reply) => reply.map_err(|_| RequestError::Stopped),
             Err(_) => Err(RequestError::NoReply { msg_id: sent.msg_id, waited: timeout }),
         }
@@ -63,7 +63,7 @@ impl Producer {
         request: &ReceivedMessage,
         body: impl Into<Bytes>,
     ) -> Result<SendResult, SendError> {
-        let reply = reply_to(request, body).map_err(|error| unsent(error.into()))?;
+        let reply = reply_to(request, body).map_err(|error| unsent_error(error.into()))?;
         self.send(reply).await
     }
 }

@@ -5,7 +5,7 @@ use protocol::{Command, ResponseCode};
 
 use crate::error::ClientError;
 use crate::queue::MessageQueue;
-use crate::transport::bad_answer;
+use crate::transport::invalid_response;
 
 /// How sure the broker is of a message that it took.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,19 +70,20 @@ fn status_of(code: i32) -> Option<SendStatus> {
 }
 
 /// Reads the answer to a send.
-pub(super) fn read(
-    answer: &Command,
+pub(super) fn parse_response(
+    response: &Command,
     request: i32,
     node: &str,
     queue: &MessageQueue,
     msg_id: &str,
     attempts: u32,
 ) -> Result<SendResult, ClientError> {
-    let Some(status) = status_of(answer.code) else {
-        return Err(crate::transport::refused(node, request, answer));
+    let Some(status) = status_of(response.code) else {
+        return Err(crate::transport::rejection_error(node, request, response));
     };
-    let header = SendResponse::read(answer).map_err(|error| bad_answer(node, request, "header", error))?;
-    let number = |name: &str| answer.ext.get(name).and_then(|text| text.parse().ok());
+    let header =
+        SendResponse::read(response).map_err(|error| invalid_response(node, request, "header", error))?;
+    let number = |name: &str| response.ext.get(name).and_then(|text| text.parse().ok());
     Ok(SendResult {
         status,
         msg_id: msg_id.to_owned(),
@@ -90,7 +91,7 @@ pub(super) fn read(
         queue: MessageQueue { queue_id: header.queue_id, ..queue.clone() },
         queue_offset: header.queue_offset,
         transaction_id: header.transaction_id,
-        recall_handle: answer.ext.get(RECALL_HANDLE).map(str::to_owned),
+        recall_handle: response.ext.get(RECALL_HANDLE).map(str::to_owned),
         term: number("term"),
         log_index: number("index"),
         node: node.to_owned(),
@@ -103,14 +104,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_tells_where_the_message_is() {
-        let answer = Command::request(0)
+    fn a_response_gives_the_position_of_the_message() {
+        let response = Command::request(0)
             .with("msgId", "0A00000100002A9F0000000000000030")
             .with("queueId", 3)
             .with("queueOffset", 12)
             .with("term", 4);
         let queue = MessageQueue::new("T", "a", -1);
-        let result = read(&answer, 310, "a:1", &queue, "key", 2).unwrap();
+        let result = parse_response(&response, 310, "a:1", &queue, "key", 2).unwrap();
         assert_eq!(
             (result.queue.queue_id, result.queue_offset, result.commitlog_offset()),
             (3, 12, Some(48))
@@ -121,7 +122,7 @@ mod tests {
     #[test]
     fn a_success_without_its_fields_is_an_unknown_outcome() {
         let queue = MessageQueue::new("T", "a", 0);
-        let error = read(&Command::request(0), 310, "a:1", &queue, "key", 1).unwrap_err();
+        let error = parse_response(&Command::request(0), 310, "a:1", &queue, "key", 1).unwrap_err();
         assert_eq!(error.outcome(), crate::Outcome::Unknown);
     }
 }

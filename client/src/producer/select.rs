@@ -20,17 +20,17 @@ pub enum QueueChoice {
 
 /// Picks by turn. Skips broker groups without a leader and the group that has just failed, as long as any other
 /// is left.
-pub(crate) fn by_turn<'a>(
+pub(crate) fn round_robin<'a>(
     queues: &'a [MessageQueue],
     route: &TopicRoute,
     turn: usize,
     failed_group: Option<&str>,
 ) -> Option<&'a MessageQueue> {
     let in_turn = || (0..queues.len()).map(|step| &queues[(turn.wrapping_add(step)) % queues.len()]);
-    let leads = |queue: &&MessageQueue| route.leader(&queue.broker_name).is_some();
+    let has_leader = |queue: &&MessageQueue| route.leader(&queue.broker_name).is_some();
     in_turn()
-        .find(|queue| leads(queue) && Some(queue.broker_name.as_str()) != failed_group)
-        .or_else(|| in_turn().find(leads))
+        .find(|queue| has_leader(queue) && Some(queue.broker_name.as_str()) != failed_group)
+        .or_else(|| in_turn().find(has_leader))
         .or_else(|| in_turn().next())
 }
 
@@ -55,27 +55,27 @@ mod tests {
     }
 
     #[test]
-    fn turns_go_round_and_leave_out_groups_without_a_leader() {
+    fn round_robin_skips_groups_without_a_leader() {
         let (route, queues) = (route(), route().write_queues("T"));
         let picked: Vec<_> =
-            (0..6).map(|turn| by_turn(&queues, &route, turn, None).unwrap().to_string()).collect();
+            (0..6).map(|turn| round_robin(&queues, &route, turn, None).unwrap().to_string()).collect();
         assert_eq!(picked, ["T@a/0", "T@a/1", "T@b/0", "T@b/1", "T@a/0", "T@a/0"]);
     }
 
     #[test]
     fn a_retry_leaves_the_group_that_failed_if_it_can() {
         let (route, queues) = (route(), route().write_queues("T"));
-        assert_eq!(by_turn(&queues, &route, 0, Some("a")).unwrap().broker_name, "b");
+        assert_eq!(round_robin(&queues, &route, 0, Some("a")).unwrap().broker_name, "b");
         let alone = TopicRoute::new(&data(&[("a", 6, 1, &[(0, "a:1")])]));
         let queues = alone.write_queues("T");
-        assert_eq!(by_turn(&queues, &alone, 7, Some("a")).unwrap().broker_name, "a");
+        assert_eq!(round_robin(&queues, &alone, 7, Some("a")).unwrap().broker_name, "a");
     }
 
     #[test]
-    fn with_no_leader_at_all_a_queue_is_picked_all_the_same() {
+    fn a_queue_is_picked_even_if_no_group_has_a_leader() {
         let route = TopicRoute::new(&data(&[("c", 6, 2, &[(1, "c:1")])]));
-        assert!(by_turn(&route.write_queues("T"), &route, 0, None).is_some());
-        assert!(by_turn(&[], &route, 0, None).is_none());
+        assert!(round_robin(&route.write_queues("T"), &route, 0, None).is_some());
+        assert!(round_robin(&[], &route, 0, None).is_none());
     }
 
     #[test]

@@ -10,9 +10,9 @@ use protocol::{Command, RequestCode};
 use remoting::Responder;
 
 use super::{Producer, ProducerBuilder, SendOptions, SendResult, Sender};
-use crate::core::Core;
+use crate::core::ClientCore;
 use crate::error::{ClientError, SendError};
-use crate::inbound::Inbox;
+use crate::inbound::RequestReceiver;
 use crate::message::Message;
 use crate::received::ReceivedMessage;
 
@@ -28,7 +28,7 @@ pub enum Decision {
 }
 
 impl Decision {
-    fn on_the_wire(self) -> i32 {
+    fn to_wire(self) -> i32 {
         match self {
             Self::Commit => sys_flag::TRANSACTION_COMMIT,
             Self::Rollback => sys_flag::TRANSACTION_ROLLBACK,
@@ -64,7 +64,7 @@ impl Decision {
 /// ```
 pub struct TransactionProducer {
     producer: Producer,
-    _questions: Arc<Questions>,
+    _checker: Arc<TransactionChecker>,
 }
 
 /// A message that is stored, and that no consumer sees before it is committed.
@@ -76,12 +76,12 @@ pub struct Transaction {
     sent: SendResult,
 }
 
-type Answer = Pin<Box<dyn Future<Output = Decision> + Send>>;
+type DecisionFuture = Pin<Box<dyn Future<Output = Decision> + Send>>;
 
 /// Answers what brokers ask about transactions.
-struct Questions {
+struct TransactionChecker {
     group: String,
-    answer: Box<dyn Fn(ReceivedMessage) -> Answer + Send + Sync>,
+    check: Box<dyn Fn(ReceivedMessage) -> DecisionFuture + Send + Sync>,
 }
 
 impl ProducerBuilder {
@@ -90,17 +90,17 @@ impl ProducerBuilder {
     ///
     /// # Errors
     /// As [`ProducerBuilder::start`].
-    pub async fn start_transactional<F, A>(self, answer: F) -> Result<TransactionProducer, ClientError>
+    pub async fn start_transactional<F, A>(self, check: F) -> Result<TransactionProducer, ClientError>
     where
         F: Fn(ReceivedMessage) -> A + Send + Sync + 'static,
         A: Future<Output = Decision> + Send + 'static,
     {
-        let answer = Box::new(move |message| Box::pin(answer(message)) as Answer);
+        let check = Box::new(move |message| Box::pin(check(message)) as DecisionFuture);
         let (producer, inbound) = self.launch().await?;
-        let questions = Arc::new(Questions { group: producer.sender.group.clone(), answer });
-        let inbox: Arc<dyn Inbox> = questions.clone();
-        inbound.deliver_to(Arc::downgrade(&inbox));
-        Ok(TransactionProducer { producer, _questions: questions })
+        let checker = Arc::new(TransactionChecker { group: producer.sender.group.clone(), check });
+        let receiver: Arc<dyn RequestReceiver> = checker.clone();
+        inbound.register(Arc::downgrade(&receiver));
+        Ok(TransactionProducer { producer, _checker: checker })
     }
 }
 
@@ -175,29 +175,29 @@ impl Transaction {
             producer_group: sender.group.clone(),
             tran_state_table_offset: sent.queue_offset,
             commit_log_offset: offset.unwrap_or(-1),
-            commit_or_rollback: decision.on_the_wire(),
+            commit_or_rollback: decision.to_wire(),
             from_transaction_check: false,
             msg_id: sent.msg_id.clone(),
             transaction_id: sent.transaction_id.clone(),
             topic: Some(queue.topic.clone()),
         };
         let request = Command::request(RequestCode::END_TRANSACTION).with_header(&header);
-        let core: &Core = &sender.core;
-        core.ask_leader(&queue.topic, &queue.broker_name, request, sender.retry.deadline).await.map(drop)
+        let core: &ClientCore = &sender.core;
+        core.call_leader(&queue.topic, &queue.broker_name, request, sender.retry.deadline).await.map(drop)
     }
 }
 
-impl Inbox for Questions {
-    fn wants(&self, code: i32) -> bool {
+impl RequestReceiver for TransactionChecker {
+    fn accepts(&self, code: i32) -> bool {
         code == RequestCode::CHECK_TRANSACTION_STATE
     }
 
-    fn take(self: Arc<Self>, request: Command, responder: Responder) {
+    fn handle(self: Arc<Self>, request: Command, responder: Responder) {
         tokio::spawn(async move {
             // Held until the answer is given: so the broker cannot ask for more than this process can bear.
             let connection = responder.connection();
-            if let Some(answer) = self.answer(&request).await
-                && let Err(error) = connection.oneway(answer)
+            if let Some(end_request) = self.end_request(&request).await
+                && let Err(error) = connection.oneway(end_request)
             {
                 tracing::debug!(error = &error as &dyn std::error::Error, "a transaction's end is not told");
             }
@@ -205,22 +205,22 @@ impl Inbox for Questions {
     }
 }
 
-impl Questions {
+impl TransactionChecker {
     /// The end of the transaction that was asked about; `None` if the question cannot be read.
-    async fn answer(&self, request: &Command) -> Option<Command> {
-        let asked = protocol::command::send::CheckTransactionState::read(request).ok()?;
+    async fn end_request(&self, request: &Command) -> Option<Command> {
+        let check_request = protocol::command::send::CheckTransactionState::read(request).ok()?;
         let broker_name = request.ext.get("bname").unwrap_or_default();
-        let message = ReceivedMessage::all_of(&request.body, broker_name).ok()?.pop()?;
+        let message = ReceivedMessage::decode_all(&request.body, broker_name).ok()?.pop()?;
         let topic = message.topic.clone();
-        let decision = (self.answer)(message).await;
+        let decision = (self.check)(message).await;
         let header = EndTransaction {
             producer_group: self.group.clone(),
-            tran_state_table_offset: asked.tran_state_table_offset,
-            commit_log_offset: asked.commit_log_offset,
-            commit_or_rollback: decision.on_the_wire(),
+            tran_state_table_offset: check_request.tran_state_table_offset,
+            commit_log_offset: check_request.commit_log_offset,
+            commit_or_rollback: decision.to_wire(),
             from_transaction_check: true,
-            msg_id: asked.msg_id.unwrap_or_default(),
-            transaction_id: asked.transaction_id,
+            msg_id: check_request.msg_id.unwrap_or_default(),
+            transaction_id: check_request.transaction_id,
             topic: Some(topic),
         };
         Some(Command::request(RequestCode::END_TRANSACTION).with_header(&header))
@@ -235,22 +235,22 @@ mod tests {
 
     /// What a Java broker asks is understood, and answered with the place of the half message.
     #[tokio::test]
-    async fn a_question_is_answered_with_what_the_application_says() {
+    async fn a_check_is_answered_with_the_applications_decision() {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/../crates/protocol/tests/vectors/frames/pushed-by-broker-5.3.3.bin"
         );
         #[expect(clippy::disallowed_methods, reason = "a test reads recorded bytes")]
         let bytes = std::fs::read(path).unwrap();
-        let asked = protocol::frame::decode(&mut BytesMut::from(&bytes[..])).unwrap().unwrap();
-        let answer = |message: ReceivedMessage| {
+        let check_request = protocol::frame::decode(&mut BytesMut::from(&bytes[..])).unwrap().unwrap();
+        let check = |message: ReceivedMessage| {
             assert_eq!((message.topic.as_str(), &message.body[..]), ("VecTx", &b"tx unknown"[..]));
-            Box::pin(async { Decision::Rollback }) as Answer
+            Box::pin(async { Decision::Rollback }) as DecisionFuture
         };
-        let questions = Questions { group: "VecPGtx".into(), answer: Box::new(answer) };
-        let told = EndTransaction::read(&questions.answer(&asked).await.unwrap()).unwrap();
-        assert_eq!((told.tran_state_table_offset, told.commit_log_offset), (3, 133_907));
-        assert_eq!((told.commit_or_rollback, told.from_transaction_check), (12, true));
-        assert_eq!((told.producer_group.as_str(), told.topic.as_deref()), ("VecPGtx", Some("VecTx")));
+        let checker = TransactionChecker { group: "VecPGtx".into(), check: Box::new(check) };
+        let end = EndTransaction::read(&checker.end_request(&check_request).await.unwrap()).unwrap();
+        assert_eq!((end.tran_state_table_offset, end.commit_log_offset), (3, 133_907));
+        assert_eq!((end.commit_or_rollback, end.from_transaction_check), (12, true));
+        assert_eq!((end.producer_group.as_str(), end.topic.as_deref()), ("VecPGtx", Some("VecTx")));
     }
 }

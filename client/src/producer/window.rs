@@ -15,12 +15,12 @@ use crate::error::{ClientError, Outcome, SendError};
 #[must_use = "without waiting for it nobody learns whether the message was stored"]
 pub struct Sending {
     msg_id: String,
-    answer: oneshot::Receiver<Result<SendResult, SendError>>,
+    result: oneshot::Receiver<Result<SendResult, SendError>>,
 }
 
 impl Sending {
-    pub(super) fn new(msg_id: String, answer: oneshot::Receiver<Result<SendResult, SendError>>) -> Self {
-        Self { msg_id, answer }
+    pub(super) fn new(msg_id: String, result: oneshot::Receiver<Result<SendResult, SendError>>) -> Self {
+        Self { msg_id, result }
     }
 
     /// The message's unique key.
@@ -33,9 +33,9 @@ impl Future for Sending {
     type Output = Result<SendResult, SendError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.answer).poll(context).map(|answer| {
+        Pin::new(&mut self.result).poll(context).map(|result| {
             // Nobody answers: the runtime ended the send's task.
-            answer.unwrap_or_else(|_| {
+            result.unwrap_or_else(|_| {
                 Err(SendError {
                     attempts: 0,
                     outcome: Outcome::Unknown,
@@ -49,21 +49,21 @@ impl Future for Sending {
 
 /// Bounds what is under way, by number and by bytes of bodies. First come, first served.
 #[derive(Debug)]
-pub(super) struct Window {
+pub(super) struct SendWindow {
     sends: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
     sends_max: u32,
     bytes_max: u32,
 }
 
-/// A place in a [`Window`], free again when dropped.
+/// A place in a [`SendWindow`], free again when dropped.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct WindowPermit {
     _send: OwnedSemaphorePermit,
     _bytes: OwnedSemaphorePermit,
 }
 
-impl Window {
+impl SendWindow {
     pub(super) fn new(sends_max: u32, bytes_max: u32) -> Self {
         assert!(sends_max > 0 && bytes_max > 0, "a window of nothing lets nothing through");
         Self {
@@ -76,11 +76,11 @@ impl Window {
 
     /// Waits for a place for a body of this many bytes; one that is bigger than the window goes alone. `None` once
     /// the window is closed.
-    pub(super) async fn enter(&self, bytes: usize) -> Option<Place> {
+    pub(super) async fn acquire(&self, bytes: usize) -> Option<WindowPermit> {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes_max);
         let send = self.sends.clone().acquire_owned().await.ok()?;
         let bytes = self.bytes.clone().acquire_many_owned(bytes).await.ok()?;
-        Some(Place { _send: send, _bytes: bytes })
+        Some(WindowPermit { _send: send, _bytes: bytes })
     }
 
     /// Resolves when everything that entered before has left.
@@ -104,11 +104,11 @@ mod tests {
 
     #[test]
     fn it_is_full_by_number_and_by_bytes() {
-        let window = Window::new(2, 10);
-        let first = window.enter(4).now_or_never().unwrap().unwrap();
-        assert!(window.enter(7).now_or_never().is_none(), "11 bytes of 10");
-        let second = window.enter(6).now_or_never().unwrap().unwrap();
-        assert!(window.enter(0).now_or_never().is_none(), "3 sends of 2");
+        let window = SendWindow::new(2, 10);
+        let first = window.acquire(4).now_or_never().unwrap().unwrap();
+        assert!(window.acquire(7).now_or_never().is_none(), "11 bytes of 10");
+        let second = window.acquire(6).now_or_never().unwrap().unwrap();
+        assert!(window.acquire(0).now_or_never().is_none(), "3 sends of 2");
         assert!(window.drained().now_or_never().is_none());
         drop((first, second));
         assert!(window.drained().now_or_never().is_some());
@@ -116,18 +116,18 @@ mod tests {
 
     #[test]
     fn a_body_bigger_than_the_window_goes_alone() {
-        let window = Window::new(2, 10);
-        let big = window.enter(1_000).now_or_never().unwrap().unwrap();
-        assert!(window.enter(1).now_or_never().is_none());
+        let window = SendWindow::new(2, 10);
+        let big = window.acquire(1_000).now_or_never().unwrap().unwrap();
+        assert!(window.acquire(1).now_or_never().is_none());
         drop(big);
-        assert!(window.enter(1).now_or_never().is_some());
+        assert!(window.acquire(1).now_or_never().is_some());
     }
 
     #[test]
-    fn a_closed_window_lets_nobody_in() {
-        let window = Window::new(2, 10);
+    fn a_closed_window_rejects_sends() {
+        let window = SendWindow::new(2, 10);
         window.close();
-        assert!(window.enter(1).now_or_never().unwrap().is_none());
+        assert!(window.acquire(1).now_or_never().unwrap().is_none());
         assert!(window.drained().now_or_never().is_some());
     }
 }

@@ -90,9 +90,9 @@ impl Handler for Namesrv {
 
 /// Takes everything in and says nothing.
 #[derive(Default)]
-struct Swallow(Mutex<Vec<Responder>>);
+struct BlackHole(Mutex<Vec<Responder>>);
 
-impl Handler for Swallow {
+impl Handler for BlackHole {
     fn on_request(&self, _connection: &Arc<Connection>, _request: Command, responder: Responder) {
         self.0.lock().unwrap().push(responder);
     }
@@ -101,7 +101,7 @@ impl Handler for Swallow {
 /// A server that answers nothing.
 pub async fn silent_server() -> Server {
     let any: SocketAddr = "127.0.0.1:0".parse().unwrap();
-    let handler = Arc::new(Swallow::default());
+    let handler = Arc::new(BlackHole::default());
     Server::start(&*Platform::os().net, any, handler, ServerConfig::default()).await.unwrap()
 }
 
@@ -127,7 +127,7 @@ impl Handler for Node {
             world.held.push((addr, request, responder));
             return;
         }
-        let answer = match request.code {
+        let response = match request.code {
             RequestCode::SEND_MESSAGE_V2 | RequestCode::SEND_BATCH_MESSAGE => {
                 match world.on_send.get(&addr).copied().unwrap_or(OnSend::Store) {
                     OnSend::Silent => {
@@ -173,11 +173,11 @@ impl Handler for Node {
                 Command::response_to(&request, 0)
             }
             RequestCode::PULL_MESSAGE => {
-                let Some(answer) = pull(&world, &request) else {
+                let Some(response) = pull(&world, &request) else {
                     world.held.push((addr, request, responder));
                     return;
                 };
-                answer
+                response
             }
             RequestCode::GET_MIN_OFFSET => Command::response_to(&request, 0).with("offset", 0),
             RequestCode::LOCK_BATCH_MQ => {
@@ -190,7 +190,7 @@ impl Handler for Node {
             }
             _ => Command::response_to(&request, ResponseCode::REQUEST_CODE_NOT_SUPPORTED),
         };
-        responder.send(answer);
+        responder.send(response);
     }
 }
 
@@ -217,23 +217,23 @@ fn store(world: &mut World, request: &Command) -> Command {
     };
     let mut unit = bytes::BytesMut::new();
     encode_unit(&fields, &mut unit).unwrap();
-    let place = world.stored.values().flatten().map(|unit| unit.len() as i64).sum();
+    let commitlog_offset = world.stored.values().flatten().map(|unit| unit.len() as i64).sum();
     if !world.topics.contains(&header.topic) {
         world.topics.push(header.topic.clone());
     }
     let queue = world.stored.entry((header.topic.clone(), header.queue_id)).or_default();
     let queue_offset = queue.len() as i64;
-    seal_unit(&mut unit, queue_offset, place, 1);
+    seal_unit(&mut unit, queue_offset, commitlog_offset, 1);
     queue.push(unit);
     let held = std::mem::take(&mut world.held);
     for (addr, request, responder) in held {
         match pull(world, &request).filter(|_| !world.frozen.contains(&addr)) {
-            Some(answer) => responder.send(answer),
+            Some(response) => responder.send(response),
             None => world.held.push((addr, request, responder)),
         }
     }
     Command::response_to(request, 0)
-        .with("msgId", id::offset_message_id(host, place))
+        .with("msgId", id::offset_message_id(host, commitlog_offset))
         .with("queueId", header.queue_id)
         .with("queueOffset", queue_offset)
 }
@@ -247,7 +247,7 @@ fn pull(world: &World, request: &Command) -> Option<Command> {
     let from = request.ext.required_i64("queueOffset").unwrap();
     let units = world.stored.get(&queue).map(Vec::as_slice).unwrap_or_default();
     let end = units.len() as i64;
-    let answer = |code, next: i64| {
+    let response = |code, next: i64| {
         Command::response_to(request, code)
             .with("suggestWhichBrokerId", 0)
             .with("nextBeginOffset", next)
@@ -255,13 +255,13 @@ fn pull(world: &World, request: &Command) -> Option<Command> {
             .with("maxOffset", end)
     };
     if from > end {
-        return Some(answer(ResponseCode::PULL_OFFSET_MOVED, end));
+        return Some(response(ResponseCode::PULL_OFFSET_MOVED, end));
     }
     if from == end {
         return None;
     }
     let body: Vec<u8> = units[from as usize..].iter().flat_map(|unit| unit.to_vec()).collect();
-    Some(answer(ResponseCode::SUCCESS, end).with_body(body))
+    Some(response(ResponseCode::SUCCESS, end).with_body(body))
 }
 
 /// A name server and `nodes` nodes of the group `group`. The first node leads.
@@ -347,18 +347,18 @@ impl Cluster {
     }
 }
 
-/// Looks again until `look` finds something; after 10 s the test fails with what it waited for.
-pub async fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let patience = async {
+/// Looks again until `check` finds something; after 10 s the test fails with what it waited for.
+pub async fn wait_for<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
+    let poll = async {
         loop {
-            if let Some(found) = look() {
+            if let Some(found) = check() {
                 return found;
             }
             tokio::task::yield_now().await;
             let _ = tokio::time::timeout(Duration::from_millis(5), std::future::pending::<()>()).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(10), patience)
+    tokio::time::timeout(Duration::from_secs(10), poll)
         .await
         .unwrap_or_else(|_| panic!("waited 10 s for {what}"))
 }

@@ -15,7 +15,7 @@ fn message(number: usize) -> Message {
 }
 
 #[tokio::test]
-async fn asynchronous_sends_wait_for_room_and_a_flush_for_their_end() {
+async fn asynchronous_sends_are_bounded_and_flush_waits_for_them() {
     let cluster = Cluster::start(2, 4).await;
     let producer = Producer::builder("pg", cluster.config()).async_max(2, 1_000).start().await.unwrap();
     producer.send(message(0)).await.unwrap();
@@ -38,7 +38,7 @@ async fn asynchronous_sends_wait_for_room_and_a_flush_for_their_end() {
 }
 
 #[tokio::test]
-async fn compressed_bodies_come_out_plain() {
+async fn compressed_bodies_are_decompressed() {
     let cluster = Cluster::start(1, 1).await;
     let body = "压缩 compressible ".repeat(500);
     for kind in [Compression::Zlib, Compression::Lz4, Compression::Zstd] {
@@ -47,14 +47,14 @@ async fn compressed_bodies_come_out_plain() {
         producer.shutdown().await;
     }
     let seen = Arc::new(Mutex::new(Vec::new()));
-    let consumer = keep(&cluster, "*", &seen).await;
+    let consumer = collect_bodies(&cluster, "*", &seen).await;
     wait_for("all three", || (seen.lock().unwrap().len() == 3).then_some(())).await;
     assert!(seen.lock().unwrap().iter().all(|got| *got == body));
     consumer.shutdown().await;
     cluster.stop().await;
 }
 
-async fn keep(cluster: &Cluster, expression: &str, seen: &Arc<Mutex<Vec<String>>>) -> PushConsumer {
+async fn collect_bodies(cluster: &Cluster, expression: &str, seen: &Arc<Mutex<Vec<String>>>) -> PushConsumer {
     let seen = seen.clone();
     PushConsumer::builder("cg", cluster.config())
         .subscribe("T", expression)
@@ -68,12 +68,12 @@ async fn keep(cluster: &Cluster, expression: &str, seen: &Arc<Mutex<Vec<String>>
 }
 
 #[tokio::test]
-async fn a_pull_that_a_silent_leader_holds_is_begun_anew_at_the_next() {
+async fn a_pull_held_by_a_silent_leader_moves_to_the_new_leader() {
     let cluster = Cluster::start(2, 1).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     producer.send(message(0)).await.unwrap();
     let seen = Arc::new(Mutex::new(Vec::new()));
-    let consumer = keep(&cluster, "*", &seen).await;
+    let consumer = collect_bodies(&cluster, "*", &seen).await;
     wait_for("the first message", || (seen.lock().unwrap().len() == 1).then_some(())).await;
     // Its connections stay open, and nothing comes any more.
     cluster.freeze(0);
@@ -87,7 +87,7 @@ async fn a_pull_that_a_silent_leader_holds_is_begun_anew_at_the_next() {
 }
 
 #[tokio::test]
-async fn a_handler_that_never_ends_does_not_hold_its_queue() {
+async fn a_stuck_handler_does_not_block_its_queue() {
     let cluster = Cluster::start(1, 1).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     for number in 0..5 {
@@ -117,12 +117,12 @@ async fn a_handler_that_never_ends_does_not_hold_its_queue() {
 }
 
 #[tokio::test]
-async fn a_changed_subscription_counts_from_the_next_message_on() {
+async fn a_subscription_change_applies_to_the_next_message() {
     let cluster = Cluster::start(1, 1).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     producer.send(message(0)).await.unwrap();
     let seen = Arc::new(Mutex::new(Vec::new()));
-    let consumer = keep(&cluster, "TagB", &seen).await;
+    let consumer = collect_bodies(&cluster, "TagB", &seen).await;
     let is_at = |offset: i64| {
         let queues = consumer.queues();
         queues.iter().any(|(queue, at)| queue.topic == "T" && *at == offset).then_some(())
@@ -143,7 +143,7 @@ async fn a_changed_subscription_counts_from_the_next_message_on() {
 }
 
 #[tokio::test]
-async fn a_member_that_polls_goes_back_where_it_wants() {
+async fn a_lite_pull_consumer_can_seek() {
     let cluster = Cluster::start(1, 1).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     for number in 0..5 {

@@ -12,23 +12,23 @@ fn message() -> Message {
 }
 
 #[tokio::test]
-async fn messages_go_round_the_queues_of_the_leader() {
+async fn messages_are_sent_round_robin_to_the_leader() {
     let cluster = Cluster::start(3, 2).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
-    let mut places = Vec::new();
+    let mut positions = Vec::new();
     for _ in 0..4 {
         let sent = producer.send(message()).await.unwrap();
         assert_eq!((sent.node.as_str(), sent.attempts), (cluster.nodes[0].as_str(), 1));
-        places.push((sent.queue.queue_id, sent.queue_offset));
+        positions.push((sent.queue.queue_id, sent.queue_offset));
     }
-    places.sort_unstable();
-    assert_eq!(places, [(0, 0), (0, 1), (1, 0), (1, 1)]);
+    positions.sort_unstable();
+    assert_eq!(positions, [(0, 0), (0, 1), (1, 0), (1, 1)]);
     producer.shutdown().await;
     cluster.stop().await;
 }
 
 #[tokio::test]
-async fn a_send_waits_for_the_election_and_for_nothing_else() {
+async fn a_send_resumes_as_soon_as_a_leader_is_elected() {
     let mut cluster = Cluster::start(3, 4).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     producer.send(message()).await.unwrap();
@@ -52,7 +52,7 @@ async fn a_send_waits_for_the_election_and_for_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_silent_leader_is_left_as_soon_as_another_leads() {
+async fn a_silent_leader_is_abandoned_as_soon_as_another_leads() {
     let cluster = Cluster::start(3, 4).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     cluster.on_send(0, OnSend::Silent);
@@ -119,7 +119,7 @@ async fn the_only_address_of_a_group_is_retried_without_waiting_for_an_election(
 }
 
 #[tokio::test]
-async fn a_refusal_for_good_is_not_tried_again() {
+async fn a_permanent_rejection_is_not_retried() {
     let cluster = Cluster::start(1, 1).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     cluster.on_send(0, OnSend::Refuse(ResponseCode::MESSAGE_ILLEGAL));
@@ -131,7 +131,7 @@ async fn a_refusal_for_good_is_not_tried_again() {
 }
 
 #[tokio::test]
-async fn a_topic_that_is_not_there_is_made_by_sending_to_it() {
+async fn sending_creates_a_missing_topic() {
     let cluster = Cluster::start(1, 8).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     assert_eq!(producer.queues("New").await.unwrap().len(), 4);
@@ -159,7 +159,7 @@ async fn one_key_has_one_queue_and_a_given_queue_is_kept() {
 }
 
 #[tokio::test]
-async fn a_dead_name_server_beside_a_live_one_does_not_matter() {
+async fn a_dead_name_server_is_skipped() {
     let cluster = Cluster::start(1, 1).await;
     let mut config = cluster.config();
     config.namesrv.insert(0, "127.0.0.1:1".into());
@@ -170,7 +170,7 @@ async fn a_dead_name_server_beside_a_live_one_does_not_matter() {
 }
 
 #[tokio::test]
-async fn a_name_server_that_swallows_questions_does_not_lengthen_an_outage() {
+async fn a_silent_name_server_does_not_prolong_an_outage() {
     let mut cluster = Cluster::start(3, 1).await;
     let silent = crate::fake::silent_server().await;
     let mut config = cluster.config();
@@ -188,7 +188,7 @@ async fn a_name_server_that_swallows_questions_does_not_lengthen_an_outage() {
 }
 
 #[tokio::test]
-async fn a_oneway_send_arrives_without_an_answer() {
+async fn a_oneway_send_is_stored() {
     let cluster = Cluster::start(1, 1).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     producer.send_oneway(message()).await.unwrap();

@@ -54,7 +54,7 @@ async fn wait_for_all(bodies: &Bodies, count: usize) {
 }
 
 #[tokio::test]
-async fn every_wanted_message_comes_once_and_the_offsets_are_stored() {
+async fn matching_messages_are_delivered_once_and_offsets_are_stored() {
     let cluster = Cluster::start(1, 4).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     send(&producer, 0, 20).await;
@@ -89,14 +89,14 @@ async fn no_message_is_forgotten_while_all_handlers_are_busy() {
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     send(&producer, 0, 200).await;
     let bodies = Bodies::default();
-    let noted = bodies.clone();
+    let recorded = bodies.clone();
     let consumer = builder(&cluster)
         .concurrency(2)
         .start(move |message: Arc<ReceivedMessage>| {
-            let noted = noted.clone();
+            let recorded = recorded.clone();
             async move {
                 tokio::task::yield_now().await;
-                noted.lock().unwrap().push(String::from_utf8_lossy(&message.body).into_owned());
+                recorded.lock().unwrap().push(String::from_utf8_lossy(&message.body).into_owned());
                 Consume::Success
             }
         })
@@ -118,7 +118,7 @@ async fn no_message_is_forgotten_while_all_handlers_are_busy() {
 }
 
 #[tokio::test]
-async fn an_offset_outside_the_queue_is_corrected_and_consuming_goes_on() {
+async fn an_offset_out_of_range_is_corrected() {
     let cluster = Cluster::start(1, 1).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     send(&producer, 100, 5).await;
@@ -162,7 +162,7 @@ async fn members_divide_the_queues_and_take_over_from_one_that_leaves() {
 }
 
 #[tokio::test]
-async fn consuming_goes_on_at_the_next_leader() {
+async fn consumption_continues_on_the_new_leader() {
     let mut cluster = Cluster::start(3, 2).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     let bodies = Bodies::default();
@@ -179,7 +179,7 @@ async fn consuming_goes_on_at_the_next_leader() {
 }
 
 #[tokio::test]
-async fn what_is_not_taken_goes_back_to_the_broker_and_does_not_hold_the_queue() {
+async fn failed_messages_are_sent_back_without_blocking_the_queue() {
     let cluster = Cluster::start(1, 1).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     send(&producer, 0, 5).await;
@@ -209,11 +209,11 @@ async fn in_order_a_message_waits_for_its_predecessor() {
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     send(&producer, 0, 5).await;
     let seen = Arc::new(Mutex::new(Vec::new()));
-    let noted = seen.clone();
+    let recorded = seen.clone();
     let consumer = builder(&cluster)
         .order_pause(Duration::from_millis(10))
         .start_in_order(move |message: Arc<ReceivedMessage>| {
-            noted.lock().unwrap().push((message.queue_offset, message.reconsume_times));
+            recorded.lock().unwrap().push((message.queue_offset, message.reconsume_times));
             async move {
                 if message.queue_offset == 2 && message.reconsume_times < 2 {
                     Consume::Later
@@ -234,19 +234,19 @@ async fn in_order_a_message_waits_for_its_predecessor() {
 }
 
 #[tokio::test]
-async fn broadcasting_gives_every_member_everything_and_remembers_in_a_file() {
+async fn a_broadcasting_consumer_stores_its_offsets_in_a_file() {
     let cluster = Cluster::start(1, 2).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     send(&producer, 0, 6).await;
     let dir = tempfile::tempdir().unwrap();
     for (round, expected) in [6, 0].into_iter().enumerate() {
         let bodies = Bodies::default();
-        let noted = bodies.clone();
+        let recorded = bodies.clone();
         let consumer = builder(&cluster)
             .model(client::MessageModel::Broadcasting)
             .offsets_dir(dir.path())
             .start(move |message: Arc<ReceivedMessage>| {
-                noted.lock().unwrap().push(String::from_utf8_lossy(&message.body).into_owned());
+                recorded.lock().unwrap().push(String::from_utf8_lossy(&message.body).into_owned());
                 async { Consume::Success }
             })
             .await
@@ -268,7 +268,7 @@ async fn broadcasting_gives_every_member_everything_and_remembers_in_a_file() {
 }
 
 #[tokio::test]
-async fn a_polled_member_has_its_messages_in_order_and_what_it_does_not_commit_comes_again() {
+async fn polled_messages_are_ordered_and_redelivered_unless_committed() {
     let cluster = Cluster::start(1, 1).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     send(&producer, 0, 50).await;

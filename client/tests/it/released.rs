@@ -59,7 +59,7 @@ fn of_765044d(decision: Decision, recalled: Recalled, outcome: Outcome) -> (Send
 }
 
 #[tokio::test]
-async fn former_names_mean_what_they_meant() {
+async fn deprecated_names_still_work() {
     #[expect(deprecated, reason = "it is the former name")]
     let not_done = Outcome::NotDone;
     assert_eq!(not_done, Outcome::Failed);
@@ -69,7 +69,7 @@ async fn former_names_mean_what_they_meant() {
 }
 
 #[test]
-fn programs_of_earlier_mains_compile() {
+fn code_for_earlier_releases_compiles() {
     drop(of_3afdf5b());
     let (send, pull, number) = of_765044d(Decision::Unknown, Recalled::Yes, Outcome::Failed);
     assert!(send.via.is_none() && pull.via.is_none());

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use client::{Admin, ClientConfig, ClientError, Credentials};
-use harness::{Cluster, ClusterOptions, WAIT, eventually, files};
+use harness::{Cluster, ClusterOptions, WAIT_TIMEOUT, eventually, files};
 use platform::{Net as _, TokioNet};
 use protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo};
 use protocol::command::pop::{PollingInfoRequest, PopRequest};
@@ -19,14 +19,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, interval};
 use web::views::Access;
 
-use crate::story::{ASK_WITHIN, Story, TOPIC};
+use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 
 const SUBJECT: &str = "User:app";
 /// Longer than a pull waits here.
-const CALL_WITHIN: Duration = Duration::from_secs(40);
+const CALL_TIMEOUT: Duration = Duration::from_secs(40);
 
 async fn admin(cluster: &Cluster, user: Option<(&str, &str)>) -> Admin {
-    let config = ClientConfig { call_timeout: CALL_WITHIN, ..ClientConfig::new(&cluster.namesrv_addr()) };
+    let config = ClientConfig { call_timeout: CALL_TIMEOUT, ..ClientConfig::new(&cluster.namesrv_addr()) };
     match user {
         Some((name, password)) => Admin::start_as(config, Credentials::new(name, password)).await.unwrap(),
         None => Admin::start(config).await.unwrap(),
@@ -80,74 +80,78 @@ fn pop(hold: Duration) -> Command {
 }
 
 /// Waits until `addr` gives this answer to a pull.
-async fn answers(admin: &Admin, addr: &str, wanted: i32) {
-    let (mut tick, deadline) = (interval(Duration::from_millis(20)), Instant::now() + WAIT);
+async fn wait_for_pull_code(admin: &Admin, addr: &str, expected: i32) {
+    let (mut tick, deadline) = (interval(Duration::from_millis(20)), Instant::now() + WAIT_TIMEOUT);
     loop {
         tick.tick().await;
-        let answer = admin.ask_at(addr, pull(Duration::ZERO)).await;
-        if answer.as_ref().is_ok_and(|answer| answer.code == wanted) {
+        let response = admin.ask_at(addr, pull(Duration::ZERO)).await;
+        if response.as_ref().is_ok_and(|response| response.code == expected) {
             return;
         }
-        assert!(Instant::now() < deadline, "{addr} answers {answer:?}, not {wanted}");
+        assert!(Instant::now() < deadline, "{addr} answers {response:?}, not {expected}");
     }
 }
 
-fn refused(done: Result<(), ClientError>, wanted: i32, words: &str) {
-    let error = done.expect_err(words);
-    assert!(error.code() == Some(wanted) && error.to_string().contains(words), "{error}");
+fn assert_rejected(result: Result<(), ClientError>, expected: i32, text: &str) {
+    let error = result.expect_err(text);
+    assert!(error.code() == Some(expected) && error.to_string().contains(text), "{error}");
 }
 
 #[tokio::test]
-async fn what_a_user_may_do_counts_at_every_node_at_once() {
-    let story = Story::begin_with(ClusterOptions::new("access")).await;
-    let cluster = &story.cluster;
-    let leader = story.whole().await;
+async fn permissions_apply_at_every_node_immediately() {
+    let group = TestGroup::start_with(ClusterOptions::new("access")).await;
+    let cluster = &group.cluster;
+    let leader = group.wait_for_convergence().await;
     let (at_leader, at_follower) = (cluster.broker_addr(leader), cluster.broker_addr((leader + 1) % 3));
-    let (nobody, root) = (admin(cluster, None).await, admin(cluster, Some(("root", "secret"))).await);
+    let (anonymous, root) = (admin(cluster, None).await, admin(cluster, Some(("root", "secret"))).await);
     let app = admin(cluster, Some(("app", "pw"))).await;
 
     // `enforce` needs a super user, and only a super user makes another one.
     let enforce = "accessMode=enforce\n";
-    refused(nobody.update_broker_config_at(&at_leader, enforce).await, code::SYSTEM_ERROR, "no super user");
-    nobody.create_user_at(&at_follower, &user("root", "secret", "Super")).await.unwrap();
-    nobody.create_user_at(&at_leader, &user("root", "secret", "Super")).await.unwrap();
-    refused(
-        nobody.create_user_at(&at_leader, &user("mallory", "x", "Super")).await,
+    assert_rejected(
+        anonymous.update_broker_config_at(&at_leader, enforce).await,
+        code::SYSTEM_ERROR,
+        "no super user",
+    );
+    anonymous.create_user_at(&at_follower, &user("root", "secret", "Super")).await.unwrap();
+    anonymous.create_user_at(&at_leader, &user("root", "secret", "Super")).await.unwrap();
+    assert_rejected(
+        anonymous.create_user_at(&at_leader, &user("mallory", "x", "Super")).await,
         code::SYSTEM_ERROR,
         "only be create by super user",
     );
-    refused(
-        nobody.update_user_at(&at_leader, &user("root", "mine", "Super")).await,
+    assert_rejected(
+        anonymous.update_user_at(&at_leader, &user("root", "mine", "Super")).await,
         code::NO_PERMISSION,
         "only be update by super user",
     );
-    assert_eq!(nobody.user_at(&at_leader, "root").await.unwrap().unwrap().password, None);
+    assert_eq!(anonymous.user_at(&at_leader, "root").await.unwrap().unwrap().password, None);
     assert_eq!(root.user_at(&at_follower, "root").await.unwrap().unwrap().password.unwrap(), "secret");
 
     root.create_user_at(&at_follower, &user("app", "pw", "Normal")).await.unwrap();
     root.set_acl_at(&at_follower, &allowed(&[&format!("Topic:{TOPIC}"), "Group:app"])).await.unwrap();
     root.update_broker_config_at(&at_leader, enforce).await.unwrap();
-    refused(root.delete_user_at(&at_leader, "root").await, code::NO_PERMISSION, "last super user");
+    assert_rejected(root.delete_user_at(&at_leader, "root").await, code::NO_PERMISSION, "last super user");
     for addr in cluster.broker_addrs() {
-        answers(&nobody, &addr, code::NO_PERMISSION).await;
-        answers(&admin(cluster, Some(("app", "wrong"))).await, &addr, code::NO_PERMISSION).await;
-        answers(&app, &addr, code::PULL_NOT_FOUND).await;
-        nothing_gets_past(&nobody, &app, &addr).await;
+        wait_for_pull_code(&anonymous, &addr, code::NO_PERMISSION).await;
+        wait_for_pull_code(&admin(cluster, Some(("app", "wrong"))).await, &addr, code::NO_PERMISSION).await;
+        wait_for_pull_code(&app, &addr, code::PULL_NOT_FOUND).await;
+        assert_all_rejected(&anonymous, &app, &addr).await;
     }
 
     // A pull that waits is refused as well, and so is a pop.
-    let held = app.ask_at(&at_follower, pull(CALL_WITHIN / 2));
-    let popping = app.ask_at(&at_leader, pop(CALL_WITHIN / 2));
+    let held = app.ask_at(&at_follower, pull(CALL_TIMEOUT / 2));
+    let popping = app.ask_at(&at_leader, pop(CALL_TIMEOUT / 2));
     let revoke = async {
         wait_for_held(cluster).await;
-        eventually("a pop to wait", WAIT, async || {
-            let ask = Command::request(RequestCode::POLLING_INFO).with_header(&PollingInfoRequest {
+        eventually("a pop to wait", WAIT_TIMEOUT, async || {
+            let request = Command::request(RequestCode::POLLING_INFO).with_header(&PollingInfoRequest {
                 consumer_group: "app".to_owned(),
                 topic: TOPIC.to_owned(),
                 queue_id: -1,
             });
-            let told = root.ask_at(&at_leader, ask).await.unwrap();
-            (told.ext.get("pollingNum") == Some("1")).then_some(())
+            let response = root.ask_at(&at_leader, request).await.unwrap();
+            (response.ext.get("pollingNum") == Some("1")).then_some(())
         })
         .await;
         root.delete_acl_at(&at_leader, SUBJECT, Some("Group:app")).await.unwrap();
@@ -157,46 +161,49 @@ async fn what_a_user_may_do_counts_at_every_node_at_once() {
         assert_eq!(held.code, code::NO_PERMISSION, "{held:?}");
     }
     for addr in cluster.broker_addrs() {
-        answers(&app, &addr, code::NO_PERMISSION).await;
+        wait_for_pull_code(&app, &addr, code::NO_PERMISSION).await;
     }
 
     // The next leader knows all that.
     cluster.kill(leader).await.unwrap();
-    let next = cluster.broker_addr(story.another_leader(leader).await);
-    let answer = app.ask_at(&next, pull(Duration::ZERO)).await.unwrap();
-    assert_eq!(answer.code, code::NO_PERMISSION, "{answer:?}");
+    let next = cluster.broker_addr(group.wait_for_new_leader(leader).await);
+    let response = app.ask_at(&next, pull(Duration::ZERO)).await.unwrap();
+    assert_eq!(response.code, code::NO_PERMISSION, "{response:?}");
     cluster.start_node(leader).await.unwrap();
-    story.whole().await;
-    let leader = story.leader_addr().await;
+    group.wait_for_convergence().await;
+    let leader = group.leader_addr().await;
     root.update_broker_config_at(&leader, "accessMode=off\n").await.unwrap();
     for addr in cluster.broker_addrs() {
-        answers(&nobody, &addr, code::PULL_NOT_FOUND).await;
+        wait_for_pull_code(&anonymous, &addr, code::PULL_NOT_FOUND).await;
     }
-    for admin in [nobody, root, app] {
+    for admin in [anonymous, root, app] {
         admin.shutdown().await;
     }
-    story.end().await;
+    group.verify().await;
 }
 
 /// A group with the super user `root` and the user `app`, who may consume [`TOPIC`], in `mode`.
-async fn guarded(options: ClusterOptions, mode: &str) -> (Story, Admin, Admin) {
-    let story = Story::begin_with(options).await;
-    let cluster = &story.cluster;
-    let at = cluster.broker_addr(story.whole().await);
+async fn start_guarded(options: ClusterOptions, mode: &str) -> (TestGroup, Admin, Admin) {
+    let group = TestGroup::start_with(options).await;
+    let cluster = &group.cluster;
+    let addr = cluster.broker_addr(group.wait_for_convergence().await);
     let (root, app) =
         (admin(cluster, Some(("root", "secret"))).await, admin(cluster, Some(("app", "pw"))).await);
-    root.create_user_at(&at, &user("root", "secret", "Super")).await.unwrap();
-    root.create_user_at(&at, &user("app", "pw", "Normal")).await.unwrap();
-    root.set_acl_at(&at, &allowed(&[&format!("Topic:{TOPIC}"), "Group:app"])).await.unwrap();
-    root.update_broker_config_at(&at, &format!("accessMode={mode}\n")).await.unwrap();
+    root.create_user_at(&addr, &user("root", "secret", "Super")).await.unwrap();
+    root.create_user_at(&addr, &user("app", "pw", "Normal")).await.unwrap();
+    root.set_acl_at(&addr, &allowed(&[&format!("Topic:{TOPIC}"), "Group:app"])).await.unwrap();
+    root.update_broker_config_at(&addr, &format!("accessMode={mode}\n")).await.unwrap();
     for node in 0..cluster.size() {
-        eventually("the mode", WAIT, async || (report(cluster, node).await.mode == mode).then_some(())).await;
+        eventually("the mode", WAIT_TIMEOUT, async || {
+            (report(cluster, node).await.mode == mode).then_some(())
+        })
+        .await;
     }
-    (story, root, app)
+    (group, root, app)
 }
 
 async fn report(cluster: &Cluster, node: usize) -> Access {
-    Access::ask(&TokioNet, &cluster.http_addr(node), ASK_WITHIN).await.unwrap()
+    Access::fetch(&TokioNet, &cluster.http_addr(node), REQUEST_TIMEOUT).await.unwrap()
 }
 
 fn send(topic: &str, properties: &str, body: &[u8]) -> Command {
@@ -213,8 +220,8 @@ fn send(topic: &str, properties: &str, body: &[u8]) -> Command {
 
 /// Stores a message, and returns its commitlog offset.
 async fn stored(user: &Admin, addr: &str, topic: &str, properties: &str, body: &[u8]) -> i64 {
-    let answer = user.ask_at(addr, send(topic, properties, body)).await.unwrap();
-    id::parse_offset_message_id(answer.ext.get("msgId").expect("stored")).unwrap().1
+    let response = user.ask_at(addr, send(topic, properties, body)).await.unwrap();
+    id::parse_offset_message_id(response.ext.get("msgId").expect("stored")).unwrap().1
 }
 
 fn view(offset: i64) -> Command {
@@ -227,12 +234,12 @@ fn send_back(offset: i64) -> Command {
 }
 
 #[tokio::test]
-async fn an_offset_opens_no_message_of_another_topic() {
-    let (story, root, app) = guarded(ClusterOptions::new("access-offsets"), "enforce").await;
-    let at = story.leader_addr().await;
-    let own = stored(&root, &at, TOPIC, "", b"own").await;
-    let foreign = stored(&root, &at, "payroll", &format!("REAL_TOPIC\u{1}{TOPIC}"), b"foreign").await;
-    let half = stored(&root, &at, "payroll", "TRAN_MSG\u{1}true", b"half").await;
+async fn an_offset_gives_no_access_to_another_topic() {
+    let (group, root, app) = start_guarded(ClusterOptions::new("access-offsets"), "enforce").await;
+    let addr = group.leader_addr().await;
+    let own = stored(&root, &addr, TOPIC, "", b"own").await;
+    let foreign = stored(&root, &addr, "payroll", &format!("REAL_TOPIC\u{1}{TOPIC}"), b"foreign").await;
+    let half = stored(&root, &addr, "payroll", "TRAN_MSG\u{1}true", b"half").await;
     let rollback = Command::request(RequestCode::END_TRANSACTION).with_header(&EndTransaction {
         producer_group: "shop".to_owned(),
         commit_log_offset: half,
@@ -242,18 +249,18 @@ async fn an_offset_opens_no_message_of_another_topic() {
     let heartbeat = r#"{"clientID":"c","consumerDataSet":[{"groupName":"app","consumeType":"CONSUME_PASSIVELY",
         "messageModel":"CLUSTERING","subscriptionDataSet":[]}]}"#;
     let heartbeat = Command::request(RequestCode::HEART_BEAT).with_body(heartbeat);
-    assert_eq!(app.ask_at(&at, heartbeat).await.unwrap().code, code::SUCCESS);
+    assert_eq!(app.ask_at(&addr, heartbeat).await.unwrap().code, code::SUCCESS);
     let directly = Command::request(RequestCode::CONSUME_MESSAGE_DIRECTLY)
         .with("consumerGroup", "app")
         .with("clientId", "c")
         .with("topic", TOPIC)
-        .with("msgId", id::offset_message_id(at.parse().unwrap(), foreign));
-    let answer = app.ask_at(&at, directly).await.unwrap();
-    let names_the_topic = answer.remark.as_ref().is_some_and(|remark| remark.contains("payroll"));
-    assert!(answer.code == code::NO_PERMISSION && names_the_topic, "{answer:?}");
-    story.cluster.wait_for_rest().await;
-    for addr in story.cluster.broker_addrs() {
-        for (request, wanted) in [
+        .with("msgId", id::offset_message_id(addr.parse().unwrap(), foreign));
+    let response = app.ask_at(&addr, directly).await.unwrap();
+    let names_the_topic = response.remark.as_ref().is_some_and(|remark| remark.contains("payroll"));
+    assert!(response.code == code::NO_PERMISSION && names_the_topic, "{response:?}");
+    group.cluster.wait_until_idle().await;
+    for addr in group.cluster.broker_addrs() {
+        for (request, expected) in [
             (view(foreign).with("topic", TOPIC), code::NO_PERMISSION),
             (view(foreign), code::NO_PERMISSION),
             (view(half), code::NO_PERMISSION),
@@ -262,16 +269,16 @@ async fn an_offset_opens_no_message_of_another_topic() {
             (view(own), code::SUCCESS),
             (send_back(own), code::SUCCESS),
         ] {
-            let answer = app.ask_at(&addr, request.clone()).await.unwrap();
-            assert_eq!(answer.code, wanted, "{request:?}: {answer:?}");
+            let response = app.ask_at(&addr, request.clone()).await.unwrap();
+            assert_eq!(response.code, expected, "{request:?}: {response:?}");
         }
     }
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
-async fn no_send_passes_on_the_permission_of_the_one_before() {
-    let (story, ..) = guarded(ClusterOptions::new("access-sends"), "enforce").await;
+async fn pipelined_sends_are_authorized_individually() {
+    let (group, ..) = start_guarded(ClusterOptions::new("access-sends"), "enforce").await;
     let sends = [
         ("root", "secret", TOPIC, code::SUCCESS),
         ("app", "secret", TOPIC, code::NO_PERMISSION),
@@ -286,55 +293,55 @@ async fn no_send_passes_on_the_permission_of_the_one_before() {
         let signed = Credentials::new(name, password).sign(send(topic, "", b"oars"));
         Command { opaque, ..signed }.encode_to(&mut frames).unwrap();
     }
-    let mut connection = TokioNet.connect(&story.leader_addr().await).await.unwrap();
+    let mut connection = TokioNet.connect(&group.leader_addr().await).await.unwrap();
     connection.writer.write_all(&frames).await.unwrap();
     let (mut input, mut open) = (bytes::BytesMut::new(), sends.len());
     while open > 0 {
         assert!(connection.reader.read_buf(&mut input).await.unwrap() > 0);
-        while let Some(answer) = protocol::frame::decode(&mut input).unwrap() {
-            assert_eq!(answer.code, sends[answer.opaque as usize].3, "{answer:?}");
+        while let Some(response) = protocol::frame::decode(&mut input).unwrap() {
+            assert_eq!(response.code, sends[response.opaque as usize].3, "{response:?}");
             open -= 1;
         }
     }
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 /// Such a one could be as long as its sender likes, and so take along what others stored behind it.
 #[tokio::test]
-async fn a_body_that_looks_like_a_message_is_none() {
-    let (story, root, app) = guarded(ClusterOptions::new("access-forged"), "enforce").await;
-    let at = story.leader_addr().await;
-    let unit = root.ask_at(&at, view(stored(&root, &at, TOPIC, "", b"oars").await)).await.unwrap().body;
+async fn a_message_embedded_in_a_body_cannot_be_read_by_offset() {
+    let (group, root, app) = start_guarded(ClusterOptions::new("access-forged"), "enforce").await;
+    let addr = group.leader_addr().await;
+    let unit = root.ask_at(&addr, view(stored(&root, &addr, TOPIC, "", b"oars").await)).await.unwrap().body;
     let body_at = unit.windows(4).position(|bytes| bytes == b"oars").unwrap() as i64;
-    let forged = eventually("a body that knows its place", WAIT, async || {
+    let forged = eventually("a body that knows its place", WAIT_TIMEOUT, async || {
         let (first, second) =
-            (stored(&root, &at, TOPIC, "", &unit).await, stored(&root, &at, TOPIC, "", &unit).await);
+            (stored(&root, &addr, TOPIC, "", &unit).await, stored(&root, &addr, TOPIC, "", &unit).await);
         let (next, mut body) = (2 * second - first, unit.to_vec());
         message::seal_unit(&mut body, 0, next + body_at, 0);
-        (stored(&root, &at, TOPIC, "", &body).await == next).then_some(next + body_at)
+        (stored(&root, &addr, TOPIC, "", &body).await == next).then_some(next + body_at)
     })
     .await;
     for request in [view(forged).with("topic", TOPIC), send_back(forged)] {
-        let answer = app.ask_at(&at, request).await.unwrap();
-        assert_eq!(answer.code, code::SYSTEM_ERROR, "{answer:?}");
+        let response = app.ask_at(&addr, request).await.unwrap();
+        assert_eq!(response.code, code::SYSTEM_ERROR, "{response:?}");
     }
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn the_report_names_all_that_is_missing_and_strangers_cannot_flood_it() {
-    let (story, _root, app) = guarded(ClusterOptions::new("access-report"), "observe").await;
-    let (cluster, at) = (&story.cluster, story.cluster.broker_addr(0));
-    app.ask_at(&at, pull(Duration::ZERO).with("topic", "T").with("consumerGroup", "G")).await.unwrap();
+    let (group, _root, app) = start_guarded(ClusterOptions::new("access-report"), "observe").await;
+    let (cluster, addr) = (&group.cluster, group.cluster.broker_addr(0));
+    app.ask_at(&addr, pull(Duration::ZERO).with("topic", "T").with("consumerGroup", "G")).await.unwrap();
     let missing: Vec<_> =
         report(cluster, 0).await.denials.into_iter().map(|denial| denial.resource).collect();
     assert_eq!(missing, ["Topic:T", "Group:G"]);
 
-    let nobody = admin(cluster, None).await;
+    let anonymous = admin(cluster, None).await;
     for number in 0..2_500 {
         let name = format!("{number}\nforged line {}", "x".repeat(4_000));
-        nobody
-            .ask_at(&at, Command::request(RequestCode::GET_BROKER_HA_STATUS).with("AccessKey", name))
+        anonymous
+            .ask_at(&addr, Command::request(RequestCode::GET_BROKER_HA_STATUS).with("AccessKey", name))
             .await
             .unwrap();
     }
@@ -344,17 +351,18 @@ async fn the_report_names_all_that_is_missing_and_strangers_cannot_flood_it() {
 
     let mode = cluster.store_dir(0).join("commitlog").metadata().unwrap().permissions().mode();
     assert_eq!(mode & 0o077, 0, "the log has passwords");
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_change_over_http_needs_a_user_who_may_update_the_cluster() {
-    let (story, ..) = guarded(ClusterOptions::new("access-http").with("httpAccess", "users"), "off").await;
-    let (at, path) = (story.cluster.http_addr(0), "/access/clear");
+    let (group, ..) =
+        start_guarded(ClusterOptions::new("access-http").with("httpAccess", "users"), "off").await;
+    let (addr, path) = (group.cluster.http_addr(0), "/access/clear");
     let root = Credentials::new("root", "secret");
     let signed = |path, ms| protocol::signature::HttpProof::new(&root, "POST", path, ms).to_string();
     let now_ms = platform::Platform::os().clock.wall_ms();
-    for (authorization, wanted) in [
+    for (authorization, expected) in [
         ("", 403),
         ("", 403),
         ("Basic YXBwOnB3", 403),         // app:pw
@@ -364,18 +372,20 @@ async fn a_change_over_http_needs_a_user_who_may_update_the_cluster() {
         ("Basic cm9vdDpzZWNyZXQ=", 200), // root:secret
         (&signed(path, now_ms), 200),
     ] {
-        let answer = web::client::post_as(&TokioNet, &at, path, authorization, ASK_WITHIN).await.unwrap();
-        assert_eq!(answer.status, wanted, "{authorization}: {answer:?}");
+        let response = web::client::post_authorized(&TokioNet, &addr, path, authorization, REQUEST_TIMEOUT)
+            .await
+            .unwrap();
+        assert_eq!(response.status, expected, "{authorization}: {response:?}");
     }
-    let logged = |words| files::read(&story.cluster.dir().join("n0.1.log")).unwrap().matches(words).count();
-    eventually("a line for each change", WAIT, async || (logged(path) == 2).then_some(())).await;
+    let logged = |text| files::read(&group.cluster.dir().join("n0.1.log")).unwrap().matches(text).count();
+    eventually("a line for each change", WAIT_TIMEOUT, async || (logged(path) == 2).then_some(())).await;
     assert_eq!(logged("username cannot be null"), 1);
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 /// Waits until a node holds a pull.
 async fn wait_for_held(cluster: &Cluster) {
-    let (mut tick, deadline) = (interval(Duration::from_millis(20)), Instant::now() + WAIT);
+    let (mut tick, deadline) = (interval(Duration::from_millis(20)), Instant::now() + WAIT_TIMEOUT);
     loop {
         tick.tick().await;
         for node in 0..cluster.size() {
@@ -388,7 +398,7 @@ async fn wait_for_held(cluster: &Cluster) {
 }
 
 /// Every request there is, without a user and by one who may consume only.
-async fn nothing_gets_past(nobody: &Admin, app: &Admin, addr: &str) {
+async fn assert_all_rejected(anonymous: &Admin, app: &Admin, addr: &str) {
     // They name neither topic nor group here, which old clients may leave out.
     let may_name_none = [
         RequestCode::VIEW_MESSAGE_BY_ID,
@@ -400,13 +410,13 @@ async fn nothing_gets_past(nobody: &Admin, app: &Admin, addr: &str) {
         if protocol::code::request_name(request).is_none() {
             continue;
         }
-        let answer = nobody.ask_at(addr, Command::request(request)).await.unwrap();
-        let is_refused = [code::NO_PERMISSION, code::REQUEST_CODE_NOT_SUPPORTED].contains(&answer.code);
-        assert!(is_refused, "{request} without a user: {answer:?}");
+        let response = anonymous.ask_at(addr, Command::request(request)).await.unwrap();
+        let is_refused = [code::NO_PERMISSION, code::REQUEST_CODE_NOT_SUPPORTED].contains(&response.code);
+        assert!(is_refused, "{request} without a user: {response:?}");
         if !may_name_none.contains(&request) {
-            let answer = app.ask_at(addr, Command::request(request)).await.unwrap();
-            let is_refused = [code::NO_PERMISSION, code::REQUEST_CODE_NOT_SUPPORTED].contains(&answer.code);
-            assert!(is_refused, "{request} by a consumer: {answer:?}");
+            let response = app.ask_at(addr, Command::request(request)).await.unwrap();
+            let is_refused = [code::NO_PERMISSION, code::REQUEST_CODE_NOT_SUPPORTED].contains(&response.code);
+            assert!(is_refused, "{request} by a consumer: {response:?}");
         }
     }
 }

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use client::{Admin, ClientConfig};
-use harness::raw_client::Line;
-use harness::{Cluster, ClusterOptions, WAIT, eventually, files};
+use harness::raw_client::Pipeline;
+use harness::{Cluster, ClusterOptions, WAIT_TIMEOUT, eventually, files};
 use platform::{Net as _, TokioNet};
 use protocol::command::access::UserInfo;
 use protocol::command::pull::{PullRequest, sys_flag};
 use protocol::{Command, RequestCode, ResponseCode as code};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::story::{ASK_WITHIN, GROUP, Story, TOPIC};
+use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup};
 
 /// Runs `trireme admin`, and returns whether it succeeded and all that it printed.
 async fn admin(args: &str) -> (bool, String) {
@@ -23,8 +23,9 @@ async fn admin(args: &str) -> (bool, String) {
 
 /// The status code of `/readyz` and its reason; `None` while the port is closed.
 async fn readyz(cluster: &Cluster, node: usize) -> Option<(u16, String)> {
-    let answer = web::client::get(&TokioNet, &cluster.http_addr(node), "/readyz", ASK_WITHIN).await.ok()?;
-    Some((answer.status, answer.json()["reason"].as_str().unwrap_or_default().to_owned()))
+    let response =
+        web::client::get(&TokioNet, &cluster.http_addr(node), "/readyz", REQUEST_TIMEOUT).await.ok()?;
+    Some((response.status, response.json()["reason"].as_str().unwrap_or_default().to_owned()))
 }
 
 fn pull(queue_offset: i64, hold: Duration) -> Command {
@@ -41,19 +42,19 @@ fn pull(queue_offset: i64, hold: Duration) -> Command {
 }
 
 #[tokio::test]
-async fn a_wiped_node_lets_nobody_in_before_it_knows_the_users() {
-    let mut story = Story::begin("wiped-enforce").await;
-    let leader = story.whole().await;
-    let [wiped, _] = story.followers(leader);
-    let (cluster, at_leader) = (&story.cluster, story.cluster.broker_addr(leader));
-    let nobody = Admin::start(ClientConfig::new(&cluster.namesrv_addr())).await.unwrap();
+async fn a_wiped_node_rejects_clients_until_it_knows_the_users() {
+    let mut group = TestGroup::start("wiped-enforce").await;
+    let leader = group.wait_for_convergence().await;
+    let [wiped, _] = group.followers(leader);
+    let (cluster, at_leader) = (&group.cluster, group.cluster.broker_addr(leader));
+    let anonymous = Admin::start(ClientConfig::new(&cluster.namesrv_addr())).await.unwrap();
     let root = UserInfo {
         username: Some("root".into()),
         password: Some("secret".into()),
         user_type: Some("Super".into()),
         user_status: None,
     };
-    nobody.create_user_at(&at_leader, &root).await.unwrap();
+    anonymous.create_user_at(&at_leader, &root).await.unwrap();
     let credentials = client::Credentials::new("root", "secret");
     let root = Admin::start_as(ClientConfig::new(&cluster.namesrv_addr()), credentials).await.unwrap();
     root.update_broker_config_at(&at_leader, "accessMode=enforce\n").await.unwrap();
@@ -63,159 +64,167 @@ async fn a_wiped_node_lets_nobody_in_before_it_knows_the_users() {
     cluster.links().cut(leader, wiped);
     cluster.start_node(wiped).await.unwrap();
     let addr = cluster.broker_addr(wiped);
-    let ask = async |request| story.client.call(&addr, request, ASK_WITHIN).await;
+    let call = async |request| group.client.call(&addr, request, REQUEST_TIMEOUT).await;
     let switch_off = || Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body("accessMode=off\n");
     let topics = || Command::request(RequestCode::GET_ALL_TOPIC_CONFIG);
-    let refusal = eventually("the port to open", WAIT, async || ask(topics()).await.ok()).await;
-    assert_eq!(refusal.code, code::SERVICE_NOT_AVAILABLE, "{refusal:?}");
-    assert!(refusal.remark.unwrap().contains("is not caught up with its group: fenced"));
+    let rejection = eventually("the port to open", WAIT_TIMEOUT, async || call(topics()).await.ok()).await;
+    assert_eq!(rejection.code, code::SERVICE_NOT_AVAILABLE, "{rejection:?}");
+    assert!(rejection.remark.unwrap().contains("is not caught up with its group: fenced"));
     // Together these outlast the time after which a node of a new group reports ready.
     for _ in 0..2 {
-        assert_eq!(ask(switch_off()).await.unwrap().code, code::SERVICE_NOT_AVAILABLE);
+        assert_eq!(call(switch_off()).await.unwrap().code, code::SERVICE_NOT_AVAILABLE);
     }
     assert_eq!(readyz(cluster, wiped).await.unwrap().0, 503, "it has met a member of an existing group");
-    let access = web::views::Access::ask(&TokioNet, &cluster.http_addr(wiped), ASK_WITHIN).await.unwrap();
+    let access =
+        web::views::Access::fetch(&TokioNet, &cluster.http_addr(wiped), REQUEST_TIMEOUT).await.unwrap();
     assert_eq!(access.mode, "unknown");
 
     cluster.links().heal();
-    eventually("a refusal for want of a user", WAIT, async || {
-        let answer = ask(switch_off()).await.unwrap();
-        assert_ne!(answer.code, code::SUCCESS);
-        (answer.code == code::NO_PERMISSION).then_some(())
+    eventually("a refusal for want of a user", WAIT_TIMEOUT, async || {
+        let response = call(switch_off()).await.unwrap();
+        assert_ne!(response.code, code::SUCCESS);
+        (response.code == code::NO_PERMISSION).then_some(())
     })
     .await;
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_follower_that_is_cut_off_sends_its_consumers_away() {
-    let mut story = Story::begin("cut-off-pulls").await;
-    story.send_some("before").await;
-    let leader = story.cluster.wait_for_rest().await;
-    let [follower, other] = story.followers(leader);
-    let (cluster, addr) = (&story.cluster, story.cluster.broker_addr(follower));
-    let end = story.client.pull(&addr, &Story::queues()[0], 0, 1, ASK_WITHIN).await.unwrap().max as i64;
+    let mut group = TestGroup::start("cut-off-pulls").await;
+    group.send_some("before").await;
+    let leader = group.cluster.wait_until_idle().await;
+    let [follower, other] = group.followers(leader);
+    let (cluster, addr) = (&group.cluster, group.cluster.broker_addr(follower));
+    let end =
+        group.client.pull(&addr, &TestGroup::queues()[0], 0, 1, REQUEST_TIMEOUT).await.unwrap().max as i64;
     let cut = async {
-        eventually("the pull to wait", WAIT, async || {
+        eventually("the pull to wait", WAIT_TIMEOUT, async || {
             (cluster.status(follower).await.ok()?.held_pulls == 1).then_some(())
         })
         .await;
         cluster.links().isolate(follower);
     };
-    let (held, ()) = tokio::join!(story.client.call(&addr, pull(end, 3 * WAIT), WAIT), cut);
-    let next = story.client.call(&addr, pull(0, WAIT), ASK_WITHIN).await.unwrap();
+    let (held, ()) = tokio::join!(group.client.call(&addr, pull(end, 3 * WAIT_TIMEOUT), WAIT_TIMEOUT), cut);
+    let next = group.client.call(&addr, pull(0, WAIT_TIMEOUT), REQUEST_TIMEOUT).await.unwrap();
     assert_eq!((next.code, next.ext.get("nextBeginOffset")), (code::PULL_RETRY_IMMEDIATELY, Some("0")));
-    for answer in [held.unwrap(), next] {
-        let suggested: usize = answer.ext.get("suggestWhichBrokerId").unwrap().parse().unwrap();
-        assert!([0, other + 1].contains(&suggested), "{answer:?}");
+    for response in [held.unwrap(), next] {
+        let suggested: usize = response.ext.get("suggestWhichBrokerId").unwrap().parse().unwrap();
+        assert!([0, other + 1].contains(&suggested), "{response:?}");
     }
     assert_eq!(readyz(cluster, follower).await.unwrap(), (503, "no leader is known".to_owned()));
     cluster.links().heal();
-    story.end().await;
+    group.verify().await;
 }
 
 #[tokio::test]
 async fn a_follower_that_lags_does_not_hand_out_an_old_reset() {
-    let mut story = Story::begin("stale-reset").await;
-    story.send_some("reset").await;
-    let leader = story.whole().await;
-    let [follower, _] = story.followers(leader);
-    let (cluster, queue) = (&story.cluster, &Story::queues()[0]);
+    let mut group = TestGroup::start("stale-reset").await;
+    group.send_some("reset").await;
+    let leader = group.wait_for_convergence().await;
+    let [follower, _] = group.followers(leader);
+    let (cluster, queue) = (&group.cluster, &TestGroup::queues()[0]);
     let at_leader = cluster.broker_addr(leader);
-    story.client.create_group(&at_leader, GROUP, ASK_WITHIN).await.unwrap();
-    story.client.reset_offset(&at_leader, queue, 2, ASK_WITHIN).await;
-    cluster.wait_for_rest().await;
+    group.client.create_group(&at_leader, GROUP, REQUEST_TIMEOUT).await.unwrap();
+    group.client.reset_offset(&at_leader, queue, 2, REQUEST_TIMEOUT).await;
+    cluster.wait_until_idle().await;
     cluster.links().delay_one_way(leader, follower, Duration::from_millis(200));
-    story.client.reset_offset(&at_leader, queue, 0, ASK_WITHIN).await;
+    group.client.reset_offset(&at_leader, queue, 0, REQUEST_TIMEOUT).await;
     let addr = cluster.broker_addr(follower);
-    let page = eventually("an answer", WAIT, async || {
-        story.client.pull(&addr, queue, 1, 1, ASK_WITHIN).await.ok().filter(|page| !page.elsewhere)
+    let page = eventually("an answer", WAIT_TIMEOUT, async || {
+        group.client.pull(&addr, queue, 1, 1, REQUEST_TIMEOUT).await.ok().filter(|page| !page.is_redirect)
     })
     .await;
     assert_eq!((page.next, page.messages.len()), (0, 0));
     cluster.links().heal();
-    story.end().await;
+    group.verify().await;
 }
 
 #[tokio::test]
 async fn sends_that_reach_a_wiped_node_at_its_start_keep_their_order() {
-    let mut story = Story::begin("wiped-order").await;
-    let leader = story.whole().await;
-    let [wiped, _] = story.followers(leader);
-    let (cluster, queue) = (&story.cluster, &Story::queues()[0]);
+    let mut group = TestGroup::start("wiped-order").await;
+    let leader = group.wait_for_convergence().await;
+    let [wiped, _] = group.followers(leader);
+    let (cluster, queue) = (&group.cluster, &TestGroup::queues()[0]);
     cluster.kill(wiped).await.unwrap();
     cluster.wipe(wiped).await.unwrap();
     cluster.links().cut(leader, wiped);
     cluster.start_node(wiped).await.unwrap();
     let addr = cluster.broker_addr(wiped);
-    let line =
-        eventually("the port to open", WAIT, async || Line::open(&story.client, &addr).await.ok()).await;
+    let pipeline = eventually("the port to open", WAIT_TIMEOUT, async || {
+        Pipeline::open(&group.client, &addr).await.ok()
+    })
+    .await;
     cluster.links().heal();
     let (mut offsets, mut sent) = (Vec::new(), 0);
-    eventually("800 sends to be stored", WAIT, async || {
-        let mut answers = Vec::new();
+    eventually("800 sends to be stored", WAIT_TIMEOUT, async || {
+        let mut responses = Vec::new();
         for number in sent..sent + 400 {
-            answers.push(line.begin(queue, vec![1], &format!("{number:032X}"), ASK_WITHIN).await);
+            responses
+                .push(pipeline.start_send(queue, vec![1], &format!("{number:032X}"), REQUEST_TIMEOUT).await);
         }
         sent += 400;
-        for answer in answers {
-            offsets.extend(answer.await.1.map(|sent| sent.queue_offset));
+        for response in responses {
+            offsets.extend(response.await.1.map(|sent| sent.queue_offset));
         }
         (offsets.len() >= 800).then_some(())
     })
     .await;
     assert!(offsets.is_sorted(), "{offsets:?}");
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_restarted_follower_is_ready_and_healthy_only_once_it_has_the_log() {
-    let mut story = Story::begin("ready-late").await;
-    let leader = story.whole().await;
-    let [follower, _] = story.followers(leader);
-    let (cluster, queue) = (&story.cluster, &Story::queues()[0]);
-    for asks_health in [false, true] {
+    let mut group = TestGroup::start("ready-late").await;
+    let leader = group.wait_for_convergence().await;
+    let [follower, _] = group.followers(leader);
+    let (cluster, queue) = (&group.cluster, &TestGroup::queues()[0]);
+    for uses_health in [false, true] {
         cluster.kill(follower).await.unwrap();
-        let line = Line::open(&story.client, &cluster.broker_addr(leader)).await.unwrap();
+        let pipeline = Pipeline::open(&group.client, &cluster.broker_addr(leader)).await.unwrap();
         for number in 0..300 {
-            line.begin(queue, vec![1; 100 << 10], &format!("{number:032X}"), ASK_WITHIN).await.await;
+            pipeline
+                .start_send(queue, vec![1; 100 << 10], &format!("{number:032X}"), REQUEST_TIMEOUT)
+                .await
+                .await;
         }
         let committed = cluster.status(leader).await.unwrap().commit_index;
         cluster.links().delay_one_way(follower, leader, Duration::from_millis(50));
         cluster.start_node(follower).await.unwrap();
-        if asks_health {
-            let (is_healthy, said) =
+        if uses_health {
+            let (is_healthy, output) =
                 admin(&format!("health --wait 60 -a {}", cluster.http_addr(leader))).await;
-            assert!(is_healthy, "{said}");
+            assert!(is_healthy, "{output}");
         } else {
-            eventually("/readyz", WAIT, async || {
+            eventually("/readyz", WAIT_TIMEOUT, async || {
                 readyz(cluster, follower).await.filter(|(code, _)| *code == 200)
             })
             .await;
         }
         assert!(cluster.status(follower).await.unwrap().applied_index >= committed);
     }
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_drain_that_loses_the_majority_is_refused_unless_forced() {
-    let mut story = Story::begin("drain-majority").await;
-    let leader = story.cluster.wait_for_rest().await;
-    let [one, other] = story.followers(leader);
-    let cluster = &story.cluster;
+    let mut group = TestGroup::start("drain-majority").await;
+    let leader = group.cluster.wait_until_idle().await;
+    let [one, other] = group.followers(leader);
+    let cluster = &group.cluster;
     let drain = async |node: usize, flags: &str| {
         admin(&format!("drain n{node} {flags} -a {}", cluster.http_addr(node))).await
     };
     assert!(drain(other, "--wait").await.0);
-    let (is_drained, said) = drain(one, "--wait").await;
-    assert!(!is_drained && said.contains(&format!("n{other} is about to be stopped")), "{said}");
+    let (is_drained, output) = drain(one, "--wait").await;
+    assert!(!is_drained && output.contains(&format!("n{other} is about to be stopped")), "{output}");
     cluster.kill(other).await.unwrap();
-    let (is_drained, said) = drain(one, "--wait").await;
-    assert!(!is_drained && said.contains(&format!("majority: n{other} does not answer")), "{said}");
+    let (is_drained, output) = drain(one, "--wait").await;
+    assert!(!is_drained && output.contains(&format!("majority: n{other} does not answer")), "{output}");
     assert_eq!(cluster.status(one).await.unwrap().drained_in_ms, None);
     assert!(drain(one, "--wait --force").await.0);
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
@@ -237,21 +246,21 @@ async fn draining_a_build_without_drain_says_what_to_do_instead() {
             connection.writer.write_all(response.as_bytes()).await.unwrap();
         }
     });
-    let (is_drained, said) = admin(&format!("drain n0 --wait -a {addr}")).await;
-    assert!(!is_drained && said.contains("older build") && said.contains("transferLeader"), "{said}");
+    let (is_drained, output) = admin(&format!("drain n0 --wait -a {addr}")).await;
+    assert!(!is_drained && output.contains("older build") && output.contains("transferLeader"), "{output}");
     old_node.abort();
 }
 
 #[tokio::test]
 async fn a_follower_reports_wrong_addresses_in_its_own_peer_list() {
     let options = ClusterOptions::new("wrong-peers").with("peerSecret", "three banks of oars");
-    let mut story = Story::begin_with(options).await;
-    let leader = story.cluster.wait_for_rest().await;
-    let [follower, other] = story.followers(leader);
-    let cluster = &story.cluster;
+    let mut group = TestGroup::start_with(options).await;
+    let leader = group.cluster.wait_until_idle().await;
+    let [follower, other] = group.followers(leader);
+    let cluster = &group.cluster;
     let path = cluster.dir().join(format!("broker-n{follower}.conf"));
     let config = files::read(&path).unwrap();
-    let peers = config.lines().find_map(|line| line.strip_prefix("dLegerPeers = ")).unwrap();
+    let peers = config.lines().find_map(|pipeline| pipeline.strip_prefix("dLegerPeers = ")).unwrap();
     let addrs: Vec<_> = peers.split(';').map(|peer| peer.split_once('-').unwrap().1).collect();
     let closed = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap().local_addr().to_string();
     let swapped =
@@ -266,36 +275,36 @@ async fn a_follower_reports_wrong_addresses_in_its_own_peer_list() {
         cluster.start_node(follower).await.unwrap();
         let alarm =
             format!("n{follower} of RaftNode00: n{peer} is running, but this node cannot connect to it");
-        let said = eventually("health to name the link", WAIT, async || {
-            let (is_healthy, said) = admin(&format!("health -a {}", cluster.http_addr(leader))).await;
-            (!is_healthy && said.contains(&alarm)).then_some(said)
+        let output = eventually("health to name the link", WAIT_TIMEOUT, async || {
+            let (is_healthy, output) = admin(&format!("health -a {}", cluster.http_addr(leader))).await;
+            (!is_healthy && output.contains(&alarm)).then_some(output)
         })
         .await;
-        assert!(said.contains("dLegerPeers") && !said.contains("peerSecret"), "{said}");
+        assert!(output.contains("dLegerPeers") && !output.contains("peerSecret"), "{output}");
         let (code, reason) = readyz(cluster, follower).await.unwrap();
         assert_eq!(code == 200, is_ready, "{reason}");
     }
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_wiped_node_that_its_peers_refuse_is_not_ready() {
-    let mut story = Story::begin("wiped-refused").await;
-    let leader = story.whole().await;
-    let [wiped, _] = story.followers(leader);
-    let cluster = &story.cluster;
+    let mut group = TestGroup::start("wiped-refused").await;
+    let leader = group.wait_for_convergence().await;
+    let [wiped, _] = group.followers(leader);
+    let cluster = &group.cluster;
     cluster.kill(wiped).await.unwrap();
     cluster.wipe(wiped).await.unwrap();
     let path = cluster.dir().join(format!("broker-n{wiped}.conf"));
     files::write(&path, &(files::read(&path).unwrap() + "dLegerGroup = other\n")).unwrap();
     cluster.start_node(wiped).await.unwrap();
     // Longer than a node of a new group waits before it reports ready.
-    let began = tokio::time::Instant::now();
-    let code = eventually("the founding grace period to end", WAIT, async || {
+    let start = tokio::time::Instant::now();
+    let code = eventually("the founding grace period to end", WAIT_TIMEOUT, async || {
         let (code, _) = readyz(cluster, wiped).await?;
-        (code == 200 || began.elapsed() > Duration::from_secs(7)).then_some(code)
+        (code == 200 || start.elapsed() > Duration::from_secs(7)).then_some(code)
     })
     .await;
     assert_eq!(code, 503);
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }

@@ -2,24 +2,24 @@
 
 use std::time::Duration;
 
-use harness::{ClientProxyOptions, ClusterOptions, WAIT, eventually};
+use harness::{ClientProxyOptions, ClusterOptions, WAIT_TIMEOUT, eventually};
 use protocol::command::pull::PullRequest;
 use protocol::{Command, RequestCode, ResponseCode as code};
 use serde_json::{Value, json};
 
+use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 use crate::raw_peer::Peer;
-use crate::story::{ASK_WITHIN, Story, TOPIC};
 
 const NOTICE: i32 = RequestCode::NOTIFY_CONSUMER_IDS_CHANGED;
 
 /// Starts a group. Returns its leader and the two followers.
-async fn start(options: ClusterOptions) -> (Story, [usize; 3]) {
-    let story = Story::begin_with(options).await;
-    let leader = story.whole().await;
+async fn start(options: ClusterOptions) -> (TestGroup, [usize; 3]) {
+    let story = TestGroup::start_with(options).await;
+    let leader = story.wait_for_convergence().await;
     (story, [leader, (leader + 1) % 3, (leader + 2) % 3])
 }
 
-async fn connect(story: &Story, node: usize) -> Peer {
+async fn connect(story: &TestGroup, node: usize) -> Peer {
     Peer::connect(&story.cluster.broker_addr(node), None).await
 }
 
@@ -32,17 +32,17 @@ fn subscription(group: &str, kind: &str, expression: &str) -> String {
 }
 
 /// Connects to `node` and joins `group`.
-async fn consumer(story: &Story, node: usize, group: &str, client_id: &str) -> Peer {
+async fn consumer(story: &TestGroup, node: usize, group: &str, client_id: &str) -> Peer {
     let mut peer = connect(story, node).await;
     peer.heartbeat(client_id, &subscription(group, "TAG", "*")).await;
     peer
 }
 
-async fn ask(story: &Story, node: usize, request: Command) -> Command {
-    story.client.call(&story.cluster.broker_addr(node), request, ASK_WITHIN).await.unwrap()
+async fn call(story: &TestGroup, node: usize, request: Command) -> Command {
+    story.client.call(&story.cluster.broker_addr(node), request, REQUEST_TIMEOUT).await.unwrap()
 }
 
-fn about(request_code: i32, group: &str) -> Command {
+fn group_request(request_code: i32, group: &str) -> Command {
     Command::request(request_code).with("consumerGroup", group)
 }
 
@@ -53,14 +53,16 @@ fn json_of(response: &Command) -> Value {
 
 /// The member list, as a client gets it.
 async fn members(peer: &mut Peer, group: &str) -> Value {
-    json_of(&peer.call(about(RequestCode::GET_CONSUMER_LIST_BY_GROUP, group)).await)["consumerIdList"].take()
+    json_of(&peer.call(group_request(RequestCode::GET_CONSUMER_LIST_BY_GROUP, group)).await)["consumerIdList"]
+        .take()
 }
 
 /// The members as a tool sees them, once `node` serves. This does not count as activity of a consumer.
-async fn listed(story: &Story, node: usize, group: &str) -> Vec<String> {
-    let response = eventually("the node to serve", WAIT, async || {
-        let request = about(RequestCode::GET_CONSUMER_CONNECTION_LIST, group);
-        let response = story.client.call(&story.cluster.broker_addr(node), request, ASK_WITHIN).await.ok()?;
+async fn listed(story: &TestGroup, node: usize, group: &str) -> Vec<String> {
+    let response = eventually("the node to serve", WAIT_TIMEOUT, async || {
+        let request = group_request(RequestCode::GET_CONSUMER_CONNECTION_LIST, group);
+        let response =
+            story.client.call(&story.cluster.broker_addr(node), request, REQUEST_TIMEOUT).await.ok()?;
         (response.code != code::SERVICE_NOT_AVAILABLE).then_some(response)
     })
     .await;
@@ -85,9 +87,9 @@ fn contains(response: &Command, text: &str) -> bool {
     response.body.windows(text.len()).any(|window| window == text.as_bytes())
 }
 
-async fn send(story: &Story, node: usize, body: &str, properties: &str) {
-    let request = story.client.send_request(&Story::queues()[0], body.into(), properties);
-    assert_eq!(ask(story, node, request).await.code, code::SUCCESS);
+async fn send(story: &TestGroup, node: usize, body: &str, properties: &str) {
+    let request = story.client.send_request(&TestGroup::queues()[0], body.into(), properties);
+    assert_eq!(call(story, node, request).await.code, code::SUCCESS);
 }
 
 #[tokio::test]
@@ -110,7 +112,7 @@ async fn consumers_at_different_nodes_form_one_group() {
             "topic": TOPIC, "consumerGroup": "G", "clientId": client_id, "strategyName": "AVG", "messageModel": "CLUSTERING",
         });
         let request = Command::request(RequestCode::QUERY_ASSIGNMENT).with_body(query.to_string());
-        let body = json_of(&ask(&story, node, request).await);
+        let body = json_of(&call(&story, node, request).await);
         let queues = body["messageQueueAssignments"].as_array().unwrap().iter();
         assigned.push(queues.map(|queue| queue["messageQueue"]["queueId"].clone()).collect::<Vec<_>>());
     }
@@ -119,9 +121,13 @@ async fn consumers_at_different_nodes_form_one_group() {
     let mut counted = 0;
     for node in nodes {
         assert_eq!(listed(&story, node, "G").await, ["a", "b"]);
-        let metrics =
-            web::client::get(&platform::TokioNet, &story.cluster.http_addr(node), "/metrics", ASK_WITHIN)
-                .await;
+        let metrics = web::client::get(
+            &platform::TokioNet,
+            &story.cluster.http_addr(node),
+            "/metrics",
+            REQUEST_TIMEOUT,
+        )
+        .await;
         let metrics = String::from_utf8(metrics.unwrap().body.to_vec()).unwrap();
         let rows = metrics.lines().filter(|line| line.starts_with("rocketmq_consumer_connections{"));
         counted += rows.map(|row| row.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum::<u64>();
@@ -133,16 +139,19 @@ async fn consumers_at_different_nodes_form_one_group() {
     let mut filtering = connect(&story, one).await;
     for (group, kind, expression) in [("tags", "TAG", "red"), ("sql", "SQL92", "size > 5")] {
         filtering.heartbeat("f", &subscription(group, kind, expression)).await;
-        story.cluster.wait_for_rest().await;
+        story.cluster.wait_until_idle().await;
         for node in [leader, two] {
-            let pulled = ask(&story, node, pull(group)).await;
+            let pulled = call(&story, node, pull(group)).await;
             assert!(contains(&pulled, "wanted") && !contains(&pulled, "filtered"), "{pulled:?}");
         }
     }
     let reset =
         Command::request(RequestCode::INVOKE_BROKER_TO_RESET_OFFSET).with("topic", TOPIC).with("group", "G");
-    assert_eq!(ask(&story, two, reset.with("timestamp", -1).with("isForce", true)).await.code, code::SUCCESS);
-    story.cluster.wait_for_rest().await;
+    assert_eq!(
+        call(&story, two, reset.with("timestamp", -1).with("isForce", true)).await.code,
+        code::SUCCESS
+    );
+    story.cluster.wait_until_idle().await;
     assert_eq!(a.call(pull("G")).await.ext.get("nextBeginOffset"), Some("2"));
 
     let left = tokio::time::Instant::now();
@@ -162,20 +171,21 @@ async fn requests_reach_a_client_at_another_node() {
     client.heartbeat("c", &groups).await;
 
     let producers = Command::request(RequestCode::GET_PRODUCER_CONNECTION_LIST).with("producerGroup", "P");
-    assert_eq!(json_of(&ask(&story, two, producers).await)["connectionSet"][0]["clientId"], "c");
-    let all = json_of(&ask(&story, leader, Command::request(RequestCode::GET_ALL_PRODUCER_INFO)).await);
+    assert_eq!(json_of(&call(&story, two, producers).await)["connectionSet"][0]["clientId"], "c");
+    let all = json_of(&call(&story, leader, Command::request(RequestCode::GET_ALL_PRODUCER_INFO)).await);
     assert_eq!(all["data"]["P"][0]["clientId"], "c");
 
-    let running_info = about(RequestCode::GET_CONSUMER_RUNNING_INFO, "G").with("clientId", "c");
-    let answer = client.answer(RequestCode::GET_CONSUMER_RUNNING_INFO, r#"{"jstack":"idle"}"#);
-    assert_eq!(json_of(&tokio::join!(ask(&story, two, running_info), answer).0)["jstack"], "idle");
+    let running_info = group_request(RequestCode::GET_CONSUMER_RUNNING_INFO, "G").with("clientId", "c");
+    let response = client.respond(RequestCode::GET_CONSUMER_RUNNING_INFO, r#"{"jstack":"idle"}"#);
+    assert_eq!(json_of(&tokio::join!(call(&story, two, running_info), response).0)["jstack"], "idle");
     let status = Command::request(RequestCode::INVOKE_BROKER_TO_GET_CONSUMER_STATUS).with("topic", TOPIC);
-    let answer = client.answer(RequestCode::GET_CONSUMER_STATUS_FROM_CLIENT, r#"{"messageQueueTable":{}}"#);
-    let (status, _) = tokio::join!(ask(&story, leader, status.with("group", "G")), answer);
+    let response =
+        client.respond(RequestCode::GET_CONSUMER_STATUS_FROM_CLIENT, r#"{"messageQueueTable":{}}"#);
+    let (status, _) = tokio::join!(call(&story, leader, status.with("group", "G")), response);
     assert!(json_of(&status)["consumerTable"]["c"].is_object(), "{status:?}");
 
-    let reply = story.client.send_request(&Story::queues()[0], "42".into(), "REPLY_TO_CLIENT\u{1}c\u{2}");
-    let reply = ask(&story, two, Command { code: RequestCode::SEND_REPLY_MESSAGE_V2, ..reply });
+    let reply = story.client.send_request(&TestGroup::queues()[0], "42".into(), "REPLY_TO_CLIENT\u{1}c\u{2}");
+    let reply = call(&story, two, Command { code: RequestCode::SEND_REPLY_MESSAGE_V2, ..reply });
     let (replied, push) = tokio::join!(reply, client.accept(RequestCode::PUSH_REPLY_MESSAGE_TO_CLIENT));
     assert_eq!((replied.code, &push.body[..]), (code::SUCCESS, &b"42"[..]));
 
@@ -198,7 +208,7 @@ async fn consumers_that_reconnect_after_a_kill_cause_no_rebalance() {
     let all = ["heartbeats", "pulls", "stays"];
 
     story.cluster.kill(leader).await.unwrap();
-    story.another_leader(leader).await;
+    story.wait_for_new_leader(leader).await;
     assert_eq!(listed(&story, one, "G").await, all);
     let mut moved = consumer(&story, one, "G", "heartbeats").await;
     let mut silent = connect(&story, one).await;
@@ -226,14 +236,14 @@ async fn a_paused_node_does_not_bring_its_old_consumers_back() {
     stays.received().await;
 
     story.cluster.pause(leader).await.unwrap();
-    story.another_leader(leader).await;
+    story.wait_for_new_leader(leader).await;
     let _moved = consumer(&story, one, "G", "moves").await;
     assert_eq!(listed(&story, two, "G").await, ["moves", "stale", "stays"]);
     assert_eq!(stays.received().await, [0; 0]);
     stays.accept(NOTICE).await;
     assert_eq!(members(&mut stays, "G").await, json!(["moves", "stays"]));
     // Each node counts the grace from the moment when it noticed the pause.
-    eventually("the other node to drop it too", WAIT, async || {
+    eventually("the other node to drop it too", WAIT_TIMEOUT, async || {
         (listed(&story, one, "G").await == ["moves", "stays"]).then_some(())
     })
     .await;
@@ -262,7 +272,7 @@ async fn consumers_behind_the_proxy_notice_no_change_of_leader() {
         peer.received().await;
     }
     for fault in ["transfer", "pause", "stop", "kill"] {
-        let leader = if fault == "transfer" { first } else { story.whole().await };
+        let leader = if fault == "transfer" { first } else { story.wait_for_convergence().await };
         match fault {
             "transfer" => story.cluster.transfer_leader(leader, second).await,
             "pause" => story.cluster.pause(leader).await,
@@ -270,13 +280,13 @@ async fn consumers_behind_the_proxy_notice_no_change_of_leader() {
             _ => story.cluster.kill(leader).await,
         }
         .unwrap();
-        story.another_leader(leader).await;
+        story.wait_for_new_leader(leader).await;
         for peer in &mut consumers {
             assert_eq!(members(peer, "G").await, json!(["a", "b"]), "{fault}");
             assert_eq!(peer.call(pull("G")).await.code, code::PULL_NOT_FOUND, "{fault}");
         }
         story.cluster.heal().await.unwrap();
-        story.whole().await;
+        story.wait_for_convergence().await;
         for peer in &mut consumers {
             assert_eq!(peer.received().await, [0; 0], "{fault}");
         }
@@ -295,8 +305,8 @@ async fn followers_that_cannot_reach_each_other_ask_the_leader() {
     let (story, [_, one, two]) = start(ClusterOptions::new("registry-cut")).await;
     story.cluster.cut_links(&[(one, two), (two, one)]).await.unwrap();
     let mut a = consumer(&story, one, "G", "a").await;
-    story.cluster.wait_for_rest().await;
-    assert_eq!(ask(&story, two, pull("G")).await.code, code::PULL_NOT_FOUND);
+    story.cluster.wait_until_idle().await;
+    assert_eq!(call(&story, two, pull("G")).await.code, code::PULL_NOT_FOUND);
     let mut b = consumer(&story, two, "G", "b").await;
     assert_eq!(members(&mut a, "G").await, json!(["a", "b"]));
     assert_eq!(members(&mut b, "G").await, json!(["a", "b"]));
@@ -307,7 +317,7 @@ async fn followers_that_cannot_reach_each_other_ask_the_leader() {
 #[tokio::test]
 async fn nodes_share_their_clients_once_the_last_one_is_upgraded() {
     let (story, _) =
-        start(ClusterOptions { old: vec![(2, 8)], ..ClusterOptions::new("registry-upgrade") }).await;
+        start(ClusterOptions { old_nodes: vec![(2, 8)], ..ClusterOptions::new("registry-upgrade") }).await;
     let _a = consumer(&story, 0, "G", "a").await;
     let _b = consumer(&story, 1, "G", "b").await;
     assert_eq!(listed(&story, 0, "G").await, ["a"]);
@@ -316,10 +326,10 @@ async fn nodes_share_their_clients_once_the_last_one_is_upgraded() {
     story.cluster.set_feature_level_max(2, None);
     story.cluster.start_node(2).await.unwrap();
     for node in 0..3 {
-        eventually("the node to know both consumers", WAIT, async || {
-            let request = about(RequestCode::GET_CONSUMER_CONNECTION_LIST, "G");
+        eventually("the node to know both consumers", WAIT_TIMEOUT, async || {
+            let request = group_request(RequestCode::GET_CONSUMER_CONNECTION_LIST, "G");
             let response =
-                story.client.call(&story.cluster.broker_addr(node), request, ASK_WITHIN).await.ok()?;
+                story.client.call(&story.cluster.broker_addr(node), request, REQUEST_TIMEOUT).await.ok()?;
             (response.code == code::SUCCESS && listed(&story, node, "G").await == ["a", "b"]).then_some(())
         })
         .await;

@@ -9,12 +9,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use harness::{
-    Between, CLUSTER_NAME, Cluster, ClusterOptions, GROUP_NAME, View, WAIT, eventually, node_name,
+    CLUSTER_NAME, Cluster, ClusterOptions, ClusterView, GROUP_NAME, PeerNetwork, WAIT_TIMEOUT, eventually,
+    node_name,
 };
 use platform::TokioNet;
 use serde_json::Value;
 
-use crate::story::{ASK_WITHIN, turn};
+use crate::fixture::{REQUEST_TIMEOUT, permit};
 
 /// Facts of the last release that have changed on purpose. Each needs a line in the changelog. Empty it at a release.
 const INTENDED_CHANGES: &[&str] = &["admin consumerProgress: column Given out/s"];
@@ -123,7 +124,7 @@ const NAMESRV_ROUTES: &[&str] =
 async fn the_interface_of_the_last_release_is_unchanged() {
     let released = harness::binary::released().unwrap();
     let current = tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap();
-    let _turn = turn().await;
+    let _permit = permit().await;
     let (released, current) = (probe(&released).await, probe(&current).await);
     // One fact of each kind, so that a probe which finds nothing cannot pass.
     for fact in [
@@ -229,12 +230,12 @@ impl Interface {
     async fn add_route(&mut self, server: &str, addr: &str, method: &str, route: &str) {
         let path = route.replace("BROKER", GROUP_NAME);
         let response = match method {
-            "POST" => web::client::post(&TokioNet, addr, &path, ASK_WITHIN).await,
-            _ => web::client::get(&TokioNet, addr, &path, ASK_WITHIN).await,
+            "POST" => web::client::post(&TokioNet, addr, &path, REQUEST_TIMEOUT).await,
+            _ => web::client::get(&TokioNet, addr, &path, REQUEST_TIMEOUT).await,
         };
         let (response, source) = (response.unwrap(), format!("{server} {method} {route}"));
         self.add(format!("{source}: status"), Some(response.status.to_string()));
-        match response.read::<Value>() {
+        match response.parse::<Value>() {
             Ok(json) => self.add_fields(&source, "", &json),
             Err(_) => self.add_metrics(&source, &String::from_utf8_lossy(&response.body)),
         }
@@ -246,15 +247,15 @@ async fn probe(binary: &Path) -> Interface {
     probe_help(&mut interface, binary, "");
     probe_standalone(&mut interface, binary);
     let options = ClusterOptions::new("compatibility");
-    let options = ClusterOptions { between: Between::Nothing, binary: Some(binary.to_owned()), ..options };
+    let options = ClusterOptions { network: PeerNetwork::Direct, binary: Some(binary.to_owned()), ..options };
     let cluster = Cluster::start(options).await.unwrap();
-    cluster.wait_for("the newest feature level", View::risen).await;
-    let leader = cluster.wait_for_rest().await;
+    cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
+    let leader = cluster.wait_until_idle().await;
     let follower = (leader + 1) % cluster.size();
     let admin = Admin::new(binary, &cluster, leader);
     probe_admin(&mut interface, &admin).await;
 
-    cluster.wait_for_rest().await;
+    cluster.wait_until_idle().await;
     for (role, node) in [("leader", leader), ("follower", follower)] {
         for (method, routes) in [("GET", NODE_ROUTES), ("POST", NODE_POST_ROUTES)] {
             for route in routes {
@@ -268,7 +269,7 @@ async fn probe(binary: &Path) -> Interface {
 
     cluster.kill(follower).await.unwrap();
     let is_missed = async || (!admin.run("health").status.success()).then_some(());
-    eventually(&format!("`health` to miss {}", node_name(follower)), WAIT, is_missed).await;
+    eventually(&format!("`health` to miss {}", node_name(follower)), WAIT_TIMEOUT, is_missed).await;
     for line in DEGRADED {
         interface.add_exit_code(&format!("degraded admin {line}"), &admin.run(line));
         interface.add_exit_code(&format!("degraded mqadmin {line}"), &admin.run_as_mqadmin(line));
@@ -319,10 +320,11 @@ async fn probe_admin(interface: &mut Interface, admin: &Admin) {
         // The name server learns of a new node or topic a moment after the broker.
         let succeeds =
             async || Some(admin.run(&format!("{line} --json"))).filter(|output| output.status.success());
-        let output = eventually(line, WAIT, succeeds).await;
+        let output = eventually(line, WAIT_TIMEOUT, succeeds).await;
         add_json_lines(interface, line, &output);
     }
-    eventually("a healthy group", WAIT, async || admin.run("health").status.success().then_some(())).await;
+    eventually("a healthy group", WAIT_TIMEOUT, async || admin.run("health").status.success().then_some(()))
+        .await;
     for line in TABLES.iter().chain(QUERIES) {
         let output = admin.run(&format!("{line} --json"));
         interface.add_exit_code(&format!("admin {line}"), &output);

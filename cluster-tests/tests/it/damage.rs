@@ -6,25 +6,25 @@ use std::time::Duration;
 use harness::body::encode;
 use harness::outcome::Outcome;
 use harness::views::Status;
-use harness::{ClusterOptions, Run, SyncTrouble, eventually, files, node_name};
+use harness::{ClusterOptions, ProcessState, SyncFault, eventually, files, node_name};
 use platform::{Disk, OsDisk};
 
-use crate::story::{ASK_WITHIN, Story};
+use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 
 /// Where in an entry: its checksum, its term, its payload.
-const PLACES: [u64; 3] = [9, 30, 100];
+const ENTRY_OFFSETS: [u64; 3] = [9, 30, 100];
 /// How long mending may take.
-const MENDED_WITHIN: Duration = Duration::from_secs(60);
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until `is_met` for the status of every node.
-async fn each_status(story: &Story, what: &str, is_met: impl Fn(&Status) -> bool) {
-    let deadline = tokio::time::Instant::now() + MENDED_WITHIN;
+async fn wait_for_all(group: &TestGroup, what: &str, is_met: impl Fn(&Status) -> bool) {
+    let deadline = tokio::time::Instant::now() + REPAIR_TIMEOUT;
     let mut tick = tokio::time::interval(Duration::from_millis(100));
     loop {
         tick.tick().await;
         let mut statuses = Vec::new();
         for node in 0..3 {
-            statuses.extend(story.cluster.status(node).await);
+            statuses.extend(group.cluster.status(node).await);
         }
         if statuses.len() == 3 && statuses.iter().all(&is_met) {
             return;
@@ -34,7 +34,7 @@ async fn each_status(story: &Story, what: &str, is_met: impl Fn(&Status) -> bool
     }
 }
 
-fn is_whole(status: &Status) -> bool {
+fn is_intact(status: &Status) -> bool {
     status.damaged.is_empty() && status.waits_for.is_none()
 }
 
@@ -45,189 +45,191 @@ fn is_damaged_everywhere(status: &Status) -> bool {
 /// G15: each node has lost other entries of one stretch, headers among them; they were killed, so nothing of it is in a
 /// checkpoint.
 #[tokio::test]
-async fn three_nodes_with_different_damage_mend_each_other_and_lose_nothing() {
-    let mut story = Story::begin("damaged-each").await;
-    story.whole().await;
+async fn nodes_with_different_damage_repair_each_other() {
+    let mut group = TestGroup::start("damaged-each").await;
+    group.wait_for_convergence().await;
     // More entries than are damaged, however many messages each has.
-    let load = story.load("a");
+    let load = group.load("a");
     load.wait_for_acks(400).await;
-    story.stop(load).await;
-    story.cluster.wait_for_rest().await;
-    story.cluster.kill_together(&[0, 1, 2]).await.unwrap();
-    let entries = story.cluster.count_entries(0).unwrap();
+    group.stop(load).await;
+    group.cluster.wait_until_idle().await;
+    group.cluster.kill_together(&[0, 1, 2]).await.unwrap();
+    let entries = group.cluster.count_entries(0).unwrap();
     for node in 0..3 {
-        for (n, at) in PLACES.iter().enumerate() {
-            story.cluster.damage_entry(node, entries - 30 + 9 * n + 3 * node, *at).unwrap();
+        for (n, at) in ENTRY_OFFSETS.iter().enumerate() {
+            group.cluster.damage_entry(node, entries - 30 + 9 * n + 3 * node, *at).unwrap();
         }
         // Two neighbours.
-        story.cluster.damage_entry(node, entries - 40 + 2 * node, 9).unwrap();
-        story.cluster.damage_entry(node, entries - 39 + 2 * node, 9).unwrap();
+        group.cluster.damage_entry(node, entries - 40 + 2 * node, 9).unwrap();
+        group.cluster.damage_entry(node, entries - 39 + 2 * node, 9).unwrap();
     }
     for node in 0..3 {
-        story.cluster.start_node(node).await.unwrap();
+        group.cluster.start_node(node).await.unwrap();
     }
-    story.whole().await;
-    each_status(&story, "all to be mended", is_whole).await;
-    story.send_some("b").await;
-    story.end().await;
+    group.wait_for_convergence().await;
+    wait_for_all(&group, "all to be mended", is_intact).await;
+    group.send_some("b").await;
+    group.verify().await;
 }
 
 /// S17: a running node, the leader first, and then each of them in turn.
 #[tokio::test]
-async fn damage_in_running_nodes_is_mended_while_they_serve() {
-    let mut story = Story::begin("damaged-running").await;
-    let leader = story.whole().await;
-    let [away, _] = story.followers(leader);
-    story.send_some("a").await;
-    story.cluster.kill(away).await.unwrap();
-    let before = story.cluster.count_entries(leader).unwrap();
-    story.send_some("b").await;
+async fn running_nodes_repair_damage_while_they_serve() {
+    let mut group = TestGroup::start("damaged-running").await;
+    let leader = group.wait_for_convergence().await;
+    let [absent, _] = group.followers(leader);
+    group.send_some("a").await;
+    group.cluster.kill(absent).await.unwrap();
+    let before = group.cluster.count_entries(leader).unwrap();
+    group.send_some("b").await;
     // What the follower that was away has to be sent.
-    for (n, at) in PLACES.iter().enumerate() {
-        story.cluster.damage_entry(leader, before + 3 * n, *at).unwrap();
+    for (n, at) in ENTRY_OFFSETS.iter().enumerate() {
+        group.cluster.damage_entry(leader, before + 3 * n, *at).unwrap();
     }
-    story.cluster.start_node(away).await.unwrap();
-    story.whole().await;
-    story.cluster.wait_for_rest().await;
-    each_status(&story, "all to be mended", is_whole).await;
-    story.send_some("c").await;
-    story.end().await;
+    group.cluster.start_node(absent).await.unwrap();
+    group.wait_for_convergence().await;
+    group.cluster.wait_until_idle().await;
+    wait_for_all(&group, "all to be mended", is_intact).await;
+    group.send_some("c").await;
+    group.verify().await;
 }
 
 /// A consumer was told `amount=900`, since what lies in the segment that is being written was taken for what is in memory.
 #[tokio::test]
-async fn a_property_that_changes_on_the_disk_is_told_to_nobody() {
-    let story = Story::begin("damaged-property").await;
-    let leader = story.whole().await;
-    let (addr, queue) = (story.cluster.broker_addr(leader), Story::queues().remove(0));
+async fn a_corrupt_property_is_never_served() {
+    let group = TestGroup::start("damaged-property").await;
+    let leader = group.wait_for_convergence().await;
+    let (addr, queue) = (group.cluster.broker_addr(leader), TestGroup::queues().remove(0));
     let body = encode("x-0-0", "x-0-0.0", 64);
-    let sent = story.client.send_later(&addr, &queue, body, "amount\u{1}100\u{2}", ASK_WITHIN).await;
+    let sent =
+        group.client.send_with_properties(&addr, &queue, body, "amount\u{1}100\u{2}", REQUEST_TIMEOUT).await;
     assert_eq!(sent, Outcome::Acked);
-    story.cluster.alter_log(leader, "amount\u{1}100", "amount\u{1}900").unwrap();
-    let intact = eventually("the message as it was sent", MENDED_WITHIN, async || {
-        let page = story.client.pull(&addr, &queue, 0, 1, ASK_WITHIN).await.ok()?;
+    group.cluster.alter_log(leader, "amount\u{1}100", "amount\u{1}900").unwrap();
+    let intact = eventually("the message as it was sent", REPAIR_TIMEOUT, async || {
+        let page = group.client.pull(&addr, &queue, 0, 1, REQUEST_TIMEOUT).await.ok()?;
         page.messages.into_iter().next()
     })
     .await;
     assert!(intact.properties.contains("amount\u{1}100"), "{:?}", intact.properties);
-    story.end().await;
+    group.verify().await;
 }
 
 /// Queues that have to be built over a damaged stretch: the node starts, fetches it, and builds them then.
 #[tokio::test]
-async fn queues_are_built_over_damage_once_it_is_mended() {
-    let mut story = Story::begin("damaged-rebuild").await;
-    story.whole().await;
-    story.send_some("a").await;
-    let leader = story.cluster.wait_for_rest().await;
+async fn queues_are_rebuilt_once_the_damage_is_repaired() {
+    let mut group = TestGroup::start("damaged-rebuild").await;
+    group.wait_for_convergence().await;
+    group.send_some("a").await;
+    let leader = group.cluster.wait_until_idle().await;
     let others: Vec<_> = (0..3).filter(|node| *node != leader).collect();
-    story.cluster.stop(leader).await.unwrap();
-    OsDisk.remove_dir_all(&story.cluster.store_dir(leader).join("consumequeue")).unwrap();
-    let entries = story.cluster.count_entries(leader).unwrap();
-    story.cluster.damage_entry(leader, entries - 10, 100).unwrap();
+    group.cluster.stop(leader).await.unwrap();
+    OsDisk.remove_dir_all(&group.cluster.store_dir(leader).join("consumequeue")).unwrap();
+    let entries = group.cluster.count_entries(leader).unwrap();
+    group.cluster.damage_entry(leader, entries - 10, 100).unwrap();
     // Alone it waits, and says for what.
     for other in &others {
-        story.cluster.kill(*other).await.unwrap();
+        group.cluster.kill(*other).await.unwrap();
     }
-    story.cluster.start_node(leader).await.unwrap();
-    let deadline = tokio::time::Instant::now() + MENDED_WITHIN;
+    group.cluster.start_node(leader).await.unwrap();
+    let deadline = tokio::time::Instant::now() + REPAIR_TIMEOUT;
     let mut tick = tokio::time::interval(Duration::from_millis(100));
     loop {
         tick.tick().await;
-        let status = story.cluster.status(leader).await;
+        let status = group.cluster.status(leader).await;
         let waits_for = status.as_ref().ok().and_then(|status| status.waits_for.as_deref());
-        if waits_for.is_some_and(|words| words.contains("queues and index cannot be built")) {
+        if waits_for.is_some_and(|reason| reason.contains("queues and index cannot be built")) {
             break;
         }
         assert!(tokio::time::Instant::now() < deadline, "no word of the damage: {status:?}");
     }
     for other in &others {
-        story.cluster.start_node(*other).await.unwrap();
+        group.cluster.start_node(*other).await.unwrap();
     }
-    story.whole().await;
-    each_status(&story, "all to be mended", is_whole).await;
-    story.send_some("b").await;
-    story.end().await;
+    group.wait_for_convergence().await;
+    wait_for_all(&group, "all to be mended", is_intact).await;
+    group.send_some("b").await;
+    group.verify().await;
 }
 
 /// One entry is damaged on every node, and their queues are gone: it is refused, and the rest is served.
 #[tokio::test]
-async fn what_is_damaged_on_every_node_is_refused_and_the_rest_is_served() {
-    let mut story = Story::begin("damaged-everywhere").await;
-    story.whole().await;
-    story.send_some("a").await;
-    story.cluster.wait_for_rest().await;
+async fn an_entry_damaged_on_every_node_does_not_block_the_rest() {
+    let mut group = TestGroup::start("damaged-everywhere").await;
+    group.wait_for_convergence().await;
+    group.send_some("a").await;
+    group.cluster.wait_until_idle().await;
     for node in 0..3 {
-        story.cluster.stop(node).await.unwrap();
+        group.cluster.stop(node).await.unwrap();
     }
-    let entries = story.cluster.count_entries(0).unwrap();
+    let entries = group.cluster.count_entries(0).unwrap();
     for node in 0..3 {
-        OsDisk.remove_dir_all(&story.cluster.store_dir(node).join("consumequeue")).unwrap();
-        story.cluster.damage_entry(node, entries - 20, 100).unwrap();
+        OsDisk.remove_dir_all(&group.cluster.store_dir(node).join("consumequeue")).unwrap();
+        group.cluster.damage_entry(node, entries - 20, 100).unwrap();
     }
     for node in 0..3 {
-        story.cluster.start_node(node).await.unwrap();
+        group.cluster.start_node(node).await.unwrap();
     }
-    each_status(&story, "it to be told as damaged everywhere", |status| {
+    wait_for_all(&group, "it to be told as damaged everywhere", |status| {
         is_damaged_everywhere(status) && status.waits_for.is_none()
     })
     .await;
-    story.whole().await;
-    story.send_some("b").await;
-    story.cluster.finish().await.unwrap();
+    group.wait_for_convergence().await;
+    group.send_some("b").await;
+    group.cluster.finish().await.unwrap();
 }
 
 /// The same near the end of the log, above every checkpoint, where it is still to be applied.
 #[tokio::test]
-async fn what_is_damaged_on_every_node_before_it_is_applied_stops_no_group() {
-    let mut story = Story::begin("damaged-before-applied").await;
-    story.whole().await;
-    story.send_some("a").await;
-    story.cluster.wait_for_rest().await;
-    story.cluster.kill_together(&[0, 1, 2]).await.unwrap();
-    let entries = story.cluster.count_entries(0).unwrap();
+async fn an_unapplied_entry_damaged_on_every_node_does_not_halt_the_group() {
+    let mut group = TestGroup::start("damaged-before-applied").await;
+    group.wait_for_convergence().await;
+    group.send_some("a").await;
+    group.cluster.wait_until_idle().await;
+    group.cluster.kill_together(&[0, 1, 2]).await.unwrap();
+    let entries = group.cluster.count_entries(0).unwrap();
     for node in 0..3 {
         // The body of a message: its head is as long again as the entry's.
-        story.cluster.damage_entry(node, entries - 20, 160).unwrap();
-        story.cluster.start_node(node).await.unwrap();
+        group.cluster.damage_entry(node, entries - 20, 160).unwrap();
+        group.cluster.start_node(node).await.unwrap();
     }
-    each_status(&story, "it to be told as damaged everywhere", |status| {
+    wait_for_all(&group, "it to be told as damaged everywhere", |status| {
         is_damaged_everywhere(status) && status.waits_for.is_none() && status.halted.is_none()
     })
     .await;
-    story.whole().await;
-    story.send_some("b").await;
-    story.cluster.finish().await.unwrap();
+    group.wait_for_convergence().await;
+    group.send_some("b").await;
+    group.cluster.finish().await.unwrap();
 }
 
 /// A sync that fails ends the node, with a sentence; what it left in the cache is written again at the next start.
 #[tokio::test]
-async fn a_failed_sync_ends_the_node_with_a_sentence_and_costs_nothing() {
-    let mut story =
-        Story::begin_with(ClusterOptions { clocks: true, ..ClusterOptions::new("failed-sync") }).await;
-    let leader = story.whole().await;
-    story.send_some("a").await;
-    let load = story.load("b");
+async fn a_failed_sync_stops_the_node_and_loses_nothing() {
+    let mut group =
+        TestGroup::start_with(ClusterOptions { has_clock_shim: true, ..ClusterOptions::new("failed-sync") })
+            .await;
+    let leader = group.wait_for_convergence().await;
+    group.send_some("a").await;
+    let load = group.load("b");
     load.wait_for_acks(100).await;
-    if let Err(why) = story.cluster.trouble_syncs(leader, SyncTrouble::Fails, true) {
-        println!("not tried: {why:#}");
-        story.stop(load).await;
-        return story.end().await;
+    if let Err(error) = group.cluster.set_sync_fault(leader, SyncFault::Fails, true) {
+        println!("not tried: {error:#}");
+        group.stop(load).await;
+        return group.verify().await;
     }
-    story
+    group
         .cluster
-        .wait_for("the node to end", |view| (view.nodes[leader].run == Run::Ended).then_some(()))
+        .wait_for("the node to end", |view| (view.nodes[leader].state == ProcessState::Crashed).then_some(()))
         .await;
-    let (_, ending) = story.cluster.ended().into_iter().next().unwrap();
-    assert!(ending.contains("exit status: 1"), "{ending}");
-    let log = files::read(&story.cluster.dir().join(format!("{}.1.log", node_name(leader)))).unwrap();
+    let (_, exit_status) = group.cluster.crashed_nodes().into_iter().next().unwrap();
+    assert!(exit_status.contains("exit status: 1"), "{exit_status}");
+    let log = files::read(&group.cluster.dir().join(format!("{}.1.log", node_name(leader)))).unwrap();
     assert!(log.contains("the commitlog has stopped") && !log.contains("panicked"), "{log}");
-    story.another_leader(leader).await;
+    group.wait_for_new_leader(leader).await;
     load.wait_for_acks(100).await;
-    story.cluster.trouble_syncs(leader, SyncTrouble::Fails, false).unwrap();
-    story.cluster.start_node(leader).await.unwrap();
-    story.whole().await;
+    group.cluster.set_sync_fault(leader, SyncFault::Fails, false).unwrap();
+    group.cluster.start_node(leader).await.unwrap();
+    group.wait_for_convergence().await;
     load.wait_for_acks(50).await;
-    story.stop(load).await;
-    story.end().await;
+    group.stop(load).await;
+    group.verify().await;
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use harness::load::{Delay, Ledger, Load, LoadSpec};
 use harness::outcome::Outcome;
-use harness::raw_client::{Pulled, Queue};
+use harness::raw_client::{PulledMessage, Queue};
 use harness::views::Status;
 use harness::{ClusterOptions, eventually};
 
-use crate::story::{ASK_WITHIN, Story};
+use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 
 const QUEUES: u32 = 2;
 /// What messages ask for, and how much later that is in milliseconds.
@@ -30,12 +30,12 @@ pub struct Later {
 
 impl Later {
     /// Starts them, into a topic of their own.
-    pub async fn start(story: &Story, name: &str) -> Self {
+    pub async fn start(group: &TestGroup, name: &str) -> Self {
         let topic = format!("later-{name}");
-        story.client.create_topic(&story.leader_addr().await, &topic, QUEUES, ASK_WITHIN).await.unwrap();
+        group.client.create_topic(&group.leader_addr().await, &topic, QUEUES, REQUEST_TIMEOUT).await.unwrap();
         let loads = DELAYS.map(|(delay, delay_ms)| {
             let spec = spec(format!("{name}-{delay_ms}"), &topic, 2, delay);
-            (delay_ms, Load::start(&story.client, story.cluster.broker_addrs(), spec))
+            (delay_ms, Load::start(&group.client, group.cluster.broker_addrs(), spec))
         });
         Self { topic, loads: loads.into() }
     }
@@ -48,7 +48,7 @@ impl Later {
     }
 
     /// Ends them, and waits for what they sent: each acknowledged message comes once, no other one twice, none early.
-    pub async fn end(self, story: &Story) {
+    pub async fn end(self, group: &TestGroup) {
         let Self { topic, loads } = self;
         let mut attempts = BTreeMap::new();
         for (delay_ms, load) in loads {
@@ -59,7 +59,7 @@ impl Later {
         // Messages of one delay come in order: whatever was sent before these has come when they have.
         for (delay, delay_ms) in DELAYS {
             let spec = spec(format!("last-{delay_ms}"), &topic, 1, delay);
-            let load = Load::start(&story.client, vec![story.leader_addr().await], spec);
+            let load = Load::start(&group.client, vec![group.leader_addr().await], spec);
             load.wait_for_acks(1).await;
             attempts.extend(
                 load.stop().await.attempts.into_iter().map(|last| (last.value.clone(), (delay_ms, last))),
@@ -68,13 +68,13 @@ impl Later {
         assert!(acked > 0, "no delayed message was acknowledged");
         let mut reader = Reader::new(&topic);
         eventually(&format!("{acked} delayed messages to come"), COMES_WITHIN, async || {
-            reader.read_on(story).await;
+            reader.read_on(group).await;
             let mut acked = attempts.iter().filter(|(_, (_, attempt))| attempt.outcome == Outcome::Acked);
             acked.all(|(value, _)| reader.came.contains_key(value)).then_some(())
         })
         .await;
         // In the queues that were read before the one in which the last of them was found.
-        reader.read_on(story).await;
+        reader.read_on(group).await;
         let came = reader.came;
         for (value, times) in &came {
             assert_eq!(times.len(), 1, "{value} came {} times: {times:?}", times.len());
@@ -92,7 +92,7 @@ struct Reader {
     /// Queues, and where to go on in each.
     next: Vec<(Queue, u64)>,
     /// By value.
-    came: BTreeMap<String, Vec<Pulled>>,
+    came: BTreeMap<String, Vec<PulledMessage>>,
 }
 
 impl Reader {
@@ -100,11 +100,11 @@ impl Reader {
         Self { next: queues(topic).into_iter().map(|queue| (queue, 0)).collect(), came: BTreeMap::new() }
     }
 
-    async fn read_on(&mut self, story: &Story) {
-        let addr = story.leader_addr().await;
+    async fn read_on(&mut self, group: &TestGroup) {
+        let addr = group.leader_addr().await;
         for (queue, next) in &mut self.next {
             loop {
-                let page = story.client.pull(&addr, queue, *next, 32, ASK_WITHIN).await.unwrap();
+                let page = group.client.pull(&addr, queue, *next, 32, REQUEST_TIMEOUT).await.unwrap();
                 for message in page.messages {
                     let value = message.body.clone().unwrap().value;
                     self.came.entry(value).or_default().push(message);
@@ -128,52 +128,52 @@ fn queues(topic: &str) -> Vec<Queue> {
 }
 
 #[tokio::test]
-async fn delayed_messages_come_once_and_not_early_through_twenty_changes_of_leader() {
-    let mut story = Story::begin("delay").await;
-    let later = Later::start(&story, "story").await;
+async fn delayed_messages_are_delivered_once_and_on_time_across_twenty_failovers() {
+    let mut group = TestGroup::start("delay").await;
+    let later = Later::start(&group, "story").await;
     for round in 0..20 {
-        let old = story.whole().await;
+        let old = group.wait_for_convergence().await;
         // As many as take a third of a second at least, in another place of their levels' delays each time.
         later.wait_for_acks(60 + 14 * (round % 7)).await;
         match round % 3 {
             0 => {
-                story.cluster.kill(old).await.unwrap();
-                story.another_leader(old).await;
-                story.cluster.start_node(old).await.unwrap();
+                group.cluster.kill(old).await.unwrap();
+                group.wait_for_new_leader(old).await;
+                group.cluster.start_node(old).await.unwrap();
             }
             1 => {
-                let [to, _] = story.followers(old);
-                story.cluster.transfer_leader(old, to).await.unwrap();
+                let [to, _] = group.followers(old);
+                group.cluster.transfer_leader(old, to).await.unwrap();
             }
             _ => {
-                story.cluster.pause(old).await.unwrap();
-                story.another_leader(old).await;
-                story.cluster.resume(old).await.unwrap();
+                group.cluster.pause(old).await.unwrap();
+                group.wait_for_new_leader(old).await;
+                group.cluster.resume(old).await.unwrap();
             }
         }
     }
-    story.whole().await;
-    later.end(&story).await;
-    story.end().await;
+    group.wait_for_convergence().await;
+    later.end(&group).await;
+    group.verify().await;
 }
 
 /// One wall clock that moves on against the monotonic ones was set; so it is if all are, and messages must not come early then.
 #[tokio::test]
-async fn a_delayed_message_does_not_come_early_when_all_wall_clocks_are_set() {
-    let options = ClusterOptions { clocks: true, ..ClusterOptions::new("clocks-set") };
-    let story = Story::begin_with(options).await;
+async fn a_delayed_message_is_not_early_when_all_wall_clocks_jump() {
+    let options = ClusterOptions { has_clock_shim: true, ..ClusterOptions::new("clocks-set") };
+    let group = TestGroup::start_with(options).await;
     let topic = "not-yet";
-    let leader = story.leader_addr().await;
-    story.client.create_topic(&leader, topic, QUEUES, ASK_WITHIN).await.unwrap();
+    let leader = group.leader_addr().await;
+    group.client.create_topic(&leader, topic, QUEUES, REQUEST_TIMEOUT).await.unwrap();
     // A minute. A node that has just joined goes by wall clocks for a second.
     let load =
-        Load::start(&story.client, vec![leader.clone()], spec("a".to_owned(), topic, 1, Delay::Level(5)));
+        Load::start(&group.client, vec![leader.clone()], spec("a".to_owned(), topic, 1, Delay::Level(5)));
     load.wait_for_acks(200).await;
     load.stop().await;
     for id in 0..3 {
-        story.cluster.shift_clock(id, 1_200_000).unwrap();
+        group.cluster.shift_clock(id, 1_200_000).unwrap();
     }
-    story
+    group
         .cluster
         .wait_for("each node to have looked at its clocks", |view| {
             let jumped = |status: &Status| status.alarms.iter().any(|alarm| alarm.contains("has jumped"));
@@ -181,7 +181,7 @@ async fn a_delayed_message_does_not_come_early_when_all_wall_clocks_are_set() {
         })
         .await;
     for queue in queues(topic) {
-        assert_eq!(story.client.max_offset(&leader, &queue, ASK_WITHIN).await.unwrap(), 0, "{queue}");
+        assert_eq!(group.client.max_offset(&leader, &queue, REQUEST_TIMEOUT).await.unwrap(), 0, "{queue}");
     }
-    story.end().await;
+    group.verify().await;
 }

@@ -1,11 +1,11 @@
 //! A stranger at the peer port of a group with a `peerSecret` is refused and logged.
 
-use harness::{Between, ClusterOptions, WAIT, eventually, files};
+use harness::{ClusterOptions, PeerNetwork, WAIT_TIMEOUT, eventually, files};
 use platform::{Connection, Listener, Net as _, Platform, TokioNet};
 use tls::{PeerSettings, Peers};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use crate::story::Story;
+use crate::fixture::TestGroup;
 use crate::tls::{addr_of_n0, logged};
 
 /// Of a frame between nodes: see `raft/src/network/frame.rs`.
@@ -18,33 +18,35 @@ const PROOF: u8 = 12;
 const HANDSHAKE_BYTES_MAX: usize = 4096;
 
 /// Sits where n1 looks for n0.
-struct Stranger {
-    story: Story,
+struct Attacker {
+    group: TestGroup,
     listener: Box<dyn Listener>,
     tls: Peers,
 }
 
-impl Stranger {
+impl Attacker {
     async fn new(name: &str) -> Self {
-        let options = ClusterOptions { between: Between::Nothing, ..ClusterOptions::new(name) };
-        let story = Story::begin_with(options.with("peerSecret", "three banks of oars")).await;
+        let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new(name) };
+        let group = TestGroup::start_with(options.with("peerSecret", "three banks of oars")).await;
         let listener = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
-        let (cluster, path) = (&story.cluster, story.cluster.dir().join("broker-n1.conf"));
-        story.whole().await;
+        let (cluster, path) = (&group.cluster, group.cluster.dir().join("broker-n1.conf"));
+        group.wait_for_convergence().await;
         cluster.kill(1).await.unwrap();
         let (old, new) = (addr_of_n0(cluster.dir(), "n1"), listener.local_addr().to_string());
         files::write(&path, &files::read(&path).unwrap().replace(&old, &new)).unwrap();
         cluster.start_node(1).await.unwrap();
-        Self { story, listener, tls: Peers::new(PeerSettings::default(), Platform::os().disk).unwrap() }
+        Self { group, listener, tls: Peers::new(PeerSettings::default(), Platform::os().disk).unwrap() }
     }
 
-    async fn call(&self) -> Connection {
-        TokioNet.connect(&addr_of_n0(self.story.cluster.dir(), "n0")).await.unwrap()
+    async fn connect(&self) -> Connection {
+        TokioNet.connect(&addr_of_n0(self.group.cluster.dir(), "n0")).await.unwrap()
     }
 
-    async fn wait_for_log(&self, words: &str) {
-        eventually(words, WAIT, async || (logged(self.story.cluster.dir(), "n0", words) > 0).then_some(()))
-            .await;
+    async fn wait_for_log(&self, text: &str) {
+        eventually(text, WAIT_TIMEOUT, async || {
+            (logged(self.group.cluster.dir(), "n0", text) > 0).then_some(())
+        })
+        .await;
     }
 }
 
@@ -74,55 +76,55 @@ async fn record(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpi
 }
 
 #[tokio::test]
-async fn a_stranger_with_a_tls_session_to_each_node_convinces_neither() {
-    let stranger = Stranger::new("forged-between").await;
-    let (mut n1, challenge) = eventually("a call of n1", WAIT, async || {
-        let (mut n1, _) = stranger.tls.answer(stranger.listener.accept().await.unwrap()).await.ok()?;
+async fn a_man_in_the_middle_cannot_authenticate_to_either_node() {
+    let attacker = Attacker::new("forged-between").await;
+    let (mut n1, challenge) = eventually("a call of n1", WAIT_TIMEOUT, async || {
+        let (mut n1, _) = attacker.tls.accept(attacker.listener.accept().await.unwrap()).await.ok()?;
         next_frame(&mut n1).await.map(|challenge| (n1, challenge))
     })
     .await;
-    let (mut n0, _) = stranger.tls.call(stranger.call().await).await.unwrap();
+    let (mut n0, _) = attacker.tls.connect(attacker.connect().await).await.unwrap();
     let proof = exchange(&mut n0, &challenge).await.unwrap();
     assert_eq!(proof[KIND_AT], PROOF);
     assert_eq!(exchange(&mut n1, &proof).await, None, "n1 proves nothing in return");
     assert_eq!(exchange(&mut n0, &proof).await.unwrap()[KIND_AT], REFUSAL, "its own proof does not count");
-    stranger.wait_for_log("it calls itself n1 and does not know the peerSecret").await;
+    attacker.wait_for_log("it calls itself n1 and does not know the peerSecret").await;
 
     let mut forwarded = vec![0; HEAD_BYTES - size_of::<u32>()];
     forwarded[KIND_AT] = APP_CALL;
     forwarded.extend(crc32c::crc32c(&forwarded).to_be_bytes());
-    let (mut n0, _) = stranger.tls.call(stranger.call().await).await.unwrap();
+    let (mut n0, _) = attacker.tls.connect(attacker.connect().await).await.unwrap();
     assert_eq!(exchange(&mut n0, &forwarded).await.unwrap()[KIND_AT], REFUSAL);
-    stranger.wait_for_log("no proof of membership: AppCall frame").await;
-    stranger.story.cluster.finish().await.unwrap();
+    attacker.wait_for_log("no proof of membership: AppCall frame").await;
+    attacker.group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_recorded_handshake_opens_nothing() {
-    let stranger = Stranger::new("forged-replay").await;
-    let (cluster, mut relays) = (&stranger.story.cluster, tokio::task::JoinSet::new());
+async fn a_replayed_handshake_is_rejected() {
+    let attacker = Attacker::new("forged-replay").await;
+    let (cluster, mut relays) = (&attacker.group.cluster, tokio::task::JoinSet::new());
     let relay = async {
         loop {
             let mut n1 = tokio::select! {
-                n1 = stranger.listener.accept() => n1.unwrap(),
+                n1 = attacker.listener.accept() => n1.unwrap(),
                 Some(ended) = relays.join_next() => match ended.unwrap() {
                     Some(recorded) => break recorded,
                     None => continue,
                 },
             };
-            let mut n0 = stranger.call().await;
+            let mut n0 = attacker.connect().await;
             tokio::spawn(async move { tokio::io::copy(&mut n0.reader, &mut n1.writer).await });
             relays.spawn(record(n1.reader, n0.writer));
         }
     };
     // A leader has enough to write.
-    let lead = eventually("n1 to lead", WAIT, async || {
-        let leader = stranger.story.whole().await;
+    let lead = eventually("n1 to lead", WAIT_TIMEOUT, async || {
+        let leader = attacker.group.wait_for_convergence().await;
         (leader == 1 || cluster.transfer_leader(leader, 1).await.is_ok()).then_some(())
     });
-    let (recorded, ()) = tokio::join!(tokio::time::timeout(2 * WAIT, relay), lead);
-    let mut n0 = stranger.call().await;
+    let (recorded, ()) = tokio::join!(tokio::time::timeout(2 * WAIT_TIMEOUT, relay), lead);
+    let mut n0 = attacker.connect().await;
     n0.writer.write_all(&recorded.unwrap()).await.unwrap();
-    stranger.wait_for_log("no TLS: cannot decrypt").await;
-    stranger.story.cluster.finish().await.unwrap();
+    attacker.wait_for_log("no TLS: cannot decrypt").await;
+    attacker.group.cluster.finish().await.unwrap();
 }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use harness::outcome::Outcome;
-use harness::{ClusterOptions, StoreDisk, View, body, eventually};
+use harness::{ClusterOptions, ClusterView, StoreDisk, body, eventually};
 use protocol::{Command, RequestCode};
 
-use crate::story::{ASK_WITHIN, Story};
+use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -17,22 +17,23 @@ async fn a_group_frees_its_disks_although_waiting_messages_pin_the_oldest_segmen
         .with("mappedFileSizeCommitLog", 1 << 20)
         .with("maxMessageSize", 128 << 10)
         .with("cleanFileForciblyEnable", false);
-    let story = Story::begin_with(options).await;
-    let (cluster, client) = (&story.cluster, &story.client);
-    let addr = cluster.broker_addr(cluster.wait_for("the feature level to rise", View::risen).await);
-    let (load, waiting) = (Story::queues().remove(0), Story::queues().remove(1));
+    let group = TestGroup::start_with(options).await;
+    let (cluster, client) = (&group.cluster, &group.client);
+    let addr = cluster
+        .broker_addr(cluster.wait_for("the feature level to rise", ClusterView::at_newest_level).await);
+    let (load, waiting) = (TestGroup::queues().remove(0), TestGroup::queues().remove(1));
     let body = |value: &str, bytes| body::encode(value, value, bytes);
     for (value, delay) in
         [("30s", "DELAY\u{1}4\u{2}"), ("2h", "DELAY\u{1}18\u{2}"), ("1d", "TIMER_DELAY_SEC\u{1}86400\u{2}")]
     {
         assert_eq!(
-            client.send_later(&addr, &waiting, body(value, 0), delay, ASK_WITHIN).await,
+            client.send_with_properties(&addr, &waiting, body(value, 0), delay, REQUEST_TIMEOUT).await,
             Outcome::Acked
         );
     }
-    let half = client.begin(&addr, &waiting, body("half", 0), "HALF", ASK_WITHIN).await.1.unwrap();
+    let half = client.send_half(&addr, &waiting, body("half", 0), "HALF", REQUEST_TIMEOUT).await.1.unwrap();
 
-    let send = async || client.send(&addr, &load, body("load", 100_000), ASK_WITHIN).await.0;
+    let send = async || client.send(&addr, &load, body("load", 100_000), REQUEST_TIMEOUT).await.0;
     eventually("all disks to be full", RECOVERY_TIMEOUT, async || {
         send().await;
         (cluster.view().await.statuses().filter(|(_, status)| status.disk_full).count() == 3).then_some(())
@@ -41,22 +42,22 @@ async fn a_group_frees_its_disks_although_waiting_messages_pin_the_oldest_segmen
     // Another program takes what is left, to the last byte.
     (0..3).for_each(|id| cluster.fill_disk(id).unwrap());
     let force = Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body("cleanFileForciblyEnable=true");
-    client.ask(&addr, force, ASK_WITHIN).await.unwrap();
+    client.call_ok(&addr, force, REQUEST_TIMEOUT).await.unwrap();
 
     eventually("sends to resume", RECOVERY_TIMEOUT, async || (send().await == Outcome::Acked).then_some(()))
         .await;
-    let has_dropped = |view: &View| {
+    let has_dropped = |view: &ClusterView| {
         (view.statuses().filter(|(_, status)| status.commitlog.min > 0).count() == 3).then_some(())
     };
     cluster.wait_for("all nodes to drop the oldest segment", has_dropped).await;
-    assert_eq!(client.end(&addr, &half, true, ASK_WITHIN).await, Outcome::Acked);
+    assert_eq!(client.end_transaction(&addr, &half, true, REQUEST_TIMEOUT).await, Outcome::Acked);
     let mut values = eventually("the due messages", RECOVERY_TIMEOUT, async || {
-        let messages = client.pull(&addr, &waiting, 0, 32, ASK_WITHIN).await.ok()?.messages;
+        let messages = client.pull(&addr, &waiting, 0, 32, REQUEST_TIMEOUT).await.ok()?.messages;
         let values: Vec<_> = messages.into_iter().map(|message| message.body.unwrap().value).collect();
         (values.len() >= 2).then_some(values)
     })
     .await;
     values.sort();
     assert_eq!(values, ["30s", "half"]);
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }

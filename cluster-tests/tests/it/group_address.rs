@@ -3,22 +3,22 @@
 use std::time::Duration;
 
 use client::Admin;
-use harness::{Cluster, ClusterOptions, WAIT, eventually};
+use harness::{Cluster, ClusterOptions, WAIT_TIMEOUT, eventually};
 use platform::{Net as _, TokioNet};
 use protocol::ResponseCode;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use crate::story::{ASK_WITHIN, Story, TOPIC};
+use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 
 /// No test connects to it.
 const ADDRESS: &str = "localhost:1";
 
 /// The addresses of each broker name in the topic's route.
-async fn route(story: &Story) -> Vec<Value> {
+async fn route(group: &TestGroup) -> Vec<Value> {
     let route =
-        story.client.route(&story.cluster.namesrv_addr(), TOPIC, ASK_WITHIN).await.unwrap_or_default();
+        group.client.route(&group.cluster.namesrv_addr(), TOPIC, REQUEST_TIMEOUT).await.unwrap_or_default();
     route["brokerDatas"]
         .as_array()
         .into_iter()
@@ -27,23 +27,25 @@ async fn route(story: &Story) -> Vec<Value> {
         .collect()
 }
 
-async fn wait_for_route(story: &Story, address: &str) {
-    eventually(address, WAIT, async || (route(story).await == [json!({"0": address})]).then_some(())).await;
+async fn wait_for_route(group: &TestGroup, address: &str) {
+    eventually(address, WAIT_TIMEOUT, async || (route(group).await == [json!({"0": address})]).then_some(()))
+        .await;
 }
 
 async fn is_leader(cluster: &Cluster, node: usize) -> u16 {
-    web::client::get(&TokioNet, &cluster.http_addr(node), "/is-leader", ASK_WITHIN).await.unwrap().status
+    web::client::get(&TokioNet, &cluster.http_addr(node), "/is-leader", REQUEST_TIMEOUT).await.unwrap().status
 }
 
 #[tokio::test]
 async fn routes_show_the_address_through_an_election_and_cluster_views_show_the_nodes() {
     let options = ClusterOptions::new("address").with("secondName", true);
-    let mut story = Story::begin_with(options).await;
-    let leader = story.whole().await;
-    let [follower, last] = story.followers(leader);
-    let cluster = &story.cluster;
-    eventually("the second name", WAIT, async || (route(&story).await.len() == 2).then_some(())).await;
-    eventually("/is-leader", WAIT, async || {
+    let mut group = TestGroup::start_with(options).await;
+    let leader = group.wait_for_convergence().await;
+    let [follower, last] = group.followers(leader);
+    let cluster = &group.cluster;
+    eventually("the second name", WAIT_TIMEOUT, async || (route(&group).await.len() == 2).then_some(()))
+        .await;
+    eventually("/is-leader", WAIT_TIMEOUT, async || {
         ([is_leader(cluster, leader).await, is_leader(cluster, follower).await] == [200, 503]).then_some(())
     })
     .await;
@@ -51,88 +53,94 @@ async fn routes_show_the_address_through_an_election_and_cluster_views_show_the_
     let admin = Admin::start(cluster.namesrv_addr().as_str()).await.unwrap();
     let at_follower = cluster.broker_addr(follower);
     let set = async |text: &str| admin.update_broker_config_at(&at_follower, text).await;
-    let refusal = set("brokerIP1=127.0.0.1").await.unwrap_err().to_string();
-    assert!(refusal.contains("would tie all clients to one node"), "{refusal}");
+    let rejection = set("brokerIP1=127.0.0.1").await.unwrap_err().to_string();
+    assert!(rejection.contains("would tie all clients to one node"), "{rejection}");
     set(&format!("groupAddress={ADDRESS}")).await.unwrap();
-    wait_for_route(&story, ADDRESS).await;
+    wait_for_route(&group, ADDRESS).await;
     let info = admin.cluster_info().await.unwrap();
     let nodes = &info.broker_addr_table[harness::GROUP_NAME];
     assert_eq!((nodes.leader_addr(), nodes.broker_addrs.len()), (Some(&*cluster.broker_addr(leader)), 3));
-    let page = story.client.pull(&cluster.broker_addr(leader), &Story::queues()[0], 0, 1, ASK_WITHIN).await;
+    let page =
+        group.client.pull(&cluster.broker_addr(leader), &TestGroup::queues()[0], 0, 1, REQUEST_TIMEOUT).await;
     assert_eq!(page.unwrap().next_node, 0, "consumers cannot find a follower");
 
     // Without a majority the election never ends.
     cluster.kill_together(&[leader, follower]).await.unwrap();
-    eventually("the nodes to leave the cluster view", WAIT, async || {
+    eventually("the nodes to leave the cluster view", WAIT_TIMEOUT, async || {
         let info = admin.cluster_info().await.unwrap();
         (info.broker_addr_table[harness::GROUP_NAME].broker_addrs.len() == 1).then_some(())
     })
     .await;
-    assert_eq!(route(&story).await, [json!({"0": ADDRESS})]);
+    assert_eq!(route(&group).await, [json!({"0": ADDRESS})]);
     assert_eq!(is_leader(cluster, last).await, 503);
 
     cluster.start_node(follower).await.unwrap();
-    eventually("the address to be cleared", WAIT, async || set("groupAddress=none").await.ok()).await;
-    eventually("the nodes in the route", WAIT, async || {
-        (route(&story).await.first()?.as_object()?.len() == 2).then_some(())
+    eventually("the address to be cleared", WAIT_TIMEOUT, async || set("groupAddress=none").await.ok()).await;
+    eventually("the nodes in the route", WAIT_TIMEOUT, async || {
+        (route(&group).await.first()?.as_object()?.len() == 2).then_some(())
     })
     .await;
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_test_container_sets_its_mapped_port_and_host_one_at_a_time() {
     let options = ClusterOptions { nodes: 1, ..ClusterOptions::new("mapped") };
-    let story = Story::begin_with(options).await;
-    let admin = Admin::start(story.cluster.namesrv_addr().as_str()).await.unwrap();
-    let node = story.cluster.broker_addr(0);
+    let group = TestGroup::start_with(options).await;
+    let admin = Admin::start(group.cluster.namesrv_addr().as_str()).await.unwrap();
+    let node = group.cluster.broker_addr(0);
     for (update, address) in [
         ("listenPort=3", "127.0.0.1:3"),
         ("brokerIP1=localhost", "localhost:3"),
         ("brokerIP1=::1", "[::1]:3"),
     ] {
         admin.update_broker_config_at(&node, update).await.unwrap();
-        wait_for_route(&story, address).await;
+        wait_for_route(&group, address).await;
     }
     for update in ["listenPort=70000", "listenPort=x", "brokerIP1=a:1", "brokerIP1="] {
-        let refusal = admin.update_broker_config_at(&node, update).await.unwrap_err().to_string();
-        assert!(refusal.contains("allowed is one host:port"), "{update}: {refusal}");
+        let rejection = admin.update_broker_config_at(&node, update).await.unwrap_err().to_string();
+        assert!(rejection.contains("allowed is one host:port"), "{update}: {rejection}");
     }
-    wait_for_route(&story, "[::1]:3").await;
-    story.cluster.finish().await.unwrap();
+    wait_for_route(&group, "[::1]:3").await;
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_node_that_is_cut_off_rejects_pulls_and_closes_connections_but_an_election_closes_none() {
-    let mut story = Story::begin_with(ClusterOptions::new("displace").with("groupAddress", ADDRESS)).await;
-    let old = story.whole().await;
-    let [node, _] = story.followers(old);
-    let (cluster, addr) = (&story.cluster, story.cluster.broker_addr(node));
+    let mut group =
+        TestGroup::start_with(ClusterOptions::new("displace").with("groupAddress", ADDRESS)).await;
+    let old = group.wait_for_convergence().await;
+    let [node, _] = group.followers(old);
+    let (cluster, addr) = (&group.cluster, group.cluster.broker_addr(node));
     // The first byte of a frame completes the accept.
     let mut idle = TokioNet.connect(&addr).await.unwrap();
     idle.writer.write_all(&[0]).await.unwrap();
     cluster.kill(old).await.unwrap();
-    story.another_leader(old).await;
+    group.wait_for_new_leader(old).await;
     cluster.start_node(old).await.unwrap();
-    story.whole().await;
+    group.wait_for_convergence().await;
     assert!(timeout(Duration::from_secs(1), idle.reader.read_u8()).await.is_err(), "it is still open");
 
     cluster.links().isolate(node);
-    assert!(timeout(WAIT, idle.reader.read_u8()).await.unwrap().is_err());
-    let refusal = eventually("a rejected pull", WAIT, async || {
-        let pull = story.client.pull_request(&Story::queues()[0], 0, 1);
-        story.client.call(&addr, pull, ASK_WITHIN).await.ok()
+    assert!(timeout(WAIT_TIMEOUT, idle.reader.read_u8()).await.unwrap().is_err());
+    let rejection = eventually("a rejected pull", WAIT_TIMEOUT, async || {
+        let pull = group.client.pull_request(&TestGroup::queues()[0], 0, 1);
+        group.client.call(&addr, pull, REQUEST_TIMEOUT).await.ok()
     })
     .await;
-    assert_eq!(refusal.code, ResponseCode::SERVICE_NOT_AVAILABLE, "the client must back off: {refusal:?}");
+    assert_eq!(
+        rejection.code,
+        ResponseCode::SERVICE_NOT_AVAILABLE,
+        "the client must back off: {rejection:?}"
+    );
     cluster.links().heal();
-    story.end().await;
+    group.verify().await;
 }
 
 #[tokio::test]
 #[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]
 async fn an_older_name_server_shows_the_nodes_and_they_raise_an_alarm() {
-    let _turn = crate::story::turn().await;
+    let _permit = crate::fixture::permit().await;
     let released = std::env::var_os("TRIREME_RELEASED").expect("TRIREME_RELEASED names the last release");
     let options =
         ClusterOptions { nodes: 1, binary: Some(released.into()), ..ClusterOptions::new("old-namesrv") };
@@ -140,13 +148,14 @@ async fn an_older_name_server_shows_the_nodes_and_they_raise_an_alarm() {
     cluster.set_binary(0, tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap());
     cluster.start_namesrv().await.unwrap();
     cluster.start_node(0).await.unwrap();
-    eventually("the alarm", WAIT, async || {
+    eventually("the alarm", WAIT_TIMEOUT, async || {
         let alarms = cluster.status(0).await.ok()?.alarms;
         alarms.iter().any(|alarm| alarm.contains("has no effect at name server")).then_some(())
     })
     .await;
     let admin = Admin::start(cluster.namesrv_addr().as_str()).await.unwrap();
-    let leaders = eventually("a route", WAIT, async || admin.leaders_of_topic("TBW102").await.ok()).await;
+    let leaders =
+        eventually("a route", WAIT_TIMEOUT, async || admin.leaders_of_topic("TBW102").await.ok()).await;
     assert_eq!(leaders[0].1, cluster.broker_addr(0));
     cluster.finish().await.unwrap();
 }

@@ -2,22 +2,22 @@
 
 use harness::views::Role;
 
-use crate::story::Story;
+use crate::fixture::TestGroup;
 
 /// S23: no follower would ever ask for votes, so the group would be out of service for as long as it lasts.
 #[tokio::test]
-async fn a_leader_whose_broker_hangs_gives_the_lead_to_another_and_follows_when_it_goes_on() {
-    let mut story = Story::begin("hang-leader").await;
-    let old = story.whole().await;
-    let load = story.load("a");
+async fn a_leader_whose_broker_hangs_steps_down_and_later_follows() {
+    let mut group = TestGroup::start("hang-leader").await;
+    let old = group.wait_for_convergence().await;
+    let load = group.load("a");
     load.wait_for_acks(50).await;
-    story.cluster.hang_broker(old).unwrap();
-    let new = story.another_leader(old).await;
+    group.cluster.hang_broker(old).unwrap();
+    let new = group.wait_for_new_leader(old).await;
     assert_ne!(new, old);
     load.wait_for_acks(100).await;
-    assert!(story.cluster.ended().is_empty(), "{:?}", story.cluster.ended());
-    story.cluster.end_hang(old);
-    story
+    assert!(group.cluster.crashed_nodes().is_empty(), "{:?}", group.cluster.crashed_nodes());
+    group.cluster.end_hang(old);
+    group
         .cluster
         .wait_for("the one that hung to follow", |view| {
             view.status(old)
@@ -26,23 +26,23 @@ async fn a_leader_whose_broker_hangs_gives_the_lead_to_another_and_follows_when_
         })
         .await;
     load.wait_for_acks(50).await;
-    story.stop(load).await;
-    story.whole().await;
-    story.end().await;
+    group.stop(load).await;
+    group.wait_for_convergence().await;
+    group.verify().await;
 }
 
 #[tokio::test]
-async fn a_follower_whose_broker_hangs_costs_the_group_nothing() {
-    let mut story = Story::begin("hang-follower").await;
-    let leader = story.whole().await;
-    let [follower, _] = story.followers(leader);
-    let load = story.load_to("a", vec![story.cluster.broker_addr(leader)]);
+async fn a_follower_whose_broker_hangs_fails_no_send() {
+    let mut group = TestGroup::start("hang-follower").await;
+    let leader = group.wait_for_convergence().await;
+    let [follower, _] = group.followers(leader);
+    let load = group.load_to("a", vec![group.cluster.broker_addr(leader)]);
     load.wait_for_acks(50).await;
-    story.cluster.hang_broker(follower).unwrap();
+    group.cluster.hang_broker(follower).unwrap();
     load.wait_for_acks(400).await;
-    story.cluster.end_hang(follower);
-    assert_eq!(story.whole().await, leader);
-    let ledger = story.stop(load).await;
+    group.cluster.end_hang(follower);
+    assert_eq!(group.wait_for_convergence().await, leader);
+    let ledger = group.stop(load).await;
     assert_eq!(ledger.not_acked().len(), 0, "{:?}", ledger.not_acked());
-    story.end().await;
+    group.verify().await;
 }

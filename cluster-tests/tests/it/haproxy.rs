@@ -7,11 +7,11 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 use client::{Admin, ClientConfig, Message, Producer};
-use harness::{Cluster, ClusterOptions, WAIT, eventually, files};
+use harness::{Cluster, ClusterOptions, WAIT_TIMEOUT, eventually, files};
 use platform::{Connection, Listener, Net, Platform, PortBlock, TokioNet};
 use tokio::process::{Child, Command};
 
-use crate::story::{GROUP, Story, TOPIC};
+use crate::fixture::{GROUP, TOPIC, TestGroup};
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
 
@@ -62,19 +62,20 @@ async fn clients_keep_their_address_and_survive_a_killed_and_a_paused_leader() {
     let (port, address) = (ports.port(3), format!("127.0.0.1:{}", ports.port(3)));
     let options =
         ClusterOptions::new("haproxy").with("groupAddress", &address).with("trustedProxies", "127.0.0.1");
-    let mut story = Story::begin_with(options).await;
-    let mut haproxy = start_haproxy(&story.cluster, port);
+    let mut group = TestGroup::start_with(options).await;
+    let mut haproxy = start_haproxy(&group.cluster, port);
 
     let net = Arc::new(RecordingNet::default());
     let platform = Platform { net: Arc::clone(&net) as Arc<dyn Net>, ..Platform::os() };
-    let config = ClientConfig { platform, ..ClientConfig::new(&story.cluster.namesrv_addr()) };
+    let config = ClientConfig { platform, ..ClientConfig::new(&group.cluster.namesrv_addr()) };
     let producer = Producer::builder(GROUP, config).start().await.unwrap();
-    let admin = Admin::start(story.cluster.namesrv_addr().as_str()).await.unwrap();
+    let admin = Admin::start(group.cluster.namesrv_addr().as_str()).await.unwrap();
     let send = async || {
-        let sent =
-            eventually("a send", WAIT, async || producer.send(Message::new("behind", "oars")).await.ok())
-                .await;
-        let stored = eventually("the message", WAIT, async || {
+        let sent = eventually("a send", WAIT_TIMEOUT, async || {
+            producer.send(Message::new("behind", "oars")).await.ok()
+        })
+        .await;
+        let stored = eventually("the message", WAIT_TIMEOUT, async || {
             admin.message_by_offset_id(&sent.offset_msg_id).await.ok()
         });
         let born_host = stored.await.born_host;
@@ -83,28 +84,29 @@ async fn clients_keep_their_address_and_survive_a_killed_and_a_paused_leader() {
     send().await;
     assert_eq!(admin.leaders_of_topic(TOPIC).await.unwrap()[0].1, address);
 
-    let load = story.load_to("haproxy", vec![address]);
+    let load = group.load_to("haproxy", vec![address]);
     load.wait_for_acks(50).await;
-    let killed = story.whole().await;
-    story.cluster.kill(killed).await.unwrap();
+    let killed = group.wait_for_convergence().await;
+    group.cluster.kill(killed).await.unwrap();
     load.wait_for_acks(50).await;
     send().await;
-    story.cluster.start_node(killed).await.unwrap();
+    group.cluster.start_node(killed).await.unwrap();
 
-    let paused = story.whole().await;
-    story.cluster.pause(paused).await.unwrap();
+    let paused = group.wait_for_convergence().await;
+    group.cluster.pause(paused).await.unwrap();
     load.wait_for_acks(50).await;
-    story.cluster.resume(paused).await.unwrap();
+    group.cluster.resume(paused).await.unwrap();
     send().await;
 
     // The tools that find the group through a topic route.
-    let queues = eventually("the topic's offsets", WAIT, async || admin.topic_stats(TOPIC).await.ok()).await;
+    let queues =
+        eventually("the topic's offsets", WAIT_TIMEOUT, async || admin.topic_stats(TOPIC).await.ok()).await;
     assert!(queues.offset_table.values().map(|ends| ends.max_offset).sum::<i64>() >= 150);
     let progress = admin.consume_stats(GROUP, Some(TOPIC)).await.unwrap();
-    assert_eq!(progress.offset_table.len(), Story::queues().len());
+    assert_eq!(progress.offset_table.len(), TestGroup::queues().len());
 
-    story.stop(load).await;
+    group.stop(load).await;
     producer.shutdown().await;
     haproxy.kill().await.unwrap();
-    story.end().await;
+    group.verify().await;
 }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use harness::views::{Ask, ViewError};
-use harness::{Between, ClusterOptions, SyncTrouble, WAIT, eventually};
+use harness::views::{Consistency, ViewError};
+use harness::{ClusterOptions, PeerNetwork, SyncFault, WAIT_TIMEOUT, eventually};
 
-use crate::story::Story;
+use crate::fixture::TestGroup;
 
 const KILLS: usize = 20;
 
@@ -13,21 +13,21 @@ const KILLS: usize = 20;
 #[tokio::test]
 async fn the_leader_is_killed_again_and_again_under_load() {
     // Without proxies, which would accept connections for a node that is not there.
-    let options = ClusterOptions { between: Between::Nothing, ..ClusterOptions::new("kill-leader") };
-    let mut story = Story::begin_with(options).await;
-    let load = story.load("a");
+    let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("kill-leader") };
+    let mut group = TestGroup::start_with(options).await;
+    let load = group.load("a");
     let mut kills = Vec::new();
     for _ in 0..KILLS {
-        let old = story.whole().await;
+        let old = group.wait_for_convergence().await;
         load.wait_for_acks(40).await;
         kills.push(load.now());
-        story.cluster.kill(old).await.unwrap();
-        story.another_leader(old).await;
+        group.cluster.kill(old).await.unwrap();
+        group.wait_for_new_leader(old).await;
         load.wait_for_acks(20).await;
-        story.cluster.start_node(old).await.unwrap();
+        group.cluster.start_node(old).await.unwrap();
     }
-    story.whole().await;
-    let ledger = story.stop(load).await;
+    group.wait_for_convergence().await;
+    let ledger = group.stop(load).await;
     let mut gaps: Vec<Duration> = kills.iter().map(|at| ledger.next_ack(*at).unwrap()).collect();
     gaps.sort();
     println!(
@@ -35,141 +35,141 @@ async fn the_leader_is_killed_again_and_again_under_load() {
         gaps[KILLS / 2].as_millis(),
         gaps[KILLS - 1].as_millis()
     );
-    story.end().await;
+    group.verify().await;
 }
 
 /// As a supervisor does that is quick: followers may be refused, or find another process of the leader, or both.
 #[tokio::test]
-async fn a_leader_that_is_killed_and_started_again_at_once_loses_nothing() {
-    let options = ClusterOptions { between: Between::Nothing, ..ClusterOptions::new("kill-start") };
-    let mut story = Story::begin_with(options).await;
-    let load = story.load("a");
+async fn a_leader_that_is_killed_and_restarted_immediately_loses_nothing() {
+    let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("kill-start") };
+    let mut group = TestGroup::start_with(options).await;
+    let load = group.load("a");
     for _ in 0..8 {
-        let old = story.whole().await;
-        let term = story.cluster.view().await.term();
+        let old = group.wait_for_convergence().await;
+        let term = group.cluster.view().await.term();
         load.wait_for_acks(40).await;
-        story.cluster.kill(old).await.unwrap();
-        story.cluster.start_node(old).await.unwrap();
-        story
+        group.cluster.kill(old).await.unwrap();
+        group.cluster.start_node(old).await.unwrap();
+        group
             .cluster
-            .wait_for("another term", |view| (view.whole().is_some() && view.term() > term).then_some(()))
+            .wait_for("another term", |view| (view.converged().is_some() && view.term() > term).then_some(()))
             .await;
     }
-    story.whole().await;
-    story.stop(load).await;
-    story.end().await;
+    group.wait_for_convergence().await;
+    group.stop(load).await;
+    group.verify().await;
 }
 
 /// A disk that stands still for half a second at each sync, on every node: it costs time, and nobody the lead.
 #[tokio::test]
-async fn syncs_that_stall_cost_no_election() {
+async fn stalled_syncs_cause_no_election() {
     let mut options = ClusterOptions::new("sync-stall");
-    options.clocks = true;
-    let mut story = Story::begin_with(options).await;
-    let leader = story.whole().await;
-    let term = story.cluster.view().await.term();
-    let load = story.load("a");
+    options.has_clock_shim = true;
+    let mut group = TestGroup::start_with(options).await;
+    let leader = group.wait_for_convergence().await;
+    let term = group.cluster.view().await.term();
+    let load = group.load("a");
     load.wait_for_acks(50).await;
     for id in 0..3 {
-        if let Err(why) = story.cluster.trouble_syncs(id, SyncTrouble::Stalls, true) {
-            println!("not run: {why:#}");
-            story.stop(load).await;
-            return story.end().await;
+        if let Err(error) = group.cluster.set_sync_fault(id, SyncFault::Stalls, true) {
+            println!("not run: {error:#}");
+            group.stop(load).await;
+            return group.verify().await;
         }
     }
     load.wait_for_acks(40).await;
     for id in 0..3 {
-        story.cluster.trouble_syncs(id, SyncTrouble::Stalls, false).unwrap();
+        group.cluster.set_sync_fault(id, SyncFault::Stalls, false).unwrap();
     }
     load.wait_for_acks(50).await;
-    assert_eq!((story.whole().await, story.cluster.view().await.term()), (leader, term));
-    story.stop(load).await;
-    story.end().await;
+    assert_eq!((group.wait_for_convergence().await, group.cluster.view().await.term()), (leader, term));
+    group.stop(load).await;
+    group.verify().await;
 }
 
 /// A vote is on disk before it is given, so that an election takes several syncs: longer here than any election timeout.
 #[tokio::test]
 async fn a_leader_that_dies_while_syncs_stall_is_replaced() {
     let mut options = ClusterOptions::new("sync-stall-kill");
-    (options.clocks, options.between) = (true, Between::Nothing);
-    let mut story = Story::begin_with(options).await;
-    let leader = story.whole().await;
-    let load = story.load("a");
+    (options.has_clock_shim, options.network) = (true, PeerNetwork::Direct);
+    let mut group = TestGroup::start_with(options).await;
+    let leader = group.wait_for_convergence().await;
+    let load = group.load("a");
     load.wait_for_acks(50).await;
     for id in 0..3 {
-        if let Err(why) = story.cluster.trouble_syncs(id, SyncTrouble::Stalls, true) {
-            println!("not run: {why:#}");
-            story.stop(load).await;
-            return story.end().await;
+        if let Err(error) = group.cluster.set_sync_fault(id, SyncFault::Stalls, true) {
+            println!("not run: {error:#}");
+            group.stop(load).await;
+            return group.verify().await;
         }
     }
     let killed_at = load.now();
-    story.cluster.kill(leader).await.unwrap();
-    let next = story.another_leader(leader).await;
+    group.cluster.kill(leader).await.unwrap();
+    let next = group.wait_for_new_leader(leader).await;
     println!("n{next} leads {} ms after the kill", load.now().saturating_sub(killed_at).as_millis());
     load.wait_for_acks(8).await;
     for id in 0..3 {
-        story.cluster.trouble_syncs(id, SyncTrouble::Stalls, false).unwrap();
+        group.cluster.set_sync_fault(id, SyncFault::Stalls, false).unwrap();
     }
-    story.cluster.start_node(leader).await.unwrap();
-    story.whole().await;
-    story.stop(load).await;
-    story.end().await;
+    group.cluster.start_node(leader).await.unwrap();
+    group.wait_for_convergence().await;
+    group.stop(load).await;
+    group.verify().await;
 }
 
 #[tokio::test]
 async fn a_killed_follower_costs_no_message_and_catches_up() {
-    let mut story = Story::begin("kill-follower").await;
-    let leader = story.whole().await;
-    let [follower, _] = story.followers(leader);
-    let term = story.cluster.view().await.term();
-    let load = story.load_to("a", vec![story.cluster.broker_addr(leader)]);
+    let mut group = TestGroup::start("kill-follower").await;
+    let leader = group.wait_for_convergence().await;
+    let [follower, _] = group.followers(leader);
+    let term = group.cluster.view().await.term();
+    let load = group.load_to("a", vec![group.cluster.broker_addr(leader)]);
     load.wait_for_acks(50).await;
-    story.cluster.kill(follower).await.unwrap();
+    group.cluster.kill(follower).await.unwrap();
     load.wait_for_acks(300).await;
-    story.cluster.start_node(follower).await.unwrap();
-    assert_eq!(story.whole().await, leader, "a follower's death changes nothing");
-    let ledger = story.stop(load).await;
+    group.cluster.start_node(follower).await.unwrap();
+    assert_eq!(group.wait_for_convergence().await, leader, "a follower's death changes nothing");
+    let ledger = group.stop(load).await;
     assert_eq!(ledger.not_acked().len(), 0, "{:?}", ledger.not_acked());
-    assert_eq!(story.cluster.view().await.term(), term);
-    story.end().await;
+    assert_eq!(group.cluster.view().await.term(), term);
+    group.verify().await;
 }
 
 #[tokio::test]
 async fn with_two_nodes_dead_nothing_is_acknowledged_and_one_back_is_enough() {
-    let mut story = Story::begin("kill-two").await;
-    let leader = story.whole().await;
-    story.send_some("a").await;
-    let [one, other] = story.followers(leader);
-    story.cluster.kill_together(&[one, other]).await.unwrap();
-    let alone = story.load_to("b", vec![story.cluster.broker_addr(leader)]);
-    eventually("the leader without a majority to answer 503", WAIT, async || {
-        let asked = story.cluster.ask_leader(leader, Ask::Majority).await;
-        matches!(asked, Err(ViewError::Refused { status: 503, .. })).then_some(())
+    let mut group = TestGroup::start("kill-two").await;
+    let leader = group.wait_for_convergence().await;
+    group.send_some("a").await;
+    let [one, other] = group.followers(leader);
+    group.cluster.kill_together(&[one, other]).await.unwrap();
+    let alone = group.load_to("b", vec![group.cluster.broker_addr(leader)]);
+    eventually("the leader without a majority to answer 503", WAIT_TIMEOUT, async || {
+        let result = group.cluster.query_leader(leader, Consistency::Quorum).await;
+        matches!(result, Err(ViewError::Refused { status: 503, .. })).then_some(())
     })
     .await;
-    story.cluster.start_node(one).await.unwrap();
+    group.cluster.start_node(one).await.unwrap();
     alone.wait_for_acks(30).await;
-    story.stop(alone).await;
-    story.cluster.start_node(other).await.unwrap();
-    story.whole().await;
-    story.send_some("c").await;
-    story.end().await;
+    group.stop(alone).await;
+    group.cluster.start_node(other).await.unwrap();
+    group.wait_for_convergence().await;
+    group.send_some("c").await;
+    group.verify().await;
 }
 
 #[tokio::test]
 async fn all_nodes_killed_together_come_back_with_everything() {
-    let mut story = Story::begin("kill-all").await;
-    let load = story.load("a");
+    let mut group = TestGroup::start("kill-all").await;
+    let load = group.load("a");
     for _ in 0..2 {
         load.wait_for_acks(100).await;
-        story.cluster.kill_together(&[0, 1, 2]).await.unwrap();
+        group.cluster.kill_together(&[0, 1, 2]).await.unwrap();
         for node in 0..3 {
-            story.cluster.start_node(node).await.unwrap();
+            group.cluster.start_node(node).await.unwrap();
         }
-        story.whole().await;
+        group.wait_for_convergence().await;
     }
     load.wait_for_acks(50).await;
-    story.stop(load).await;
-    story.end().await;
+    group.stop(load).await;
+    group.verify().await;
 }

@@ -14,7 +14,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::story::Story;
+use crate::fixture::TestGroup;
 
 /// Pages whose commands speak to a group as the start page describes it.
 const PAGES: [&str; 13] = [
@@ -117,7 +117,7 @@ async fn run(cluster: &Cluster, trireme: &Path, commands: &str) -> anyhow::Resul
 #[tokio::test]
 async fn every_command_of_the_manual_works() {
     let options = ClusterOptions::new("manual").with("secondName", true);
-    let story = Story::begin_with(options).await;
+    let story = TestGroup::start_with(options).await;
     let cluster = &story.cluster;
     let trireme = tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap();
     // What the pages speak of. The nodes of a new group are fenced for a moment.
@@ -145,12 +145,12 @@ async fn every_command_of_the_manual_works() {
             for node in 0..cluster.size() {
                 systemctl(cluster, "start", node).await;
             }
-            story.whole().await;
+            story.wait_for_convergence().await;
         }
     }
     consumer.shutdown().await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    story.end().await;
+    story.verify().await;
 }
 
 /// The table of properties has each one with its default.

@@ -2,55 +2,55 @@
 
 use harness::raw_client::Queue;
 
-use crate::story::{ASK_WITHIN, GROUP, Story};
+use crate::fixture::{GROUP, REQUEST_TIMEOUT, TestGroup};
 
 #[tokio::test]
-async fn consumer_offsets_survive_the_leader_that_took_them() {
-    let mut story = Story::begin("offsets").await;
-    story.send_some("a").await;
-    story.client.create_group(&story.leader_addr().await, GROUP, ASK_WITHIN).await.unwrap();
+async fn consumer_offsets_survive_an_immediate_failover() {
+    let mut group = TestGroup::start("offsets").await;
+    group.send_some("a").await;
+    group.client.create_group(&group.leader_addr().await, GROUP, REQUEST_TIMEOUT).await.unwrap();
     for round in 0..3 {
-        let leader = story.whole().await;
-        let addr = story.cluster.broker_addr(leader);
-        for (number, queue) in Story::queues().iter().enumerate() {
+        let leader = group.wait_for_convergence().await;
+        let addr = group.cluster.broker_addr(leader);
+        for (number, queue) in TestGroup::queues().iter().enumerate() {
             let offset = 3 * round + number as u64;
-            story.client.store_offset(&addr, queue, offset, ASK_WITHIN).await.unwrap();
+            group.client.store_offset(&addr, queue, offset, REQUEST_TIMEOUT).await.unwrap();
         }
-        story.cluster.kill(leader).await.unwrap();
-        let new = story.another_leader(leader).await;
-        let addr = story.cluster.broker_addr(new);
-        for (number, queue) in Story::queues().iter().enumerate() {
-            let offset = story.client.query_offset(&addr, queue, ASK_WITHIN).await.unwrap();
+        group.cluster.kill(leader).await.unwrap();
+        let new = group.wait_for_new_leader(leader).await;
+        let addr = group.cluster.broker_addr(new);
+        for (number, queue) in TestGroup::queues().iter().enumerate() {
+            let offset = group.client.query_offset(&addr, queue, REQUEST_TIMEOUT).await.unwrap();
             assert_eq!(offset, 3 * round + number as u64, "{queue} in round {round}");
         }
-        story.cluster.start_node(leader).await.unwrap();
+        group.cluster.start_node(leader).await.unwrap();
     }
-    story.whole().await;
-    story.end().await;
+    group.wait_for_convergence().await;
+    group.verify().await;
 }
 
 #[tokio::test]
-async fn a_topic_and_a_group_made_just_before_the_kill_are_there_after_it() {
-    let mut story = Story::begin("made-before-kill").await;
+async fn new_topics_and_groups_survive_an_immediate_failover() {
+    let mut story = TestGroup::start("made-before-kill").await;
     for round in 0..3 {
-        let leader = story.whole().await;
+        let leader = story.wait_for_convergence().await;
         let addr = story.cluster.broker_addr(leader);
         let (topic, group) = (format!("topic-{round}"), format!("group-{round}"));
-        story.client.create_topic(&addr, &topic, 2, ASK_WITHIN).await.unwrap();
-        story.client.create_group(&addr, &group, ASK_WITHIN).await.unwrap();
+        story.client.create_topic(&addr, &topic, 2, REQUEST_TIMEOUT).await.unwrap();
+        story.client.create_group(&addr, &group, REQUEST_TIMEOUT).await.unwrap();
         story.cluster.kill(leader).await.unwrap();
-        let new = story.cluster.broker_addr(story.another_leader(leader).await);
+        let new = story.cluster.broker_addr(story.wait_for_new_leader(leader).await);
         let queue = Queue { topic: topic.as_str().into(), queue_id: 1 };
-        let max = story.client.max_offset(&new, &queue, ASK_WITHIN).await.unwrap();
+        let max = story.client.max_offset(&new, &queue, REQUEST_TIMEOUT).await.unwrap();
         assert_eq!(max, 0, "{queue} is new");
         let body = harness::body::encode("x-0-0", "x-0-0.0", 64);
-        let (outcome, sent) = story.client.send(&new, &queue, body, ASK_WITHIN).await;
+        let (outcome, sent) = story.client.send(&new, &queue, body, REQUEST_TIMEOUT).await;
         assert_eq!(sent.map(|sent| sent.queue_offset), Some(0), "{queue}: {outcome:?}");
-        let groups = story.client.groups(&new, ASK_WITHIN).await.unwrap().to_string();
+        let groups = story.client.groups(&new, REQUEST_TIMEOUT).await.unwrap().to_string();
         assert!(groups.contains(&format!("\"{group}\"")), "{group} is not in {groups}");
         story.cluster.start_node(leader).await.unwrap();
     }
-    story.whole().await;
+    story.wait_for_convergence().await;
     story.send_some("a").await;
-    story.end().await;
+    story.verify().await;
 }

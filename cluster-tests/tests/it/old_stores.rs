@@ -11,13 +11,13 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use harness::raw_client::{Queue, RawClient};
-use harness::{Between, Cluster, ClusterOptions, View};
+use harness::{Cluster, ClusterOptions, ClusterView, PeerNetwork};
 use platform::{Disk, OsDisk};
 use protocol::message::{self, properties};
 use protocol::{Command, RequestCode};
 use serde_json::Value;
 
-use crate::story::{ASK_WITHIN, turn};
+use crate::fixture::{REQUEST_TIMEOUT, permit};
 
 /// A message as a client has it: unique key, business key, tag and body.
 type Message = [Option<Vec<u8>>; 4];
@@ -25,56 +25,56 @@ type Messages = BTreeMap<(String, u32, i64), Message>;
 
 #[tokio::test]
 async fn a_store_of_d48ed91_opens_after_a_clean_shutdown() {
-    opens(include_bytes!("../stores/d48ed91-stopped.tar.zst"), Way::AsItIs).await;
+    assert_opens(include_bytes!("../stores/d48ed91-stopped.tar.zst"), Conversion::None).await;
 }
 
 #[tokio::test]
 async fn a_store_of_d48ed91_opens_after_a_kill() {
-    opens(include_bytes!("../stores/d48ed91-killed.tar.zst"), Way::AsItIs).await;
+    assert_opens(include_bytes!("../stores/d48ed91-killed.tar.zst"), Conversion::None).await;
 }
 
 #[tokio::test]
-async fn what_765044d_stored_is_there_after_a_stop_in_order() {
-    opens(include_bytes!("../stores/765044d-stopped.tar.zst"), Way::AsItIs).await;
+async fn a_store_of_765044d_opens_after_a_clean_shutdown() {
+    assert_opens(include_bytes!("../stores/765044d-stopped.tar.zst"), Conversion::None).await;
 }
 
 #[tokio::test]
-async fn what_765044d_stored_is_there_after_a_kill() {
-    opens(include_bytes!("../stores/765044d-killed.tar.zst"), Way::AsItIs).await;
+async fn a_store_of_765044d_opens_after_a_kill() {
+    assert_opens(include_bytes!("../stores/765044d-killed.tar.zst"), Conversion::None).await;
 }
 
 #[tokio::test]
-async fn what_3afdf5b_stored_is_there_once_it_is_carried_over() {
-    opens(include_bytes!("../stores/3afdf5b-stopped.tar.zst"), Way::Migrated).await;
+async fn a_store_of_3afdf5b_opens_after_migration() {
+    assert_opens(include_bytes!("../stores/3afdf5b-stopped.tar.zst"), Conversion::Migrated).await;
 }
 
 /// Each refusal says what to do, and leaves the store as it was.
 #[tokio::test]
-async fn a_store_of_3afdf5b_is_refused_where_it_cannot_be_opened_or_carried_over() {
-    let _turn = turn().await;
+async fn a_store_of_3afdf5b_is_rejected_with_instructions() {
+    let _permit = permit().await;
     let cluster = Cluster::prepare(ClusterOptions::new("refused-stores")).await.unwrap();
     let old = cluster.dir().join("old");
     unpack(include_bytes!("../stores/3afdf5b-killed.tar.zst"), &old);
-    let refusal = migrate(&old.join("n0"), &cluster.dir().join("new")).unwrap_err().to_string();
-    assert!(refusal.contains("was not stopped in order: start it with its old build"), "{refusal}");
+    let error = migrate(&old.join("n0"), &cluster.dir().join("new")).unwrap_err().to_string();
+    assert!(error.contains("was not stopped in order: start it with its old build"), "{error}");
     let root = format!("storePathRootDir={}", old.join("n0").display());
     let port = format!("listenPort={}", cluster.broker_addr(0).rsplit(':').next().unwrap());
-    let refusal = trireme(&["broker", "--set", &root, "--set", &port]).unwrap_err().to_string();
-    assert!(refusal.contains("trireme migrate OLD NEW"), "{refusal}");
+    let error = trireme(&["broker", "--set", &root, "--set", &port]).unwrap_err().to_string();
+    assert!(error.contains("trireme migrate OLD NEW"), "{error}");
     cluster.finish().await.unwrap();
 }
 
 /// How a build gets at an old store.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Way {
-    AsItIs,
+enum Conversion {
+    None,
     /// By `trireme migrate`.
     Migrated,
 }
 
-async fn opens(archive: &[u8], way: Way) {
-    let _turn = turn().await;
-    let options = ClusterOptions { between: Between::Nothing, ..ClusterOptions::new("old-stores") };
+async fn assert_opens(archive: &[u8], conversion: Conversion) {
+    let _permit = permit().await;
+    let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("old-stores") };
     let options = options.with("mappedFileSizeCommitLog", 1 << 20).with("maxMessageSize", 131_072);
     // However old the archive is by now, nothing in it may expire.
     let options = options.with("fileReservedTime", 1_000_000);
@@ -85,27 +85,27 @@ async fn opens(archive: &[u8], way: Way) {
     let expected = serde_json::from_str(&expected).unwrap();
     for id in 0..cluster.size() {
         let (from, to) = (old.join(format!("n{id}")), cluster.store_dir(id));
-        match way {
-            Way::AsItIs => OsDisk.rename(&from, &to).unwrap(),
-            Way::Migrated => migrate(&from, &to).unwrap(),
+        match conversion {
+            Conversion::None => OsDisk.rename(&from, &to).unwrap(),
+            Conversion::Migrated => migrate(&from, &to).unwrap(),
         }
     }
     cluster.start_namesrv().await.unwrap();
     for id in 0..cluster.size() {
         cluster.start_node(id).await.unwrap();
     }
-    cluster.wait_for("all nodes to follow one leader", View::whole).await;
-    cluster.wait_for_rest().await;
+    cluster.wait_for("all nodes to follow one leader", ClusterView::converged).await;
+    cluster.wait_until_idle().await;
     for id in 0..cluster.size() {
-        holds(&cluster, id, &expected).await;
+        assert_contents(&cluster, id, &expected).await;
     }
     // A node that is emptied gets all of it from the others.
     cluster.kill(2).await.unwrap();
     OsDisk.remove_dir_all(&cluster.store_dir(2)).unwrap();
     cluster.start_node(2).await.unwrap();
-    cluster.wait_for("all nodes to follow one leader", View::whole).await;
-    cluster.wait_for_rest().await;
-    holds(&cluster, 2, &expected).await;
+    cluster.wait_for("all nodes to follow one leader", ClusterView::converged).await;
+    cluster.wait_until_idle().await;
+    assert_contents(&cluster, 2, &expected).await;
     cluster.finish().await.unwrap();
 }
 
@@ -123,33 +123,33 @@ fn migrate(old: &Path, new: &Path) -> Result<()> {
 
 /// Runs the program to its end. What it said on its standard error, if that was a failure.
 fn trireme(args: &[&str]) -> Result<()> {
-    let ended = Process::new(harness::binary::built()?).args(args).output()?;
-    ensure!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
+    let output = Process::new(harness::binary::built()?).args(args).output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }
 
-async fn holds(cluster: &Cluster, id: usize, expected: &Value) {
+async fn assert_contents(cluster: &Cluster, id: usize, expected: &Value) {
     let (addr, client) = (cluster.broker_addr(id), RawClient::new("reader"));
-    let mut wanted = messages_of(&expected["messages"], None);
+    let mut expected_messages = messages_of(&expected["messages"], None);
     let waiting = expected["waiting"].as_array().unwrap().iter().cloned();
     let (of_levels, timed): (Vec<_>, Vec<_>) = waiting.partition(|one| one["level"].is_u64());
-    wanted.extend(messages_of(&of_levels.into(), Some("SCHEDULE_TOPIC_XXXX")));
-    wanted.extend(messages_of(&timed.into(), Some("rmq_sys_wheel_timer")));
-    wanted.extend(messages_of(&expected["half"], Some("RMQ_SYS_TRANS_HALF_TOPIC")));
-    assert!(wanted.len() >= 420, "{} messages", wanted.len());
+    expected_messages.extend(messages_of(&of_levels.into(), Some("SCHEDULE_TOPIC_XXXX")));
+    expected_messages.extend(messages_of(&timed.into(), Some("rmq_sys_wheel_timer")));
+    expected_messages.extend(messages_of(&expected["half"], Some("RMQ_SYS_TRANS_HALF_TOPIC")));
+    assert!(expected_messages.len() >= 420, "{} messages", expected_messages.len());
     let mut found = Messages::new();
-    for (topic, queue_id) in wanted.keys().map(|(topic, queue_id, _)| (topic, *queue_id)) {
+    for (topic, queue_id) in expected_messages.keys().map(|(topic, queue_id, _)| (topic, *queue_id)) {
         if !found.keys().any(|(known, id, _)| known == topic && *id == queue_id) {
             found.extend(read(&client, &addr, topic, queue_id).await);
         }
     }
-    for (place, message) in &wanted {
-        assert_eq!(found.get(place), Some(message), "{place:?} at n{id}");
+    for (position, message) in &expected_messages {
+        assert_eq!(found.get(position), Some(message), "{position:?} at n{id}");
     }
     for (at, offset) in expected["offsets"].as_object().unwrap() {
         let [group, topic, queue_id] = at.split('@').collect::<Vec<_>>().try_into().unwrap();
         let queue = Queue { topic: topic.into(), queue_id: queue_id.parse().unwrap() };
-        let known = RawClient::new(group).stored_offset(&addr, &queue, ASK_WITHIN).await.unwrap();
+        let known = RawClient::new(group).stored_offset(&addr, &queue, REQUEST_TIMEOUT).await.unwrap();
         assert_eq!(known, offset.as_u64(), "{at} at n{id}");
     }
     // Users and idempotent topics came with the same release.
@@ -178,7 +178,7 @@ async fn assert_access_control(client: &RawClient, addr: &str, expected: &Value)
 }
 
 async fn body(client: &RawClient, addr: &str, request: Command) -> String {
-    let response = client.ask(addr, request, ASK_WITHIN).await.unwrap();
+    let response = client.call_ok(addr, request, REQUEST_TIMEOUT).await.unwrap();
     String::from_utf8(response.body.to_vec()).unwrap()
 }
 
@@ -202,7 +202,7 @@ fn messages_of(list: &Value, waits_in: Option<&str>) -> Messages {
 /// A queue from its beginning to its end.
 async fn read(client: &RawClient, addr: &str, topic: &str, queue_id: u32) -> Messages {
     let queue = Queue { topic: Arc::from(topic), queue_id };
-    let end = client.max_offset(addr, &queue, ASK_WITHIN).await.unwrap();
+    let end = client.max_offset(addr, &queue, REQUEST_TIMEOUT).await.unwrap();
     let (mut next, mut messages) = (0, Messages::new());
     while next < end {
         let pull = Command::request(RequestCode::PULL_MESSAGE)
@@ -217,15 +217,15 @@ async fn read(client: &RawClient, addr: &str, topic: &str, queue_id: u32) -> Mes
             .with("subscription", "*")
             .with("subVersion", 0);
         // The first pull of a group makes it, which other nodes hear a moment later.
-        let ask = async || client.ask(addr, pull.clone(), ASK_WITHIN).await.ok();
-        let page = harness::eventually("a page", harness::WAIT, ask).await;
+        let fetch = async || client.call_ok(addr, pull.clone(), REQUEST_TIMEOUT).await.ok();
+        let page = harness::eventually("a page", harness::WAIT_TIMEOUT, fetch).await;
         for unit in message::walk(&page.body) {
             let unit = message::parse(unit.unwrap()).unwrap();
             let property = |name| unit.property(name).map(|value| value.as_bytes().to_vec());
             let names = [properties::UNIQ_KEY, properties::KEYS, properties::TAGS];
             let [unique, key, tag] = names.map(property);
-            let place = (topic.to_owned(), queue_id, unit.queue_offset);
-            messages.insert(place, [unique, key, tag, Some(unit.body.to_vec())]);
+            let position = (topic.to_owned(), queue_id, unit.queue_offset);
+            messages.insert(position, [unique, key, tag, Some(unit.body.to_vec())]);
         }
         next = page.ext.required_i64("nextBeginOffset").unwrap() as u64;
     }

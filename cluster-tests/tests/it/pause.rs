@@ -7,22 +7,22 @@ use harness::views::Role;
 use protocol::{Command, RequestCode};
 use tokio::time::Instant;
 
-use crate::story::{ASK_WITHIN, GROUP, Story};
+use crate::fixture::{GROUP, REQUEST_TIMEOUT, TestGroup};
 
 #[tokio::test]
-async fn a_leader_that_slept_past_its_lease_wakes_as_a_follower_and_acknowledges_nothing() {
-    let mut story = Story::begin("pause-leader").await;
-    let old = story.whole().await;
-    let term = story.cluster.view().await.term().unwrap();
-    let load = story.load("a");
+async fn a_leader_paused_past_its_lease_resumes_as_a_follower() {
+    let mut group = TestGroup::start("pause-leader").await;
+    let old = group.wait_for_convergence().await;
+    let term = group.cluster.view().await.term().unwrap();
+    let load = group.load("a");
     load.wait_for_acks(50).await;
-    story.cluster.pause(old).await.unwrap();
-    let new = story.another_leader(old).await;
+    group.cluster.pause(old).await.unwrap();
+    let new = group.wait_for_new_leader(old).await;
     load.wait_for_acks(50).await;
-    story.cluster.resume(old).await.unwrap();
+    group.cluster.resume(old).await.unwrap();
     // What was on its way to the sleeper arrives now. None of it may be acknowledged in the old term; the
     // audit finds what was and is not there.
-    let woken = story
+    let woken = group
         .cluster
         .wait_for("the sleeper to follow", |view| {
             view.status(old)
@@ -32,149 +32,152 @@ async fn a_leader_that_slept_past_its_lease_wakes_as_a_follower_and_acknowledges
         .await;
     assert!(woken.term > term, "term {} after {term}", woken.term);
     load.wait_for_acks(50).await;
-    let ledger = story.stop(load).await;
+    let ledger = group.stop(load).await;
     assert!(ledger.acked().count() >= 150);
     assert_ne!(new, old);
-    story.whole().await;
-    story.end().await;
+    group.wait_for_convergence().await;
+    group.verify().await;
 }
 
 #[tokio::test]
-async fn a_follower_that_slept_catches_up_and_unseats_nobody() {
-    let mut story = Story::begin("pause-follower").await;
-    let leader = story.whole().await;
-    let term = story.cluster.view().await.term();
-    let [follower, _] = story.followers(leader);
-    let load = story.load_to("a", vec![story.cluster.broker_addr(leader)]);
+async fn a_paused_follower_catches_up_without_an_election() {
+    let mut group = TestGroup::start("pause-follower").await;
+    let leader = group.wait_for_convergence().await;
+    let term = group.cluster.view().await.term();
+    let [follower, _] = group.followers(leader);
+    let load = group.load_to("a", vec![group.cluster.broker_addr(leader)]);
     load.wait_for_acks(50).await;
-    story.cluster.pause(follower).await.unwrap();
+    group.cluster.pause(follower).await.unwrap();
     load.wait_for_acks(400).await;
-    story.cluster.resume(follower).await.unwrap();
-    assert_eq!(story.whole().await, leader);
-    let ledger = story.stop(load).await;
+    group.cluster.resume(follower).await.unwrap();
+    assert_eq!(group.wait_for_convergence().await, leader);
+    let ledger = group.stop(load).await;
     assert_eq!(ledger.not_acked().len(), 0, "{:?}", ledger.not_acked());
-    assert_eq!(story.cluster.view().await.term(), term, "pre-vote keeps a late sleeper quiet");
-    story.end().await;
+    assert_eq!(group.cluster.view().await.term(), term, "pre-vote keeps a late sleeper quiet");
+    group.verify().await;
 }
 
 #[tokio::test]
 async fn a_follower_does_not_wait_for_a_leader_that_hangs_once_another_one_leads() {
-    let mut story = Story::begin("pause-forward").await;
-    let old = story.whole().await;
-    let followers = story.followers(old).map(|id| story.cluster.broker_addr(id));
-    let load = story.load_to("a", followers.to_vec());
+    let mut group = TestGroup::start("pause-forward").await;
+    let old = group.wait_for_convergence().await;
+    let followers = group.followers(old).map(|id| group.cluster.broker_addr(id));
+    let load = group.load_to("a", followers.to_vec());
     load.wait_for_acks(50).await;
-    story.cluster.pause(old).await.unwrap();
-    story.another_leader(old).await;
+    group.cluster.pause(old).await.unwrap();
+    group.wait_for_new_leader(old).await;
     load.wait_for_acks(50).await;
-    story.cluster.resume(old).await.unwrap();
-    let ledger = story.stop(load).await;
+    group.cluster.resume(old).await.unwrap();
+    let ledger = group.stop(load).await;
     // What was on its way to the sleeper too: its answers never came, and the next leader got what it had not stored.
     assert!(ledger.not_acked().is_empty(), "{:?}", ledger.not_acked());
-    story.whole().await;
-    story.end().await;
+    group.wait_for_convergence().await;
+    group.verify().await;
 }
 
 /// S9: requests that waited in the socket of a stopped leader are answered when it goes on, before it hears of the
 /// new term. What it knows is from the past then, and it must know that.
 #[tokio::test]
-async fn a_leader_that_slept_past_its_lease_tells_nothing_from_the_past() {
-    tells_nothing_from_the_past(Story::begin("pause-stale").await, false).await;
+async fn a_leader_paused_past_its_lease_serves_no_stale_read() {
+    assert_no_stale_reads(TestGroup::start("pause-stale").await, false).await;
 }
 
 /// The monotonic clock of a virtual machine stands still with it, so a lease measured by it alone had not run out.
 #[tokio::test]
-async fn a_leader_whose_machine_was_suspended_tells_nothing_from_the_past() {
-    let options = ClusterOptions { clocks: true, ..ClusterOptions::new("suspend-stale") };
-    tells_nothing_from_the_past(Story::begin_with(options).await, true).await;
+async fn a_leader_whose_machine_was_suspended_serves_no_stale_read() {
+    let options = ClusterOptions { has_clock_shim: true, ..ClusterOptions::new("suspend-stale") };
+    assert_no_stale_reads(TestGroup::start_with(options).await, true).await;
 }
 
-async fn tells_nothing_from_the_past(mut story: Story, is_machine: bool) {
-    let mut stood_still = [Duration::ZERO; 3];
-    let queue = Story::queues().remove(0);
-    let first = story.leader_addr().await;
-    story.client.create_group(&first, GROUP, ASK_WITHIN).await.unwrap();
+async fn assert_no_stale_reads(mut group: TestGroup, is_suspended: bool) {
+    let mut suspended = [Duration::ZERO; 3];
+    let queue = TestGroup::queues().remove(0);
+    let first = group.leader_addr().await;
+    group.client.create_group(&first, GROUP, REQUEST_TIMEOUT).await.unwrap();
     for round in 0..6 {
-        let old = story.whole().await;
-        let asleep = story.cluster.broker_addr(old);
+        let old = group.wait_for_convergence().await;
+        let paused_addr = group.cluster.broker_addr(old);
         // Its connection is open, and it has something to remember wrongly.
-        story.send_some(&format!("a{round}")).await;
-        let end = story.client.max_offset(&asleep, &queue, ASK_WITHIN).await.unwrap();
-        story.client.store_offset(&asleep, &queue, end, ASK_WITHIN).await.unwrap();
-        story.cluster.pause(old).await.unwrap();
+        group.send_some(&format!("a{round}")).await;
+        let end = group.client.max_offset(&paused_addr, &queue, REQUEST_TIMEOUT).await.unwrap();
+        group.client.store_offset(&paused_addr, &queue, end, REQUEST_TIMEOUT).await.unwrap();
+        group.cluster.pause(old).await.unwrap();
         let paused = Instant::now();
-        let awake = story.cluster.broker_addr(story.another_leader(old).await);
-        let load = story.load_to(&format!("b{round}"), vec![awake.clone()]);
+        let live_addr = group.cluster.broker_addr(group.wait_for_new_leader(old).await);
+        let load = group.load_to(&format!("b{round}"), vec![live_addr.clone()]);
         load.wait_for_acks(60).await;
-        story.stop(load).await;
-        let truth = story.client.max_offset(&awake, &queue, ASK_WITHIN).await.unwrap();
-        story.client.store_offset(&awake, &queue, truth, ASK_WITHIN).await.unwrap();
-        assert!(truth > end, "round {round}: the queue still ends at {end}");
+        group.stop(load).await;
+        let current = group.client.max_offset(&live_addr, &queue, REQUEST_TIMEOUT).await.unwrap();
+        group.client.store_offset(&live_addr, &queue, current, REQUEST_TIMEOUT).await.unwrap();
+        assert!(current > end, "round {round}: the queue still ends at {end}");
 
-        let ask = |what: &'static str| {
-            let (client, asleep, queue) = (story.client.clone(), asleep.clone(), queue.clone());
+        let query = |what: &'static str| {
+            let (client, paused_addr, queue) = (group.client.clone(), paused_addr.clone(), queue.clone());
             tokio::spawn(async move {
                 match what {
-                    "maximum" => client.max_offset(&asleep, &queue, ASK_WITHIN).await,
-                    "consumer offset" => client.query_offset(&asleep, &queue, ASK_WITHIN).await,
-                    _ => client.pull(&asleep, &queue, truth, 32, ASK_WITHIN).await.map(|page| page.next),
+                    "maximum" => client.max_offset(&paused_addr, &queue, REQUEST_TIMEOUT).await,
+                    "consumer offset" => client.query_offset(&paused_addr, &queue, REQUEST_TIMEOUT).await,
+                    _ => client
+                        .pull(&paused_addr, &queue, current, 32, REQUEST_TIMEOUT)
+                        .await
+                        .map(|page| page.next),
                 }
             })
         };
-        let asked = ["maximum", "consumer offset", "place to go on"].map(|what| (what, ask(what)));
+        let queries = ["maximum", "consumer offset", "place to go on"].map(|what| (what, query(what)));
         // So that the questions are written before it wakes.
-        story.client.max_offset(&awake, &queue, ASK_WITHIN).await.unwrap();
-        if is_machine {
-            stood_still[old] += paused.elapsed();
-            story.cluster.stood_still(old, stood_still[old]).unwrap();
+        group.client.max_offset(&live_addr, &queue, REQUEST_TIMEOUT).await.unwrap();
+        if is_suspended {
+            suspended[old] += paused.elapsed();
+            group.cluster.set_suspended_time(old, suspended[old]).unwrap();
         }
-        story.cluster.resume(old).await.unwrap();
-        for (what, asked) in asked {
+        group.cluster.resume(old).await.unwrap();
+        for (what, queries) in queries {
             // Giving no answer is not a lie.
-            if let Ok(told) = asked.await.unwrap() {
+            if let Ok(value) = queries.await.unwrap() {
                 assert!(
-                    told >= truth,
-                    "round {round}: {what} told as {told}, but it was {truth} before the question"
+                    value >= current,
+                    "round {round}: {what} told as {value}, but it was {current} before the question"
                 );
             }
         }
     }
-    story.end().await;
+    group.verify().await;
 }
 
 /// A topic was deleted by a request that had waited in the socket of a node that stood still: its operator had given up on it, and others
 /// used the topic again.
 #[tokio::test]
-async fn what_waited_in_the_sockets_of_a_node_that_stood_still_is_not_done() {
+async fn requests_left_in_the_sockets_of_a_paused_node_are_dropped() {
     let options = ClusterOptions::new("pause-old-request").with("secondName", true);
-    let mut story = Story::begin_with(options).await;
-    let leader = story.whole().await;
-    let [sleeper, _] = story.followers(leader);
-    let (asleep, awake) = (story.cluster.broker_addr(sleeper), story.cluster.broker_addr(leader));
-    story.client.create_topic(&awake, "Kept", 1, ASK_WITHIN).await.unwrap();
+    let mut group = TestGroup::start_with(options).await;
+    let leader = group.wait_for_convergence().await;
+    let [follower, _] = group.followers(leader);
+    let (paused_addr, live_addr) = (group.cluster.broker_addr(follower), group.cluster.broker_addr(leader));
+    group.client.create_topic(&live_addr, "Kept", 1, REQUEST_TIMEOUT).await.unwrap();
     // Its connection is open.
-    story.client.create_topic(&asleep, "First", 1, ASK_WITHIN).await.unwrap();
-    let second = story.cluster.second_addr(sleeper);
-    story.client.create_topic(&second, "First", 1, ASK_WITHIN).await.unwrap();
-    story.cluster.pause(sleeper).await.unwrap();
+    group.client.create_topic(&paused_addr, "First", 1, REQUEST_TIMEOUT).await.unwrap();
+    let second = group.cluster.second_addr(follower);
+    group.client.create_topic(&second, "First", 1, REQUEST_TIMEOUT).await.unwrap();
+    group.cluster.pause(follower).await.unwrap();
     let delete = Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).with("topic", "Kept");
-    let patience = Duration::from_secs(4);
+    let call_timeout = Duration::from_secs(4);
     let (deleted, widened) = tokio::join!(
-        story.client.call(&asleep, delete, patience),
-        story.client.create_topic(&second, "Kept", 7, patience),
+        group.client.call(&paused_addr, delete, call_timeout),
+        group.client.create_topic(&second, "Kept", 7, call_timeout),
     );
     assert!(deleted.is_err() && widened.is_err(), "a sleeper answers");
-    story.cluster.resume(sleeper).await.unwrap();
-    story.whole().await;
+    group.cluster.resume(follower).await.unwrap();
+    group.wait_for_convergence().await;
     // What was read before this is done by now. The node may end the connection while the first try is on its way.
-    let deadline = tokio::time::Instant::now() + harness::WAIT;
-    while let Err(error) = story.client.create_topic(&asleep, "Last", 1, ASK_WITHIN).await {
+    let deadline = tokio::time::Instant::now() + harness::WAIT_TIMEOUT;
+    while let Err(error) = group.client.create_topic(&paused_addr, "Last", 1, REQUEST_TIMEOUT).await {
         assert!(tokio::time::Instant::now() < deadline, "{error}");
     }
-    let ask = |topic: &str| Command::request(RequestCode::GET_TOPIC_CONFIG).with("topic", topic);
-    story.client.ask(&awake, ask("Last"), ASK_WITHIN).await.unwrap();
-    let kept = story.client.ask(&awake, ask("Kept"), ASK_WITHIN).await.unwrap();
+    let query = |topic: &str| Command::request(RequestCode::GET_TOPIC_CONFIG).with("topic", topic);
+    group.client.call_ok(&live_addr, query("Last"), REQUEST_TIMEOUT).await.unwrap();
+    let kept = group.client.call_ok(&live_addr, query("Kept"), REQUEST_TIMEOUT).await.unwrap();
     let kept: serde_json::Value = serde_json::from_slice(&kept.body).unwrap();
     assert_eq!(kept["writeQueueNums"], 1, "{kept}");
-    story.end().await;
+    group.verify().await;
 }

@@ -6,7 +6,10 @@ use std::time::Duration;
 use bytes::BytesMut;
 use client::{ClientConfig, Credentials, Message, Producer, Tls};
 use harness::raw_client::{Queue, RawClient};
-use harness::{ClientProxy, ClientProxyOptions, Cluster, ClusterOptions, GROUP_NAME, View, WAIT, eventually};
+use harness::{
+    ClientProxy, ClientProxyOptions, Cluster, ClusterOptions, ClusterView, GROUP_NAME, WAIT_TIMEOUT,
+    eventually,
+};
 use platform::{Connection, Net as _, TokioNet};
 use protocol::command::pull::sys_flag::{SUBSCRIPTION, SUSPEND};
 use protocol::command::send::EndTransaction;
@@ -17,7 +20,7 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use crate::story::{ASK_WITHIN, Story, TOPIC};
+use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 
 /// A group of one node is enough wherever no node fails.
 fn single(name: &str) -> ClusterOptions {
@@ -25,7 +28,7 @@ fn single(name: &str) -> ClusterOptions {
 }
 
 fn queue() -> Queue {
-    Story::queues().remove(0)
+    TestGroup::queues().remove(0)
 }
 
 /// A connection that the test reads and writes itself.
@@ -49,7 +52,7 @@ impl Socket {
             if let Some(command) = frame::decode(&mut self.buffer).unwrap() {
                 return Ok(Some(command));
             }
-            if timeout(WAIT, self.connection.reader.read_buf(&mut self.buffer)).await.unwrap()? == 0 {
+            if timeout(WAIT_TIMEOUT, self.connection.reader.read_buf(&mut self.buffer)).await.unwrap()? == 0 {
                 return Ok(None);
             }
         }
@@ -63,7 +66,8 @@ impl Socket {
 
 async fn route(client: &RawClient, proxy: &ClientProxy) -> Option<TopicRouteData> {
     let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).with("topic", TOPIC);
-    TopicRouteData::read(&client.ask(&proxy.namesrv_addr(), request, ASK_WITHIN).await.ok()?.body).ok()
+    TopicRouteData::read(&client.call_ok(&proxy.namesrv_addr(), request, REQUEST_TIMEOUT).await.ok()?.body)
+        .ok()
 }
 
 async fn metric(proxy: &ClientProxy, name: &str) -> u64 {
@@ -74,7 +78,7 @@ async fn metric(proxy: &ClientProxy, name: &str) -> u64 {
 
 #[tokio::test]
 async fn each_group_gets_its_own_port_and_keeps_it_across_a_restart() {
-    let story = Story::begin_with(single("proxy-groups")).await;
+    let story = TestGroup::start_with(single("proxy-groups")).await;
     let ports = platform::PortBlock::claim().unwrap();
     let range = format!("{}-{}", ports.port(1), ports.port(platform::BLOCK_PORTS - 1));
     let proxy =
@@ -82,15 +86,15 @@ async fn each_group_gets_its_own_port_and_keeps_it_across_a_restart() {
     let options =
         single("proxy-second").with("brokerName", "other").with("namesrvAddr", story.cluster.namesrv_addr());
     let other = Cluster::start(options).await.unwrap();
-    other.wait_for("the second group's leader", View::leader).await;
-    story.client.create_topic(&other.broker_addr(0), TOPIC, 1, ASK_WITHIN).await.unwrap();
+    other.wait_for("the second group's leader", ClusterView::leader).await;
+    story.client.create_topic(&other.broker_addr(0), TOPIC, 1, REQUEST_TIMEOUT).await.unwrap();
 
     let both = async || route(&story.client, &proxy).await.filter(|route| route.broker_datas.len() == 2);
-    let first_route = eventually("both groups in the route", WAIT, both).await;
+    let first_route = eventually("both groups in the route", WAIT_TIMEOUT, both).await;
     proxy.kill().await.unwrap();
     proxy.start().await.unwrap();
     proxy.wait_until_ready().await.unwrap();
-    assert_eq!(eventually("the route after the restart", WAIT, both).await, first_route);
+    assert_eq!(eventually("the route after the restart", WAIT_TIMEOUT, both).await, first_route);
 
     for (group, node, count) in
         [(GROUP_NAME, story.cluster.broker_addr(0), 2), ("other", other.broker_addr(0), 3)]
@@ -103,33 +107,42 @@ async fn each_group_gets_its_own_port_and_keeps_it_across_a_restart() {
             let addr = SocketAddr::new(addr.ip(), addr.port() - n % 2 * 2).to_string();
             story
                 .client
-                .ask(&addr, story.client.send_request(&queue(), b"oars".into(), ""), ASK_WITHIN)
+                .call_ok(&addr, story.client.send_request(&queue(), b"oars".into(), ""), REQUEST_TIMEOUT)
                 .await
                 .unwrap();
         }
-        assert_eq!(story.client.max_offset(&node, &queue(), ASK_WITHIN).await.unwrap(), u64::from(count));
+        assert_eq!(
+            story.client.max_offset(&node, &queue(), REQUEST_TIMEOUT).await.unwrap(),
+            u64::from(count)
+        );
     }
 
     let register = Command::request(RequestCode::REGISTER_BROKER);
-    let refusal = story.client.call(&proxy.namesrv_addr(), register, ASK_WITHIN).await.unwrap();
-    assert!(refusal.remark.unwrap().contains("not at a proxy"));
+    let rejection = story.client.call(&proxy.namesrv_addr(), register, REQUEST_TIMEOUT).await.unwrap();
+    assert!(rejection.remark.unwrap().contains("not at a proxy"));
     other.finish().await.unwrap();
     story.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn signed_requests_pass_with_tls_on_both_sides() {
-    let story = Story::begin_with(single("proxy-tls").with("trustedProxies", "127.0.0.0/8")).await;
-    let (node, root) = (story.leader_addr().await, Credentials::new("root", "secret"));
-    story.cluster.wait_for("the newest feature level", View::risen).await;
+    let group = TestGroup::start_with(single("proxy-tls").with("trustedProxies", "127.0.0.0/8")).await;
+    let (node, root) = (group.leader_addr().await, Credentials::new("root", "secret"));
+    group.cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
     let body = json!({"username": "root", "password": "secret", "userType": "Super"}).to_string();
     let create = Command::request(RequestCode::AUTH_CREATE_USER).with("username", "root").with_body(body);
-    story.client.ask(&node, create, ASK_WITHIN).await.unwrap();
+    group.client.call_ok(&node, create, REQUEST_TIMEOUT).await.unwrap();
     let enforce = Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body("accessMode=enforce\n");
-    story.client.clone().signed_by(Some(root.clone())).ask(&node, enforce, ASK_WITHIN).await.unwrap();
+    group
+        .client
+        .clone()
+        .signed_by(Some(root.clone()))
+        .call_ok(&node, enforce, REQUEST_TIMEOUT)
+        .await
+        .unwrap();
 
     let proxy =
-        story.cluster.start_proxy(ClientProxyOptions::default().with("tls.enable", true)).await.unwrap();
+        group.cluster.start_proxy(ClientProxyOptions::default().with("tls.enable", true)).await.unwrap();
     for (user, expected) in [
         (Some(root), None),
         (Some(Credentials::new("root", "wrong")), Some(code::NO_PERMISSION)),
@@ -144,64 +157,64 @@ async fn signed_requests_pass_with_tls_on_both_sides() {
 
     // A proxy that cannot verify the nodes relays nothing, rather than fall back to plain text.
     let stranger = rcgen::generate_simple_self_signed(["stranger".to_owned()]).unwrap();
-    let trust = story.cluster.dir().join("stranger.pem");
+    let trust = group.cluster.dir().join("stranger.pem");
     harness::files::write(&trust, &stranger.cert.pem()).unwrap();
     let options = ClientProxyOptions { name: "strict".to_owned(), ..ClientProxyOptions::default() };
     let options = options.with("tls.enable", true).with("tls.client.authServer", true);
     let strict =
-        story.cluster.prepare_proxy(options.with("tls.client.trustCertPath", trust.display())).unwrap();
+        group.cluster.prepare_proxy(options.with("tls.client.trustCertPath", trust.display())).unwrap();
     strict.start().await.unwrap();
     let has_refused = async || strict.log().ok()?.contains("failed to list the broker groups").then_some(());
-    eventually("the proxy to reject the certificate", WAIT, has_refused).await;
+    eventually("the proxy to reject the certificate", WAIT_TIMEOUT, has_refused).await;
     assert!(strict.get("/readyz").await.unwrap_err().to_string().contains("503"));
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_node_that_trusts_the_proxy_sees_the_clients_address() {
     for (trusted, sees_client) in [("127.0.0.0/8", true), ("10.9.9.9", false)] {
-        let story = Story::begin_with(single("proxy-address").with("trustedProxies", trusted)).await;
-        let proxy = story.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+        let group = TestGroup::start_with(single("proxy-address").with("trustedProxies", trusted)).await;
+        let proxy = group.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
         let mut socket = Socket::connect(&proxy.broker_addr()).await;
         assert_eq!(
-            socket.call(&story.client.send_request(&queue(), b"oars".into(), "")).await.code,
+            socket.call(&group.client.send_request(&queue(), b"oars".into(), "")).await.code,
             code::SUCCESS
         );
-        let pulled = socket.call(&story.client.pull_request(&queue(), 0, 1)).await;
+        let pulled = socket.call(&group.client.pull_request(&queue(), 0, 1)).await;
         let born_host = message::parse(&pulled.body).unwrap().born_host;
         assert_eq!(born_host == socket.connection.local, sees_client, "{born_host}");
-        story.cluster.finish().await.unwrap();
+        group.cluster.finish().await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn the_address_from_a_load_balancer_reaches_the_node() {
-    let story = Story::begin_with(single("proxy-balancer").with("trustedProxies", "127.0.0.0/8")).await;
+    let group = TestGroup::start_with(single("proxy-balancer").with("trustedProxies", "127.0.0.0/8")).await;
     let options = ClientProxyOptions::default().with("trustedProxies", "127.0.0.0/8");
-    let proxy = story.cluster.start_proxy(options).await.unwrap();
+    let proxy = group.cluster.start_proxy(options).await.unwrap();
     let mut socket = Socket::connect(&proxy.broker_addr()).await;
     socket.connection.writer.write_all(b"PROXY TCP4 192.0.2.7 192.0.2.1 4097 10911\r\n").await.unwrap();
     assert_eq!(
-        socket.call(&story.client.send_request(&queue(), b"oars".into(), "")).await.code,
+        socket.call(&group.client.send_request(&queue(), b"oars".into(), "")).await.code,
         code::SUCCESS
     );
-    let pulled = socket.call(&story.client.pull_request(&queue(), 0, 1)).await;
+    let pulled = socket.call(&group.client.pull_request(&queue(), 0, 1)).await;
     assert_eq!(message::parse(&pulled.body).unwrap().born_host.to_string(), "192.0.2.7:4097");
     let create = Command::request(RequestCode::AUTH_CREATE_USER).with("username", "root");
     assert!(socket.call(&create).await.remark.unwrap().contains("not through the proxy"));
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 /// Session requests need no signature, so they must not be a way to fill the disk.
 #[tokio::test]
 async fn a_caller_that_has_written_nothing_cannot_add_to_the_log() {
     const CALLS: i64 = 200;
-    let story = Story::begin_with(single("proxy-unsigned")).await;
-    story.cluster.wait_for("the newest feature level", View::risen).await;
-    let node = story.leader_addr().await;
-    let send = story.client.send_request(&queue(), b"oars".into(), "");
+    let group = TestGroup::start_with(single("proxy-unsigned")).await;
+    group.cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
+    let node = group.leader_addr().await;
+    let send = group.client.send_request(&queue(), b"oars".into(), "");
     let log_index = async || {
-        let sent = story.client.ask(&node, send.clone(), ASK_WITHIN).await.unwrap();
+        let sent = group.client.call_ok(&node, send.clone(), REQUEST_TIMEOUT).await.unwrap();
         sent.ext.required_i64("index").unwrap()
     };
     let before = log_index().await;
@@ -216,14 +229,14 @@ async fn a_caller_that_has_written_nothing_cannot_add_to_the_log() {
     // A new group writes a few entries of its own.
     let added = log_index().await - before;
     assert!(added < CALLS / 10, "{added} entries");
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_bad_frame_closes_only_its_own_connection() {
-    let story = Story::begin_with(single("proxy-frames")).await;
-    let proxy = story.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
-    let send = story.client.send_request(&queue(), b"oars".into(), "");
+    let group = TestGroup::start_with(single("proxy-frames")).await;
+    let proxy = group.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+    let send = group.client.send_request(&queue(), b"oars".into(), "");
     let mut good = Socket::connect(&proxy.broker_addr()).await;
     let bad_frames: [&[u8]; 6] = [
         &[0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0],
@@ -242,21 +255,21 @@ async fn a_bad_frame_closes_only_its_own_connection() {
         }
     }
     assert_eq!(good.call(&Command::request(OPEN_SESSION)).await.code, code::REQUEST_CODE_NOT_SUPPORTED);
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_client_that_does_not_read_holds_a_bounded_amount_of_memory() {
     const LIMIT: u64 = 32 << 20;
-    let story = Story::begin_with(single("proxy-memory")).await;
-    let proxy = story
+    let group = TestGroup::start_with(single("proxy-memory")).await;
+    let proxy = group
         .cluster
         .start_proxy(ClientProxyOptions::default().with("maxBufferedBytes", LIMIT))
         .await
         .unwrap();
-    let large = story.client.send_request(&queue(), vec![7; 3 << 20], "");
-    story.client.ask(&proxy.broker_addr(), large, WAIT).await.unwrap();
-    let pull = story.client.pull_request(&queue(), 0, 1);
+    let large = group.client.send_request(&queue(), vec![7; 3 << 20], "");
+    group.client.call_ok(&proxy.broker_addr(), large, WAIT_TIMEOUT).await.unwrap();
+    let pull = group.client.pull_request(&queue(), 0, 1);
     let stall = async |pulls| {
         let mut socket = Socket::connect(&proxy.broker_addr()).await;
         for _ in 0..pulls {
@@ -268,8 +281,8 @@ async fn a_client_that_does_not_read_holds_a_bounded_amount_of_memory() {
     // One such client asks for more than the limit, and is merely slowed down.
     let mut slow = stall(15).await;
     let is_buffered = async || (metric(&proxy, "rocketmq_proxy_response_bytes").await > 0).then_some(());
-    eventually("responses to pile up", WAIT, is_buffered).await;
-    story.client.ask(&proxy.broker_addr(), pull.clone(), WAIT).await.unwrap();
+    eventually("responses to pile up", WAIT_TIMEOUT, is_buffered).await;
+    group.client.call_ok(&proxy.broker_addr(), pull.clone(), WAIT_TIMEOUT).await.unwrap();
     for _ in 0..15 {
         assert_eq!(slow.read().await.unwrap().unwrap().code, code::SUCCESS);
     }
@@ -281,19 +294,19 @@ async fn a_client_that_does_not_read_holds_a_bounded_amount_of_memory() {
         stalled.push(stall(6).await);
     }
     let has_evicted = async || (metric(&proxy, "rocketmq_proxy_evicted_clients").await > 0).then_some(());
-    eventually("an eviction", WAIT, has_evicted).await;
+    eventually("an eviction", WAIT_TIMEOUT, has_evicted).await;
     drop(stalled);
     let is_free = async || (metric(&proxy, "rocketmq_proxy_response_bytes").await == 0).then_some(());
-    eventually("the memory to be freed", WAIT, is_free).await;
-    story.cluster.finish().await.unwrap();
+    eventually("the memory to be freed", WAIT_TIMEOUT, is_free).await;
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn sigterm_answers_open_pulls_and_resets_the_connection() {
-    let story = Story::begin_with(single("proxy-sigterm")).await;
-    let proxy = story.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+    let group = TestGroup::start_with(single("proxy-sigterm")).await;
+    let proxy = group.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
     let mut socket = Socket::connect(&proxy.broker_addr()).await;
-    let pull = story.client.pull_request(&queue(), 0, 1).with("sysFlag", SUBSCRIPTION | SUSPEND);
+    let pull = group.client.pull_request(&queue(), 0, 1).with("sysFlag", SUBSCRIPTION | SUSPEND);
     let hold = Duration::from_secs(60).as_millis();
     socket.write(&Command { opaque: 7, ..pull.with("suspendTimeoutMillis", hold) }).await;
     // Requests keep their order, so the pull is held once this one is answered.
@@ -303,78 +316,78 @@ async fn sigterm_answers_open_pulls_and_resets_the_connection() {
     let response = socket.read().await.unwrap().unwrap();
     assert_eq!((response.opaque, response.code), (7, code::SERVICE_NOT_AVAILABLE));
     assert_eq!(socket.read().await.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn one_way_sends_are_stored_although_their_client_disconnects_at_once() {
-    let story = Story::begin_with(single("proxy-oneway")).await;
-    let proxy = story.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+    let group = TestGroup::start_with(single("proxy-oneway")).await;
+    let proxy = group.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
     let mut socket = Socket::connect(&proxy.broker_addr()).await;
     for _ in 0..50 {
-        socket.write(&story.client.send_request(&queue(), b"oars".into(), "").oneway()).await;
+        socket.write(&group.client.send_request(&queue(), b"oars".into(), "").oneway()).await;
     }
     drop(socket);
-    let node = story.leader_addr().await;
+    let node = group.leader_addr().await;
     let are_stored =
-        async || (story.client.max_offset(&node, &queue(), ASK_WITHIN).await.ok()? == 50).then_some(());
-    eventually("all one-way sends", WAIT, are_stored).await;
+        async || (group.client.max_offset(&node, &queue(), REQUEST_TIMEOUT).await.ok()? == 50).then_some(());
+    eventually("all one-way sends", WAIT_TIMEOUT, are_stored).await;
     let is_closed = async || (metric(&proxy, "rocketmq_proxy_connections").await == 0).then_some(());
-    eventually("the relay to end", WAIT, is_closed).await;
-    story.cluster.finish().await.unwrap();
+    eventually("the relay to end", WAIT_TIMEOUT, is_closed).await;
+    group.cluster.finish().await.unwrap();
 }
 
 /// A direct client gets no response to this. The proxy needs one, or it would keep the request open.
 #[tokio::test]
 async fn an_undecided_transaction_does_not_stay_open_in_the_proxy() {
-    let story = Story::begin_with(single("proxy-undecided")).await;
-    let proxy = story.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+    let group = TestGroup::start_with(single("proxy-undecided")).await;
+    let proxy = group.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
     let header = EndTransaction { producer_group: "story".to_owned(), ..EndTransaction::default() };
     let undecided = Command::request(RequestCode::END_TRANSACTION).with_header(&header);
     assert_eq!(Socket::connect(&proxy.broker_addr()).await.call(&undecided).await.code, code::SUCCESS);
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_short_lapse_of_the_lease_moves_no_connection() {
-    let story = Story::begin("proxy-lease").await;
-    let cluster = &story.cluster;
+    let group = TestGroup::start("proxy-lease").await;
+    let cluster = &group.cluster;
     let proxy = cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
     let mut socket = Socket::connect(&proxy.broker_addr()).await;
     // The nodes do not trust the proxy, so the born host identifies its upstream connection.
     let mut upstream = async || {
-        let sent = socket.call(&story.client.send_request(&queue(), b"oars".into(), "")).await;
+        let sent = socket.call(&group.client.send_request(&queue(), b"oars".into(), "")).await;
         let offset = sent.ext.get("queueOffset")?.parse().ok()?;
-        let pulled = socket.call(&story.client.pull_request(&queue(), offset, 1)).await;
+        let pulled = socket.call(&group.client.pull_request(&queue(), offset, 1)).await;
         Some(message::parse(&pulled.body).ok()?.born_host)
     };
     // An attempt does not count if the followers hold an election afterwards, or if a busy machine makes the lapse long.
-    eventually("a connection to outlast a lapse", 3 * WAIT, async || {
-        let leader = story.whole().await;
+    eventually("a connection to outlast a lapse", 3 * WAIT_TIMEOUT, async || {
+        let leader = group.wait_for_convergence().await;
         let (before, followers) = (upstream().await?, [(leader + 1) % 3, (leader + 2) % 3]);
         for id in followers {
             cluster.pause(id).await.unwrap();
         }
         let has_lapsed = async || {
             let response =
-                web::client::get(&TokioNet, &cluster.http_addr(leader), "/is-leader", ASK_WITHIN).await;
+                web::client::get(&TokioNet, &cluster.http_addr(leader), "/is-leader", REQUEST_TIMEOUT).await;
             (!response.ok()?.is_ok()).then_some(())
         };
-        eventually("the lease to lapse", WAIT, has_lapsed).await;
+        eventually("the lease to lapse", WAIT_TIMEOUT, has_lapsed).await;
         for id in followers {
             cluster.resume(id).await.unwrap();
         }
-        story.whole().await;
+        group.wait_for_convergence().await;
         (upstream().await? == before).then_some(())
     })
     .await;
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn silent_connections_cannot_take_the_files_that_relaying_needs() {
-    let story = Story::begin_with(single("proxy-files")).await;
-    let limited = story.cluster.dir().join("limited.sh");
+    let group = TestGroup::start_with(single("proxy-files")).await;
+    let limited = group.cluster.dir().join("limited.sh");
     let trireme = tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap();
     harness::files::write(
         &limited,
@@ -383,37 +396,37 @@ async fn silent_connections_cannot_take_the_files_that_relaying_needs() {
     .unwrap();
     std::fs::set_permissions(&limited, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let options = ClientProxyOptions { binary: Some(limited), ..ClientProxyOptions::default() };
-    let proxy = story.cluster.start_proxy(options).await.unwrap();
+    let proxy = group.cluster.start_proxy(options).await.unwrap();
     let mut sockets = Vec::new();
     for _ in 0..100 {
         // Those beyond the limit may be reset before they are established.
         sockets.extend(TokioNet.connect(&proxy.broker_addr()).await);
     }
-    eventually("the limit to be reached", WAIT, async || {
+    eventually("the limit to be reached", WAIT_TIMEOUT, async || {
         proxy.log().ok()?.contains("ulimit -n").then_some(())
     })
     .await;
     let mut first = Socket { connection: sockets.remove(0), buffer: BytesMut::new() };
     assert_eq!(
-        first.call(&story.client.send_request(&queue(), b"oars".into(), "")).await.code,
+        first.call(&group.client.send_request(&queue(), b"oars".into(), "")).await.code,
         code::SUCCESS
     );
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn the_log_and_readyz_name_the_cause_of_an_outage() {
-    let story = Story::begin_with(single("proxy-outage")).await;
+    let group = TestGroup::start_with(single("proxy-outage")).await;
     let options =
         ClientProxyOptions { groups: vec!["misspelled".to_owned()], ..ClientProxyOptions::default() };
-    let proxy = story.cluster.prepare_proxy(options).unwrap();
+    let proxy = group.cluster.prepare_proxy(options).unwrap();
     proxy.start().await.unwrap();
     let is_logged = async || proxy.log().ok()?.contains("no name server lists this group").then_some(());
-    eventually("a warning", WAIT, is_logged).await;
-    story.cluster.kill_namesrv().await.unwrap();
+    eventually("a warning", WAIT_TIMEOUT, is_logged).await;
+    group.cluster.kill_namesrv().await.unwrap();
     let is_reported = async || {
         proxy.get("/readyz").await.err()?.to_string().contains("no name server answers").then_some(())
     };
-    eventually("the name server's absence in /readyz", WAIT, is_reported).await;
-    story.cluster.finish().await.unwrap();
+    eventually("the name server's absence in /readyz", WAIT_TIMEOUT, is_reported).await;
+    group.cluster.finish().await.unwrap();
 }

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use harness::outcome::Outcome;
 use harness::raw_client::Queue;
-use harness::{ClientProxy, ClientProxyOptions, ClusterOptions, View, WAIT, binary, body};
+use harness::{ClientProxy, ClientProxyOptions, ClusterOptions, ClusterView, WAIT_TIMEOUT, binary, body};
 use protocol::message::{self, id::parse_offset_message_id};
 use protocol::{Command, RequestCode, ResponseCode};
 use tokio::time::timeout;
 
-use crate::story::{ASK_WITHIN, GROUP, Story, TOPIC};
+use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup};
 use pipeline::{DEDUP_TOPIC, Producers, SendKind, SendRecord};
 use relay::{Mode, RELAY_IP, Relay};
 use verify::Log;
@@ -22,7 +22,7 @@ use wire::Wire;
 
 /// A group behind a proxy, under load from pipelined producers.
 struct Fixture {
-    story: Story,
+    group: TestGroup,
     proxy: ClientProxy,
     producers: Producers,
 }
@@ -40,31 +40,31 @@ enum Guarantee {
 
 impl Fixture {
     async fn start(name: &str) -> Self {
-        Self::in_front_of(Story::begin(name).await).await
+        Self::in_front_of(TestGroup::start(name).await).await
     }
 
-    async fn in_front_of(story: Story) -> Self {
-        let proxy = start_proxy(&story).await;
-        let (leader, window) = (story.leader_addr().await, "+idempotent.window.seconds=600");
-        story.client.create_topic_with(&leader, DEDUP_TOPIC, 1, window, ASK_WITHIN).await.unwrap();
-        let producers = Producers::start(&story.client, &proxy.broker_addr()).await;
+    async fn in_front_of(group: TestGroup) -> Self {
+        let proxy = start_proxy(&group).await;
+        let (leader, window) = (group.leader_addr().await, "+idempotent.window.seconds=600");
+        group.client.create_topic_with(&leader, DEDUP_TOPIC, 1, window, REQUEST_TIMEOUT).await.unwrap();
+        let producers = Producers::start(&group.client, &proxy.broker_addr()).await;
         producers.wait_for_acks().await;
-        Self { story, proxy, producers }
+        Self { group, proxy, producers }
     }
 
     /// Makes `node` the leader, and waits until sends are acknowledged again.
     async fn transfer_to(&self, node: usize) {
-        transfer_to(&self.story, node).await;
+        transfer_to(&self.group, node).await;
         self.producers.wait_for_acks().await;
     }
 
     /// Stops the producers, checks their sends against the log, and returns them.
     async fn finish(self, guarantee: Guarantee) -> Vec<SendRecord> {
-        let Self { story, proxy, producers } = self;
+        let Self { group, proxy, producers } = self;
         producers.wait_for_acks().await;
         let connections = producers.stop().await;
-        let leader = story.cluster.wait_for_rest().await;
-        let log = Log::read(&story.client, &story.cluster.broker_addr(leader)).await;
+        let leader = group.cluster.wait_until_idle().await;
+        let log = Log::read(&group.client, &group.cluster.broker_addr(leader)).await;
         for sends in &connections {
             log.assert_consistent(sends);
             let is_ordered =
@@ -75,23 +75,26 @@ impl Fixture {
             log.assert_complete(sends);
         }
         proxy.kill().await.unwrap();
-        story.cluster.finish().await.unwrap();
+        group.cluster.finish().await.unwrap();
         connections.into_iter().flatten().collect()
     }
 }
 
 /// Starts a proxy of this build, whichever build the nodes run.
-async fn start_proxy(story: &Story) -> ClientProxy {
-    story.cluster.wait_for("the group to reach the feature level of its build", View::risen).await;
+async fn start_proxy(group: &TestGroup) -> ClientProxy {
+    group
+        .cluster
+        .wait_for("the group to reach the feature level of its build", ClusterView::at_newest_level)
+        .await;
     let binary = Some(tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap());
-    story.cluster.start_proxy(ClientProxyOptions { binary, ..ClientProxyOptions::default() }).await.unwrap()
+    group.cluster.start_proxy(ClientProxyOptions { binary, ..ClientProxyOptions::default() }).await.unwrap()
 }
 
-async fn transfer_to(story: &Story, node: usize) {
-    harness::eventually("the leadership transfer", WAIT, async || {
-        let leader = story.whole().await;
+async fn transfer_to(group: &TestGroup, node: usize) {
+    harness::eventually("the leadership transfer", WAIT_TIMEOUT, async || {
+        let leader = group.wait_for_convergence().await;
         // A node that is still catching up is refused as the target.
-        (leader == node || story.cluster.transfer_leader(leader, node).await.is_ok()).then_some(())
+        (leader == node || group.cluster.transfer_leader(leader, node).await.is_ok()).then_some(())
     })
     .await;
 }
@@ -99,20 +102,20 @@ async fn transfer_to(story: &Story, node: usize) {
 #[tokio::test]
 async fn no_send_fails_when_the_leader_is_killed() {
     let fixture = Fixture::start("proxy-kill").await;
-    let Fixture { story, producers, .. } = &fixture;
+    let Fixture { group, producers, .. } = &fixture;
     for round in 0..4 {
-        let old = story.whole().await;
+        let old = group.wait_for_convergence().await;
         if round % 2 == 1 {
             // The followers receive these sends, but the leader dies before it can acknowledge them.
             for follower in [(old + 1) % 3, (old + 2) % 3] {
-                story.cluster.links().cut_one_way(follower, old);
+                group.cluster.links().cut_one_way(follower, old);
             }
             producers.wait_for_writes().await;
         }
-        story.cluster.kill(old).await.unwrap();
-        story.cluster.links().heal();
+        group.cluster.kill(old).await.unwrap();
+        group.cluster.links().heal();
         producers.wait_for_acks().await;
-        story.cluster.start_node(old).await.unwrap();
+        group.cluster.start_node(old).await.unwrap();
     }
     fixture.finish(Guarantee::Transparent).await;
 }
@@ -120,19 +123,19 @@ async fn no_send_fails_when_the_leader_is_killed() {
 #[tokio::test]
 async fn sends_left_in_the_sockets_of_a_paused_leader_are_not_stored_again() {
     let fixture = Fixture::start("proxy-pause").await;
-    let Fixture { story, producers, .. } = &fixture;
+    let Fixture { group, producers, .. } = &fixture;
     // It resumes before, during and after the proxy's move to the next leader.
     for round in 0..3 {
-        let old = story.whole().await;
-        story.cluster.pause(old).await.unwrap();
+        let old = group.wait_for_convergence().await;
+        group.cluster.pause(old).await.unwrap();
         producers.wait_for_writes().await;
         if round >= 1 {
-            story.another_leader(old).await;
+            group.wait_for_new_leader(old).await;
         }
         if round >= 2 {
             producers.wait_for_acks().await;
         }
-        story.cluster.resume(old).await.unwrap();
+        group.cluster.resume(old).await.unwrap();
         // As the leader it could append whatever it still holds.
         fixture.transfer_to(old).await;
     }
@@ -142,10 +145,10 @@ async fn sends_left_in_the_sockets_of_a_paused_leader_are_not_stored_again() {
 #[tokio::test]
 async fn no_send_fails_during_leadership_transfers() {
     let fixture = Fixture::start("proxy-transfer").await;
-    let first = fixture.story.whole().await;
+    let first = fixture.group.wait_for_convergence().await;
     for round in 1..=12 {
         // Most transfers start while the proxy is still recovering from the previous one.
-        transfer_to(&fixture.story, (first + round) % 3).await;
+        transfer_to(&fixture.group, (first + round) % 3).await;
         if round % 3 == 0 {
             fixture.producers.wait_for_acks().await;
         }
@@ -156,18 +159,18 @@ async fn no_send_fails_during_leadership_transfers() {
 #[tokio::test]
 async fn no_send_fails_when_the_leader_is_cut_off_from_its_peers() {
     let fixture = Fixture::start("proxy-partition").await;
-    let Fixture { story, producers, .. } = &fixture;
+    let Fixture { group, producers, .. } = &fixture;
     for is_one_way in [false, true] {
-        let old = story.whole().await;
+        let old = group.wait_for_convergence().await;
         for follower in [(old + 1) % 3, (old + 2) % 3] {
-            story.cluster.links().cut_one_way(follower, old);
+            group.cluster.links().cut_one_way(follower, old);
             if !is_one_way {
-                story.cluster.links().cut_one_way(old, follower);
+                group.cluster.links().cut_one_way(old, follower);
             }
         }
-        story.another_leader(old).await;
+        group.wait_for_new_leader(old).await;
         producers.wait_for_acks().await;
-        story.cluster.links().heal();
+        group.cluster.links().heal();
         fixture.transfer_to(old).await;
     }
     fixture.finish(Guarantee::Transparent).await;
@@ -176,9 +179,9 @@ async fn no_send_fails_when_the_leader_is_cut_off_from_its_peers() {
 /// No new term fences the old connection here, so the session has to.
 #[tokio::test]
 async fn no_send_fails_when_the_connection_to_a_healthy_leader_breaks() {
-    let story = Story::begin_with(ClusterOptions::new("proxy-reset").with("brokerIP1", RELAY_IP)).await;
-    let relay = Relay::start(story.cluster.broker_addrs()).await;
-    let fixture = Fixture::in_front_of(story).await;
+    let group = TestGroup::start_with(ClusterOptions::new("proxy-reset").with("brokerIP1", RELAY_IP)).await;
+    let relay = Relay::start(group.cluster.broker_addrs()).await;
+    let fixture = Fixture::in_front_of(group).await;
     let producers = &fixture.producers;
     for mode in [Mode::Forward, Mode::DropResponses, Mode::HoldRequests] {
         for is_noticed_by_node in [true, false] {
@@ -200,13 +203,13 @@ async fn without_a_majority_sends_fail_promptly_with_their_true_outcome() {
     const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 
     let fixture = Fixture::start("proxy-no-majority").await;
-    let Fixture { story, producers, .. } = &fixture;
+    let Fixture { group, producers, .. } = &fixture;
     for first_victim in [1, 0] {
-        let leader = story.whole().await;
+        let leader = group.wait_for_convergence().await;
         let victims = [(leader + first_victim) % 3, (leader + 2) % 3];
-        story.cluster.kill_together(&victims).await.unwrap();
+        group.cluster.kill_together(&victims).await.unwrap();
         producers.wait_for_errors().await;
-        story.cluster.heal().await.unwrap();
+        group.cluster.heal().await.unwrap();
         producers.wait_for_acks().await;
     }
     let sends = fixture.finish(Guarantee::Ordered).await;
@@ -230,59 +233,63 @@ async fn a_one_way_commit_a_pop_ack_and_a_held_pull_survive_a_failover() {
     const LEASE: Duration = Duration::from_secs(60);
 
     // No check-back can make up for a lost commit.
-    let story =
-        Story::begin_with(ClusterOptions::new("proxy-requests").with("transactionTimeOut", 600_000)).await;
-    let proxy = start_proxy(&story).await;
-    let (client, addr) = (&story.client, &proxy.broker_addr());
-    let (queue, pop_queue) = (&Story::queues()[0], &Queue { topic: "popped".into(), queue_id: 0 });
-    client.create_topic(addr, &pop_queue.topic, 1, ASK_WITHIN).await.unwrap();
-    client.create_group(addr, GROUP, ASK_WITHIN).await.unwrap();
+    let group =
+        TestGroup::start_with(ClusterOptions::new("proxy-requests").with("transactionTimeOut", 600_000))
+            .await;
+    let proxy = start_proxy(&group).await;
+    let (client, addr) = (&group.client, &proxy.broker_addr());
+    let (queue, pop_queue) = (&TestGroup::queues()[0], &Queue { topic: "popped".into(), queue_id: 0 });
+    client.create_topic(addr, &pop_queue.topic, 1, REQUEST_TIMEOUT).await.unwrap();
+    client.create_group(addr, GROUP, REQUEST_TIMEOUT).await.unwrap();
     let mut wire = Wire::connect(addr).await;
     for (offset, is_killed) in [(0, true), (1, false)] {
         let value = format!("message-{offset}");
-        let old = story.whole().await;
+        let old = group.wait_for_convergence().await;
         assert_eq!(
-            client.send(addr, pop_queue, body::encode(&value, &value, 0), ASK_WITHIN).await.0,
+            client.send(addr, pop_queue, body::encode(&value, &value, 0), REQUEST_TIMEOUT).await.0,
             Outcome::Acked
         );
-        let mut popped =
-            client.pop(addr, &pop_queue.topic, 1, LEASE, ASK_WITHIN, WAIT).await.unwrap().remove(0);
+        let mut popped = client
+            .pop(addr, &pop_queue.topic, 1, LEASE, REQUEST_TIMEOUT, WAIT_TIMEOUT)
+            .await
+            .unwrap()
+            .remove(0);
         let pull = client.pull_request(queue, offset, 8).with("sysFlag", HELD_PULL);
         let pull = wire.write(pull.with("suspendTimeoutMillis", 60_000)).await;
-        let commit = send_half_message(&story, &mut wire, queue, &value).await;
+        let commit = send_half_message(&group, &mut wire, queue, &value).await;
 
-        story.cluster.pause(old).await.unwrap();
+        group.cluster.pause(old).await.unwrap();
         wire.write(commit.oneway()).await;
-        let (acked, ()) = tokio::join!(client.ack(addr, &popped, WAIT), async {
+        let (acked, ()) = tokio::join!(client.ack(addr, &popped, WAIT_TIMEOUT), async {
             if is_killed {
-                story.cluster.kill(old).await.unwrap();
+                group.cluster.kill(old).await.unwrap();
             }
         });
         assert_eq!(acked, Outcome::Acked);
-        let response = timeout(WAIT, wire.read()).await.expect("the pull or the commit was lost");
+        let response = timeout(WAIT_TIMEOUT, wire.read()).await.expect("the pull or the commit was lost");
         assert_eq!((response.opaque, response.code), (pull, ResponseCode::SUCCESS), "{response:?}");
         assert_eq!(body::decode(message::parse(&response.body).unwrap().body).unwrap().value, value);
 
-        story.cluster.heal().await.unwrap();
-        transfer_to(&story, old).await;
-        story.cluster.wait_for_rest().await;
-        assert_eq!(client.max_offset(addr, queue, ASK_WITHIN).await.unwrap(), offset + 1);
-        let extended = client.come_later(addr, &mut popped, LEASE, ASK_WITHIN).await;
+        group.cluster.heal().await.unwrap();
+        transfer_to(&group, old).await;
+        group.cluster.wait_until_idle().await;
+        assert_eq!(client.max_offset(addr, queue, REQUEST_TIMEOUT).await.unwrap(), offset + 1);
+        let extended = client.change_invisible_time(addr, &mut popped, LEASE, REQUEST_TIMEOUT).await;
         assert!(format!("{extended:?}").contains("code 208"), "the ack did not end the lease: {extended:?}");
     }
     proxy.kill().await.unwrap();
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 /// Stores a half message, and returns the request that commits it.
-async fn send_half_message(story: &Story, wire: &mut Wire, queue: &Queue, value: &str) -> Command {
+async fn send_half_message(group: &TestGroup, wire: &mut Wire, queue: &Queue, value: &str) -> Command {
     const PREPARED: i32 = 4;
     const COMMIT: i32 = 8;
 
     let properties = format!("UNIQ_KEY\u{1}{value}\u{2}TRAN_MSG\u{1}true\u{2}PGROUP\u{1}{GROUP}\u{2}");
-    let request = story.client.send_request(queue, body::encode(value, value, 0), &properties);
+    let request = group.client.send_request(queue, body::encode(value, value, 0), &properties);
     let opaque = wire.write(request.with("f", PREPARED)).await;
-    let response = timeout(WAIT, wire.read()).await.unwrap();
+    let response = timeout(WAIT_TIMEOUT, wire.read()).await.unwrap();
     assert_eq!((response.opaque, response.code), (opaque, ResponseCode::SUCCESS), "{response:?}");
     let (_, commitlog_offset) = parse_offset_message_id(response.ext.get("msgId").unwrap()).unwrap();
     Command::request(RequestCode::END_TRANSACTION)
@@ -302,28 +309,28 @@ async fn send_half_message(story: &Story, wire: &mut Wire, queue: &Queue, value:
 async fn nodes_of_the_last_release_fail_over_and_are_upgraded_behind_the_proxy() {
     let options =
         ClusterOptions { binary: Some(binary::released().unwrap()), ..ClusterOptions::new("proxy-released") };
-    let fixture = Fixture::in_front_of(Story::begin_with(options).await).await;
-    let Fixture { story, producers, .. } = &fixture;
+    let fixture = Fixture::in_front_of(TestGroup::start_with(options).await).await;
+    let Fixture { group, producers, .. } = &fixture;
 
-    let old = story.whole().await;
-    story.cluster.pause(old).await.unwrap();
+    let old = group.wait_for_convergence().await;
+    group.cluster.pause(old).await.unwrap();
     producers.wait_for_acks().await;
-    story.cluster.resume(old).await.unwrap();
+    group.cluster.resume(old).await.unwrap();
 
-    let old = story.whole().await;
-    story.cluster.links().isolate(old);
+    let old = group.wait_for_convergence().await;
+    group.cluster.links().isolate(old);
     producers.wait_for_acks().await;
-    story.cluster.links().heal();
+    group.cluster.links().heal();
 
     for node in 0..3 {
         fixture.transfer_to(node).await;
-        story.cluster.kill(node).await.unwrap();
+        group.cluster.kill(node).await.unwrap();
         producers.wait_for_acks().await;
-        story.cluster.set_binary(node, binary::built().unwrap());
-        story.cluster.start_node(node).await.unwrap();
+        group.cluster.set_binary(node, binary::built().unwrap());
+        group.cluster.start_node(node).await.unwrap();
         fixture.transfer_to(node).await;
     }
-    story.cluster.wait_for("the group to reach the new feature level", View::risen).await;
+    group.cluster.wait_for("the group to reach the new feature level", ClusterView::at_newest_level).await;
     fixture.transfer_to(0).await;
     fixture.finish(Guarantee::AckedOrdered).await;
 }

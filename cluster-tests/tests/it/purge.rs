@@ -5,13 +5,13 @@ use std::time::Duration;
 use harness::{ClusterOptions, eventually};
 use protocol::{Command, RequestCode};
 
-use crate::story::{ASK_WITHIN, Story};
+use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 
 /// Small, since retention drops whole segments, and yet large enough for one message with its properties.
 const SEGMENT_BYTES: u64 = 128 << 10;
 const MESSAGE_BYTES_MAX: u64 = 4 << 10;
 /// How long a restarted node may take to serve pulls again.
-const AGREE_WITHIN: Duration = Duration::from_secs(30);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn options(name: &str) -> ClusterOptions {
     ClusterOptions::new(name)
@@ -23,28 +23,28 @@ fn options(name: &str) -> ClusterOptions {
 /// The command used to delete at one node only. After a restart that node moved consumers past messages that both others had.
 #[tokio::test]
 async fn deleting_at_one_node_moves_the_min_offset_on_all_nodes() {
-    let mut story = Story::begin_with(options("delete-at-one")).await;
-    let leader = story.whole().await;
-    let [follower, _] = story.followers(leader);
-    let load = story.load_to("a", vec![story.cluster.broker_addr(leader)]);
+    let mut group = TestGroup::start_with(options("delete-at-one")).await;
+    let leader = group.wait_for_convergence().await;
+    let [follower, _] = group.followers(leader);
+    let load = group.load_to("a", vec![group.cluster.broker_addr(leader)]);
     load.wait_for_acks(1_500).await;
     load.stop().await;
     let request = Command::request(RequestCode::DELETE_EXPIRED_COMMITLOG);
-    story.client.ask(&story.cluster.broker_addr(follower), request, ASK_WITHIN).await.unwrap();
-    story.cluster.kill(follower).await.unwrap();
-    story.cluster.start_node(follower).await.unwrap();
-    story
+    group.client.call_ok(&group.cluster.broker_addr(follower), request, REQUEST_TIMEOUT).await.unwrap();
+    group.cluster.kill(follower).await.unwrap();
+    group.cluster.start_node(follower).await.unwrap();
+    group
         .cluster
         .wait_for("all nodes to have purged the same entries", |view| {
             let purged = |node| view.status(node).map(|status| status.purged_index);
             (purged(0)? > 0 && purged(0) == purged(1) && purged(0) == purged(2)).then_some(())
         })
         .await;
-    let queue = Story::queues().remove(0);
-    eventually("all nodes to move a consumer to the same offset", AGREE_WITHIN, async || {
+    let queue = TestGroup::queues().remove(0);
+    eventually("all nodes to move a consumer to the same offset", RESTART_TIMEOUT, async || {
         let mut starts = Vec::new();
-        for addr in story.cluster.broker_addrs() {
-            let page = story.client.pull(&addr, &queue, 0, 1, ASK_WITHIN).await.ok()?;
+        for addr in group.cluster.broker_addrs() {
+            let page = group.client.pull(&addr, &queue, 0, 1, REQUEST_TIMEOUT).await.ok()?;
             starts.push((page.min, page.next));
         }
         let (min, _) = starts[0];
@@ -56,20 +56,20 @@ async fn deleting_at_one_node_moves_the_min_offset_on_all_nodes() {
 #[tokio::test]
 async fn a_follower_that_lags_past_the_purge_boundary_gets_the_rest() {
     let options = options("lag-past-purge");
-    let mut story = Story::begin_with(options).await;
-    let leader = story.whole().await;
-    let [follower, _] = story.followers(leader);
-    story.send_some("a").await;
-    story.cluster.kill(follower).await.unwrap();
-    let missed = story.cluster.view().await.status(leader).unwrap().last_log_index;
-    let load = story.load_to("b", vec![story.cluster.broker_addr(leader)]);
+    let mut group = TestGroup::start_with(options).await;
+    let leader = group.wait_for_convergence().await;
+    let [follower, _] = group.followers(leader);
+    group.send_some("a").await;
+    group.cluster.kill(follower).await.unwrap();
+    let missed = group.cluster.view().await.status(leader).unwrap().last_log_index;
+    let load = group.load_to("b", vec![group.cluster.broker_addr(leader)]);
     load.wait_for_acks(1_500).await;
-    story.stop(load).await;
+    group.stop(load).await;
     for node in (0..3).filter(|node| *node != follower) {
         let request = Command::request(RequestCode::DELETE_EXPIRED_COMMITLOG);
-        story.client.ask(&story.cluster.broker_addr(node), request, ASK_WITHIN).await.unwrap();
+        group.client.call_ok(&group.cluster.broker_addr(node), request, REQUEST_TIMEOUT).await.unwrap();
     }
-    story
+    group
         .cluster
         .wait_for("the others to have purged what the follower misses", |view| {
             let others = (0..3).filter(|node| *node != follower);
@@ -77,8 +77,8 @@ async fn a_follower_that_lags_past_the_purge_boundary_gets_the_rest() {
             purged.min().flatten().filter(|purged| *purged > missed)
         })
         .await;
-    story.cluster.start_node(follower).await.unwrap();
-    story.whole().await;
-    story.send_some("c").await;
-    story.end().await;
+    group.cluster.start_node(follower).await.unwrap();
+    group.wait_for_convergence().await;
+    group.send_some("c").await;
+    group.verify().await;
 }

@@ -59,11 +59,11 @@ impl Peer {
 
     /// Waits for a request with this code, and answers it with success.
     pub async fn accept(&mut self, request_code: i32) -> Command {
-        self.answer(request_code, "").await
+        self.respond(request_code, "").await
     }
 
     /// The same with a body.
-    pub async fn answer(&mut self, request_code: i32, body: &'static str) -> Command {
+    pub async fn respond(&mut self, request_code: i32, body: &'static str) -> Command {
         loop {
             let push = if self.pushes.is_empty() { self.read().await } else { self.pushes.remove(0) };
             if push.code == request_code {
@@ -83,7 +83,7 @@ impl Peer {
 
     pub async fn heartbeat(&mut self, client_id: &str, groups: &str) {
         let body = format!(r#"{{"clientID":"{client_id}",{groups}}}"#);
-        let answer = self.call(Command::request(RequestCode::HEART_BEAT).with_body(body)).await;
-        assert_eq!(answer.code, code::SUCCESS, "{answer:?}");
+        let response = self.call(Command::request(RequestCode::HEART_BEAT).with_body(body)).await;
+        assert_eq!(response.code, code::SUCCESS, "{response:?}");
     }
 }

@@ -5,49 +5,49 @@ use std::path::{Path, PathBuf};
 
 use platform::{Disk, OpenMode, OsDisk};
 
-use crate::story::Story;
+use crate::fixture::TestGroup;
 
 #[tokio::test]
 async fn a_rolling_restart_under_load_loses_nothing() {
-    let mut story = Story::begin("rolling").await;
-    let load = story.load("a");
+    let mut group = TestGroup::start("rolling").await;
+    let load = group.load("a");
     for node in 0..3 {
         load.wait_for_acks(50).await;
-        story.cluster.stop(node).await.unwrap();
+        group.cluster.stop(node).await.unwrap();
         load.wait_for_acks(50).await;
-        story.cluster.start_node(node).await.unwrap();
-        story.whole().await;
+        group.cluster.start_node(node).await.unwrap();
+        group.wait_for_convergence().await;
     }
     load.wait_for_acks(50).await;
-    story.stop(load).await;
-    story.end().await;
+    group.stop(load).await;
+    group.verify().await;
 }
 
 /// A crash in the middle of an append leaves a part of an entry behind the last whole one. It was never
 /// acknowledged by this node, so it goes, and the node is as good as before.
 #[tokio::test]
-async fn a_torn_entry_at_the_end_of_the_log_is_cut_off() {
-    let mut story = Story::begin("torn-tail").await;
-    let leader = story.whole().await;
-    let [victim, _] = story.followers(leader);
-    story.send_some("a").await;
-    story.cluster.wait_for_rest().await;
+async fn a_torn_entry_at_the_end_of_the_log_is_truncated() {
+    let mut group = TestGroup::start("torn-tail").await;
+    let leader = group.wait_for_convergence().await;
+    let [victim, _] = group.followers(leader);
+    group.send_some("a").await;
+    group.cluster.wait_until_idle().await;
     for (round, torn_bytes) in [40_usize, 100, 1_000].into_iter().enumerate() {
-        let end = story.cluster.status(victim).await.unwrap().commitlog.appended;
-        story.cluster.kill(victim).await.unwrap();
-        tear(&story, victim, end, torn_bytes);
-        story.cluster.start_node(victim).await.unwrap();
-        story.whole().await;
-        story.send_some(&format!("round{round}")).await;
-        story.cluster.wait_for_rest().await;
+        let end = group.cluster.status(victim).await.unwrap().commitlog.appended;
+        group.cluster.kill(victim).await.unwrap();
+        tear(&group, victim, end, torn_bytes);
+        group.cluster.start_node(victim).await.unwrap();
+        group.wait_for_convergence().await;
+        group.send_some(&format!("round{round}")).await;
+        group.cluster.wait_until_idle().await;
     }
-    story.end().await;
+    group.verify().await;
 }
 
 /// Writes the beginning of the log's first entry again at its end: a header that looks right, and less
 /// than it announces.
-fn tear(story: &Story, node: usize, end: u64, torn_bytes: usize) {
-    let segment = first_segment(&story.cluster.store_dir(node).join("commitlog"));
+fn tear(group: &TestGroup, node: usize, end: u64, torn_bytes: usize) {
+    let segment = first_segment(&group.cluster.store_dir(node).join("commitlog"));
     let file = OsDisk.open(&segment, OpenMode::ReadWrite).unwrap();
     let mut entry = vec![0; torn_bytes];
     file.read_exact_at(&mut entry, 0).unwrap();

@@ -4,7 +4,7 @@ mod migration;
 
 use std::time::Duration;
 
-use harness::{ClusterOptions, WAIT, eventually};
+use harness::{ClusterOptions, WAIT_TIMEOUT, eventually};
 use platform::TokioNet;
 use protocol::command::admin::{BrokerStatsData, ConsumeStats};
 use protocol::command::pull::sys_flag::{SUBSCRIPTION, SUSPEND};
@@ -12,9 +12,9 @@ use protocol::{Command, RequestCode, ResponseCode, perm};
 use serde_json::Value;
 use tokio::time::{Instant, interval};
 
-use crate::story::{ASK_WITHIN, GROUP, Story, TOPIC};
+use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup};
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const ROUTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A pull of the first queue from its start.
 fn pull(sys_flag: i32) -> Command {
@@ -42,9 +42,10 @@ fn update_topic(permission: i32) -> Command {
 }
 
 /// Where the second name is, and what the name server says of the topic's queues there.
-async fn second(story: &Story) -> Option<(String, Value)> {
-    let queues = Story::queues();
-    let route = story.client.route(&story.cluster.namesrv_addr(), &queues[0].topic, PATIENCE).await.ok()?;
+async fn second_name_route(group: &TestGroup) -> Option<(String, Value)> {
+    let queues = TestGroup::queues();
+    let route =
+        group.client.route(&group.cluster.namesrv_addr(), &queues[0].topic, ROUTE_TIMEOUT).await.ok()?;
     let named = |of: &&Value| of["brokerName"].as_str().is_some_and(|name| name.starts_with("zz-"));
     let broker = route["brokerDatas"].as_array()?.iter().find(named)?;
     let addr = broker["brokerAddrs"]["0"].as_str()?.to_owned();
@@ -52,10 +53,10 @@ async fn second(story: &Story) -> Option<(String, Value)> {
 }
 
 /// Waits until the second name is at another address than `old`.
-async fn moved(story: &Story, old: &str) -> (String, Value) {
-    let (mut tick, deadline) = (interval(Duration::from_millis(100)), Instant::now() + WAIT);
+async fn wait_for_move(group: &TestGroup, old: &str) -> (String, Value) {
+    let (mut tick, deadline) = (interval(Duration::from_millis(100)), Instant::now() + WAIT_TIMEOUT);
     loop {
-        if let Some(found) = second(story).await.filter(|(addr, _)| addr != old) {
+        if let Some(found) = second_name_route(group).await.filter(|(addr, _)| addr != old) {
             return found;
         }
         assert!(Instant::now() < deadline, "the second name stays at {old:?}");
@@ -65,11 +66,11 @@ async fn moved(story: &Story, old: &str) -> (String, Value) {
 
 #[tokio::test]
 async fn the_second_name_is_at_a_follower_and_moves_when_that_dies_or_leads() {
-    let mut story = Story::begin_with(ClusterOptions::new("second").with("secondName", true)).await;
-    let leader = story.whole().await;
-    story.send_some("first").await;
-    let (addr, queues) = moved(&story, "").await;
-    let seconds: Vec<_> = (0..3).map(|node| story.cluster.second_addr(node)).collect();
+    let mut group = TestGroup::start_with(ClusterOptions::new("second").with("secondName", true)).await;
+    let leader = group.wait_for_convergence().await;
+    group.send_some("first").await;
+    let (addr, queues) = wait_for_move(&group, "").await;
+    let seconds: Vec<_> = (0..3).map(|node| group.cluster.second_addr(node)).collect();
     let node_at = |addr: &str| seconds.iter().position(|second| second == addr);
     let holder = node_at(&addr).unwrap();
     assert_ne!(holder, leader);
@@ -78,140 +79,144 @@ async fn the_second_name_is_at_a_follower_and_moves_when_that_dies_or_leads() {
     // Each node is one to our own tools.
     let trireme = tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap();
     let health = std::process::Command::new(trireme)
-        .args(["admin", "health", "-n", &story.cluster.namesrv_addr()])
+        .args(["admin", "health", "-n", &group.cluster.namesrv_addr()])
         .output()
         .unwrap();
     let health = String::from_utf8(health.stdout).unwrap();
     assert!(health.contains("3 nodes"), "{health}");
     // A consumer gets nothing there.
     let long_poll = pull(SUBSCRIPTION | SUSPEND);
-    let response = story.client.call(&addr, long_poll, Duration::from_secs(20)).await.unwrap();
+    let response = group.client.call(&addr, long_poll, Duration::from_secs(20)).await.unwrap();
     assert_eq!(response.code, ResponseCode::PULL_NOT_FOUND);
 
     // Tools change everything once for each name, in any order.
-    let first = story.cluster.broker_addr(leader);
+    let first = group.cluster.broker_addr(leader);
     for (topic, addrs) in [("FirstBefore", [&first, &addr]), ("SecondBefore", [&addr, &first])] {
         for attributes in ["+message.type=FIFO", "-message.type"] {
             for addr in addrs {
-                story.client.create_topic_with(addr, topic, 1, attributes, ASK_WITHIN).await.unwrap();
+                group.client.create_topic_with(addr, topic, 1, attributes, REQUEST_TIMEOUT).await.unwrap();
             }
         }
     }
 
     // Whoever has the name takes sends while the leader is dead, and goes on when it leads itself.
-    let load = story.load_to("second", vec![addr.clone()]);
+    let load = group.load_to("second", vec![addr.clone()]);
     load.wait_for_acks(50).await;
-    story.cluster.kill(leader).await.unwrap();
-    story.another_leader(leader).await;
+    group.cluster.kill(leader).await.unwrap();
+    group.wait_for_new_leader(leader).await;
     load.wait_for_acks(50).await;
-    story.cluster.start_node(leader).await.unwrap();
-    let now = story.whole().await;
-    let (addr, _) = if now == holder { moved(&story, &addr).await } else { moved(&story, "").await };
+    group.cluster.start_node(leader).await.unwrap();
+    let now = group.wait_for_convergence().await;
+    let (addr, _) =
+        if now == holder { wait_for_move(&group, &addr).await } else { wait_for_move(&group, "").await };
     let holder = node_at(&addr).unwrap();
     assert_ne!(holder, now);
-    let ledger = story.stop(load).await;
+    let ledger = group.stop(load).await;
     assert_eq!(ledger.not_acked().len(), 0, "{:?}", ledger.not_acked());
 
-    story.cluster.kill(holder).await.unwrap();
-    let (next, _) = moved(&story, &addr).await;
+    group.cluster.kill(holder).await.unwrap();
+    let (next, _) = wait_for_move(&group, &addr).await;
     assert_ne!(node_at(&next), Some(now));
-    story.cluster.start_node(holder).await.unwrap();
-    story.whole().await;
-    story.end().await;
+    group.cluster.start_node(holder).await.unwrap();
+    group.wait_for_convergence().await;
+    group.verify().await;
 }
 
 #[tokio::test]
 async fn a_second_name_that_no_follower_takes_leaves_the_route() {
-    let story = Story::begin_with(ClusterOptions::new("second-off").with("secondName", true)).await;
-    moved(&story, "").await;
+    let group = TestGroup::start_with(ClusterOptions::new("second-off").with("secondName", true)).await;
+    wait_for_move(&group, "").await;
     for node in 0..3 {
-        let addr = story.cluster.http_addr(node);
-        let answer = web::client::post(&TokioNet, &addr, "/drain?force=true", ASK_WITHIN).await.unwrap();
-        assert!(answer.is_ok(), "{}", answer.json());
+        let addr = group.cluster.http_addr(node);
+        let response =
+            web::client::post(&TokioNet, &addr, "/drain?force=true", REQUEST_TIMEOUT).await.unwrap();
+        assert!(response.is_ok(), "{}", response.json());
     }
-    eventually("one name", WAIT, async || second(&story).await.is_none().then_some(())).await;
+    eventually("one name", WAIT_TIMEOUT, async || second_name_route(&group).await.is_none().then_some(()))
+        .await;
     for node in 0..3 {
-        story.cluster.drain(node, false).await.unwrap();
+        group.cluster.drain(node, false).await.unwrap();
     }
-    moved(&story, "").await;
-    story.cluster.finish().await.unwrap();
+    wait_for_move(&group, "").await;
+    group.cluster.finish().await.unwrap();
 }
 
 /// Waits until the route shows this permission under the second name.
-async fn wait_for_permission(story: &Story, permission: i32) {
-    eventually("the second name's permission", WAIT, async || {
-        (second(story).await?.1["perm"] == permission).then_some(())
+async fn wait_for_permission(group: &TestGroup, permission: i32) {
+    eventually("the second name's permission", WAIT_TIMEOUT, async || {
+        (second_name_route(group).await?.1["perm"] == permission).then_some(())
     })
     .await;
 }
 
 #[tokio::test]
 async fn the_second_name_follows_permissions_and_overwrites_nothing() {
-    let mut story = Story::begin_with(ClusterOptions::new("second-perm").with("secondName", true)).await;
-    story.whole().await;
-    story.send_some("a").await;
-    let (first, (addr, _)) = (story.leader_addr().await, moved(&story, "").await);
-    let (client, queue) = (&story.client, &Story::queues()[0]);
+    let mut group = TestGroup::start_with(ClusterOptions::new("second-perm").with("secondName", true)).await;
+    group.wait_for_convergence().await;
+    group.send_some("a").await;
+    let (first, (addr, _)) = (group.leader_addr().await, wait_for_move(&group, "").await);
+    let (client, queue) = (&group.client, &TestGroup::queues()[0]);
 
     // The idle queues of the second name do not overwrite the consumer's progress.
-    client.create_group(&first, GROUP, ASK_WITHIN).await.unwrap();
-    client.store_offset(&first, queue, 5, ASK_WITHIN).await.unwrap();
-    client.store_offset(&addr, queue, 0, ASK_WITHIN).await.unwrap();
-    assert_eq!(client.query_offset(&first, queue, ASK_WITHIN).await.unwrap(), 5);
+    client.create_group(&first, GROUP, REQUEST_TIMEOUT).await.unwrap();
+    client.store_offset(&first, queue, 5, REQUEST_TIMEOUT).await.unwrap();
+    client.store_offset(&addr, queue, 0, REQUEST_TIMEOUT).await.unwrap();
+    assert_eq!(client.query_offset(&first, queue, REQUEST_TIMEOUT).await.unwrap(), 5);
 
     // The queue in a send result can be read with a single pull.
-    eventually("a single pull to find messages", WAIT, async || {
-        let response = client.call(&addr, pull(SUBSCRIPTION), ASK_WITHIN).await.unwrap();
+    eventually("a single pull to find messages", WAIT_TIMEOUT, async || {
+        let response = client.call(&addr, pull(SUBSCRIPTION), REQUEST_TIMEOUT).await.unwrap();
         (response.code == ResponseCode::SUCCESS).then_some(())
     })
     .await;
 
     // Writing the second name's route entry back leaves the topic readable.
-    client.ask(&addr, update_topic(perm::WRITE), ASK_WITHIN).await.unwrap();
-    client.ask(&first, pull(SUBSCRIPTION), ASK_WITHIN).await.unwrap();
+    client.call_ok(&addr, update_topic(perm::WRITE), REQUEST_TIMEOUT).await.unwrap();
+    client.call_ok(&first, pull(SUBSCRIPTION), REQUEST_TIMEOUT).await.unwrap();
 
     for (permission, of_second) in [(perm::READ, 0), (perm::READ_WRITE, perm::WRITE)] {
-        client.ask(&first, update_topic(permission), ASK_WITHIN).await.unwrap();
-        wait_for_permission(&story, of_second).await;
+        client.call_ok(&first, update_topic(permission), REQUEST_TIMEOUT).await.unwrap();
+        wait_for_permission(&group, of_second).await;
     }
     for (permission, of_second) in [(perm::READ, 0), (perm::READ_WRITE, perm::WRITE)] {
         let body = format!("brokerPermission={permission}");
         let update = Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body(body);
-        client.ask(&first, update, ASK_WITHIN).await.unwrap();
-        wait_for_permission(&story, of_second).await;
+        client.call_ok(&first, update, REQUEST_TIMEOUT).await.unwrap();
+        wait_for_permission(&group, of_second).await;
     }
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn the_leader_reports_what_consumers_pull_from_followers() {
-    let mut story = Story::begin("group-rates").await;
-    let leader = story.whole().await;
-    story.send_some("a").await;
-    let followers = story.followers(leader).map(|id| story.cluster.broker_addr(id));
-    let (client, leader) = (&story.client, story.cluster.broker_addr(leader));
-    client.create_group(&leader, GROUP, ASK_WITHIN).await.unwrap();
+    let mut group = TestGroup::start("group-rates").await;
+    let leader = group.wait_for_convergence().await;
+    group.send_some("a").await;
+    let followers = group.followers(leader).map(|id| group.cluster.broker_addr(id));
+    let (client, leader) = (&group.client, group.cluster.broker_addr(leader));
+    client.create_group(&leader, GROUP, REQUEST_TIMEOUT).await.unwrap();
     let mut pulled = 0;
     for addr in &followers {
-        pulled += eventually("a follower to serve messages", WAIT, async || {
-            let page = client.pull(addr, &Story::queues()[0], 0, 32, ASK_WITHIN).await.ok()?;
+        pulled += eventually("a follower to serve messages", WAIT_TIMEOUT, async || {
+            let page = client.pull(addr, &TestGroup::queues()[0], 0, 32, REQUEST_TIMEOUT).await.ok()?;
             Some(page.messages.len() as i64).filter(|count| *count > 0)
         })
         .await;
     }
     // Counters are sampled every 10 s.
-    eventually("the rates to cover both followers", WAIT, async || {
+    eventually("the rates to cover both followers", WAIT_TIMEOUT, async || {
         let stats = Command::request(RequestCode::VIEW_BROKER_STATS_DATA)
             .with("statsName", "GROUP_GET_NUMS")
             .with("statsKey", format!("{TOPIC}@{GROUP}"));
-        let stats = BrokerStatsData::read(&client.ask(&leader, stats, ASK_WITHIN).await.ok()?.body).unwrap();
+        let stats =
+            BrokerStatsData::read(&client.call_ok(&leader, stats, REQUEST_TIMEOUT).await.ok()?.body).unwrap();
         let progress = Command::request(RequestCode::GET_CONSUME_STATS)
             .with("consumerGroup", GROUP)
             .with("topic", TOPIC);
         let progress =
-            ConsumeStats::read(&client.ask(&leader, progress, ASK_WITHIN).await.ok()?.body).unwrap();
+            ConsumeStats::read(&client.call_ok(&leader, progress, REQUEST_TIMEOUT).await.ok()?.body).unwrap();
         (stats.stats_minute.sum == pulled && progress.consume_tps > 0.0).then_some(())
     })
     .await;
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }

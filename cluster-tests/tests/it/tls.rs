@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use client::{ClientConfig, Message, Producer, Tls, TlsIdentity};
-use harness::{ClusterOptions, WAIT, eventually, files, node_name};
+use harness::{ClusterOptions, WAIT_TIMEOUT, eventually, files, node_name};
 use platform::Platform;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::story::{Story, TOPIC};
+use crate::fixture::{TOPIC, TestGroup};
 
 /// Who signs the certificates of a group, and where its files are.
 struct Authority {
@@ -41,8 +41,8 @@ impl Authority {
 }
 
 /// How often a node has logged this.
-pub(crate) fn logged(dir: &Path, node: &str, words: &str) -> usize {
-    files::read(&dir.join(format!("{node}.1.log"))).unwrap().matches(words).count()
+pub(crate) fn logged(dir: &Path, node: &str, text: &str) -> usize {
+    files::read(&dir.join(format!("{node}.1.log"))).unwrap().matches(text).count()
 }
 
 /// Where `node` finds the peer port of n0.
@@ -54,26 +54,26 @@ pub(crate) fn addr_of_n0(dir: &Path, node: &str) -> String {
 
 #[tokio::test]
 async fn a_port_that_requires_a_certificate_takes_only_those_of_its_authority() {
-    let (ours, other) = (Authority::new(), Authority::new());
+    let (trusted, other) = (Authority::new(), Authority::new());
     let options = ClusterOptions::new("tls-clients")
         .with("tls.server.need.client.auth", "require")
         .with("tls.server.authClient", true)
-        .with("tls.server.trustCertPath", ours.path("ca.pem").display());
-    let story = Story::begin_with(options).await;
-    for (authority, is_let_in) in [(Some(&ours), true), (Some(&other), false), (None, false)] {
+        .with("tls.server.trustCertPath", trusted.path("ca.pem").display());
+    let group = TestGroup::start_with(options).await;
+    for (authority, is_accepted) in [(Some(&trusted), true), (Some(&other), false), (None, false)] {
         let identity = authority.map(|authority| {
             authority.sign();
             TlsIdentity { certificate: authority.path("cert.pem"), key: authority.path("key.pem") }
         });
         let config =
-            ClientConfig::new(&story.cluster.namesrv_addr()).with_tls(&Tls { identity, trust: None });
+            ClientConfig::new(&group.cluster.namesrv_addr()).with_tls(&Tls { identity, trust: None });
         let producer = Producer::builder("tls", config.unwrap()).start().await.unwrap();
         let sent = producer.send(Message::new(TOPIC, "oars")).await;
-        assert_eq!(sent.is_ok(), is_let_in, "{sent:?}");
+        assert_eq!(sent.is_ok(), is_accepted, "{sent:?}");
     }
-    let has_logged = |id| logged(story.cluster.dir(), &node_name(id), "its TLS handshake failed") > 0;
-    eventually("the refusal in a log", WAIT, async || (0..3).any(has_logged).then_some(())).await;
-    story.cluster.finish().await.unwrap();
+    let has_logged = |id| logged(group.cluster.dir(), &node_name(id), "its TLS handshake failed") > 0;
+    eventually("the refusal in a log", WAIT_TIMEOUT, async || (0..3).any(has_logged).then_some(())).await;
+    group.cluster.finish().await.unwrap();
 }
 
 /// `SWAPS=150` goes on for five minutes or more.
@@ -88,17 +88,17 @@ async fn nodes_and_clients_speak_tls_and_new_certificates_disturb_nobody() {
         .with("tls.server.certPath", path("cert.pem"))
         .with("tls.server.keyPath", path("key.pem"))
         .with("tls.server.trustCertPath", path("ca.pem"));
-    let story = Story::begin_with(options).await;
-    let cluster = &story.cluster;
+    let group = TestGroup::start_with(options).await;
+    let cluster = &group.cluster;
 
     // Plain text at the port for nodes is dropped and logged, once all members speak TLS.
     let peer_port = &addr_of_n0(cluster.dir(), "n0");
-    eventually("plain text to be refused", WAIT, async || {
+    eventually("plain text to be refused", WAIT_TIMEOUT, async || {
         let mut connection = Platform::os().net.connect(peer_port).await.unwrap();
         let _ = connection.writer.write_all(&[0; 64]).await; // it may hang up first
-        let mut answer = Vec::new();
-        let _ = connection.reader.read_to_end(&mut answer).await;
-        (answer.is_empty() && logged(cluster.dir(), "n0", "it speaks plain text") > 0).then_some(())
+        let mut response = Vec::new();
+        let _ = connection.reader.read_to_end(&mut response).await;
+        (response.is_empty() && logged(cluster.dir(), "n0", "it speaks plain text") > 0).then_some(())
     })
     .await;
 
@@ -114,10 +114,10 @@ async fn nodes_and_clients_speak_tls_and_new_certificates_disturb_nobody() {
     }
 
     // Whoever comes back shows the new one.
-    let leader = story.whole().await;
+    let leader = group.wait_for_convergence().await;
     cluster.kill(leader).await.unwrap();
     cluster.start_node(leader).await.unwrap();
-    story.whole().await;
+    group.wait_for_convergence().await;
     producer.send(Message::new(TOPIC, "oars")).await.unwrap();
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }

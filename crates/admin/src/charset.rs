@@ -33,18 +33,18 @@ impl FromStr for Charset {
 
 impl Charset {
     /// The body as text; one that is not text in this encoding as hexadecimal digits.
-    pub(crate) fn text(self, body: &[u8]) -> String {
+    pub(crate) fn decode(self, body: &[u8]) -> String {
         let text = match self {
             Self::Utf8 => std::str::from_utf8(body).ok().map(str::to_owned),
             Self::Latin1 => Some(body.iter().map(|byte| char::from(*byte)).collect()),
             Self::Utf16 => match body {
-                [0xff, 0xfe, rest @ ..] => utf16(rest, swapped),
+                [0xff, 0xfe, rest @ ..] => utf16(rest, little_endian),
                 [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
                 all => utf16(all, u16::from_be_bytes),
             },
-            Self::Utf16Le => utf16(body, swapped),
+            Self::Utf16Le => utf16(body, little_endian),
         };
-        text.unwrap_or_else(|| digits(body))
+        text.unwrap_or_else(|| hex(body))
     }
 }
 
@@ -57,11 +57,11 @@ fn utf16(body: &[u8], unit: impl Fn([u8; 2]) -> u16) -> Option<String> {
 }
 
 /// Little-endian, as the name of the encoding says.
-fn swapped(pair: [u8; 2]) -> u16 {
+fn little_endian(pair: [u8; 2]) -> u16 {
     u16::from_be_bytes(pair).swap_bytes()
 }
 
-fn digits(body: &[u8]) -> String {
+fn hex(body: &[u8]) -> String {
     body.iter().fold(String::from("0x"), |mut text, byte| {
         write!(text, "{byte:02x}").expect("writing to a string never fails");
         text
@@ -73,22 +73,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_that_is_no_text_is_shown_in_digits() {
-        assert_eq!(Charset::Utf8.text("Grüße".as_bytes()), "Grüße");
-        assert_eq!(Charset::Utf8.text(&[0xff, 0x00]), "0xff00");
-        assert_eq!(Charset::Utf16.text(&[0x00]), "0x00");
+    fn a_binary_body_is_shown_as_hex() {
+        assert_eq!(Charset::Utf8.decode("Grüße".as_bytes()), "Grüße");
+        assert_eq!(Charset::Utf8.decode(&[0xff, 0x00]), "0xff00");
+        assert_eq!(Charset::Utf16.decode(&[0x00]), "0x00");
     }
 
     #[test]
     fn other_encodings_are_read() {
-        assert_eq!(Charset::Latin1.text(&[0x47, 0xfc]), "Gü");
-        assert_eq!(Charset::Utf16.text(&[0x4e, 0x2d]), "中");
-        assert_eq!(Charset::Utf16.text(&[0xff, 0xfe, 0x2d, 0x4e]), "中");
-        assert_eq!(Charset::Utf16Le.text(&[0x2d, 0x4e]), "中");
+        assert_eq!(Charset::Latin1.decode(&[0x47, 0xfc]), "Gü");
+        assert_eq!(Charset::Utf16.decode(&[0x4e, 0x2d]), "中");
+        assert_eq!(Charset::Utf16.decode(&[0xff, 0xfe, 0x2d, 0x4e]), "中");
+        assert_eq!(Charset::Utf16Le.decode(&[0x2d, 0x4e]), "中");
     }
 
     #[test]
-    fn names_are_javas_in_any_case() {
+    fn java_charset_names_are_case_insensitive() {
         assert_eq!("utf-8".parse(), Ok(Charset::Utf8));
         assert_eq!("ISO-8859-1".parse(), Ok(Charset::Latin1));
         assert!("GBK".parse::<Charset>().unwrap_err().contains("UTF-8"));

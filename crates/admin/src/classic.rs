@@ -9,17 +9,17 @@ use crate::printf::printf;
 use crate::report::{Report, or_null, plain};
 
 /// What `verb` reports, as RocketMQ's own tool prints it.
-pub(crate) fn print(verb: &str, report: &Report) -> String {
+pub(crate) fn render(verb: &str, report: &Report) -> String {
     let text = match report {
         Report::Silence => Some(String::new()),
         Report::Classic(_, text) => Some(text.clone()),
-        other => text(verb, &other.to_value()),
+        other => render_value(verb, &other.to_value()),
     };
     text.unwrap_or_else(|| report.to_text())
 }
 
 /// The text of `verb` for what it reports; `None` where RocketMQ has no such verb, or nobody reads its words.
-fn text(verb: &str, value: &Value) -> Option<String> {
+fn render_value(verb: &str, value: &Value) -> Option<String> {
     let lines = match verb {
         "topicList" | "topicClusterList" => topics(value),
         "clusterList" => cluster(value),
@@ -35,8 +35,8 @@ fn text(verb: &str, value: &Value) -> Option<String> {
         "statsAll" => stats_all(value),
         "queryMsgByKey" => messages_by_key(value),
         "queryMsgById" | "queryMsgByUniqueKey" | "queryMsgByOffset" => message(value)?,
-        "consumeMessage" | "printMsg" | "printMsgByQueue" => printed(value),
-        "sendMessage" => sent(value),
+        "consumeMessage" | "printMsg" | "printMsgByQueue" => printed_message(value),
+        "sendMessage" => send_result(value),
         "checkMsgSendRT" => send_times(value),
         "resetOffsetByTime" | "skipAccumulatedMessage" => offsets(value),
         "wipeWritePerm" | "addWritePerm" => write_perm(verb, value),
@@ -50,12 +50,12 @@ fn text(verb: &str, value: &Value) -> Option<String> {
 }
 
 /// One fact as text; nothing for what is not there.
-fn fact(of: &Value, name: &str) -> String {
-    plain(&of[name])
+fn field(object: &Value, name: &str) -> String {
+    plain(&object[name])
 }
 
-fn facts<const N: usize>(of: &Value, names: [&str; N]) -> [String; N] {
-    names.map(|name| fact(of, name))
+fn fields<const N: usize>(object: &Value, names: [&str; N]) -> [String; N] {
+    names.map(|name| field(object, name))
 }
 
 fn rows(value: &Value) -> impl Iterator<Item = &Value> {
@@ -64,17 +64,17 @@ fn rows(value: &Value) -> impl Iterator<Item = &Value> {
 
 /// A heading and a line for each row.
 fn table<const N: usize>(
-    (head, format): (&str, &str),
+    (header, format): (&str, &str),
     columns: [(&str, &str); N],
     rows: impl Iterator<Item = impl std::borrow::Borrow<Value>>,
 ) -> Vec<String> {
-    let head = printf(head, columns.map(|(heading, _)| heading));
-    let line = |row: &Value| printf(format, facts(row, columns.map(|(_, name)| name)));
-    std::iter::once(head).chain(rows.map(|row| line(row.borrow()))).collect()
+    let header = printf(header, columns.map(|(heading, _)| heading));
+    let line = |row: &Value| printf(format, fields(row, columns.map(|(_, name)| name)));
+    std::iter::once(header).chain(rows.map(|row| line(row.borrow()))).collect()
 }
 
 /// With other facts in a row.
-fn with(row: &Value, changes: impl IntoIterator<Item = (&'static str, String)>) -> Value {
+fn with_fields(row: &Value, changes: impl IntoIterator<Item = (&'static str, String)>) -> Value {
     let mut row = row.clone();
     for (name, value) in changes {
         row[name] = value.into();
@@ -83,12 +83,12 @@ fn with(row: &Value, changes: impl IntoIterator<Item = (&'static str, String)>) 
 }
 
 /// `2026-11-21 11:23:02` of a time with milliseconds.
-fn seconds(time: &str) -> String {
+fn strip_millis(time: &str) -> String {
     time.split('.').next().unwrap_or_default().to_owned()
 }
 
 /// A number with two places.
-fn two_places(number: &Value) -> String {
+fn two_decimals(number: &Value) -> String {
     format!("{:.2}", number.as_f64().unwrap_or(0.0))
 }
 
@@ -104,8 +104,8 @@ fn topics(value: &Value) -> Vec<String> {
 }
 
 /// What is not there is `null` in Java.
-fn or_null_text(row: &Value, names: &[&str]) -> Value {
-    let changes = names.iter().filter(|name| fact(row, name).is_empty());
+fn empty_as_null(row: &Value, names: &[&str]) -> Value {
+    let changes = names.iter().filter(|name| field(row, name).is_empty());
     let mut row = row.clone();
     changes.for_each(|name| row[*name] = "null".into());
     row
@@ -119,7 +119,7 @@ fn users(value: &Value) -> Vec<String> {
         ("#UserType", "userType"),
         ("#UserStatus", "userStatus"),
     ];
-    table((format, format), columns, rows(value).map(|row| or_null_text(row, &["password"])))
+    table((format, format), columns, rows(value).map(|row| empty_as_null(row, &["password"])))
 }
 
 fn acls(value: &Value) -> Vec<String> {
@@ -133,11 +133,11 @@ fn acls(value: &Value) -> Vec<String> {
         ("#Decision", "decision"),
     ];
     let listed = |row: &Value| {
-        let list = |name: &str| match fact(row, name) {
+        let list = |name: &str| match field(row, name) {
             empty if empty.is_empty() => "null".to_owned(),
             text => format!("[{text}]"),
         };
-        with(row, [("actions", list("actions")), ("sourceIps", list("sourceIps"))])
+        with_fields(row, [("actions", list("actions")), ("sourceIps", list("sourceIps"))])
     };
     table((format, format), columns, rows(value).map(listed))
 }
@@ -159,23 +159,23 @@ fn cluster(value: &Value) -> Vec<String> {
     }
     let load = |node: &Value| {
         let [send, send_ms, pull, pull_ms] =
-            facts(node, ["sendQueueSize", "sendQueueHeadWaitMs", "pullQueueSize", "pullQueueHeadWaitMs"]);
+            fields(node, ["sendQueueSize", "sendQueueHeadWaitMs", "pullQueueSize", "pullQueueHeadWaitMs"]);
         let [ack, ack_ms] = ["ackQueueSize", "ackQueueHeadWaitMs"].map(|name| match &node[name] {
             Value::Null => "N".to_owned(),
-            waiting => plain(waiting),
+            queued => plain(queued),
         });
-        let (tps_in, tps_out) = (two_places(&node["inTps"]), two_places(&node["outTps"]));
+        let (tps_in, tps_out) = (two_decimals(&node["inTps"]), two_decimals(&node["outTps"]));
         let changes = [
             ("in", format!("{tps_in:>9}({send},{send_ms}ms)")),
             ("out", format!("{tps_out:>9}({pull},{pull_ms}ms|{ack},{ack_ms}ms)")),
             ("timer", "0-0(0.0w, 0.0, 0.0)".to_owned()),
-            ("hour", two_places(&node["earliestMessageHours"])),
+            ("hour", two_decimals(&node["earliestMessageHours"])),
             ("space", format!("{:.4}", node["diskRatio"].as_f64().unwrap_or(0.0))),
             ("active", (node["active"] == true).to_string()),
         ];
-        with(node, changes)
+        with_fields(node, changes)
     };
-    let head = "%-22s  %-22s  %-4s  %-22s %-16s  %16s  %30s  %-22s  %-11s  %-12s  %-8s  %-10s";
+    let header = "%-22s  %-22s  %-4s  %-22s %-16s  %16s  %30s  %-22s  %-11s  %-12s  %-8s  %-10s";
     let format = "%-22s  %-22s  %-4s  %-22s %-16s  %16s  %30s  %-22s  %11s  %-12s  %-8s  %10s";
     let columns = [
         ("#Cluster Name", "cluster"),
@@ -191,7 +191,7 @@ fn cluster(value: &Value) -> Vec<String> {
         ("#SPACE", "space"),
         ("#ACTIVATED", "active"),
     ];
-    table((head, format), columns, nodes().map(load))
+    table((header, format), columns, nodes().map(load))
 }
 
 fn progress(value: &Value) -> Vec<String> {
@@ -209,19 +209,19 @@ fn progress(value: &Value) -> Vec<String> {
         // RocketMQ names the model of push consumers only.
         let group = |row: &Value| {
             let tps = row["tps"].as_f64().unwrap_or(0.0) as i64;
-            let model = if row["type"] == "PULL" { String::new() } else { fact(row, "model") };
-            with(row, [("tps", tps.to_string()), ("model", model)])
+            let model = if row["type"] == "PULL" { String::new() } else { field(row, "model") };
+            with_fields(row, [("tps", tps.to_string()), ("model", model)])
         };
         return table((format, &format.replacen("%-64s", "%-64.64s", 1)), columns, rows(value).map(group));
     }
     let queue = |row: &Value| {
-        let time = seconds(&fact(row, "lastTime"));
-        with(row, [("lastTime", if time.is_empty() { "N/A".to_owned() } else { time })])
+        let time = strip_millis(&field(row, "lastTime"));
+        with_fields(row, [("lastTime", if time.is_empty() { "N/A".to_owned() } else { time })])
     };
     let queues = rows(&value["queues"]).map(queue);
     let has_clients = rows(&value["queues"]).any(|row| !row["clientId"].is_null());
     let mut lines = if has_clients {
-        let head = "%-64s  %-32s  %-4s  %-20s  %-20s  %-20s %-20s %-20s%s";
+        let header = "%-64s  %-32s  %-4s  %-20s  %-20s  %-20s %-20s %-20s%s";
         let format = "%-64.64s  %-32.32s  %-4s  %-20s  %-20s  %-20s %-20s %-20s %s";
         let columns = [
             ("#Topic", "topic"),
@@ -235,13 +235,13 @@ fn progress(value: &Value) -> Vec<String> {
             ("#LastTime", "lastTime"),
         ];
         let ip = |row: Value| {
-            let client = fact(&row, "clientId");
+            let client = field(&row, "clientId");
             let ip = client.split('@').next().filter(|ip| !ip.is_empty()).unwrap_or("N/A").to_owned();
-            with(&row, [("clientId", ip)])
+            with_fields(&row, [("clientId", ip)])
         };
-        table((head, format), columns, queues.map(ip))
+        table((header, format), columns, queues.map(ip))
     } else {
-        let head = "%-64s  %-32s  %-4s  %-20s  %-20s  %-20s %-20s%s";
+        let header = "%-64s  %-32s  %-4s  %-20s  %-20s  %-20s %-20s%s";
         let format = "%-64.64s  %-32.32s  %-4s  %-20s  %-20s  %-20s %-20s %s";
         let columns = [
             ("#Topic", "topic"),
@@ -253,14 +253,14 @@ fn progress(value: &Value) -> Vec<String> {
             ("#Inflight", "inflight"),
             ("#LastTime", "lastTime"),
         ];
-        table((head, format), columns, queues)
+        table((header, format), columns, queues)
     };
     let total = &value["total"];
     lines.extend([
         String::new(),
-        format!("Consume TPS: {}", two_places(&total["consumeTps"])),
-        format!("Consume Diff Total: {}", fact(total, "diffTotal")),
-        format!("Consume Inflight Total: {}", fact(total, "inflightTotal")),
+        format!("Consume TPS: {}", two_decimals(&total["consumeTps"])),
+        format!("Consume Diff Total: {}", field(total, "diffTotal")),
+        format!("Consume Inflight Total: {}", field(total, "inflightTotal")),
     ]);
     lines
 }
@@ -274,7 +274,8 @@ fn topic_status(value: &Value) -> Vec<String> {
         ("#Max Offset", "maxOffset"),
         ("#Last Updated", "lastUpdated"),
     ];
-    let queue = |row: &Value| with(row, [("lastUpdated", fact(row, "lastUpdated").replace('.', ","))]);
+    let queue =
+        |row: &Value| with_fields(row, [("lastUpdated", field(row, "lastUpdated").replace('.', ","))]);
     let mut lines = table(formats, columns, rows(&value["queues"]).map(queue));
     // As Java writes a number with a point.
     let tps = value["total"]["topicPutTps"].as_f64().unwrap_or(0.0);
@@ -283,7 +284,7 @@ fn topic_status(value: &Value) -> Vec<String> {
 }
 
 fn consume_stats(value: &Value) -> Vec<String> {
-    let head = "%-64s  %-64s  %-32s  %-4s  %-20s  %-20s  %-20s  %s";
+    let header = "%-64s  %-64s  %-32s  %-4s  %-20s  %-20s  %-20s  %s";
     let format = "%-64.64s  %-64s  %-32.32s  %-4s  %-20s  %-20s  %-20s  %s";
     let columns = [
         ("#Topic", "topic"),
@@ -295,10 +296,10 @@ fn consume_stats(value: &Value) -> Vec<String> {
         ("#Diff", "diff"),
         ("#LastTime", "lastTime"),
     ];
-    let queue = |row: &Value| with(row, [("lastTime", seconds(&fact(row, "lastTime")))]);
-    let consumed = rows(&value["queues"]).filter(|row| !fact(row, "lastTime").is_empty());
-    let mut lines = table((head, format), columns, consumed.map(queue));
-    lines.extend([String::new(), format!("Diff Total: {}", fact(&value["total"], "diffTotal"))]);
+    let queue = |row: &Value| with_fields(row, [("lastTime", strip_millis(&field(row, "lastTime")))]);
+    let consumed = rows(&value["queues"]).filter(|row| !field(row, "lastTime").is_empty());
+    let mut lines = table((header, format), columns, consumed.map(queue));
+    lines.extend([String::new(), format!("Diff Total: {}", field(&value["total"], "diffTotal"))]);
     lines
 }
 
@@ -319,22 +320,23 @@ fn broker_status(value: &Value) -> Vec<String> {
 
 fn namesrv_config(value: &Value) -> Vec<String> {
     let (addr, pairs) = pairs(value);
-    let head = addr.map(|addr| format!("============{addr}============"));
-    head.into_iter()
+    let header = addr.map(|addr| format!("============{addr}============"));
+    header
+        .into_iter()
         .chain(pairs.into_iter().map(|(name, value)| printf("%-50s=  %s", [name, &plain(value)])))
         .collect()
 }
 
 fn consumer_config(value: &Value) -> Vec<String> {
-    let one = |config: &Value| {
-        let [cluster, broker] = facts(config, ["cluster", "brokerName"]);
+    let render_config = |config: &Value| {
+        let [cluster, broker] = fields(config, ["cluster", "brokerName"]);
         let rule = "=".repeat(29);
         let fields = config.as_object().into_iter().flatten();
         let fields = fields.filter(|(name, _)| !["cluster", "brokerName"].contains(&name.as_str()));
         let fields = fields.map(|(name, value)| printf("%-40s=  %s", [name, &plain(value)]));
         std::iter::once(format!("{rule}{cluster}:{broker}{rule}")).chain(fields).collect::<Vec<_>>()
     };
-    rows(value).flat_map(one).collect()
+    rows(value).flat_map(render_config).collect()
 }
 
 fn consumer_connection(value: &Value) -> Vec<String> {
@@ -349,7 +351,7 @@ fn consumer_connection(value: &Value) -> Vec<String> {
     lines.extend([String::new(), "Below is subscription:".to_owned()]);
     let columns = [("#Topic", "topic"), ("#SubExpression", "subExpression")];
     lines.extend(table(("%-20s %s", "%-20s %s"), columns, rows(&value["subscriptions"])));
-    let [kind, model, from] = facts(&value["group"], ["consumeType", "messageModel", "consumeFromWhere"]);
+    let [kind, model, from] = fields(&value["group"], ["consumeType", "messageModel", "consumeFromWhere"]);
     lines.extend([
         String::new(),
         format!("ConsumeType: {kind}"),
@@ -360,9 +362,9 @@ fn consumer_connection(value: &Value) -> Vec<String> {
 }
 
 fn producer_connection(value: &Value) -> Vec<String> {
-    let line = |(at, row): (usize, &Value)| {
-        let cells = facts(row, ["clientId", "clientAddr", "language", "version"]);
-        format!("{at:04}  {}", printf("%-32s %-22s %-8s %s", cells))
+    let line = |(index, row): (usize, &Value)| {
+        let cells = fields(row, ["clientId", "clientAddr", "language", "version"]);
+        format!("{index:04}  {}", printf("%-32s %-22s %-8s %s", cells))
     };
     (1..).zip(rows(value)).map(line).collect()
 }
@@ -370,18 +372,18 @@ fn producer_connection(value: &Value) -> Vec<String> {
 fn producers(value: &Value) -> Vec<String> {
     let line = |row: &Value| {
         let [group, client, ip, language, version] =
-            facts(row, ["producerGroup", "clientId", "remoteIP", "language", "version"]);
+            fields(row, ["producerGroup", "clientId", "remoteIP", "language", "version"]);
         format!(
             "producer group ({group}) instance : clientId={client},remoteIP={ip}, language={language}, version={version}, \
              lastUpdateTimestamp={}",
-            fact(row, "lastUpdated")
+            field(row, "lastUpdated")
         )
     };
     rows(value).map(line).collect()
 }
 
 fn stats_all(value: &Value) -> Vec<String> {
-    let head = "%-64s  %-64s %12s %11s %11s %14s %14s";
+    let header = "%-64s  %-64s %12s %11s %11s %14s %14s";
     let format = "%-64.64s  %-64.64s %12s %11s %11s %14s %14s";
     let columns = [
         ("#Topic", "topic"),
@@ -393,16 +395,16 @@ fn stats_all(value: &Value) -> Vec<String> {
         ("#OutMsg24Hour", "outMsg24Hour"),
     ];
     let topic = |row: &Value| {
-        let tps_in = ("inTps", two_places(&row["inTps"]));
+        let tps_in = ("inTps", two_decimals(&row["inTps"]));
         if row["consumerGroup"].is_null() {
-            return with(
+            return with_fields(
                 row,
                 [tps_in, ("outTps", String::new()), ("outMsg24Hour", "NO_CONSUMER".to_owned())],
             );
         }
-        with(row, [tps_in, ("outTps", two_places(&row["outTps"]))])
+        with_fields(row, [tps_in, ("outTps", two_decimals(&row["outTps"]))])
     };
-    table((head, format), columns, rows(value).map(topic))
+    table((header, format), columns, rows(value).map(topic))
 }
 
 fn messages_by_key(value: &Value) -> Vec<String> {
@@ -423,29 +425,29 @@ fn java_map(value: &Value) -> String {
 
 fn message(value: &Value) -> Option<Vec<String>> {
     let message = value.get("message")?;
-    let time = |name: &str| fact(message, name).replace('.', ",");
-    let facts = [
-        ("OffsetID:", fact(message, "offsetMsgId")),
-        ("Topic:", fact(message, "topic")),
+    let time = |name: &str| field(message, name).replace('.', ",");
+    let fields = [
+        ("OffsetID:", field(message, "offsetMsgId")),
+        ("Topic:", field(message, "topic")),
         ("Tags:", format!("[{}]", or_null(&message["tags"]))),
         ("Keys:", format!("[{}]", or_null(&message["keys"]))),
-        ("Queue ID:", fact(message, "queueId")),
-        ("Queue Offset:", fact(message, "queueOffset")),
-        ("CommitLog Offset:", fact(message, "commitLogOffset")),
-        ("Reconsume Times:", fact(message, "reconsumeTimes")),
+        ("Queue ID:", field(message, "queueId")),
+        ("Queue Offset:", field(message, "queueOffset")),
+        ("CommitLog Offset:", field(message, "commitLogOffset")),
+        ("Reconsume Times:", field(message, "reconsumeTimes")),
         ("Born Timestamp:", time("bornTimestamp")),
         ("Store Timestamp:", time("storeTimestamp")),
-        ("Born Host:", fact(message, "bornHost")),
-        ("Store Host:", fact(message, "storeHost")),
-        ("System Flag:", fact(message, "sysFlag")),
+        ("Born Host:", field(message, "bornHost")),
+        ("Store Host:", field(message, "storeHost")),
+        ("System Flag:", field(message, "sysFlag")),
         ("Properties:", java_map(&message["properties"])),
-        ("Message Body:", fact(message, "body")),
+        ("Message Body:", field(message, "body")),
     ];
     let mut lines: Vec<_> =
-        facts.iter().map(|(name, value)| printf("%-20s %s", [*name, value.as_str()])).collect();
+        fields.iter().map(|(name, value)| printf("%-20s %s", [*name, value.as_str()])).collect();
     lines.extend([String::new(), String::new()]);
     let track = |row: &Value| {
-        let [group, track] = ["consumerGroup", "track"].map(|name| fact(row, name));
+        let [group, track] = ["consumerGroup", "track"].map(|name| field(row, name));
         format!("MessageTrack [consumerGroup={group}, trackType={track}, exceptionDesc=null]")
     };
     let tracks: Vec<_> = rows(&value["track"]).map(track).collect();
@@ -453,38 +455,38 @@ fn message(value: &Value) -> Option<Vec<String>> {
     Some(lines)
 }
 
-fn printed(value: &Value) -> Vec<String> {
+fn printed_message(value: &Value) -> Vec<String> {
     if value.is_array() {
-        let count = |row: &Value| printf("Tag: %-30s Count: %s", facts(row, ["tag", "count"]));
+        let count = |row: &Value| printf("Tag: %-30s Count: %s", fields(row, ["tag", "count"]));
         return rows(value).map(count).collect();
     }
-    let of = |name: &str| fact(value, name);
+    let get = |name: &str| field(value, name);
     let body = value.get("body").map_or("NOT PRINT BODY".to_owned(), plain);
     vec![format!(
         "MSGID: {id} MessageExt [brokerName={}, queueId={}, storeSize={}, queueOffset={}, sysFlag={}, bornTimestamp={}, \
          bornHost=/{}, storeTimestamp={}, storeHost=/{}, msgId={}, commitLogOffset={}, bodyCRC={}, reconsumeTimes={}, \
          toString()=Message{{topic='{}', flag={}, properties={}}}] BODY: {body}",
-        of("brokerName"),
-        of("queueId"),
-        of("storeSize"),
-        of("queueOffset"),
-        of("sysFlag"),
-        of("bornTimestamp"),
-        of("bornHost"),
-        of("storeTimestamp"),
-        of("storeHost"),
-        of("offsetMsgId"),
-        of("commitLogOffset"),
-        of("bodyCrc"),
-        of("reconsumeTimes"),
-        of("topic"),
-        of("flag"),
+        get("brokerName"),
+        get("queueId"),
+        get("storeSize"),
+        get("queueOffset"),
+        get("sysFlag"),
+        get("bornTimestamp"),
+        get("bornHost"),
+        get("storeTimestamp"),
+        get("storeHost"),
+        get("offsetMsgId"),
+        get("commitLogOffset"),
+        get("bodyCrc"),
+        get("reconsumeTimes"),
+        get("topic"),
+        get("flag"),
         java_map(&value["properties"]),
-        id = of("msgId"),
+        id = get("msgId"),
     )]
 }
 
-fn sent(value: &Value) -> Vec<String> {
+fn send_result(value: &Value) -> Vec<String> {
     let format = "%-32s  %-4s  %-20s    %s";
     let columns = [
         ("#Broker Name", "brokerName"),
@@ -503,9 +505,10 @@ fn send_times(value: &Value) -> Vec<String> {
         ("#Send Result", "sendResult"),
         ("#RT", "rtMs"),
     ];
-    let send = |row: &Value| with(row, [("rtMs", format!("{:.0}", row["rtMs"].as_f64().unwrap_or(0.0)))]);
+    let send =
+        |row: &Value| with_fields(row, [("rtMs", format!("{:.0}", row["rtMs"].as_f64().unwrap_or(0.0)))]);
     let mut lines = table((format, format), columns, rows(&value["sends"]).map(send));
-    lines.push(format!("Avg RT: {}", two_places(&value["total"]["avgRtMs"])));
+    lines.push(format!("Avg RT: {}", two_decimals(&value["total"]["avgRtMs"])));
     lines
 }
 
@@ -516,17 +519,17 @@ fn offsets(value: &Value) -> Vec<String> {
 }
 
 fn write_perm(verb: &str, value: &Value) -> Vec<String> {
-    let what = if verb == "wipeWritePerm" { "wipe" } else { "add" };
+    let action = if verb == "wipeWritePerm" { "wipe" } else { "add" };
     let line = |row: &Value| {
-        let [broker, addr, topics] = facts(row, ["brokerName", "namesrv", "topics"]);
-        format!("{what} write perm of broker[{broker}] in name server[{addr}] OK, {topics}")
+        let [broker, addr, topics] = fields(row, ["brokerName", "namesrv", "topics"]);
+        format!("{action} write perm of broker[{broker}] in name server[{addr}] OK, {topics}")
     };
     rows(value).map(line).collect()
 }
 
 fn ha_status(value: &Value) -> Option<Vec<String>> {
     let [addr, end, in_sync] =
-        facts(value.get("broker")?, ["addr", "masterCommitLogMaxOffset", "inSyncSlaveNums"]);
+        fields(value.get("broker")?, ["addr", "masterCommitLogMaxOffset", "inSyncSlaveNums"]);
     let followers = || rows(&value["followers"]);
     let mut lines = vec![
         String::new(),
@@ -547,7 +550,7 @@ fn ha_status(value: &Value) -> Option<Vec<String>> {
     let follower = |row: &Value| {
         let speed = row["transferredByteInSecond"].as_f64().unwrap_or(0.0) / 1024.0;
         let status = if row["inSync"] == true { "OK" } else { "Fall Behind" };
-        with(row, [("speed", format!("{speed:.2}")), ("status", status.to_owned())])
+        with_fields(row, [("speed", format!("{speed:.2}")), ("status", status.to_owned())])
     };
     lines.extend(table((format, format), columns, followers().map(follower)));
     Some(lines)

@@ -11,17 +11,17 @@ use crate::verbs;
 const NAMESRV_DEFAULT: &str = "127.0.0.1:9876";
 
 /// Where the flags that every verb has stand in its help: behind its own.
-const LAST: usize = 1_000;
+const GLOBAL_DISPLAY_ORDER: usize = 1_000;
 
 /// How alike a word and a verb have to be for the one to be a slip of the other; 1 is the same.
-const NEAR: f64 = 0.8;
+const SIMILARITY_MIN: f64 = 0.8;
 
 /// The help of a verb, up to its examples.
 const VERB_TEMPLATE: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}\n\n";
 
 /// All verbs, for a program that is called so.
 pub(crate) fn command(program: &str) -> Command {
-    let named = |verb: Command| {
+    let with_template = |verb: Command| {
         let help = verb.get_after_help().map(ToString::to_string).unwrap_or_default();
         // clap wraps `after_help`, which breaks commands, but never a template's own text.
         verb.help_template([VERB_TEMPLATE, &help.replace("mqadmin", program)].concat())
@@ -44,7 +44,7 @@ pub(crate) fn command(program: &str) -> Command {
                 .default_value(NAMESRV_DEFAULT)
                 .global(true)
                 .help("Name servers, host:port separated by semicolons")
-                .display_order(LAST),
+                .display_order(GLOBAL_DISPLAY_ORDER),
         )
         .arg(
             Arg::new("json")
@@ -52,7 +52,7 @@ pub(crate) fn command(program: &str) -> Command {
                 .action(ArgAction::SetTrue)
                 .global(true)
                 .help("Print JSON instead of tables")
-                .display_order(LAST),
+                .display_order(GLOBAL_DISPLAY_ORDER),
         )
         .arg(
             Arg::new("timeout")
@@ -62,14 +62,14 @@ pub(crate) fn command(program: &str) -> Command {
                 .value_parser(value_parser!(u64).range(1..))
                 .global(true)
                 .help("Time for each request, in milliseconds")
-                .display_order(LAST),
+                .display_order(GLOBAL_DISPLAY_ORDER),
         )
         .after_help(format!(
             "{program} VERB --help tells the flags of a verb and gives examples.\n\
              Verbs of RocketMQ that have nothing to act on here (controller, static topics and such) say so.\n\
              Exit status: 0 done, 1 failed (the reason is on the standard error), 2 not understood.",
         ))
-        .subcommands(verbs::commands().into_iter().map(named))
+        .subcommands(verbs::commands().into_iter().map(with_template))
 }
 
 /// The help of the program: the verbs under their headings, which clap has no words for.
@@ -92,7 +92,7 @@ fn template() -> String {
 
 /// The same command line as this program spells it: the verb in its own case, `help VERB` as a flag, and whole names
 /// of flags behind two dashes. RocketMQ's tools take the verb in any case, and whole names behind one dash too.
-pub(crate) fn canonical(args: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+pub(crate) fn normalize(args: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut args: Vec<OsString> = args.into_iter().collect();
     let verbs = verbs::commands();
     if args.get(1).is_some_and(|first| first == "help") {
@@ -100,16 +100,16 @@ pub(crate) fn canonical(args: impl IntoIterator<Item = OsString>) -> Vec<OsStrin
         args.push("--help".into());
     }
     // What follows the verb are flags, whose values may be spelled like a verb.
-    let found = args.iter().enumerate().skip(1).find_map(|(at, arg)| {
+    let found = args.iter().enumerate().skip(1).find_map(|(index, arg)| {
         let text = arg.to_str()?;
-        verbs.iter().find(|verb| verb.get_name().eq_ignore_ascii_case(text)).map(|verb| (at, verb))
+        verbs.iter().find(|verb| verb.get_name().eq_ignore_ascii_case(text)).map(|verb| (index, verb))
     });
-    if let Some((at, verb)) = found {
-        args[at] = verb.get_name().into();
+    if let Some((index, verb)) = found {
+        args[index] = verb.get_name().into();
         let names: Vec<&str> = verb.get_arguments().filter_map(Arg::get_long).collect();
-        for arg in &mut args[at + 1..] {
-            if let Some(doubled) = arg.to_str().and_then(|text| doubled(text, &names)) {
-                *arg = doubled.into();
+        for arg in &mut args[index + 1..] {
+            if let Some(long_option) = arg.to_str().and_then(|text| long_option(text, &names)) {
+                *arg = long_option.into();
             }
         }
     }
@@ -117,21 +117,21 @@ pub(crate) fn canonical(args: impl IntoIterator<Item = OsString>) -> Vec<OsStrin
 }
 
 /// `-topic` as `--topic`, for flags of one of these names.
-fn doubled(text: &str, names: &[&str]) -> Option<String> {
+fn long_option(text: &str, names: &[&str]) -> Option<String> {
     let name = text.strip_prefix('-')?.split('=').next()?;
-    let is_whole_name = name.len() > 1 && (names.contains(&name) || name == "namesrvAddr" || name == "help");
-    is_whole_name.then(|| format!("-{text}"))
+    let is_long_name = name.len() > 1 && (names.contains(&name) || name == "namesrvAddr" || name == "help");
+    is_long_name.then(|| format!("-{text}"))
 }
 
 /// The verb that an unknown one was probably meant to be.
 pub(crate) fn nearest(unknown: &str) -> Option<String> {
     let unknown = unknown.to_ascii_lowercase();
-    let nearness = |verb: &Command| strsim::jaro_winkler(&unknown, &verb.get_name().to_ascii_lowercase());
-    let (nearness, verb) = verbs::commands()
+    let similarity = |verb: &Command| strsim::jaro_winkler(&unknown, &verb.get_name().to_ascii_lowercase());
+    let (similarity, verb) = verbs::commands()
         .into_iter()
-        .map(|verb| (nearness(&verb), verb))
+        .map(|verb| (similarity(&verb), verb))
         .max_by(|(one, _), (other, _)| one.total_cmp(other))?;
-    (nearness >= NEAR).then(|| verb.get_name().to_owned())
+    (similarity >= SIMILARITY_MIN).then(|| verb.get_name().to_owned())
 }
 
 /// Runs the verb that was asked for and prints what it reports.
@@ -157,13 +157,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_sound() {
+    fn clap_definition_is_valid() {
         command("mqadmin").debug_assert();
     }
 
     #[test]
     fn verbs_are_found_in_any_case_and_values_are_left_alone() {
-        let line = |line: &str| canonical(line.split(' ').map(OsString::from));
+        let line = |line: &str| normalize(line.split(' ').map(OsString::from));
         assert_eq!(line("mqadmin CLUSTERLIST -n a:1"), ["mqadmin", "clusterList", "-n", "a:1"]);
         assert_eq!(
             line("mqadmin -n a:1 topicroute -t TOPICLIST"),
@@ -172,8 +172,8 @@ mod tests {
     }
 
     #[test]
-    fn whole_names_may_stand_behind_one_dash_and_help_in_front() {
-        let line = |line: &str| canonical(line.split(' ').map(OsString::from));
+    fn accepts_single_dash_long_options_and_a_leading_help() {
+        let line = |line: &str| normalize(line.split(' ').map(OsString::from));
         assert_eq!(
             line("mqadmin topicRoute -topic T -namesrvAddr a:1"),
             ["mqadmin", "topicRoute", "--topic", "T", "--namesrvAddr", "a:1"]
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_is_recognised_whatever_its_case() {
+    fn suggests_a_command_for_a_typo() {
         assert_eq!(nearest("TOPICLST").as_deref(), Some("topicList"));
         assert_eq!(nearest("consumerProgres").as_deref(), Some("consumerProgress"));
         assert_eq!(nearest("xyz"), None);

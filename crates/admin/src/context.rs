@@ -106,12 +106,12 @@ impl Context {
     /// Prints to the standard output.
     ///
     /// # Errors
-    /// [`ReaderGone`] if nobody reads it any more.
+    /// [`OutputClosed`] if nobody reads it any more.
     pub(crate) fn print(&self, report: &Report) -> anyhow::Result<()> {
         let text = match &self.output {
             Output::Json => report.to_json(),
             Output::Tables => report.to_text(),
-            Output::Classic(verb) => classic::print(verb, report),
+            Output::Classic(verb) => classic::render(verb, report),
         };
         if text.is_empty() {
             return Ok(());
@@ -132,12 +132,12 @@ impl Context {
     pub(crate) async fn at_each(
         &self,
         nodes: &[String],
-        act: impl AsyncFn(&str) -> anyhow::Result<()>,
+        action: impl AsyncFn(&str) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let mut failures = Vec::new();
         for addr in nodes {
-            match act(addr).await {
-                Err(error) if nodes.len() == 1 || error.is::<ReaderGone>() => return Err(error),
+            match action(addr).await {
+                Err(error) if nodes.len() == 1 || error.is::<OutputClosed>() => return Err(error),
                 Err(error) => failures.push(format!("{error:#}")),
                 Ok(()) => {}
             }
@@ -181,22 +181,22 @@ impl Context {
 
 fn print_line(text: &str) -> anyhow::Result<()> {
     match terminal::print_line(text) {
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Err(ReaderGone.into()),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Err(OutputClosed.into()),
         other => Ok(other?),
     }
 }
 
 /// Whoever read the standard output has seen enough, as `head` does: a reason to end, and not a failure.
 #[derive(Debug)]
-pub(crate) struct ReaderGone;
+pub(crate) struct OutputClosed;
 
-impl std::fmt::Display for ReaderGone {
+impl std::fmt::Display for OutputClosed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("nobody reads the output any more")
     }
 }
 
-impl std::error::Error for ReaderGone {}
+impl std::error::Error for OutputClosed {}
 
 /// Which brokers a verb is for. RocketMQ refuses both at once in some of its verbs, and lets -b count in others; see
 /// [`EitherTarget`] for those.
@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_both_the_broker_counts() {
+    fn the_broker_takes_precedence_over_the_cluster() {
         let target: Target =
             EitherTarget { broker: Some("a:1".to_owned()), cluster: Some("C".to_owned()) }.into();
         assert_eq!((target.broker.as_deref(), target.cluster), (Some("a:1"), None));

@@ -14,12 +14,12 @@ const BYTES_MAX: u64 = 64 << 20;
 /// # Errors
 /// If there is none, or it is too long to be a list.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> anyhow::Result<Vec<u8>> {
-    let what = || format!("cannot read {}", path.display());
-    let file = disk.open(path, OpenMode::Read).with_context(what)?;
-    let bytes = file.len().with_context(what)?;
+    let context = || format!("cannot read {}", path.display());
+    let file = disk.open(path, OpenMode::Read).with_context(context)?;
+    let bytes = file.len().with_context(context)?;
     ensure!(bytes <= BYTES_MAX, "{} has {bytes} bytes, the limit is {BYTES_MAX}", path.display());
     let mut text = vec![0; usize::try_from(bytes).expect("the limit fits")];
-    file.read_exact_at(&mut text, 0).with_context(what)?;
+    file.read_exact_at(&mut text, 0).with_context(context)?;
     Ok(text)
 }
 
@@ -28,13 +28,13 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> anyhow::Result<Vec<u8>> {
 /// # Errors
 /// As the system says; a file that was there may be damaged then.
 pub(crate) fn write(disk: &dyn Disk, path: &Path, text: &str) -> anyhow::Result<()> {
-    let what = || format!("cannot write {}", path.display());
+    let context = || format!("cannot write {}", path.display());
     if let Some(dir) = path.parent() {
-        disk.create_dir_all(dir).with_context(what)?;
+        disk.create_dir_all(dir).with_context(context)?;
     }
-    let file = disk.open(path, OpenMode::Create).with_context(what)?;
-    file.set_len(0).with_context(what)?;
-    file.write_all_at(&[IoSlice::new(text.as_bytes())], 0).with_context(what)
+    let file = disk.open(path, OpenMode::Create).with_context(context)?;
+    file.set_len(0).with_context(context)?;
+    file.write_all_at(&[IoSlice::new(text.as_bytes())], 0).with_context(context)
 }
 
 #[cfg(test)]
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_takes_the_place_of_what_was_there() {
+    fn write_replaces_an_existing_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a/b.json");
         let disk = Platform::os().disk;

@@ -81,9 +81,9 @@ const FLAGS: &[(&str, &str)] = &[
 ];
 
 /// Whether one flag of the table is understood.
-fn understands(verb: &Command, flag: &str) -> anyhow::Result<()> {
-    let at = flag.find(['=', '/']).context("neither = nor /")?;
-    let (short, long) = (flag[..at].chars().next(), flag[at + 1..].replace('_', " "));
+fn check_option(verb: &Command, flag: &str) -> anyhow::Result<()> {
+    let separator = flag.find(['=', '/']).context("neither = nor /")?;
+    let (short, long) = (flag[..separator].chars().next(), flag[separator + 1..].replace('_', " "));
     let has_long = |arg: &&Arg| {
         arg.get_long() == Some(&long)
             || arg.get_all_aliases().is_some_and(|aliases| aliases.contains(&long.as_str()))
@@ -91,19 +91,19 @@ fn understands(verb: &Command, flag: &str) -> anyhow::Result<()> {
     let arg = verb.get_arguments().find(has_long).context("no such long name")?;
     ensure!(arg.get_short() == short, "its short name is {:?}", arg.get_short());
     let counts = arg.get_num_args().unwrap_or_else(|| usize::from(arg.get_action().takes_values()).into());
-    let count = usize::from(&flag[at..=at] == "=");
+    let count = usize::from(&flag[separator..=separator] == "=");
     ensure!(counts.min_values() <= count && count <= counts.max_values(), "it takes {counts} values");
     Ok(())
 }
 
 #[test]
-fn every_flag_of_rocketmq_is_understood() {
+fn every_rocketmq_option_is_accepted() {
     let verbs = crate::verbs::commands();
     for (name, flags) in FLAGS {
         let verb = verbs.iter().find(|verb| verb.get_name() == *name);
         let verb = verb.unwrap_or_else(|| panic!("no verb {name}"));
         for flag in flags.split(' ') {
-            understands(verb, flag).unwrap_or_else(|error| panic!("{name} {flag}: {error}"));
+            check_option(verb, flag).unwrap_or_else(|error| panic!("{name} {flag}: {error}"));
         }
     }
 }

@@ -4,7 +4,6 @@
 //! a `report::Report`, which is printed as a table or, with `--json`, as JSON. This crate speaks to no broker
 //! itself but through `client`, and knows nothing of how brokers work.
 
-mod absent;
 mod charset;
 mod classic;
 mod cli;
@@ -17,6 +16,7 @@ mod report;
 mod terminal;
 mod time;
 mod tools;
+mod unsupported;
 mod verb;
 mod verbs;
 mod yaml;
@@ -28,13 +28,13 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use client::ClientError;
 use client::protocol::names;
 
-use crate::context::ReaderGone;
+use crate::context::OutputClosed;
 use crate::terminal::print_error;
 
 pub use tools::Tools;
 
 /// The name of RocketMQ's own tool: who calls this one so gets its words and columns.
-const CLASSIC: &str = "mqadmin";
+const MQADMIN: &str = "mqadmin";
 
 /// All verbs and their flags, for a program that is called so.
 pub fn command(program: &str) -> clap::Command {
@@ -46,10 +46,10 @@ pub fn command(program: &str) -> clap::Command {
 ///
 /// Exit status: 0 done, 1 failed (the reason is on the standard error), 2 not understood.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let args = cli::canonical(args);
-    let program = args.first().map_or(CLASSIC.into(), |name| name.to_string_lossy().into_owned());
-    let program = program.rsplit('/').next().unwrap_or(CLASSIC).to_owned();
-    if let Some((verb, reason)) = absent::find(&args) {
+    let args = cli::normalize(args);
+    let program = args.first().map_or(MQADMIN.into(), |name| name.to_string_lossy().into_owned());
+    let program = program.rsplit('/').next().unwrap_or(MQADMIN).to_owned();
+    if let Some((verb, reason)) = unsupported::find(&args) {
         print_error(&format!(
             "{program}: this verb of RocketMQ has nothing to act on in Trireme: {verb}: {reason}"
         ));
@@ -59,7 +59,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(matches) => matches,
         Err(error) => {
             if let Some(unknown) = unknown_verb(&error) {
-                print_error(&format!("{program}: no verb {unknown:?}{}", meant(&program, &unknown)));
+                print_error(&format!("{program}: no verb {unknown:?}{}", suggestion(&program, &unknown)));
                 return ExitCode::from(2);
             }
             // Help is not an error: clap knows, prints it to the right place and has the right status.
@@ -68,14 +68,14 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         }
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let done = runtime
+    let result = runtime
         .map_err(anyhow::Error::from)
-        .and_then(|runtime| runtime.block_on(cli::execute(&matches, program == CLASSIC)));
-    match done {
+        .and_then(|runtime| runtime.block_on(cli::execute(&matches, program == MQADMIN)));
+    match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) if error.is::<ReaderGone>() => ExitCode::SUCCESS,
+        Err(error) if error.is::<OutputClosed>() => ExitCode::SUCCESS,
         Err(error) => {
-            print_error(&format!("{program}: {}", sentence(&error)));
+            print_error(&format!("{program}: {}", format_error(&error)));
             if let Some(hint) = hint(&error) {
                 print_error(hint);
             }
@@ -92,7 +92,7 @@ fn unknown_verb(error: &clap::Error) -> Option<String> {
     }
 }
 
-fn meant(program: &str, unknown: &str) -> String {
+fn suggestion(program: &str, unknown: &str) -> String {
     match cli::nearest(unknown) {
         Some(verb) => format!("; did you mean {verb}?"),
         None => format!("; {program} --help lists them"),
@@ -100,7 +100,7 @@ fn meant(program: &str, unknown: &str) -> String {
 }
 
 /// The error with its causes, without saying the same twice: some causes are quoted by the error above them.
-fn sentence(error: &anyhow::Error) -> String {
+fn format_error(error: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in error.chain().map(ToString::to_string) {
         // Some quote the system's words without its number.
@@ -140,20 +140,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cause_that_was_quoted_is_not_said_again() {
+    fn a_quoted_cause_is_not_repeated() {
         let cause = anyhow::anyhow!("connection refused");
         assert_eq!(
-            sentence(&cause.context("no answer: connection refused")),
+            format_error(&cause.context("no answer: connection refused")),
             "no answer: connection refused"
         );
         let cause = anyhow::anyhow!("connection refused");
-        assert_eq!(sentence(&cause.context("no answer")), "no answer: connection refused");
+        assert_eq!(format_error(&cause.context("no answer")), "no answer: connection refused");
         let cause = anyhow::anyhow!("Connection refused (os error 111)");
-        assert_eq!(sentence(&cause.context("a:1: Connection refused")), "a:1: Connection refused");
+        assert_eq!(format_error(&cause.context("a:1: Connection refused")), "a:1: Connection refused");
     }
 
     #[test]
-    fn what_is_not_understood_has_a_status_of_its_own() {
+    fn usage_errors_have_their_own_exit_status() {
         let status = |line: &str| format!("{:?}", run(line.split(' ').map(OsString::from)));
         assert_eq!(status("mqadmin noSuchVerb"), format!("{:?}", ExitCode::from(2)));
         assert_eq!(status("mqadmin getControllerConfig -a C"), format!("{:?}", ExitCode::FAILURE));

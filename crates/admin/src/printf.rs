@@ -7,12 +7,12 @@ pub(crate) fn printf<T: AsRef<str>>(format: &str, cells: impl IntoIterator<Item 
     let mut parts = format.split('%');
     text.push_str(parts.next().unwrap_or_default());
     for part in parts {
-        let (how, rest) = part.split_once('s').unwrap_or((part, ""));
-        let (width, most) = how.split_once('.').unwrap_or((how, ""));
+        let (spec, rest) = part.split_once('s').unwrap_or((part, ""));
+        let (width, precision) = spec.split_once('.').unwrap_or((spec, ""));
         let (is_left, width) = width.strip_prefix('-').map_or((false, width), |width| (true, width));
         let cell = cells.next();
         let cell = cell.as_ref().map_or("", AsRef::as_ref);
-        let cell: String = cell.chars().take(most.parse().unwrap_or(usize::MAX)).collect();
+        let cell: String = cell.chars().take(precision.parse().unwrap_or(usize::MAX)).collect();
         let width: usize = width.parse().unwrap_or(0);
         let cell = if is_left { format!("{cell:<width$}") } else { format!("{cell:>width$}") };
         text.push_str(&cell);

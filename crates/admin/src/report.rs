@@ -14,13 +14,13 @@ pub(crate) enum Report {
     /// Rows under columns. JSON: an array of objects.
     Table(Table),
     /// Names and values. JSON: an object.
-    Facts(Map<String, Value>),
+    Fields(Map<String, Value>),
     /// Something was done. JSON: an object with the member `result`.
     Done(String),
     /// Several parts, one below the other. JSON: an object with the parts by name.
-    Parts(Vec<(&'static str, Report)>),
+    Sections(Vec<(&'static str, Report)>),
     /// What people see, and what programs get in its place.
-    Shown(Box<Report>, Value),
+    WithJson(Box<Report>, Value),
     /// The same for all, and what RocketMQ's own tool would print.
     Classic(Box<Report>, String),
     /// Nothing left to say.
@@ -84,9 +84,9 @@ impl Table {
 
 impl Report {
     /// Names and values from a JSON object.
-    pub(crate) fn facts(value: Value) -> Self {
+    pub(crate) fn fields(value: Value) -> Self {
         match value {
-            Value::Object(facts) => Self::Facts(facts),
+            Value::Object(fields) => Self::Fields(fields),
             other => Self::Done(plain(&other)),
         }
     }
@@ -95,21 +95,24 @@ impl Report {
     pub(crate) fn to_text(&self) -> String {
         match self {
             Self::Table(table) => table.to_text(),
-            Self::Facts(facts) => facts_text(facts),
+            Self::Fields(fields) => fields_text(fields),
             Self::Done(text) => text.clone(),
-            Self::Shown(report, _) | Self::Classic(report, _) => report.to_text(),
-            Self::Parts(parts) => {
-                let parts: Vec<_> =
-                    parts.iter().map(|(_, part)| part.to_text()).filter(|text| !text.is_empty()).collect();
-                parts.join("\n\n")
+            Self::WithJson(report, _) | Self::Classic(report, _) => report.to_text(),
+            Self::Sections(sections) => {
+                let sections: Vec<_> = sections
+                    .iter()
+                    .map(|(_, section)| section.to_text())
+                    .filter(|text| !text.is_empty())
+                    .collect();
+                sections.join("\n\n")
             }
             Self::Silence => String::new(),
         }
     }
 
     /// Something was done, in our words and in those of RocketMQ's tool.
-    pub(crate) fn done(ours: String, classic: String) -> Self {
-        Self::Classic(Box::new(Self::Done(ours)), classic)
+    pub(crate) fn done(message: String, classic: String) -> Self {
+        Self::Classic(Box::new(Self::Done(message)), classic)
     }
 
     /// For programs.
@@ -123,22 +126,22 @@ impl Report {
     pub(crate) fn to_value(&self) -> Value {
         match self {
             Self::Table(table) => table.to_value(),
-            Self::Facts(facts) => Value::Object(facts.clone()),
+            Self::Fields(fields) => Value::Object(fields.clone()),
             Self::Done(text) => json!({ "result": text }),
-            Self::Parts(parts) => Value::Object(
-                parts.iter().map(|(name, part)| ((*name).to_owned(), part.to_value())).collect(),
+            Self::Sections(sections) => Value::Object(
+                sections.iter().map(|(name, section)| ((*name).to_owned(), section.to_value())).collect(),
             ),
-            Self::Shown(_, value) => value.clone(),
+            Self::WithJson(_, value) => value.clone(),
             Self::Classic(report, _) => report.to_value(),
             Self::Silence => Value::Null,
         }
     }
 }
 
-fn facts_text(facts: &Map<String, Value>) -> String {
-    let width = facts.keys().map(|name| name.chars().count()).max().unwrap_or(0);
+fn fields_text(fields: &Map<String, Value>) -> String {
+    let width = fields.keys().map(|name| name.chars().count()).max().unwrap_or(0);
     let line = |(name, value): (&String, &Value)| format!("{name:width$}  {}", plain(value));
-    facts.iter().map(line).collect::<Vec<_>>().join("\n")
+    fields.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 /// A cell for people: text without quotes, nothing for null.
@@ -169,8 +172,8 @@ pub(crate) fn message_value(message: &ReceivedMessage, charset: Charset) -> Valu
         "queueOffset": message.queue_offset,
         "commitLogOffset": message.commitlog_offset,
         "reconsumeTimes": message.reconsume_times,
-        "bornTimestamp": time::text(message.born_timestamp_ms),
-        "storeTimestamp": time::text(message.store_timestamp_ms),
+        "bornTimestamp": time::format(message.born_timestamp_ms),
+        "storeTimestamp": time::format(message.store_timestamp_ms),
         "bornHost": message.born_host.to_string(),
         "storeHost": message.store_host.to_string(),
         "sysFlag": message.sys_flag,
@@ -178,7 +181,7 @@ pub(crate) fn message_value(message: &ReceivedMessage, charset: Charset) -> Valu
         "storeSize": message.stored_bytes,
         "bodyCrc": message.body_crc,
         "properties": message.properties,
-        "body": charset.text(&message.body),
+        "body": charset.decode(&message.body),
     })
 }
 
@@ -200,15 +203,15 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_named_in_json_and_stacked_for_people() {
-        let parts = Report::Parts(vec![("queues", table()), ("note", Report::Done("well".into()))]);
-        assert_eq!(parts.to_json(), r#"{"queues":[{"topic":"T","queues":4}],"note":{"result":"well"}}"#);
-        assert!(parts.to_text().ends_with("\n\nwell"));
+    fn sections_are_named_in_json_and_stacked_in_text() {
+        let sections = Report::Sections(vec![("queues", table()), ("note", Report::Done("well".into()))]);
+        assert_eq!(sections.to_json(), r#"{"queues":[{"topic":"T","queues":4}],"note":{"result":"well"}}"#);
+        assert!(sections.to_text().ends_with("\n\nwell"));
     }
 
     #[test]
-    fn facts_stand_in_line() {
-        let facts = Report::facts(json!({"a": 1, "long": "text", "none": null}));
-        assert_eq!(facts.to_text(), "a     1\nlong  text\nnone  ");
+    fn fields_are_aligned() {
+        let fields = Report::fields(json!({"a": 1, "long": "text", "none": null}));
+        assert_eq!(fields.to_text(), "a     1\nlong  text\nnone  ");
     }
 }

@@ -6,13 +6,13 @@ use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 
 /// The time as text, `2026-11-21 11:23:02.123`.
-pub(crate) fn text(epoch_ms: i64) -> String {
-    text_in(&TimeZone::system(), epoch_ms)
+pub(crate) fn format(epoch_ms: i64) -> String {
+    format_in(&TimeZone::system(), epoch_ms)
 }
 
 /// The time, or nothing for one that never was.
-pub(crate) fn text_or_nothing(epoch_ms: i64) -> String {
-    if epoch_ms <= 0 { String::new() } else { text(epoch_ms) }
+pub(crate) fn format_or_empty(epoch_ms: i64) -> String {
+    if epoch_ms <= 0 { String::new() } else { format(epoch_ms) }
 }
 
 /// Reads what RocketMQ's tools take: `now`, milliseconds since the epoch, or `yyyy-MM-dd#HH:mm:ss:SSS`; also with a
@@ -21,9 +21,9 @@ pub(crate) fn parse(text: &str, now_ms: i64) -> anyhow::Result<i64> {
     parse_in(&TimeZone::system(), text, now_ms)
 }
 
-fn text_in(zone: &TimeZone, epoch_ms: i64) -> String {
+fn format_in(zone: &TimeZone, epoch_ms: i64) -> String {
     match Timestamp::from_millisecond(epoch_ms) {
-        Ok(at) => at.to_zoned(zone.clone()).strftime("%Y-%m-%d %H:%M:%S.%3f").to_string(),
+        Ok(time) => time.to_zoned(zone.clone()).strftime("%Y-%m-%d %H:%M:%S.%3f").to_string(),
         Err(_) => format!("{epoch_ms} ms"), // thousands of years off: a wrong number in a message
     }
 }
@@ -35,14 +35,14 @@ fn parse_in(zone: &TimeZone, text: &str, now_ms: i64) -> anyhow::Result<i64> {
     if let Ok(epoch_ms) = text.parse() {
         return Ok(epoch_ms);
     }
-    let (written, zone) = match text.strip_suffix('Z') {
-        Some(written) => (written, TimeZone::UTC),
+    let (local, zone) = match text.strip_suffix('Z') {
+        Some(local) => (local, TimeZone::UTC),
         None => (text, zone.clone()),
     };
-    let at = date_time(written).and_then(|at| at.to_zoned(zone).ok()).with_context(|| {
+    let time = date_time(local).and_then(|time| time.to_zoned(zone).ok()).with_context(|| {
         format!("{text:?} is not a time: now, milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS")
     })?;
-    Ok(Zoned::timestamp(&at).as_millisecond())
+    Ok(Zoned::timestamp(&time).as_millisecond())
 }
 
 fn date_time(text: &str) -> Option<DateTime> {
@@ -52,19 +52,19 @@ fn date_time(text: &str) -> Option<DateTime> {
         numbers::<4>(rest.split([':', '.', ',']).filter(|part| !part.is_empty()))?;
     let date = Date::new(year, i8::try_from(month).ok()?, i8::try_from(day).ok()?).ok()?;
     // A day of year 0 or so is a typing error, and so are three parts that are fewer.
-    let is_whole = date.year() >= 1_970 && (0..1_000).contains(&ms);
+    let is_valid = date.year() >= 1_970 && (0..1_000).contains(&ms);
     let small = |part: i16| i8::try_from(part).ok();
     let time = Time::new(small(hour)?, small(minute)?, small(second)?, i32::from(ms) * 1_000_000).ok()?;
-    is_whole.then(|| date.to_datetime(time))
+    is_valid.then(|| date.to_datetime(time))
 }
 
 /// Up to `N` numbers; 0 where there are fewer, nothing where there are more or one is not a number.
 fn numbers<'a, const N: usize>(parts: impl Iterator<Item = &'a str>) -> Option<[i16; N]> {
-    let mut found = [0; N];
-    for (at, part) in parts.enumerate() {
-        *found.get_mut(at)? = part.parse().ok()?;
+    let mut values = [0; N];
+    for (index, part) in parts.enumerate() {
+        *values.get_mut(index)? = part.parse().ok()?;
     }
-    Some(found)
+    Some(values)
 }
 
 #[cfg(test)]
@@ -76,17 +76,17 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn formatted_times_round_trip() {
         for zone in [TimeZone::UTC, shanghai()] {
             for epoch_ms in [0, 1_700_000_000_123, 1_709_251_199_999, 951_782_400_000] {
-                let text = text_in(&zone, epoch_ms);
+                let text = format_in(&zone, epoch_ms);
                 assert_eq!(parse_in(&zone, &text, 0).unwrap(), epoch_ms, "{text}");
             }
         }
-        assert_eq!(text_in(&TimeZone::UTC, 1_700_000_000_123), "2023-11-14 22:13:20.123");
-        assert_eq!(text_in(&shanghai(), 1_700_000_000_123), "2023-11-15 06:13:20.123");
-        assert_eq!(text(1_700_000_000_123), text_in(&TimeZone::system(), 1_700_000_000_123));
-        assert_eq!(text_in(&TimeZone::UTC, i64::MAX), "9223372036854775807 ms");
+        assert_eq!(format_in(&TimeZone::UTC, 1_700_000_000_123), "2023-11-14 22:13:20.123");
+        assert_eq!(format_in(&shanghai(), 1_700_000_000_123), "2023-11-15 06:13:20.123");
+        assert_eq!(format(1_700_000_000_123), format_in(&TimeZone::system(), 1_700_000_000_123));
+        assert_eq!(format_in(&TimeZone::UTC, i64::MAX), "9223372036854775807 ms");
     }
 
     #[test]
@@ -98,7 +98,7 @@ mod tests {
         assert_eq!(parse_in(&shanghai(), "2023-11-15#06:13:20:123", 0).unwrap(), 1_700_000_000_123);
         assert_eq!(parse_in(&shanghai(), "2023-11-14T22:13:20.123Z", 0).unwrap(), 1_700_000_000_123);
         assert_eq!(parse("2023-11-14", 0).unwrap(), 1_699_920_000_000);
-        for wrong in [
+        for invalid in [
             "soon",
             "",
             "2023-13-01",
@@ -108,7 +108,7 @@ mod tests {
             "2023-11",
             "2023-11-14#1:2:3:4:5",
         ] {
-            assert!(parse(wrong, 0).is_err(), "{wrong}");
+            assert!(parse(invalid, 0).is_err(), "{invalid}");
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::file;
 use crate::yaml::Yaml;
 
 /// Where the file is: `conf/tools.yml` of `ROCKETMQ_HOME`, and else `tools.yml` in the operator's own configuration.
-fn places(variable: impl Fn(&str) -> Option<OsString>) -> Vec<PathBuf> {
+fn search_paths(variable: impl Fn(&str) -> Option<OsString>) -> Vec<PathBuf> {
     let home = variable("ROCKETMQ_HOME").map(|home| PathBuf::from(home).join("conf/tools.yml"));
     let config = variable("XDG_CONFIG_HOME").map(PathBuf::from);
     let config = config.or_else(|| variable("HOME").map(|home| PathBuf::from(home).join(".config")));
@@ -33,12 +33,12 @@ impl Tools {
     /// # Errors
     /// If the file cannot be read.
     pub fn find(disk: &dyn Disk) -> anyhow::Result<Self> {
-        for path in places(|name| std::env::var_os(name).filter(|value| !value.is_empty())) {
+        for path in search_paths(|name| std::env::var_os(name).filter(|value| !value.is_empty())) {
             if !disk.exists(&path) {
                 continue;
             }
-            let what = || format!("{} cannot be used", path.display());
-            return read(&file::read(disk, &path)?).with_context(what);
+            let context = || format!("{} cannot be used", path.display());
+            return read(&file::read(disk, &path)?).with_context(context);
         }
         Ok(Self::default())
     }
@@ -97,20 +97,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_of_rocketmq_counts_before_the_operators_own() {
+    fn rocketmq_home_takes_precedence_over_the_user_directory() {
         let variables = |known: &'static [(&'static str, &'static str)]| {
             move |name: &str| known.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).into())
         };
         let own = PathBuf::from("/u/.config/trireme/tools.yml");
         assert_eq!(
-            places(variables(&[("ROCKETMQ_HOME", "/mq"), ("HOME", "/u")])),
+            search_paths(variables(&[("ROCKETMQ_HOME", "/mq"), ("HOME", "/u")])),
             [PathBuf::from("/mq/conf/tools.yml"), own]
         );
-        assert_eq!(places(variables(&[("XDG_CONFIG_HOME", "/c")])), [PathBuf::from("/c/trireme/tools.yml")]);
+        assert_eq!(
+            search_paths(variables(&[("XDG_CONFIG_HOME", "/c")])),
+            [PathBuf::from("/c/trireme/tools.yml")]
+        );
     }
 
     #[test]
-    fn a_user_has_a_name_and_a_password_or_is_none() {
+    fn incomplete_or_misspelled_settings_are_rejected() {
         let user = Some(Credentials::new("a", "0123"));
         assert_eq!(read(b"accessKey: a\nsecretKey: 0123").unwrap(), Tools { user, tls: None });
         assert_eq!(read(b"accessKey:\nsecretKey:\n").unwrap(), Tools::default());

@@ -37,14 +37,14 @@ impl Yaml {
 
     /// The member of that name, whatever its case. Of two the later one counts, as in RocketMQ.
     pub(crate) fn get(&self, name: &str) -> Option<&Self> {
-        let Self::Map(members) = self else { return None };
-        members.iter().rfind(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+        let Self::Map(entries) = self else { return None };
+        entries.iter().rfind(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
     }
 
     /// The names of the members that have a value.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
-        let members = if let Self::Map(members) = self { &members[..] } else { &[] };
-        members.iter().filter(|(_, value)| !value.is_empty()).map(|(name, _)| name.as_str())
+        let entries = if let Self::Map(entries) = self { &entries[..] } else { &[] };
+        entries.iter().filter(|(_, value)| !value.is_empty()).map(|(name, _)| name.as_str())
     }
 
     /// The text of the member of that name; empty if there is none.
@@ -69,7 +69,7 @@ impl Yaml {
         match self {
             Self::Text(text) => text.is_empty(),
             Self::List(items) => items.is_empty(),
-            Self::Map(members) => members.is_empty(),
+            Self::Map(entries) => entries.is_empty(),
         }
     }
 }
@@ -82,10 +82,10 @@ impl fmt::Display for Yaml {
             Self::List(items) => {
                 write!(f, "[{}]", items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
             }
-            Self::Map(members) => {
-                let members: Vec<_> =
-                    members.iter().map(|(name, value)| format!("{name}: {value}")).collect();
-                write!(f, "{{{}}}", members.join(", "))
+            Self::Map(entries) => {
+                let entries: Vec<_> =
+                    entries.iter().map(|(name, value)| format!("{name}: {value}")).collect();
+                write!(f, "{{{}}}", entries.join(", "))
             }
         }
     }
@@ -112,15 +112,15 @@ fn value(parser: &mut Parser<std::str::Chars<'_>>, event: Event, depth: usize) -
             }
         }
         Event::MappingStart(..) => {
-            let mut members = Vec::new();
+            let mut entries = Vec::new();
             loop {
                 let name = match next(parser)? {
-                    Event::MappingEnd => break Yaml::Map(members),
+                    Event::MappingEnd => break Yaml::Map(entries),
                     Event::Scalar(name, ..) => name,
                     _ => bail!("a name is not a text"),
                 };
                 let event = next(parser)?;
-                members.push((name, value(parser, event, depth + 1)?));
+                entries.push((name, value(parser, event, depth + 1)?));
             }
         }
         Event::Alias(_) => bail!("it has an alias (*name), which is not supported"),
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_the_texts_that_stand_there() {
+    fn scalars_are_kept_verbatim() {
         let text = "\u{feff}accessKey: rocketmq2\r\nsecretKey: 0012\r\nlist: [ a, \"b c\" ]\r\nnone: ~\r\nmaps:\r\n- a: 1\r\n  b: 2.0\r\n";
         let read = Yaml::read(text.as_bytes()).unwrap();
         assert_eq!(

@@ -18,10 +18,10 @@ use platform::{Disk as _, OsDisk, Platform};
 use tokio::task::JoinSet;
 
 use crate::cli::{Cli, Load};
-use crate::figures::{Phases, Progress, merged};
-use crate::machine::{self, Busy};
+use crate::cpu::{self, CpuUsage};
 use crate::report::Report;
 use crate::send::Sender;
+use crate::stats::{Phases, Progress, join_all};
 use crate::target::Target;
 use log::Log;
 
@@ -31,9 +31,9 @@ use log::Log;
 /// If there is no room, or no port.
 pub(crate) async fn measure(load: &Load, dir: &Path) -> anyhow::Result<Report> {
     let dir = dir.join(format!("trireme-bench-floor-{}", std::process::id()));
-    let done = measure_in(load, &dir).await;
+    let result = measure_in(load, &dir).await;
     let _ = OsDisk.remove_dir_all(&dir);
-    done
+    result
 }
 
 async fn measure_in(load: &Load, dir: &Path) -> anyhow::Result<Report> {
@@ -47,20 +47,20 @@ async fn measure_in(load: &Load, dir: &Path) -> anyhow::Result<Report> {
     for (listener, name) in followers.into_iter().zip(["follower-1", "follower-2"]) {
         follower::start(listener, log(name)?);
     }
-    let door = listen()?;
-    let addr = door.local_addr()?.to_string();
-    leader::start(door, addrs, log("leader")?)?;
+    let listener_for_clients = listen()?;
+    let addr = listener_for_clients.local_addr()?.to_string();
+    leader::start(listener_for_clients, addrs, log("leader")?)?;
 
     let mut options = Cli::try_parse_from(["trireme bench"])?.options;
     (options.load, options.addr) = (load.clone(), vec![addr.clone()]);
-    let target = Target::alone(&addr);
+    let target = Target::direct(&addr);
     let platform = Platform::os();
     let phases = Phases::from_now(&platform, load);
     let mut senders = JoinSet::new();
     for number in 0..load.connections {
         senders.spawn(Sender::new(number, &options, &target, &platform, &phases, &Progress::default()).run());
     }
-    let begin = machine::at_begin(platform.clone(), phases.clone()).await;
-    let sends = merged(senders).await;
-    Ok(Report::new(load, sends, None, begin.and_then(Busy::since)))
+    let cpu_at_start = cpu::sample_at_start(platform.clone(), phases.clone()).await;
+    let sends = join_all(senders).await;
+    Ok(Report::new(load, sends, None, cpu_at_start.and_then(CpuUsage::since)))
 }

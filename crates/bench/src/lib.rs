@@ -5,13 +5,13 @@
 //! flight and writes and reads many frames at a time: on a small machine the generator takes its share of the same processors.
 
 mod cli;
-mod figures;
+mod cpu;
 mod floor;
-mod machine;
 mod read;
 mod report;
 mod request;
 mod send;
+mod stats;
 mod target;
 
 use std::ffi::OsString;
@@ -26,24 +26,24 @@ use protocol::FRAME_BYTES_MAX;
 use tokio::task::JoinSet;
 
 use cli::{Cli, Command, Options};
-use figures::{Phases, Progress};
-use machine::Busy;
-use report::{Report, Share};
+use cpu::CpuUsage;
+use report::{BaselineComparison, Report};
+use stats::{Phases, Progress};
 use target::Target;
 
 /// What a message has beside its body in a request, at most.
-const BESIDE_BODY_BYTES: u64 = 512;
+const MESSAGE_OVERHEAD_BYTES: u64 = 512;
 
 /// Runs `trireme bench` with these words behind it.
-pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let cli = match Cli::try_parse_from(std::iter::once("trireme bench".into()).chain(words)) {
+pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let cli = match Cli::try_parse_from(std::iter::once("trireme bench".into()).chain(args)) {
         Ok(cli) => cli,
         Err(error) => {
             let _ = error.print();
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
     };
-    let done = match &cli.command {
+    let result = match &cli.command {
         Some(Command::Floor(options)) => runtime(options.load.threads).and_then(|runtime| {
             let report = runtime.block_on(floor::measure(&options.load, &options.dir))?;
             print(&report, options.load.json);
@@ -55,7 +55,7 @@ pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
             Ok(if report.is_empty() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
         }),
     };
-    done.unwrap_or_else(|error| {
+    result.unwrap_or_else(|error| {
         Sink::stderr().line(&format!("trireme bench: {error:#}"));
         ExitCode::FAILURE
     })
@@ -78,7 +78,7 @@ fn runtime(threads: usize) -> anyhow::Result<tokio::runtime::Runtime> {
 /// One run against a cluster.
 async fn measure(options: &Options) -> anyhow::Result<Report> {
     let (batch, size) = (u64::from(options.batch), u64::from(options.load.size));
-    let request_bytes = batch * (size + BESIDE_BODY_BYTES);
+    let request_bytes = batch * (size + MESSAGE_OVERHEAD_BYTES);
     ensure!(
         request_bytes <= FRAME_BYTES_MAX as u64,
         "{batch} messages of {size} bytes make a request of {request_bytes} bytes, the limit is {FRAME_BYTES_MAX}"
@@ -91,7 +91,7 @@ async fn measure(options: &Options) -> anyhow::Result<Report> {
     let queues = read::queues(options, &target).await?;
     let mut phases = Phases::from_now(&platform, &options.load);
     if options.load.connections == 0 && options.cold {
-        phases.counts_from = phases.begins; // nothing warms up, and what was read is gone
+        phases.measure_from = phases.start; // nothing warms up, and what was read is gone
     }
     let progress = Progress::default();
     let mut senders = JoinSet::new();
@@ -104,17 +104,17 @@ async fn measure(options: &Options) -> anyhow::Result<Report> {
         let reader = read::Reader::new(number, options, &target, &queues, &platform, &phases, &progress);
         readers.spawn(reader.run());
     }
-    let begin = tokio::spawn(machine::at_begin(platform.clone(), phases.clone()));
-    let telling = tokio::spawn(figures::tell(platform.clone(), phases.clone(), progress));
-    let sends = figures::merged(senders).await;
-    let reads = figures::merged(readers).await;
-    telling.abort();
+    let cpu_at_start = tokio::spawn(cpu::sample_at_start(platform.clone(), phases.clone()));
+    let progress_task = tokio::spawn(stats::print_progress(platform.clone(), phases.clone(), progress));
+    let sends = stats::join_all(senders).await;
+    let reads = stats::join_all(readers).await;
+    progress_task.abort();
     // Who has read everything before the end is done.
-    let busy = if begin.is_finished() { begin.await?.and_then(Busy::since) } else { None };
-    let mut report = Report::new(&options.load, sends, reads, busy);
+    let cpu = if cpu_at_start.is_finished() { cpu_at_start.await?.and_then(CpuUsage::since) } else { None };
+    let mut report = Report::new(&options.load, sends, reads, cpu);
     if options.floor {
         let floor = floor::measure(&cli::Load { rate: None, ..options.load.clone() }, &options.dir).await?;
-        report.share = Some(Share::of(&report, &floor));
+        report.comparison = Some(BaselineComparison::new(&report, &floor));
     }
     Ok(report)
 }

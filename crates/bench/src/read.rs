@@ -13,15 +13,15 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use crate::cli::{GROUP, Options};
-use crate::figures::{Figures, Phases, Progress};
+use crate::stats::{Phases, Progress, Stats};
 use crate::target::Target;
 
 /// How long the broker may hold a pull that finds nothing, in milliseconds.
 const HOLD_MS: u64 = 5_000;
 /// A broker that answers no pull for this long counts as gone.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Between two tries to connect.
-const TRY_AGAIN_AFTER: Duration = Duration::from_millis(20);
+const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 /// `sysFlag` of a pull that brings its own subscription.
 const SUBSCRIPTION: u32 = 4;
 /// `sysFlag` of a pull that may be held.
@@ -31,7 +31,7 @@ const MESSAGES_MAX: u32 = 1_024;
 
 /// One queue, and how far it is read.
 #[derive(Clone)]
-pub(crate) struct Place {
+pub(crate) struct QueueCursor {
     broker: String,
     addr: String,
     queue: u32,
@@ -46,12 +46,12 @@ pub(crate) struct Reader {
     group: String,
     target: Target,
     is_cold: bool,
-    queues: Vec<Place>,
+    queues: Vec<QueueCursor>,
     platform: Platform,
     phases: Phases,
     progress: Progress,
-    figures: Figures,
-    last_answer: Duration,
+    stats: Stats,
+    last_response: Duration,
     user: Option<Credentials>,
 }
 
@@ -59,15 +59,15 @@ pub(crate) struct Reader {
 ///
 /// # Errors
 /// If a broker does not say where a queue ends.
-pub(crate) async fn queues(options: &Options, target: &Target) -> anyhow::Result<Vec<Place>> {
+pub(crate) async fn queues(options: &Options, target: &Target) -> anyhow::Result<Vec<QueueCursor>> {
     let (client, mut queues) = (&target.client, Vec::new());
-    for place in target.places.iter().filter(|place| place.is_readable && options.readers > 0) {
-        for queue in 0..place.queues {
-            let (broker, addr) = (place.broker.clone(), place.addr.clone());
+    for endpoint in target.endpoints.iter().filter(|endpoint| endpoint.is_readable && options.readers > 0) {
+        for queue in 0..endpoint.queues {
+            let (broker, addr) = (endpoint.broker.clone(), endpoint.addr.clone());
             let name = Queue { topic: options.topic.as_str().into(), queue_id: queue };
             let offset =
-                if options.cold { 0 } else { client.max_offset(&addr, &name, ANSWER_WITHIN).await? };
-            queues.push(Place { broker, addr, queue, offset, is_done: false });
+                if options.cold { 0 } else { client.max_offset(&addr, &name, RESPONSE_TIMEOUT).await? };
+            queues.push(QueueCursor { broker, addr, queue, offset, is_done: false });
         }
     }
     Ok(queues)
@@ -79,12 +79,13 @@ impl Reader {
         number: u32,
         options: &Options,
         target: &Target,
-        queues: &[Place],
+        queues: &[QueueCursor],
         platform: &Platform,
         phases: &Phases,
         progress: &Progress,
     ) -> Self {
-        let own = queues.iter().skip((number % options.readers) as usize).step_by(options.readers as usize);
+        let assigned =
+            queues.iter().skip((number % options.readers) as usize).step_by(options.readers as usize);
         Self {
             topic: options.topic.clone(),
             group: match number / options.readers {
@@ -93,12 +94,12 @@ impl Reader {
             },
             target: target.clone(),
             is_cold: options.cold,
-            queues: own.cloned().collect(),
+            queues: assigned.cloned().collect(),
             platform: platform.clone(),
             phases: phases.clone(),
             progress: progress.clone(),
-            figures: Figures::new(),
-            last_answer: phases.counts_from,
+            stats: Stats::new(),
+            last_response: phases.measure_from,
             user: options.credentials(),
         }
     }
@@ -108,59 +109,59 @@ impl Reader {
     }
 
     fn is_over(&self) -> bool {
-        self.now() >= self.phases.ends || self.queues.iter().all(|queue| queue.is_done)
+        self.now() >= self.phases.end || self.queues.iter().all(|queue| queue.is_done)
     }
 
     /// Reads until the run ends.
-    pub async fn run(mut self) -> Figures {
+    pub async fn run(mut self) -> Stats {
         while !self.is_over() {
             let Some(addr) = self.queues.iter().find(|queue| !queue.is_done).map(|queue| queue.addr.clone())
             else {
                 break;
             };
             if let Err(error) = self.read_from(&addr).await {
-                self.figures.failed(&format!("no answer: {error:#}"), 1);
+                self.stats.record_failure(&format!("no answer: {error:#}"), 1);
                 self.progress.failed(1);
-                tokio::time::sleep(TRY_AGAIN_AFTER).await;
+                tokio::time::sleep(RECONNECT_DELAY).await;
                 // Another node may lead now.
-                for place in self.target.ask().await.unwrap_or_default() {
-                    let moved = self.queues.iter_mut().filter(|queue| queue.broker == place.broker);
-                    moved.for_each(|queue| queue.addr.clone_from(&place.addr));
+                for endpoint in self.target.fetch_endpoints().await.unwrap_or_default() {
+                    let moved = self.queues.iter_mut().filter(|queue| queue.broker == endpoint.broker);
+                    moved.for_each(|queue| queue.addr.clone_from(&endpoint.addr));
                 }
             }
         }
-        self.figures.elapsed = self.now().min(self.phases.ends).saturating_sub(self.phases.counts_from);
-        self.figures
+        self.stats.elapsed = self.now().min(self.phases.end).saturating_sub(self.phases.measure_from);
+        self.stats
     }
 
     async fn read_from(&mut self, addr: &str) -> anyhow::Result<()> {
-        let connecting = timeout(ANSWER_WITHIN, self.platform.net.connect(addr)).await;
+        let connecting = timeout(RESPONSE_TIMEOUT, self.platform.net.connect(addr)).await;
         let Connection { mut reader, mut writer, .. } =
             connecting.context("connecting takes too long")?.with_context(|| addr.to_owned())?;
         let (mut out, mut input) = (Vec::new(), BytesMut::new());
-        let open = |queue: &Place| queue.addr == addr && !queue.is_done;
-        for at in 0..self.queues.len() {
-            if open(&self.queues[at]) {
-                self.pull(at).encode_to(&mut out)?;
+        let open = |queue: &QueueCursor| queue.addr == addr && !queue.is_done;
+        for index in 0..self.queues.len() {
+            if open(&self.queues[index]) {
+                self.pull(index).encode_to(&mut out)?;
             }
         }
         while !self.is_over() && self.queues.iter().any(open) {
             writer.write_all(&out).await?;
             writer.flush().await?; // TLS may hold the last bytes back
             out.clear();
-            let left = self.phases.ends.saturating_sub(self.now());
+            let remaining = self.phases.end.saturating_sub(self.now());
             input.reserve(256 * 1024);
-            match timeout(ANSWER_WITHIN.min(left), reader.read_buf(&mut input)).await {
+            match timeout(RESPONSE_TIMEOUT.min(remaining), reader.read_buf(&mut input)).await {
                 Ok(read) => anyhow::ensure!(read? > 0, "the connection was closed"),
-                Err(_) if left < ANSWER_WITHIN => return Ok(()),
-                Err(_) => anyhow::bail!("{addr} says nothing for {ANSWER_WITHIN:?}"),
+                Err(_) if remaining < RESPONSE_TIMEOUT => return Ok(()),
+                Err(_) => anyhow::bail!("{addr} says nothing for {RESPONSE_TIMEOUT:?}"),
             }
-            while let Some(answer) = frame::decode(&mut input)? {
-                let at = answer.opaque as usize;
-                if answer.is_response() && at < self.queues.len() {
-                    self.take(at, &answer)?;
-                    if !self.queues[at].is_done {
-                        self.pull(at).encode_to(&mut out)?;
+            while let Some(response) = frame::decode(&mut input)? {
+                let index = response.opaque as usize;
+                if response.is_response() && index < self.queues.len() {
+                    self.on_response(index, &response)?;
+                    if !self.queues[index].is_done {
+                        self.pull(index).encode_to(&mut out)?;
                     }
                 }
             }
@@ -168,8 +169,8 @@ impl Reader {
         Ok(())
     }
 
-    fn pull(&self, at: usize) -> Command {
-        let queue = &self.queues[at];
+    fn pull(&self, index: usize) -> Command {
+        let queue = &self.queues[index];
         let (held, hold_ms) = if self.is_cold { (0, 0) } else { (SUSPEND, HOLD_MS) };
         let mut request = Command::request(RequestCode::PULL_MESSAGE)
             .with("consumerGroup", &self.group)
@@ -186,37 +187,38 @@ impl Reader {
         if let Some(user) = &self.user {
             request = user.sign(request);
         }
-        request.opaque = at as i32;
+        request.opaque = index as i32;
         request
     }
 
-    fn take(&mut self, at: usize, answer: &Command) -> anyhow::Result<()> {
-        let next = answer.ext.get("nextBeginOffset").and_then(|text| text.parse::<u64>().ok());
-        match answer.code {
+    fn on_response(&mut self, index: usize, response: &Command) -> anyhow::Result<()> {
+        let next = response.ext.get("nextBeginOffset").and_then(|text| text.parse::<u64>().ok());
+        match response.code {
             ResponseCode::SUCCESS => {}
             ResponseCode::PULL_NOT_FOUND => {
-                self.queues[at].is_done = self.is_cold;
+                self.queues[index].is_done = self.is_cold;
                 return Ok(());
             }
             ResponseCode::PULL_RETRY_IMMEDIATELY | ResponseCode::PULL_OFFSET_MOVED => {
-                self.queues[at].offset = next.unwrap_or(self.queues[at].offset);
+                self.queues[index].offset = next.unwrap_or(self.queues[index].offset);
                 return Ok(());
             }
-            code => anyhow::bail!("code {code}: {}", answer.remark.as_deref().unwrap_or_default()),
+            code => anyhow::bail!("code {code}: {}", response.remark.as_deref().unwrap_or_default()),
         }
-        self.queues[at].offset = next.context("the answer does not say where to go on")?;
+        self.queues[index].offset = next.context("the answer does not say where to go on")?;
         let (now, wall_ms) = (self.now(), self.platform.clock.wall_ms() as i64);
-        for unit in walk(&answer.body) {
+        for unit in walk(&response.body) {
             let message = parse(unit?)?;
             self.progress.read(1);
-            if self.phases.counts(now) {
-                let waited = u64::try_from(wall_ms.saturating_sub(message.born_timestamp_ms)).unwrap_or(0);
-                self.figures.took(Duration::from_millis(waited), 1, message.body.len() as u64);
+            if self.phases.is_measured(now) {
+                let latency_ms =
+                    u64::try_from(wall_ms.saturating_sub(message.born_timestamp_ms)).unwrap_or(0);
+                self.stats.record_success(Duration::from_millis(latency_ms), 1, message.body.len() as u64);
             }
         }
-        if self.phases.counts(now) {
-            self.figures.silence = self.figures.silence.max(now.saturating_sub(self.last_answer));
-            self.last_answer = now;
+        if self.phases.is_measured(now) {
+            self.stats.longest_gap = self.stats.longest_gap.max(now.saturating_sub(self.last_response));
+            self.last_response = now;
         }
         Ok(())
     }

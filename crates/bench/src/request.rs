@@ -9,7 +9,7 @@ use protocol::signature::{Credentials, Key};
 use crate::cli::{GROUP, Options};
 
 /// Writes the sends of one connection.
-pub(crate) struct Requests {
+pub(crate) struct SendEncoder {
     topic: String,
     body: Vec<u8>,
     batch: u32,
@@ -17,22 +17,22 @@ pub(crate) struct Requests {
     /// The last unique key: run, connection, and `number` in 16 digits.
     key: String,
     number: u64,
-    members: BytesMut,
+    batch_body: BytesMut,
     /// With its name as JSON has it.
     user: Option<(Key, Credentials, String)>,
 }
 
-impl Requests {
+impl SendEncoder {
     /// `run` tells runs apart.
     pub fn new(options: &Options, run: u64, connection: u32) -> Self {
         Self {
             topic: options.topic.clone(),
-            body: (0..options.load.size).map(|at| b'a' + (at % 26) as u8).collect(),
+            body: (0..options.load.size).map(|index| b'a' + (index % 26) as u8).collect(),
             batch: options.batch,
             oneway: options.oneway,
             key: format!("{run:012X}{connection:04X}{:016X}", 0),
             number: 0,
-            members: BytesMut::new(),
+            batch_body: BytesMut::new(),
             user: options.credentials().map(|user| {
                 let name = serde_json::Value::from(user.access_key()).to_string();
                 (user.key(), user, name)
@@ -44,29 +44,29 @@ impl Requests {
     fn next_key(&mut self) {
         self.number += 1;
         self.key.truncate(self.key.len() - 16);
-        let digit = |at: u32| char::from(b"0123456789ABCDEF"[(self.number >> (4 * at)) as usize % 16]);
+        let digit = |index: u32| char::from(b"0123456789ABCDEF"[(self.number >> (4 * index)) as usize % 16]);
         self.key.extend((0..16).rev().map(digit));
     }
 
     /// Appends the next send to `out`; `opaque` comes back with its answer.
     pub fn write(&mut self, out: &mut Vec<u8>, opaque: u32, queue: u32, now_ms: u64) {
         let is_batch = self.batch > 1;
-        self.members.clear();
+        self.batch_body.clear();
         for _ in 0..self.batch {
             self.next_key();
             if is_batch {
                 let properties = ["UNIQ_KEY\u{1}", &self.key, "\u{2}WAIT\u{1}true"].concat().into();
                 let item = BatchItem { flag: 0, body: &self.body, properties };
-                batch::encode(&item, &mut self.members).expect("the command line bounds a member");
+                batch::encode(&item, &mut self.batch_body).expect("the command line bounds a member");
             }
         }
         let (code, body, is_batch) =
-            if is_batch { ("320", &self.members[..], "true") } else { ("310", &self.body[..], "false") };
+            if is_batch { ("320", &self.batch_body[..], "true") } else { ("310", &self.body[..], "false") };
         let mut digits = [itoa::Buffer::new(); 3];
         let [first, second, third] = &mut digits;
         let (queue, now_ms, opaque) = (first.format(queue), second.format(now_ms), third.format(opaque));
         let (topic, key, flag) = (&*self.topic, &*self.key, if self.oneway { "2" } else { "0" });
-        let begin = out.len();
+        let start = out.len();
         out.extend_from_slice(&[0; 8]);
         let mut put = |parts: &[&str]| parts.iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
         put(&[r#"{"code":"#, code, r#","extFields":{"#]);
@@ -95,11 +95,11 @@ impl Requests {
             opaque,
             r#","serializeTypeCurrentRPC":"JSON","version":475}"#,
         ]);
-        let header_bytes = (out.len() - begin - 8) as u32;
+        let header_bytes = (out.len() - start - 8) as u32;
         out.extend_from_slice(body);
-        let frame_bytes = (out.len() - begin - 4) as u32;
-        out[begin..begin + 4].copy_from_slice(&frame_bytes.to_be_bytes());
-        out[begin + 4..begin + 8].copy_from_slice(&header_bytes.to_be_bytes());
+        let frame_bytes = (out.len() - start - 4) as u32;
+        out[start..start + 4].copy_from_slice(&frame_bytes.to_be_bytes());
+        out[start + 4..start + 8].copy_from_slice(&header_bytes.to_be_bytes());
     }
 }
 
@@ -114,10 +114,10 @@ mod tests {
     use super::*;
     use crate::cli::Cli;
 
-    fn written(words: &str) -> (protocol::Command, SendRequest) {
-        let options = Cli::try_parse_from(words.split(' ')).unwrap().options;
+    fn written(args: &str) -> (protocol::Command, SendRequest) {
+        let options = Cli::try_parse_from(args.split(' ')).unwrap().options;
         let mut out = Vec::new();
-        Requests::new(&options, 7, 1).write(&mut out, 5, 3, 1_700_000_000_000);
+        SendEncoder::new(&options, 7, 1).write(&mut out, 5, 3, 1_700_000_000_000);
         let mut out = BytesMut::from(&out[..]);
         let command = frame::decode(&mut out).unwrap().unwrap();
         assert!(out.is_empty());
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_send_is_one_of_rocketmqs() {
+    fn a_send_is_a_valid_rocketmq_request() {
         let (command, request) = written("bench -t Orders -s 100");
         assert_eq!(
             (command.code, command.opaque, command.body.len()),
@@ -139,14 +139,14 @@ mod tests {
 
     #[test]
     fn a_user_signs_each_send() {
-        for words in ["bench --user ann --password secret", "bench --user ann --password secret -b 3"] {
-            let command = written(words).0;
-            assert!(is_signed_with(&command, "secret") && !is_signed_with(&command, "other"), "{words}");
+        for args in ["bench --user ann --password secret", "bench --user ann --password secret -b 3"] {
+            let command = written(args).0;
+            assert!(is_signed_with(&command, "secret") && !is_signed_with(&command, "other"), "{args}");
         }
     }
 
     #[test]
-    fn members_of_a_batch_have_keys_of_their_own() {
+    fn each_message_in_a_batch_has_a_unique_key() {
         let (command, request) = written("bench -b 3 -s 10");
         assert_eq!((command.code, request.batch), (RequestCode::SEND_BATCH_MESSAGE, true));
         let keys: std::collections::BTreeSet<_> = batch::decode(&command.body)

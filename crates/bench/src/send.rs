@@ -10,18 +10,18 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use crate::cli::Options;
-use crate::figures::{Figures, Phases, Progress};
-use crate::request::Requests;
-use crate::target::{Place, Target};
+use crate::request::SendEncoder;
+use crate::stats::{Phases, Progress, Stats};
+use crate::target::{Endpoint, Target};
 
 /// A broker that answers none of a connection's sends for this long counts as gone.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two tries to connect.
-const TRY_AGAIN_AFTER: Duration = Duration::from_millis(20);
+const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 /// Frames are written in pieces of about this many bytes.
 const WRITE_BYTES: usize = 256 * 1024;
 /// Room for each answer that is awaited.
-const ANSWER_BYTES: usize = 2_048;
+const RESPONSE_BYTES: usize = 2_048;
 
 /// Keeps its sends in flight until the run ends, over lost connections and changes of the leader.
 pub(crate) struct Sender {
@@ -31,14 +31,14 @@ pub(crate) struct Sender {
     platform: Platform,
     phases: Phases,
     progress: Progress,
-    requests: Requests,
-    figures: Figures,
+    encoder: SendEncoder,
+    stats: Stats,
     /// When each send in flight was begun, or due, by its number.
-    begun: Vec<Duration>,
-    free: Vec<u32>,
+    started_at: Vec<Duration>,
+    free_slots: Vec<u32>,
     /// When the next send is due, and the time between two, with a fixed rate.
-    pace: Option<(Duration, Duration)>,
-    last_answer: Duration,
+    schedule: Option<(Duration, Duration)>,
+    last_response: Duration,
     queue: u32,
 }
 
@@ -52,25 +52,25 @@ impl Sender {
         progress: &Progress,
     ) -> Self {
         let interval = |rate: u64| {
-            let requests_a_second =
+            let requests_per_second =
                 rate as f64 / f64::from(options.batch) / f64::from(options.load.connections);
-            let interval = Duration::from_secs_f64(1.0 / requests_a_second);
+            let interval = Duration::from_secs_f64(1.0 / requests_per_second);
             // Connections take turns.
             (
-                phases.begins + interval.mul_f64(f64::from(number) / f64::from(options.load.connections)),
+                phases.start + interval.mul_f64(f64::from(number) / f64::from(options.load.connections)),
                 interval,
             )
         };
         let run = platform.clock.wall_ms();
         Self {
             number,
-            requests: Requests::new(options, run, number),
-            pace: options.load.rate.map(interval),
-            begun: vec![Duration::ZERO; options.load.in_flight as usize],
-            free: Vec::new(),
-            last_answer: phases.counts_from,
+            encoder: SendEncoder::new(options, run, number),
+            schedule: options.load.rate.map(interval),
+            started_at: vec![Duration::ZERO; options.load.in_flight as usize],
+            free_slots: Vec::new(),
+            last_response: phases.measure_from,
             queue: number,
-            figures: Figures::new(),
+            stats: Stats::new(),
             options: options.clone(),
             target: target.clone(),
             platform: platform.clone(),
@@ -84,129 +84,131 @@ impl Sender {
     }
 
     fn is_over(&self) -> bool {
-        self.now() >= self.phases.ends
+        self.now() >= self.phases.end
     }
 
     /// Sends until the run ends.
-    pub async fn run(mut self) -> Figures {
+    pub async fn run(mut self) -> Stats {
         while !self.is_over() {
-            let place = self.target.places[self.number as usize % self.target.places.len()].clone();
-            self.free = (0..self.options.load.in_flight).collect();
-            if let Err(error) = self.send_to(&place).await {
-                let lost = u64::from(self.options.load.in_flight) - self.free.len() as u64;
+            let endpoint = self.target.endpoints[self.number as usize % self.target.endpoints.len()].clone();
+            self.free_slots = (0..self.options.load.in_flight).collect();
+            if let Err(error) = self.send_to(&endpoint).await {
+                let lost = u64::from(self.options.load.in_flight) - self.free_slots.len() as u64;
                 let lost = lost * u64::from(self.options.batch);
                 if !self.is_over() {
-                    self.figures.failed(&format!("no answer: {error:#}"), lost.max(1));
+                    self.stats.record_failure(&format!("no answer: {error:#}"), lost.max(1));
                     self.progress.failed(lost.max(1));
-                    tokio::time::sleep(TRY_AGAIN_AFTER).await;
-                    if let Ok(places) = self.target.ask().await {
-                        self.target.places = places;
+                    tokio::time::sleep(RECONNECT_DELAY).await;
+                    if let Ok(endpoints) = self.target.fetch_endpoints().await {
+                        self.target.endpoints = endpoints;
                     }
                 }
             }
         }
-        self.silent_until(self.phases.ends);
-        self.figures.elapsed = self.phases.ends.saturating_sub(self.phases.counts_from);
-        self.figures
+        self.record_gap(self.phases.end);
+        self.stats.elapsed = self.phases.end.saturating_sub(self.phases.measure_from);
+        self.stats
     }
 
-    async fn send_to(&mut self, place: &Place) -> anyhow::Result<()> {
-        let connecting = timeout(ANSWER_WITHIN, self.platform.net.connect(&place.addr)).await;
+    async fn send_to(&mut self, endpoint: &Endpoint) -> anyhow::Result<()> {
+        let connecting = timeout(RESPONSE_TIMEOUT, self.platform.net.connect(&endpoint.addr)).await;
         let Connection { mut reader, mut writer, .. } =
-            connecting.context("connecting takes too long")?.with_context(|| place.addr.clone())?;
+            connecting.context("connecting takes too long")?.with_context(|| endpoint.addr.clone())?;
         let (mut out, mut input) = (Vec::new(), BytesMut::new());
         while !self.is_over() {
-            let next_due = self.write(&mut out, place);
+            let next_due = self.write(&mut out, endpoint);
             if !out.is_empty() {
                 let write = async {
                     writer.write_all(&out).await?;
                     writer.flush().await // TLS may hold the last bytes back
                 };
-                timeout(ANSWER_WITHIN, write).await.context("the broker reads nothing")??;
+                timeout(RESPONSE_TIMEOUT, write).await.context("the broker reads nothing")??;
                 out.clear();
             }
             if self.options.oneway {
-                self.free = (0..self.options.load.in_flight).collect();
+                self.free_slots = (0..self.options.load.in_flight).collect();
                 if let Some(due) = next_due {
                     tokio::time::sleep(due.saturating_sub(self.now())).await;
                 }
                 continue;
             }
-            let is_idle = self.free.len() == self.begun.len();
-            let patience = match next_due {
+            let is_idle = self.free_slots.len() == self.started_at.len();
+            let wait = match next_due {
                 Some(due) => due.saturating_sub(self.now()),
-                None => ANSWER_WITHIN,
+                None => RESPONSE_TIMEOUT,
             };
-            if next_due.is_some() && (is_idle || patience.is_zero()) {
-                tokio::time::sleep(patience).await;
+            if next_due.is_some() && (is_idle || wait.is_zero()) {
+                tokio::time::sleep(wait).await;
                 continue;
             }
-            input.reserve((self.begun.len() * ANSWER_BYTES).min(WRITE_BYTES));
-            match timeout(patience, reader.read_buf(&mut input)).await {
+            input.reserve((self.started_at.len() * RESPONSE_BYTES).min(WRITE_BYTES));
+            match timeout(wait, reader.read_buf(&mut input)).await {
                 Ok(read) => anyhow::ensure!(read? > 0, "the connection was closed"),
                 Err(_) if next_due.is_some() => continue,
-                Err(_) => anyhow::bail!("{} says nothing for {ANSWER_WITHIN:?}", place.addr),
+                Err(_) => anyhow::bail!("{} says nothing for {RESPONSE_TIMEOUT:?}", endpoint.addr),
             }
             let now = self.now();
-            while let Some(answer) = frame::decode(&mut input)? {
-                self.take(&answer, now);
+            while let Some(response) = frame::decode(&mut input)? {
+                self.on_response(&response, now);
             }
         }
         Ok(())
     }
 
     /// Appends the sends that have their turn. With a fixed rate and a free place, says when the next one is due.
-    fn write(&mut self, out: &mut Vec<u8>, place: &Place) -> Option<Duration> {
+    fn write(&mut self, out: &mut Vec<u8>, endpoint: &Endpoint) -> Option<Duration> {
         let now = self.now();
         let wall_ms = self.platform.clock.wall_ms();
         while out.len() < WRITE_BYTES {
-            let slot = *self.free.last()?;
-            let begun = match &mut self.pace {
+            let slot = *self.free_slots.last()?;
+            let started_at = match &mut self.schedule {
                 None => now,
                 Some((due, _)) if *due > now => return Some(*due),
                 // One that had to wait for its turn counts from when it was due, and so do those that a timer woke a little late.
                 Some((due, interval)) => std::mem::replace(due, *due + *interval),
             };
-            self.free.pop();
-            self.begun[slot as usize] = begun;
-            self.queue = (self.queue + 1) % place.queues;
-            self.requests.write(out, slot, self.queue, wall_ms);
+            self.free_slots.pop();
+            self.started_at[slot as usize] = started_at;
+            self.queue = (self.queue + 1) % endpoint.queues;
+            self.encoder.write(out, slot, self.queue, wall_ms);
             if self.options.oneway {
-                self.took(Duration::ZERO, now);
+                self.record_success(Duration::ZERO, now);
             }
         }
         None
     }
 
-    fn take(&mut self, answer: &Command, now: Duration) {
-        let slot = answer.opaque as u32;
-        let Some(begun) = self.begun.get(slot as usize).copied().filter(|_| answer.is_response()) else {
+    fn on_response(&mut self, response: &Command, now: Duration) {
+        let slot = response.opaque as u32;
+        let Some(started_at) = self.started_at.get(slot as usize).copied().filter(|_| response.is_response())
+        else {
             return; // a question of the broker's own
         };
-        self.free.push(slot);
-        if answer.code == ResponseCode::SUCCESS {
-            self.took(now.saturating_sub(begun), now);
+        self.free_slots.push(slot);
+        if response.code == ResponseCode::SUCCESS {
+            self.record_success(now.saturating_sub(started_at), now);
             return;
         }
         let batch = u64::from(self.options.batch);
         self.progress.failed(batch);
-        if self.phases.counts(now) {
-            let why = format!("code {}: {}", answer.code, answer.remark.as_deref().unwrap_or_default());
-            self.figures.failed(&why, batch);
+        if self.phases.is_measured(now) {
+            let reason =
+                format!("code {}: {}", response.code, response.remark.as_deref().unwrap_or_default());
+            self.stats.record_failure(&reason, batch);
         }
     }
 
-    fn took(&mut self, latency: Duration, now: Duration) {
+    fn record_success(&mut self, latency: Duration, now: Duration) {
         let batch = u64::from(self.options.batch);
         self.progress.sent(batch);
-        if self.phases.counts(now) {
-            self.figures.took(latency, batch, batch * u64::from(self.options.load.size));
-            self.silent_until(now);
-            self.last_answer = now;
+        if self.phases.is_measured(now) {
+            self.stats.record_success(latency, batch, batch * u64::from(self.options.load.size));
+            self.record_gap(now);
+            self.last_response = now;
         }
     }
 
-    fn silent_until(&mut self, now: Duration) {
-        self.figures.silence = self.figures.silence.max(now.saturating_sub(self.last_answer));
+    fn record_gap(&mut self, now: Duration) {
+        self.stats.longest_gap = self.stats.longest_gap.max(now.saturating_sub(self.last_response));
     }
 }

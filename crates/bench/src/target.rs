@@ -11,13 +11,13 @@ use serde_json::Value;
 use crate::cli::{GROUP, Options};
 
 /// For each question about the cluster.
-const ASK_WITHIN: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a new topic may take to show in the route.
-const ROUTE_WITHIN: Duration = Duration::from_secs(30);
+const ROUTE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One address that takes messages for the topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct Endpoint {
     /// The group's name; the address where the command line gives that.
     pub broker: String,
     pub addr: String,
@@ -29,10 +29,10 @@ pub(crate) struct Place {
 /// All places of the topic.
 #[derive(Clone)]
 pub(crate) struct Target {
-    pub places: Vec<Place>,
+    pub endpoints: Vec<Endpoint>,
     namesrvs: Vec<String>,
     topic: String,
-    only: Vec<String>,
+    addr_override: Vec<String>,
     /// For single requests.
     pub client: RawClient,
 }
@@ -42,78 +42,79 @@ impl Target {
     pub async fn find(options: &Options, platform: &Platform) -> anyhow::Result<Self> {
         let namesrvs = options.namesrv.split([';', ',']).map(|addr| addr.trim().to_owned()).collect();
         let mut target = Self {
-            places: Vec::new(),
+            endpoints: Vec::new(),
             namesrvs,
             topic: options.topic.clone(),
-            only: options.addr.clone(),
-            client: RawClient::over(platform.clone(), GROUP).signed_by(options.credentials()),
+            addr_override: options.addr.clone(),
+            client: RawClient::with_platform(platform.clone(), GROUP).signed_by(options.credentials()),
         };
-        if let Ok(places) = target.ask().await {
-            target.places = places;
+        if let Ok(endpoints) = target.fetch_endpoints().await {
+            target.endpoints = endpoints;
             return Ok(target);
         }
         for addr in target.leaders().await? {
-            target.client.create_topic(&addr, &options.topic, options.queues, ASK_WITHIN).await?;
+            target.client.create_topic(&addr, &options.topic, options.queues, REQUEST_TIMEOUT).await?;
         }
         let appears = async {
             loop {
-                match target.ask().await {
-                    Ok(places) => return places,
+                match target.fetch_endpoints().await {
+                    Ok(endpoints) => return endpoints,
                     Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
                 }
             }
         };
-        let waited = tokio::time::timeout(ROUTE_WITHIN, appears).await;
-        target.places = waited.with_context(|| format!("topic {} has no route", options.topic))?;
+        let waited = tokio::time::timeout(ROUTE_TIMEOUT, appears).await;
+        target.endpoints = waited.with_context(|| format!("topic {} has no route", options.topic))?;
         Ok(target)
     }
 
     /// One address, which no name server knows.
-    pub fn alone(addr: &str) -> Self {
-        let place = Place { broker: addr.to_owned(), addr: addr.to_owned(), queues: 1, is_readable: false };
+    pub fn direct(addr: &str) -> Self {
+        let endpoint =
+            Endpoint { broker: addr.to_owned(), addr: addr.to_owned(), queues: 1, is_readable: false };
         Self {
-            places: vec![place],
+            endpoints: vec![endpoint],
             namesrvs: Vec::new(),
             topic: String::new(),
-            only: Vec::new(),
+            addr_override: Vec::new(),
             client: RawClient::new(GROUP),
         }
     }
 
     /// The places as they are now: a leader may have changed.
-    pub async fn ask(&self) -> anyhow::Result<Vec<Place>> {
-        let mut why = None;
+    pub async fn fetch_endpoints(&self) -> anyhow::Result<Vec<Endpoint>> {
+        let mut last_error = None;
         for namesrv in &self.namesrvs {
-            match self.client.route(namesrv, &self.topic, ASK_WITHIN).await {
-                Ok(route) => return self.chosen(&route),
-                Err(error) => why = Some(error),
+            match self.client.route(namesrv, &self.topic, REQUEST_TIMEOUT).await {
+                Ok(route) => return self.select(&route),
+                Err(error) => last_error = Some(error),
             }
         }
-        Err(why.unwrap_or_else(|| anyhow::anyhow!("no name server is named")))
+        Err(last_error.unwrap_or_else(|| anyhow::anyhow!("no name server is named")))
     }
 
-    fn chosen(&self, route: &Value) -> anyhow::Result<Vec<Place>> {
-        let mut places = places(route);
-        if !self.only.is_empty() {
-            let queues = places.iter().map(|place| place.queues).max().unwrap_or(1);
-            places = self
-                .only
+    fn select(&self, route: &Value) -> anyhow::Result<Vec<Endpoint>> {
+        let mut endpoints = endpoints(route);
+        if !self.addr_override.is_empty() {
+            let queues = endpoints.iter().map(|endpoint| endpoint.queues).max().unwrap_or(1);
+            endpoints = self
+                .addr_override
                 .iter()
-                .map(|addr| Place { broker: addr.clone(), addr: addr.clone(), queues, is_readable: true })
+                .map(|addr| Endpoint { broker: addr.clone(), addr: addr.clone(), queues, is_readable: true })
                 .collect();
         }
-        if places.is_empty() {
+        if endpoints.is_empty() {
             bail!("no leader takes messages for topic {}", self.topic);
         }
-        Ok(places)
+        Ok(endpoints)
     }
 
     /// Where topics are made.
     async fn leaders(&self) -> anyhow::Result<Vec<String>> {
         let request = || Command::request(RequestCode::GET_BROKER_CLUSTER_INFO);
-        let mut why = None;
+        let mut last_error = None;
         for namesrv in &self.namesrvs {
-            match self.client.ask(namesrv, request(), ASK_WITHIN).await {
+            match self.client.call_ok(namesrv, request(), REQUEST_TIMEOUT).await {
                 Ok(reply) => {
                     let info = json::parse(&reply.body)?;
                     let brokers = info["brokerAddrTable"].as_object().into_iter().flatten();
@@ -121,32 +122,32 @@ impl Target {
                         |(_, broker): (_, &Value)| broker["brokerAddrs"]["0"].as_str().map(str::to_owned);
                     return Ok(brokers.filter_map(leader).collect());
                 }
-                Err(error) => why = Some(error),
+                Err(error) => last_error = Some(error),
             }
         }
-        Err(why.unwrap_or_else(|| anyhow::anyhow!("no name server is named")))
+        Err(last_error.unwrap_or_else(|| anyhow::anyhow!("no name server is named")))
     }
 }
 
 /// The leaders of a route that take messages.
-fn places(route: &Value) -> Vec<Place> {
+fn endpoints(route: &Value) -> Vec<Endpoint> {
     let brokers = route["brokerDatas"].as_array().into_iter().flatten();
-    let mut found = Vec::new();
+    let mut endpoints = Vec::new();
     for broker in brokers {
         let queues = route["queueDatas"].as_array().into_iter().flatten();
         let Some(queues) = queues.clone().find(|queues| queues["brokerName"] == broker["brokerName"]) else {
             continue;
         };
         let perm = queues["perm"].as_u64().unwrap_or(0) as i32;
-        let number = queues["writeQueueNums"].as_u64().unwrap_or(0) as u32;
+        let queue_count = queues["writeQueueNums"].as_u64().unwrap_or(0) as u32;
         let addr = broker["brokerAddrs"]["0"].as_str();
-        if let Some(addr) = addr.filter(|_| number > 0 && perm & protocol::perm::WRITE != 0) {
+        if let Some(addr) = addr.filter(|_| queue_count > 0 && perm & protocol::perm::WRITE != 0) {
             let is_readable = perm & protocol::perm::READ != 0;
             let broker = broker["brokerName"].as_str().unwrap_or(addr).to_owned();
-            found.push(Place { broker, addr: addr.to_owned(), queues: number, is_readable });
+            endpoints.push(Endpoint { broker, addr: addr.to_owned(), queues: queue_count, is_readable });
         }
     }
-    found
+    endpoints
 }
 
 #[cfg(test)]
@@ -155,7 +156,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn only_leaders_that_take_messages_count() {
+    fn only_writable_leaders_are_endpoints() {
         let broker = |name: &str, addrs: Value| json!({"brokerName": name, "brokerAddrs": addrs});
         let queues = |name: &str, perm: u32| json!({"brokerName": name, "perm": perm, "writeQueueNums": 4});
         let route = json!({
@@ -165,12 +166,12 @@ mod tests {
             ],
             "queueDatas": [queues("a", 6), queues("zz-a", 2), queues("b", 6), queues("c", 4)],
         });
-        let place = |broker: &str, addr: &str, is_readable| Place {
+        let endpoint = |broker: &str, addr: &str, is_readable| Endpoint {
             broker: broker.into(),
             addr: addr.into(),
             queues: 4,
             is_readable,
         };
-        assert_eq!(places(&route), [place("a", "a:1", true), place("zz-a", "b:2", false)]);
+        assert_eq!(endpoints(&route), [endpoint("a", "a:1", true), endpoint("zz-a", "b:2", false)]);
     }
 }

@@ -10,8 +10,8 @@ use tokio::time::{Instant, interval};
 use crate::cluster::Cluster;
 use crate::load::{Attempt, Ledger};
 use crate::outcome::Outcome;
-use crate::raw_client::{Page, Pulled, Queue, RawClient};
-use crate::view::{View, node_name};
+use crate::raw_client::{Page, PulledMessage, Queue, RawClient};
+use crate::view::{ClusterView, node_name};
 
 /// How long one page may take.
 const PAGE_WITHIN: Duration = Duration::from_secs(5);
@@ -25,7 +25,9 @@ const FINDINGS_TOLD: usize = 12;
 /// # Errors
 /// Everything that is wrong, or that the group does not come to rest.
 pub async fn audit(cluster: &Cluster, client: &RawClient, ledger: &Ledger) -> Result<()> {
-    cluster.try_wait_for("all nodes to come to rest before the audit", crate::WAIT, View::at_rest).await?;
+    cluster
+        .try_wait_for("all nodes to come to rest before the audit", crate::WAIT_TIMEOUT, ClusterView::idle)
+        .await?;
     let queues: BTreeSet<&Queue> = ledger.attempts.iter().map(|attempt| &attempt.queue).collect();
     let mut findings = Vec::new();
     for queue in queues {
@@ -74,7 +76,7 @@ struct Drain {
     /// The first offset that the node still has.
     min: u64,
     /// From there to the end.
-    messages: Vec<Pulled>,
+    messages: Vec<PulledMessage>,
 }
 
 async fn drain(client: &RawClient, addr: &str, queue: &Queue) -> Result<Drain> {
@@ -112,12 +114,12 @@ fn judge(
     node: &str,
     queue: &Queue,
     floor: u64,
-    read: &[Pulled],
+    read: &[PulledMessage],
     ledger: &Ledger,
     findings: &mut Vec<String>,
 ) {
     let at = |offset: u64| format!("{queue} offset {offset} at {node}");
-    let mut places: HashMap<&str, Vec<&Pulled>> = HashMap::new();
+    let mut places: HashMap<&str, Vec<&PulledMessage>> = HashMap::new();
     for (expected, message) in (floor..).zip(read) {
         if message.queue_offset != expected {
             findings.push(format!("{}: expected offset {expected}", at(message.queue_offset)));
@@ -186,7 +188,11 @@ fn order(ledger: &Ledger, findings: &mut Vec<String>) {
 /// The same log bytes, queues and tables everywhere.
 async fn replicas(cluster: &Cluster, findings: &mut Vec<String>) -> Result<()> {
     cluster
-        .try_wait_for("all nodes to come to rest before their digests", crate::WAIT, View::at_rest)
+        .try_wait_for(
+            "all nodes to come to rest before their digests",
+            crate::WAIT_TIMEOUT,
+            ClusterView::idle,
+        )
         .await?;
     let view = cluster.view().await;
     let from = view.statuses().map(|(_, status)| status.purged_index + 1).max().context("no node answers")?;
@@ -215,7 +221,7 @@ async fn replicas(cluster: &Cluster, findings: &mut Vec<String>) -> Result<()> {
 mod tests {
     use super::*;
     use crate::body::{Body, BodyError};
-    use crate::raw_client::Sent;
+    use crate::raw_client::SendAck;
 
     fn queue() -> Queue {
         Queue { topic: "t".into(), queue_id: 0 }
@@ -223,19 +229,20 @@ mod tests {
 
     fn attempt(number: usize, outcome: Outcome, queue_offset: u64) -> Attempt {
         let (begun, ended) = (Duration::from_secs(number as u64), Duration::from_secs(number as u64 + 1));
-        let sent = Sent { queue_offset, commitlog_offset: 100 * queue_offset, term: None, log_index: None };
+        let sent =
+            SendAck { queue_offset, commitlog_offset: 100 * queue_offset, term: None, log_index: None };
         let sent = Some(sent).filter(|_| outcome == Outcome::Acked);
         Attempt { queue: queue(), value: format!("a-0-{number}"), worker: 0, begun, ended, outcome, sent }
     }
 
-    fn pulled(number: usize, queue_offset: u64) -> Pulled {
+    fn pulled(number: usize, queue_offset: u64) -> PulledMessage {
         let value = format!("a-0-{number}");
         let body = Ok(Body { attempt: format!("{value}.0"), value });
         let (commitlog_offset, properties) = (100 * queue_offset, String::new());
-        Pulled { queue_offset, commitlog_offset, born_ms: 0, stored_ms: 0, properties, body }
+        PulledMessage { queue_offset, commitlog_offset, born_ms: 0, stored_ms: 0, properties, body }
     }
 
-    fn findings(attempts: &[Attempt], read: &[Pulled]) -> Vec<String> {
+    fn findings(attempts: &[Attempt], read: &[PulledMessage]) -> Vec<String> {
         let ledger = Ledger { attempts: attempts.to_vec() };
         let mut findings = Vec::new();
         judge("n1", &queue(), 0, read, &ledger, &mut findings);
@@ -262,8 +269,8 @@ mod tests {
     fn each_way_to_break_the_promise_is_found() {
         let acked = [attempt(0, Outcome::Acked, 0), attempt(1, Outcome::Acked, 1)];
         let whole = [pulled(0, 0), pulled(1, 1)];
-        let damaged = Pulled { body: Err(BodyError::NoChecksum), ..pulled(0, 2) };
-        let cases: [(&[Attempt], &[Pulled], &str); 7] = [
+        let damaged = PulledMessage { body: Err(BodyError::NoChecksum), ..pulled(0, 2) };
+        let cases: [(&[Attempt], &[PulledMessage], &str); 7] = [
             (&acked, &whole[..1], "a-0-1 was acknowledged at t/0 offset 1 at n1; it lies at None"),
             (&acked, &[pulled(0, 0), pulled(1, 1), pulled(0, 2)], "a-0-0 lies in t/0 at n1 2 times: [0, 2]"),
             (

@@ -24,12 +24,12 @@ pub enum BodyError {
     #[error("the body has no checksum")]
     NoChecksum,
     /// Bytes of it have changed.
-    #[error("the body's checksum is {said}, its bytes have {found}")]
+    #[error("the body's checksum is {stored}, its bytes have {computed}")]
     Checksum {
         /// As it stands there.
-        said: String,
+        stored: String,
         /// As its bytes have it.
-        found: String,
+        computed: String,
     },
     /// The checksum is right, and still it is none of ours.
     #[error("the body has too few words")]
@@ -49,8 +49,8 @@ pub fn encode(value: &str, attempt: &str, bytes_min: usize) -> Vec<u8> {
     }
     let words = value.len() + attempt.len() + " - ".len() + " 01234567".len();
     let padding = padding(attempt, bytes_min.saturating_sub(words));
-    let front = format!("{value} {attempt} -{padding}");
-    format!("{front} {:08x}", body_crc(front.as_bytes())).into_bytes()
+    let content = format!("{value} {attempt} -{padding}");
+    format!("{content} {:08x}", body_crc(content.as_bytes())).into_bytes()
 }
 
 /// Differs from attempt to attempt, so that bytes of another message are noticed.
@@ -65,12 +65,12 @@ fn padding(attempt: &str, bytes: usize) -> String {
 /// What is wrong with it.
 pub fn decode(body: &[u8]) -> Result<Body, BodyError> {
     let text = std::str::from_utf8(body).map_err(|_| BodyError::NotText)?;
-    let (front, checksum) = text.rsplit_once(' ').ok_or(BodyError::NoChecksum)?;
-    let found = format!("{:08x}", body_crc(front.as_bytes()));
-    if checksum != found {
-        return Err(BodyError::Checksum { said: checksum.to_owned(), found });
+    let (content, checksum) = text.rsplit_once(' ').ok_or(BodyError::NoChecksum)?;
+    let computed = format!("{:08x}", body_crc(content.as_bytes()));
+    if checksum != computed {
+        return Err(BodyError::Checksum { stored: checksum.to_owned(), computed });
     }
-    let mut words = front.split(' ').map(str::to_owned);
+    let mut words = content.split(' ').map(str::to_owned);
     match (words.next(), words.next()) {
         (Some(value), Some(attempt)) => Ok(Body { value, attempt }),
         _ => Err(BodyError::TooFewWords),
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_comes_back_and_has_its_size() {
+    fn a_body_round_trips_and_has_its_size() {
         for bytes in [0, 64, 1024] {
             let body = encode("3-17", "3-17.0", bytes);
             assert!(body.len() >= bytes && body.len() <= bytes.max(64), "{} of {bytes}", body.len());

@@ -14,31 +14,31 @@ use rustix::process::Signal;
 use tokio::sync::Mutex;
 use tokio::time::{interval, timeout};
 
-mod ask;
 mod client_proxy;
 mod faults;
+mod http;
 mod network;
 
-pub use ask::{events, hand_over};
 pub use client_proxy::{ClientProxy, ClientProxyOptions};
+pub use http::{events, transfer_leadership};
 
 use crate::files;
 use crate::hang::Hang;
 use crate::hosts::Hosts;
-use crate::process::{Process, Surroundings};
-use crate::proxy::Links;
+use crate::links::Links;
+use crate::process::{Environment, Process};
 use crate::rig::{Rig, StoreDisk};
-use crate::slow::SlowReads;
-use crate::view::{NodeView, Run, Silence, View, node_name};
+use crate::slow_reads::SlowReads;
+use crate::view::{ClusterView, NodeView, ProcessState, StatusError, node_name};
 use crate::wait::{self, WaitError};
 use platform::{BLOCK_PORTS, PortBlock};
 
 /// How long a wait lasts unless said otherwise: far above anything healthy, below a reader's patience.
-pub const WAIT: Duration = Duration::from_secs(20);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a process may take to stand still after SIGSTOP.
-const STANDS_WITHIN: Duration = Duration::from_secs(1);
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a process may take to end after SIGTERM.
-const STOP_WITHIN: Duration = Duration::from_secs(15);
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The broker cluster's name in every group that this harness starts.
 pub const CLUSTER_NAME: &str = "RaftCluster";
@@ -53,11 +53,11 @@ pub struct ClusterOptions {
     /// How many nodes.
     pub nodes: usize,
     /// What lies between the nodes.
-    pub between: Between,
+    pub network: PeerNetwork,
     /// Properties of every node, beside or instead of the harness's own.
     pub properties: Vec<(String, String)>,
     /// Nodes that are to behave as older builds, and their feature level.
-    pub old: Vec<(usize, u16)>,
+    pub old_nodes: Vec<(usize, u16)>,
     /// The program: `None` builds this workspace's.
     pub binary: Option<PathBuf>,
     /// Where the directory is made: `None` for the system's place for temporary files.
@@ -65,9 +65,9 @@ pub struct ClusterOptions {
     /// What the stores lie on.
     pub disk: StoreDisk,
     /// Whether the nodes' wall clocks can be set.
-    pub clocks: bool,
+    pub has_clock_shim: bool,
     /// Whether another process reads what the nodes log, which can be held.
-    pub logs_are_read: bool,
+    pub has_log_pipes: bool,
 }
 
 impl ClusterOptions {
@@ -76,14 +76,14 @@ impl ClusterOptions {
         Self {
             name: name.to_owned(),
             nodes: 3,
-            between: Between::Proxies,
+            network: PeerNetwork::Proxies,
             properties: Vec::new(),
-            old: Vec::new(),
+            old_nodes: Vec::new(),
             binary: None,
             parent: None,
             disk: StoreDisk::Dir,
-            clocks: false,
-            logs_are_read: false,
+            has_clock_shim: false,
+            has_log_pipes: false,
         }
     }
 
@@ -98,19 +98,19 @@ impl ClusterOptions {
 
 /// What lies between the nodes of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Between {
+pub enum PeerNetwork {
     /// They reach each other directly.
-    Nothing,
+    Direct,
     /// Proxies that a test can cut, which hold back what is sent meanwhile.
     Proxies,
     /// A network that a test can cut, which loses it: each node is a host with an address of its own. Needs root.
-    Network,
+    Namespaces,
 }
 
 /// A process and what we did to it.
 struct Member {
     name: String,
-    verb: &'static str,
+    subcommand: &'static str,
     config: PathBuf,
     /// Held while it is started, signalled or waited for.
     process: Mutex<Option<Process>>,
@@ -118,20 +118,26 @@ struct Member {
 }
 
 struct MemberState {
-    run: Run,
+    status: ProcessState,
     starts: u32,
     level_max: Option<u16>,
     /// Another program than the group's.
     binary: Option<PathBuf>,
     pid: Option<i32>,
-    ending: Option<String>,
+    exit_status: Option<String>,
 }
 
 impl Member {
-    fn new(name: String, verb: &'static str, config: PathBuf) -> Self {
-        let state =
-            MemberState { run: Run::Down, starts: 0, level_max: None, binary: None, pid: None, ending: None };
-        Self { name, verb, config, process: Mutex::new(None), state: StdMutex::new(state) }
+    fn new(name: String, subcommand: &'static str, config: PathBuf) -> Self {
+        let state = MemberState {
+            status: ProcessState::Down,
+            starts: 0,
+            level_max: None,
+            binary: None,
+            pid: None,
+            exit_status: None,
+        };
+        Self { name, subcommand, config, process: Mutex::new(None), state: StdMutex::new(state) }
     }
 
     fn state(&self) -> MutexGuard<'_, MemberState> {
@@ -139,36 +145,36 @@ impl Member {
     }
 
     /// Starts it, with a new log in `dir`.
-    async fn spawn(&self, dir: &Path, binary: &Path, mut surroundings: Surroundings) -> Result<()> {
+    async fn spawn(&self, dir: &Path, binary: &Path, mut environment: Environment) -> Result<()> {
         let mut process = self.process.lock().await;
         ensure!(process.is_none(), "{} runs already", self.name);
         self.state().starts += 1;
         let starts = self.state().starts;
         let level_max = self.state().level_max;
-        let args: [OsString; 3] = [self.verb.into(), "-c".into(), self.config.clone().into()];
+        let args: [OsString; 3] = [self.subcommand.into(), "-c".into(), self.config.clone().into()];
         let log = dir.join(format!("{}.{starts}.log", self.name));
-        surroundings
+        environment
             .env
             .extend(level_max.map(|level| ("TRIREME_FEATURE_LEVEL_MAX", PathBuf::from(level.to_string()))));
         let binary = self.state().binary.clone().unwrap_or_else(|| binary.to_owned());
-        let started = Process::spawn(&binary, &args, &log, surroundings)?;
+        let started = Process::spawn(&binary, &args, &log, environment)?;
         let mut state = self.state();
-        (state.run, state.pid, state.ending) = (Run::Up, Some(started.pid()), None);
+        (state.status, state.pid, state.exit_status) = (ProcessState::Up, Some(started.pid()), None);
         *process = Some(started);
         Ok(())
     }
 
     /// Looks whether it ended without our doing.
-    fn look(&self) -> Run {
+    fn poll_state(&self) -> ProcessState {
         if let Ok(mut process) = self.process.try_lock()
             && let Some(status) = process.as_mut().and_then(Process::exited)
         {
             *process = None;
             let mut state = self.state();
-            state.run = Run::Ended;
-            state.ending = Some(status.to_string());
+            state.status = ProcessState::Crashed;
+            state.exit_status = Some(status.to_string());
         }
-        self.state().run
+        self.state().status
     }
 }
 
@@ -184,7 +190,7 @@ pub struct Cluster {
     rig: Rig,
     slow: StdMutex<BTreeMap<usize, SlowReads>>,
     hangs: StdMutex<BTreeMap<usize, Hang>>,
-    logs_are_read: bool,
+    has_log_pipes: bool,
     finished: bool,
 }
 
@@ -197,13 +203,13 @@ enum Port {
     Raft = 5,
 }
 
-const PORTS_A_NODE: u16 = 8;
+const PORTS_PER_NODE: u16 = 8;
 const NAMESRV_PORT: u16 = 1;
 const NAMESRV_HTTP_PORT: u16 = 2;
 const FIRST_NODE_PORT: u16 = 8;
 const FIRST_LINK_PORT: u16 = 80;
 const NODES_MAX: usize = 6;
-const _: () = assert!(FIRST_NODE_PORT + NODES_MAX as u16 * PORTS_A_NODE <= FIRST_LINK_PORT);
+const _: () = assert!(FIRST_NODE_PORT + NODES_MAX as u16 * PORTS_PER_NODE <= FIRST_LINK_PORT);
 const _: () = assert!(FIRST_LINK_PORT as usize + NODES_MAX * NODES_MAX < BLOCK_PORTS as usize);
 
 impl Cluster {
@@ -217,7 +223,7 @@ impl Cluster {
         for id in 0..cluster.nodes.len() {
             cluster.start_node(id).await?;
         }
-        cluster.try_wait_for("a first leader that all follow", WAIT, View::whole).await?;
+        cluster.try_wait_for("a first leader that all follow", WAIT_TIMEOUT, ClusterView::converged).await?;
         Ok(cluster)
     }
 
@@ -236,12 +242,12 @@ impl Cluster {
         let parent = options.parent.clone().unwrap_or_else(std::env::temp_dir);
         let dir = parent.join(format!("trireme-{}-{number:08x}", options.name));
         OsDisk.create_dir_all(&dir).with_context(|| format!("directory {}", dir.display()))?;
-        let hosts = if options.between == Between::Network {
+        let hosts = if options.network == PeerNetwork::Namespaces {
             Some(Hosts::build(ports.number(), options.nodes).await?)
         } else {
             None
         };
-        let links = if options.between == Between::Proxies && options.nodes > 1 {
+        let links = if options.network == PeerNetwork::Proxies && options.nodes > 1 {
             let nodes = options.nodes;
             let listen = |from, to| ports.port(link_port(nodes, from, to));
             Some(Links::start(nodes, listen, |to| ports.port(node_port(to, Port::Raft))).await?)
@@ -257,11 +263,11 @@ impl Cluster {
             files::write(&config, &node_properties(&options, &dir, &ports, hosts.as_ref(), id))?;
             nodes.push(Member::new(name, "broker", config));
             nodes[id].state().level_max =
-                options.old.iter().find(|(old, _)| *old == id).map(|(_, level)| *level);
+                options.old_nodes.iter().find(|(old, _)| *old == id).map(|(_, level)| *level);
         }
         let stores: Vec<_> = (0..options.nodes).map(|id| store_dir(&dir, id)).collect();
-        let rig = Rig::new(&dir, &stores, options.disk, options.clocks).await;
-        let logs_are_read = options.logs_are_read;
+        let rig = Rig::new(&dir, &stores, options.disk, options.has_clock_shim).await;
+        let has_log_pipes = options.has_log_pipes;
         let (slow, hangs) = (StdMutex::default(), StdMutex::default());
         Ok(Self {
             dir,
@@ -274,7 +280,7 @@ impl Cluster {
             rig,
             slow,
             hangs,
-            logs_are_read,
+            has_log_pipes,
             finished: false,
         })
     }
@@ -351,8 +357,8 @@ impl Cluster {
     pub async fn start_node(&self, id: usize) -> Result<()> {
         let env = self.rig.env(id);
         let namespace = self.hosts.as_ref().map(|hosts| hosts.namespace(id));
-        let surroundings = Surroundings { env, namespace, log_is_read: self.logs_are_read };
-        self.nodes[id].spawn(&self.dir, &self.binary, surroundings).await
+        let environment = Environment { env, namespace, has_log_pipe: self.has_log_pipes };
+        self.nodes[id].spawn(&self.dir, &self.binary, environment).await
     }
 
     /// Starts the name server.
@@ -360,7 +366,7 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::start_node`].
     pub async fn start_namesrv(&self) -> Result<()> {
-        self.namesrv.spawn(&self.dir, &self.binary, Surroundings::default()).await
+        self.namesrv.spawn(&self.dir, &self.binary, Environment::default()).await
     }
 
     /// `kill -9`, and waits for the end.
@@ -368,7 +374,7 @@ impl Cluster {
     /// # Errors
     /// If it does not run.
     pub async fn kill(&self, id: usize) -> Result<()> {
-        end(&self.nodes[id], Signal::KILL).await
+        terminate(&self.nodes[id], Signal::KILL).await
     }
 
     /// `kill -9` of several nodes, signalled one right after the other before any is waited for.
@@ -393,7 +399,7 @@ impl Cluster {
                 process.wait().await?;
             }
             let mut state = member.state();
-            (state.run, state.pid) = (Run::Down, None);
+            (state.status, state.pid) = (ProcessState::Down, None);
         }
         Ok(())
     }
@@ -403,7 +409,7 @@ impl Cluster {
     /// # Errors
     /// If it does not run, or does not end in time.
     pub async fn stop(&self, id: usize) -> Result<()> {
-        end(&self.nodes[id], Signal::TERM).await
+        terminate(&self.nodes[id], Signal::TERM).await
     }
 
     /// `kill -9` of the name server.
@@ -411,7 +417,7 @@ impl Cluster {
     /// # Errors
     /// If it does not run.
     pub async fn kill_namesrv(&self) -> Result<()> {
-        end(&self.namesrv, Signal::KILL).await
+        terminate(&self.namesrv, Signal::KILL).await
     }
 
     /// SIGSTOP.
@@ -419,7 +425,7 @@ impl Cluster {
     /// # Errors
     /// If it does not run.
     pub async fn pause(&self, id: usize) -> Result<()> {
-        self.hold(id, Signal::STOP, Run::Paused).await?;
+        self.signal_node(id, Signal::STOP, ProcessState::Paused).await?;
         // A thread that runs on another processor stops a moment later, and could still take in a request.
         let process = self.nodes[id].process.lock().await;
         let stops = async {
@@ -428,7 +434,7 @@ impl Cluster {
                 ticks.tick().await;
             }
         };
-        let _ = timeout(STANDS_WITHIN, stops).await; // one that hangs in a system call stops when that returns
+        let _ = timeout(PAUSE_TIMEOUT, stops).await; // one that hangs in a system call stops when that returns
         Ok(())
     }
 
@@ -437,14 +443,14 @@ impl Cluster {
     /// # Errors
     /// If it does not run.
     pub async fn resume(&self, id: usize) -> Result<()> {
-        self.hold(id, Signal::CONT, Run::Up).await
+        self.signal_node(id, Signal::CONT, ProcessState::Up).await
     }
 
-    async fn hold(&self, id: usize, signal: Signal, run: Run) -> Result<()> {
+    async fn signal_node(&self, id: usize, signal: Signal, state: ProcessState) -> Result<()> {
         let member = &self.nodes[id];
         let process = member.process.lock().await;
         process.as_ref().with_context(|| format!("{} does not run", member.name))?.signal(signal)?;
-        member.state().run = run;
+        member.state().status = state;
         Ok(())
     }
 
@@ -460,46 +466,47 @@ impl Cluster {
             hosts.heal().await?;
         }
         for id in 0..self.nodes.len() {
-            match self.nodes[id].look() {
-                Run::Paused => self.resume(id).await?,
-                Run::Down | Run::Ended => self.start_node(id).await?,
-                Run::Up => {}
+            match self.nodes[id].poll_state() {
+                ProcessState::Paused => self.resume(id).await?,
+                ProcessState::Down | ProcessState::Crashed => self.start_node(id).await?,
+                ProcessState::Up => {}
             }
         }
-        if matches!(self.namesrv.look(), Run::Down | Run::Ended) {
+        if matches!(self.namesrv.poll_state(), ProcessState::Down | ProcessState::Crashed) {
             self.start_namesrv().await?;
         }
         Ok(())
     }
 
     /// Nodes that ended without our doing, with how. Each is told until it is started again.
-    pub fn ended(&self) -> Vec<(usize, String)> {
-        let ended = self.nodes.iter().enumerate().filter(|(_, member)| member.look() == Run::Ended);
-        ended.map(|(id, member)| (id, member.state().ending.clone().unwrap_or_default())).collect()
+    pub fn crashed_nodes(&self) -> Vec<(usize, String)> {
+        let crashed =
+            self.nodes.iter().enumerate().filter(|(_, member)| member.poll_state() == ProcessState::Crashed);
+        crashed.map(|(id, member)| (id, member.state().exit_status.clone().unwrap_or_default())).collect()
     }
 
     /// What the nodes say now.
-    pub async fn view(&self) -> View {
+    pub async fn view(&self) -> ClusterView {
         let nodes = self.nodes.iter().enumerate();
-        let mut view = View::take(
+        let mut view = ClusterView::fetch(
             &platform::TokioNet,
-            nodes.map(|(id, member)| (id, member.look(), self.http_addr(id))),
+            nodes.map(|(id, member)| (id, member.poll_state(), self.http_addr(id))),
         )
         .await;
-        for NodeView { id, run, status } in &mut view.nodes {
-            if let (Run::Ended, Some(ending)) = (*run, &self.nodes[*id].state().ending) {
-                *status = Err(Silence::Ended { ending: ending.clone() });
+        for NodeView { id, state: run, status } in &mut view.nodes {
+            if let (ProcessState::Crashed, Some(exit_status)) = (*run, &self.nodes[*id].state().exit_status) {
+                *status = Err(StatusError::Crashed { exit_status: exit_status.clone() });
             }
         }
         view
     }
 
-    /// Looks again and again until `condition` has an answer, for at most [`WAIT`].
+    /// Looks again and again until `condition` has an answer, for at most [`WAIT_TIMEOUT`].
     ///
     /// # Panics
     /// At the deadline, telling what was waited for, what was seen last and where the logs are.
-    pub async fn wait_for<T>(&self, what: &str, condition: impl FnMut(&View) -> Option<T>) -> T {
-        match self.try_wait_for(what, WAIT, condition).await {
+    pub async fn wait_for<T>(&self, what: &str, condition: impl FnMut(&ClusterView) -> Option<T>) -> T {
+        match self.try_wait_for(what, WAIT_TIMEOUT, condition).await {
             Ok(found) => found,
             Err(error) => panic!("{error}"),
         }
@@ -512,18 +519,19 @@ impl Cluster {
     pub async fn try_wait_for<T>(
         &self,
         what: &str,
-        within: Duration,
-        condition: impl FnMut(&View) -> Option<T>,
+        timeout: Duration,
+        condition: impl FnMut(&ClusterView) -> Option<T>,
     ) -> Result<T, WaitError> {
-        wait::until(what, within, self.dir.clone(), || self.view(), condition).await
+        wait::poll_until(what, timeout, self.dir.clone(), || self.view(), condition).await
     }
 
     /// Waits until the group is whole again and every node has applied everything.
     ///
     /// # Panics
     /// As [`Cluster::wait_for`].
-    pub async fn wait_for_rest(&self) -> usize {
-        self.wait_for("all nodes to follow one leader and to have applied everything", View::at_rest).await
+    pub async fn wait_until_idle(&self) -> usize {
+        self.wait_for("all nodes to follow one leader and to have applied everything", ClusterView::idle)
+            .await
     }
 
     /// Stops everything and removes the directory: for a story that went well.
@@ -531,8 +539,8 @@ impl Cluster {
     /// # Errors
     /// If the directory cannot be removed.
     pub async fn finish(mut self) -> Result<()> {
-        if let Some((id, ending)) = self.ended().into_iter().next() {
-            bail!("{} ended by itself: {ending}; logs: {}", node_name(id), self.dir.display());
+        if let Some((id, exit_status)) = self.crashed_nodes().into_iter().next() {
+            bail!("{} ended by itself: {exit_status}; logs: {}", node_name(id), self.dir.display());
         }
         for member in self.nodes.iter().chain([&self.namesrv]) {
             if let Some(mut process) = member.process.lock().await.take() {
@@ -540,7 +548,7 @@ impl Cluster {
                 process.wait().await?;
             }
         }
-        self.dismantle();
+        self.tear_down();
         OsDisk.remove_dir_all(&self.dir).with_context(|| format!("remove {}", self.dir.display()))?;
         self.finished = true;
         Ok(())
@@ -548,10 +556,10 @@ impl Cluster {
 }
 
 impl Cluster {
-    fn dismantle(&self) {
-        self.rig.dismantle();
+    fn tear_down(&self) {
+        self.rig.tear_down();
         if let Some(hosts) = &self.hosts {
-            hosts.dismantle();
+            hosts.tear_down();
         }
     }
 }
@@ -559,13 +567,13 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         if !self.finished {
-            self.dismantle();
+            self.tear_down();
             println!("logs and stores are kept in {}", self.dir.display());
         }
     }
 }
 
-async fn end(member: &Member, signal: Signal) -> Result<()> {
+async fn terminate(member: &Member, signal: Signal) -> Result<()> {
     let mut slot = member.process.lock().await;
     let Some(process) = slot.as_mut() else { bail!("{} does not run", member.name) };
     process.signal(signal)?;
@@ -573,11 +581,11 @@ async fn end(member: &Member, signal: Signal) -> Result<()> {
     if signal != Signal::KILL {
         process.signal(Signal::CONT)?;
     }
-    let ended = timeout(STOP_WITHIN, process.wait()).await;
-    ended.with_context(|| format!("{} still runs {STOP_WITHIN:?} after {signal:?}", member.name))??;
+    let result = timeout(STOP_TIMEOUT, process.wait()).await;
+    result.with_context(|| format!("{} still runs {STOP_TIMEOUT:?} after {signal:?}", member.name))??;
     *slot = None;
     let mut state = member.state();
-    (state.run, state.pid) = (Run::Down, None);
+    (state.status, state.pid) = (ProcessState::Down, None);
     Ok(())
 }
 
@@ -586,7 +594,7 @@ fn store_dir(dir: &Path, id: usize) -> PathBuf {
 }
 
 fn node_port(id: usize, port: Port) -> u16 {
-    FIRST_NODE_PORT + id as u16 * PORTS_A_NODE + port as u16
+    FIRST_NODE_PORT + id as u16 * PORTS_PER_NODE + port as u16
 }
 
 fn link_port(nodes: usize, from: usize, to: usize) -> u16 {
@@ -603,7 +611,7 @@ fn own_host(hosts: Option<&Hosts>) -> String {
     hosts.map_or_else(|| "127.0.0.1".to_owned(), Hosts::own_addr)
 }
 
-fn text(properties: &[(String, String)]) -> String {
+fn properties_text(properties: &[(String, String)]) -> String {
     properties.iter().fold(String::new(), |mut text, (name, value)| {
         let _ = writeln!(text, "{name} = {value}");
         text
@@ -611,7 +619,7 @@ fn text(properties: &[(String, String)]) -> String {
 }
 
 fn namesrv_properties(dir: &Path, ports: &PortBlock, hosts: Option<&Hosts>) -> String {
-    text(&[
+    properties_text(&[
         ("bindAddress".to_owned(), own_host(hosts)),
         ("listenPort".to_owned(), ports.port(NAMESRV_PORT).to_string()),
         ("httpPort".to_owned(), ports.port(NAMESRV_HTTP_PORT).to_string()),
@@ -629,12 +637,12 @@ fn node_properties(
 ) -> String {
     let nodes = options.nodes;
     let raft_port = |to: usize| {
-        let direct = to == id || options.between != Between::Proxies;
+        let direct = to == id || options.network != PeerNetwork::Proxies;
         ports.port(if direct { node_port(to, Port::Raft) } else { link_port(nodes, id, to) })
     };
     let peers: Vec<String> =
         (0..nodes).map(|to| format!("n{to}-{}:{}", host(hosts, to), raft_port(to))).collect();
-    let own = [
+    let defaults = [
         ("brokerClusterName", CLUSTER_NAME.to_owned()),
         ("brokerName", GROUP_NAME.to_owned()),
         ("brokerIP1", host(hosts, id)),
@@ -652,8 +660,8 @@ fn node_properties(
         // Tests write little: small files come up fast and are quickly gone again.
         ("mappedFileSizeCommitLog", (64 << 20).to_string()),
     ];
-    let own = own.map(|(name, value)| (name.to_owned(), value));
-    text(&own.into_iter().chain(options.properties.iter().cloned()).collect::<Vec<_>>())
+    let defaults = defaults.map(|(name, value)| (name.to_owned(), value));
+    properties_text(&defaults.into_iter().chain(options.properties.iter().cloned()).collect::<Vec<_>>())
 }
 
 #[cfg(test)]
@@ -676,16 +684,16 @@ mod tests {
     }
 
     #[test]
-    fn no_two_things_share_a_port() {
-        let mut places = vec![NAMESRV_PORT, NAMESRV_HTTP_PORT];
+    fn all_ports_are_distinct() {
+        let mut ports = vec![NAMESRV_PORT, NAMESRV_HTTP_PORT];
         for id in 0..NODES_MAX {
             let remoting = node_port(id, Port::Remoting);
-            places.extend([remoting - 2, remoting, node_port(id, Port::Http), node_port(id, Port::Raft)]);
-            places.extend((0..NODES_MAX).map(|to| link_port(NODES_MAX, id, to)));
+            ports.extend([remoting - 2, remoting, node_port(id, Port::Http), node_port(id, Port::Raft)]);
+            ports.extend((0..NODES_MAX).map(|to| link_port(NODES_MAX, id, to)));
         }
-        let all = places.len();
-        places.sort_unstable();
-        places.dedup();
-        assert_eq!(places.len(), all);
+        let all = ports.len();
+        ports.sort_unstable();
+        ports.dedup();
+        assert_eq!(ports.len(), all);
     }
 }

@@ -8,7 +8,7 @@ use platform::PortBlock;
 
 use crate::hosts::Hosts;
 use crate::rig::{Rig, StoreDisk};
-use crate::slow::SlowReads;
+use crate::slow_reads::SlowReads;
 
 /// Size of the disks that are tried, in MiB.
 const DISK_MIB: u32 = 16;
@@ -17,7 +17,7 @@ const BYTES_PER_SECOND: u64 = 1 << 34;
 
 /// Something that not every machine offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Need {
+pub enum Capability {
     /// A disk of a certain size for each node.
     SmallDisk,
     /// A disk that forgets what was not synced.
@@ -30,7 +30,7 @@ pub enum Need {
     Hosts,
 }
 
-impl Need {
+impl Capability {
     /// All of them.
     pub const ALL: [Self; 5] = [Self::SmallDisk, Self::PowerCut, Self::Clock, Self::SlowReads, Self::Hosts];
 
@@ -44,19 +44,19 @@ impl Need {
         match self {
             Self::SmallDisk => {
                 let rig = Rig::new(dir, stores, StoreDisk::Tmpfs(DISK_MIB), false).await;
-                let tried = rig.fill(&store).and_then(|()| rig.unfill(&store));
-                rig.dismantle();
-                tried
+                let result = rig.fill(&store).and_then(|()| rig.unfill(&store));
+                rig.tear_down();
+                result
             }
             Self::PowerCut => {
                 let rig = Rig::new(dir, stores, StoreDisk::Ext4(DISK_MIB), false).await;
-                let tried = async {
+                let result = async {
                     rig.shut_down_disk(&store).await?;
-                    rig.revive_disk(&store).await
+                    rig.remount_disk(&store).await
                 };
-                let tried = tried.await;
-                rig.dismantle();
-                tried
+                let result = result.await;
+                rig.tear_down();
+                result
             }
             Self::Clock => Rig::new(dir, stores, StoreDisk::Dir, true).await.shift_clock(0, 0),
             Self::SlowReads => {
@@ -71,14 +71,14 @@ impl Need {
                 let ports = PortBlock::claim()?;
                 let hosts = Hosts::build(ports.number(), 2).await?;
                 let cut = hosts.cut(&[(0, 1)]).await;
-                hosts.dismantle();
+                hosts.tear_down();
                 cut
             }
         }
     }
 }
 
-impl fmt::Display for Need {
+impl fmt::Display for Capability {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::SmallDisk => "a disk of its own for each node (root, tmpfs)",

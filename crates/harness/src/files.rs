@@ -30,7 +30,7 @@ pub fn read(path: &Path) -> io::Result<String> {
 /// A file that only grows.
 pub struct Appender {
     file: Arc<dyn DiskFile>,
-    at: u64,
+    offset: u64,
 }
 
 impl Appender {
@@ -41,7 +41,7 @@ impl Appender {
     pub fn create(path: &Path) -> io::Result<Self> {
         let file = OsDisk.open(path, OpenMode::Create)?;
         file.set_len(0)?;
-        Ok(Self { file, at: 0 })
+        Ok(Self { file, offset: 0 })
     }
 
     /// Adds `text` at the end.
@@ -49,8 +49,8 @@ impl Appender {
     /// # Errors
     /// As the system says.
     pub fn append(&mut self, text: &str) -> io::Result<()> {
-        self.file.write_all_at(&[IoSlice::new(text.as_bytes())], self.at)?;
-        self.at += text.len() as u64;
+        self.file.write_all_at(&[IoSlice::new(text.as_bytes())], self.offset)?;
+        self.offset += text.len() as u64;
         Ok(())
     }
 }

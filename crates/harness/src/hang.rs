@@ -18,7 +18,7 @@ const NAME_BYTES_MAX: usize = 16;
 /// Threads that stand still. Dropped, they go on.
 pub(crate) struct Hang {
     /// Its end ends the thread that holds them, and with it the hold.
-    _let_go: mpsc::Sender<()>,
+    _release: mpsc::Sender<()>,
 }
 
 impl Hang {
@@ -29,7 +29,7 @@ impl Hang {
     pub(crate) fn start(pid: i32) -> Result<Self> {
         let threads = runtime_threads(pid)?;
         ensure!(!threads.is_empty(), "process {pid} has no thread named {RUNTIME_THREADS}");
-        let (let_go, held) = mpsc::channel::<()>();
+        let (release, released) = mpsc::channel::<()>();
         let (done, outcome) = mpsc::channel();
         // One thread traces and lets go: the kernel gives a traced thread to its tracer alone.
         thread::Builder::new().name("hang".into()).spawn(move || {
@@ -40,14 +40,14 @@ impl Hang {
             });
             if done.send(stopped).is_ok() {
                 // Until the other end is dropped.
-                let _ = held.recv();
+                let _ = released.recv();
             }
         })?;
         outcome
             .recv()
             .context("the tracing thread ended")?
             .with_context(|| format!("trace process {pid}"))?;
-        Ok(Self { _let_go: let_go })
+        Ok(Self { _release: release })
     }
 }
 
@@ -58,12 +58,12 @@ fn runtime_threads(pid: i32) -> Result<Vec<Pid>> {
         let Ok(file) = OsDisk.open(&task.join("comm"), OpenMode::Read) else { continue };
         let mut name = [0; NAME_BYTES_MAX];
         // A file of this kind has no length: what is read ends with a line break.
-        let is_one = file.as_file().is_some_and(|mut file| {
+        let is_runtime_thread = file.as_file().is_some_and(|mut file| {
             std::io::Read::read(&mut file, &mut name)
                 .is_ok_and(|len| name[..len].trim_ascii_end() == RUNTIME_THREADS.as_bytes())
         });
         let id = task.file_name().and_then(|id| id.to_str()).and_then(|id| id.parse().ok());
-        found.extend(id.filter(|id| is_one && *id != pid).map(Pid::from_raw));
+        found.extend(id.filter(|id| is_runtime_thread && *id != pid).map(Pid::from_raw));
     }
     Ok(found)
 }

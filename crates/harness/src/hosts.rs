@@ -12,7 +12,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use anyhow::{Context, Result};
 
-use crate::rig::tool;
+use crate::rig::run_tool;
 
 /// The networks are parts of this one, which no real network uses: it is set aside for measurements (RFC 2544).
 const NETWORK: &str = "198.18";
@@ -32,10 +32,10 @@ impl Hosts {
     /// If the machine has no namespaces for us, or no `ip`.
     pub(crate) async fn build(number: u16, nodes: usize) -> Result<Self> {
         let hosts = Self { number, nodes, cut: Mutex::default() };
-        hosts.dismantle();
+        hosts.tear_down();
         let built = hosts.connect().await;
         if built.is_err() {
-            hosts.dismantle();
+            hosts.tear_down();
         }
         built.context("a host for each node").map(|()| hosts)
     }
@@ -44,9 +44,9 @@ impl Hosts {
         let (router, number) = (self.router(), self.number);
         ip(&format!("netns add {router}")).await?;
         ip(&format!("netns exec {router} sh -c echo\t1\t>/proc/sys/net/ipv4/ip_forward")).await?;
-        let ours = format!("trireme{number}");
-        ip(&format!("link add {ours} type veth peer name h0 netns {router}")).await?;
-        self.address(0, None, &ours).await?;
+        let device = format!("trireme{number}");
+        ip(&format!("link add {device} type veth peer name h0 netns {router}")).await?;
+        self.address(0, None, &device).await?;
         ip(&format!("route add {NETWORK}.{number}.0/24 via {}", self.gateway(0))).await?;
         for node in 0..self.nodes {
             let (host, name) = (node + 1, self.namespace(node));
@@ -61,12 +61,12 @@ impl Hosts {
 
     /// Gives both ends of a host's cable their addresses.
     async fn address(&self, host: usize, namespace: Option<&str>, device: &str) -> Result<()> {
-        let (router, within) =
+        let (router, scope) =
             (self.router(), namespace.map(|name| format!("-n {name} ")).unwrap_or_default());
         ip(&format!("-n {router} addr add {}/30 dev h{host}", self.gateway(host))).await?;
         ip(&format!("-n {router} link set h{host} up")).await?;
-        ip(&format!("{within}addr add {}/30 dev {device}", self.of_host(host))).await?;
-        ip(&format!("{within}link set {device} up")).await
+        ip(&format!("{scope}addr add {}/30 dev {device}", self.host_addr(host))).await?;
+        ip(&format!("{scope}link set {device} up")).await
     }
 
     fn router(&self) -> String {
@@ -82,18 +82,18 @@ impl Hosts {
         format!("{NETWORK}.{}.{}", self.number, 4 * host + 1)
     }
 
-    fn of_host(&self, host: usize) -> String {
+    fn host_addr(&self, host: usize) -> String {
         format!("{NETWORK}.{}.{}", self.number, 4 * host + 2)
     }
 
     /// The address of this process and what it starts on its own host.
     pub(crate) fn own_addr(&self) -> String {
-        self.of_host(0)
+        self.host_addr(0)
     }
 
     /// A node's address.
     pub(crate) fn addr(&self, node: usize) -> String {
-        self.of_host(node + 1)
+        self.host_addr(node + 1)
     }
 
     /// From now on packets from the first to the second of each pair are lost.
@@ -113,7 +113,7 @@ impl Hosts {
     ///
     /// # Errors
     /// As `ip` says.
-    pub(crate) async fn join(&self, directions: &[(usize, usize)]) -> Result<()> {
+    pub(crate) async fn restore(&self, directions: &[(usize, usize)]) -> Result<()> {
         for (from, to) in directions {
             if self.cuts().remove(&(*from, *to)) {
                 self.rule("del", *from, *to).await?;
@@ -128,7 +128,7 @@ impl Hosts {
     /// As `ip` says.
     pub(crate) async fn heal(&self) -> Result<()> {
         let cut: Vec<_> = self.cuts().iter().copied().collect();
-        self.join(&cut).await
+        self.restore(&cut).await
     }
 
     async fn rule(&self, verb: &str, from: usize, to: usize) -> Result<()> {
@@ -142,7 +142,7 @@ impl Hosts {
     }
 
     /// Takes the names away. What still runs in a namespace keeps it until it ends.
-    pub(crate) fn dismantle(&self) {
+    pub(crate) fn tear_down(&self) {
         for name in (0..self.nodes).map(|node| self.namespace(node)).chain([self.router()]) {
             // Before the first use there is mostly nothing to take away, and at the end nobody to be told.
             let _ = Command::new("ip").args(["netns", "del", &name]).stderr(Stdio::null()).status();
@@ -153,5 +153,5 @@ impl Hosts {
 /// Runs `ip` with these words. A tab is a space within a word.
 async fn ip(words: &str) -> Result<()> {
     let words: Vec<String> = words.split(' ').map(|word| word.replace('\t', " ")).collect();
-    tool("ip", &words.iter().map(OsStr::new).collect::<Vec<_>>()).await
+    run_tool("ip", &words.iter().map(OsStr::new).collect::<Vec<_>>()).await
 }

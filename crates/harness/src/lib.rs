@@ -14,24 +14,24 @@ mod doctor;
 pub mod files;
 mod hang;
 mod hosts;
+mod links;
 pub mod load;
 pub mod outcome;
 mod process;
-mod proxy;
 pub mod raw_client;
 mod rig;
 pub mod seed;
-mod slow;
+mod slow_reads;
 mod view;
 mod wait;
 
 pub use cluster::{
-    Between, CLUSTER_NAME, ClientProxy, ClientProxyOptions, Cluster, ClusterOptions, GROUP_NAME, WAIT,
-    events, hand_over,
+    CLUSTER_NAME, ClientProxy, ClientProxyOptions, Cluster, ClusterOptions, GROUP_NAME, PeerNetwork,
+    WAIT_TIMEOUT, events, transfer_leadership,
 };
-pub use doctor::Need;
-pub use proxy::Links;
-pub use rig::{StoreDisk, SyncTrouble};
-pub use view::{NodeView, Run, Silence, View, node_name};
-pub use wait::{WaitError, eventually, until};
+pub use doctor::Capability;
+pub use links::Links;
+pub use rig::{StoreDisk, SyncFault};
+pub use view::{ClusterView, NodeView, ProcessState, StatusError, node_name};
+pub use wait::{WaitError, eventually, poll_until};
 pub use web::views;

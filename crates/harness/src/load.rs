@@ -11,7 +11,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::body;
 use crate::outcome::Outcome;
-use crate::raw_client::{Queue, RawClient, Sent};
+use crate::raw_client::{Queue, RawClient, SendAck};
 
 /// How long one attempt may take.
 const SEND_WITHIN: Duration = Duration::from_secs(3);
@@ -36,7 +36,7 @@ pub struct Attempt {
     /// What became of it.
     pub outcome: Outcome,
     /// Where it lies, if acknowledged.
-    pub sent: Option<Sent>,
+    pub sent: Option<SendAck>,
 }
 
 /// Everything that was attempted.
@@ -48,7 +48,7 @@ pub struct Ledger {
 
 impl Ledger {
     /// The acknowledged attempts and their places.
-    pub fn acked(&self) -> impl Iterator<Item = (&Attempt, Sent)> {
+    pub fn acked(&self) -> impl Iterator<Item = (&Attempt, SendAck)> {
         let acked = self.attempts.iter().filter(|attempt| attempt.outcome == Outcome::Acked);
         acked.filter_map(|attempt| Some((attempt, attempt.sent?)))
     }
@@ -187,7 +187,7 @@ async fn work(shared: Arc<Shared>, worker: usize) -> Vec<Attempt> {
         let (outcome, sent) = match spec.delay {
             Some(delay) => {
                 let asked = delay.property();
-                (client.send_later(&addrs[node], &queue, body, &asked, SEND_WITHIN).await, None)
+                (client.send_with_properties(&addrs[node], &queue, body, &asked, SEND_WITHIN).await, None)
             }
             None if spec.has_keys => client.send_keyed(&addrs[node], &queue, body, &value, SEND_WITHIN).await,
             None => client.send(&addrs[node], &queue, body, SEND_WITHIN).await,

@@ -22,7 +22,7 @@ pub enum Outcome {
 const OUTCOME_FIELD: &str = "outcome";
 
 /// Codes by which a request is refused for what it says, before anybody looks at the log.
-const REFUSED: &[i32] = &[
+const REJECTION_CODES: &[i32] = &[
     ResponseCode::REQUEST_CODE_NOT_SUPPORTED,
     ResponseCode::MESSAGE_ILLEGAL,
     ResponseCode::NO_PERMISSION,
@@ -30,21 +30,21 @@ const REFUSED: &[i32] = &[
 ];
 
 /// Judges the answer to a mutation.
-pub fn of_mutation(answer: &Result<Command, CallError>) -> Outcome {
-    let reply = match answer {
-        Ok(reply) => reply,
+pub fn classify(result: &Result<Command, CallError>) -> Outcome {
+    let response = match result {
+        Ok(response) => response,
         Err(error) if error.is_not_sent() => return Outcome::Failed(format!("not sent: {error}")),
         Err(error) => return Outcome::Unknown(error.to_string()),
     };
-    if reply.code == ResponseCode::SUCCESS {
+    if response.code == ResponseCode::SUCCESS {
         return Outcome::Acked;
     }
-    let name = protocol::code::response_name(reply.code).unwrap_or("unnamed");
-    let remark = reply.remark.as_deref().unwrap_or_default();
-    let cause = format!("code {} {name}: {remark}", reply.code);
-    match reply.ext.get(OUTCOME_FIELD) {
+    let name = protocol::code::response_name(response.code).unwrap_or("unnamed");
+    let remark = response.remark.as_deref().unwrap_or_default();
+    let cause = format!("code {} {name}: {remark}", response.code);
+    match response.ext.get(OUTCOME_FIELD) {
         Some("none") => Outcome::Failed(cause),
-        None if REFUSED.contains(&reply.code) => Outcome::Failed(cause),
+        None if REJECTION_CODES.contains(&response.code) => Outcome::Failed(cause),
         _ => Outcome::Unknown(cause),
     }
 }
@@ -55,16 +55,16 @@ mod tests {
     use remoting::{NotSent, Unknown};
     use std::time::Duration;
 
-    fn reply(code: i32, outcome: Option<&str>) -> Command {
-        let reply = Command::request(code);
+    fn response(code: i32, outcome: Option<&str>) -> Command {
+        let response = Command::request(code);
         match outcome {
-            Some(outcome) => reply.with(OUTCOME_FIELD, outcome),
-            None => reply,
+            Some(outcome) => response.with(OUTCOME_FIELD, outcome),
+            None => response,
         }
     }
 
-    fn kind(answer: &Result<Command, CallError>) -> &'static str {
-        match of_mutation(answer) {
+    fn kind(result: &Result<Command, CallError>) -> &'static str {
+        match classify(result) {
             Outcome::Acked => "acked",
             Outcome::Failed(_) => "failed",
             Outcome::Unknown(_) => "unknown",
@@ -73,14 +73,14 @@ mod tests {
 
     #[test]
     fn only_a_success_is_an_ack() {
-        assert_eq!(kind(&Ok(reply(ResponseCode::SUCCESS, None))), "acked");
+        assert_eq!(kind(&Ok(response(ResponseCode::SUCCESS, None))), "acked");
         for code in [
             ResponseCode::FLUSH_DISK_TIMEOUT,
             ResponseCode::FLUSH_SLAVE_TIMEOUT,
             ResponseCode::SLAVE_NOT_AVAILABLE,
         ] {
             assert_eq!(
-                kind(&Ok(reply(code, None))),
+                kind(&Ok(response(code, None))),
                 "unknown",
                 "code {code} counts as sent for clients, not here"
             );
@@ -90,17 +90,17 @@ mod tests {
     #[test]
     fn only_what_was_never_proposed_has_failed() {
         let addr = || "127.0.0.1:1".to_owned();
-        let refused = CallError::NotSent { addr: addr(), reason: NotSent::Closed };
-        let silent = CallError::Unknown { addr: addr(), reason: Unknown::Timeout(Duration::from_secs(3)) };
-        assert_eq!(kind(&Err(refused)), "failed");
-        assert_eq!(kind(&Err(silent)), "unknown");
+        let not_sent = CallError::NotSent { addr: addr(), reason: NotSent::Closed };
+        let timed_out = CallError::Unknown { addr: addr(), reason: Unknown::Timeout(Duration::from_secs(3)) };
+        assert_eq!(kind(&Err(not_sent)), "failed");
+        assert_eq!(kind(&Err(timed_out)), "unknown");
         for code in
             [ResponseCode::SYSTEM_ERROR, ResponseCode::SYSTEM_BUSY, ResponseCode::SERVICE_NOT_AVAILABLE, -77]
         {
-            assert_eq!(kind(&Ok(reply(code, None))), "unknown", "code {code} says nothing about the log");
-            assert_eq!(kind(&Ok(reply(code, Some("none")))), "failed", "code {code}");
-            assert_eq!(kind(&Ok(reply(code, Some("unknown")))), "unknown", "code {code}");
+            assert_eq!(kind(&Ok(response(code, None))), "unknown", "code {code} says nothing about the log");
+            assert_eq!(kind(&Ok(response(code, Some("none")))), "failed", "code {code}");
+            assert_eq!(kind(&Ok(response(code, Some("unknown")))), "unknown", "code {code}");
         }
-        assert_eq!(kind(&Ok(reply(ResponseCode::TOPIC_NOT_EXIST, None))), "failed");
+        assert_eq!(kind(&Ok(response(ResponseCode::TOPIC_NOT_EXIST, None))), "failed");
     }
 }

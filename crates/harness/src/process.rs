@@ -18,13 +18,13 @@ pub struct Process {
     child: Child,
     pid: Pid,
     /// Held open, never written to: its end tells the child that we are gone.
-    _tie: Option<ChildStdin>,
+    _stdin: Option<ChildStdin>,
     /// Whoever reads what it logs, if that is somebody else than a file.
-    reader: Option<Reader>,
+    reader: Option<LogReader>,
 }
 
 /// A process that copies a log from a pipe to its file.
-struct Reader {
+struct LogReader {
     child: Child,
     pid: Pid,
     pipe: std::io::PipeWriter,
@@ -32,13 +32,13 @@ struct Reader {
 
 /// What a process gets besides its arguments.
 #[derive(Default)]
-pub struct Surroundings {
+pub struct Environment {
     /// Added to its environment.
     pub env: Vec<(&'static str, PathBuf)>,
     /// The network namespace that it runs in, if not ours.
     pub namespace: Option<String>,
     /// Whether another process reads what it logs, which can be held.
-    pub log_is_read: bool,
+    pub has_log_pipe: bool,
 }
 
 impl Process {
@@ -49,17 +49,17 @@ impl Process {
     ///
     /// # Errors
     /// If the file cannot be made or the program not started.
-    pub fn spawn(binary: &Path, args: &[OsString], log: &Path, surroundings: Surroundings) -> Result<Self> {
+    pub fn spawn(binary: &Path, args: &[OsString], log: &Path, environment: Environment) -> Result<Self> {
         let file = OsDisk.open(log, OpenMode::CreateNew).with_context(|| format!("log {}", log.display()))?;
         let file = file.as_file().expect("the system's own disk has files");
-        let reader = if surroundings.log_is_read { Some(Reader::start(file.try_clone()?)?) } else { None };
+        let reader = if environment.has_log_pipe { Some(LogReader::start(file.try_clone()?)?) } else { None };
         let output = || -> io::Result<Stdio> {
             Ok(match &reader {
                 Some(reader) => Stdio::from(reader.pipe.try_clone()?),
                 None => Stdio::from(file.try_clone()?),
             })
         };
-        let mut command = match &surroundings.namespace {
+        let mut command = match &environment.namespace {
             // It becomes the program, and so keeps its pid.
             Some(namespace) => {
                 let mut command = Command::new("ip");
@@ -75,15 +75,15 @@ impl Process {
             .stderr(output()?)
             .env("RUST_BACKTRACE", "1")
             .env(PARENT, std::process::id().to_string())
-            .envs(surroundings.env)
+            .envs(environment.env)
             // Ctrl-C on the terminal is for us; we end our children in order.
             .process_group(0)
             .kill_on_drop(true)
             .spawn()
             .with_context(|| format!("start {}", binary.display()))?;
         let pid = child.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
-        let tie = child.stdin.take();
-        Ok(Self { child, pid: pid.context("the child has no pid")?, _tie: tie, reader })
+        let stdin = child.stdin.take();
+        Ok(Self { child, pid: pid.context("the child has no pid")?, _stdin: stdin, reader })
     }
 
     /// Its process id. Ours until [`Process::wait`] or [`Process::exited`] has seen the end.
@@ -107,28 +107,28 @@ impl Process {
     /// If it has ended.
     pub fn is_stopped(&self) -> Result<bool> {
         // Whoever waits for its end still hears of that.
-        let only_look = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-        Ok(waitid(WaitId::Pid(self.pid), only_look)?.is_some())
+        let peek = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        Ok(waitid(WaitId::Pid(self.pid), peek)?.is_some())
     }
 
     /// Stops whoever reads its log, and fills the pipe between them.
     ///
     /// # Errors
     /// If nobody but a file reads it.
-    pub fn hold_log(&self) -> Result<()> {
+    pub fn block_log(&self) -> Result<()> {
         let reader = self.reader.as_ref().context("its log goes straight to a file")?;
         kill_process(reader.pid, Signal::STOP)?;
         let pipe = reader.pipe.try_clone()?;
         // It ends when the reader goes on, or is gone.
-        tokio::task::spawn_blocking(move || crate::rig::stuff(pipe));
+        tokio::task::spawn_blocking(move || crate::rig::fill_pipe(pipe));
         Ok(())
     }
 
     /// Lets the reader of its log go on.
     ///
     /// # Errors
-    /// As [`Process::hold_log`].
-    pub fn release_log(&self) -> Result<()> {
+    /// As [`Process::block_log`].
+    pub fn unblock_log(&self) -> Result<()> {
         let reader = self.reader.as_ref().context("its log goes straight to a file")?;
         kill_process(reader.pid, Signal::CONT).context("wake the log's reader")
     }
@@ -147,7 +147,7 @@ impl Process {
     }
 }
 
-impl Reader {
+impl LogReader {
     fn start(log: std::fs::File) -> Result<Self> {
         let (from, pipe) = io::pipe()?;
         let mut cat = Command::new("cat");
@@ -158,7 +158,7 @@ impl Reader {
     }
 }
 
-impl Drop for Reader {
+impl Drop for LogReader {
     fn drop(&mut self) {
         // A held one would stay forever; killed, it ends held or not. It may have ended already.
         let _ = self.child.start_kill();

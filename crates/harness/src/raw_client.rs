@@ -4,8 +4,8 @@
 //! written here by their names on the wire rather than through the typed headers of `protocol`: a second
 //! opinion about what the wire looks like.
 
-mod line;
 mod locks;
+mod pipeline;
 mod pop;
 mod transactions;
 
@@ -22,21 +22,21 @@ use remoting::{CallError, Client, ClientConfig, Handler};
 use serde_json::{Value, json};
 
 use crate::body;
-use crate::outcome::{Outcome, of_mutation};
+use crate::outcome::{Outcome, classify};
 
-pub use line::Line;
-pub use locks::Member;
-pub use pop::Popped;
-pub use transactions::{Decide, Half};
+pub use locks::OrderedConsumer;
+pub use pipeline::Pipeline;
+pub use pop::PoppedMessage;
+pub use transactions::{Decide, HalfMessage};
 
 /// `sysFlag` of a pull that brings its own subscription.
 const SUBSCRIPTION_IN_REQUEST: i32 = 4;
 /// A connection must come up faster than this; everything is on one machine.
-const CONNECT_WITHIN: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Where an acknowledged message lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sent {
+pub struct SendAck {
     /// In its queue.
     pub queue_offset: u64,
     /// In the commitlog.
@@ -49,7 +49,7 @@ pub struct Sent {
 
 /// One pulled message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pulled {
+pub struct PulledMessage {
     /// In its queue.
     pub queue_offset: u64,
     /// In the commitlog.
@@ -68,7 +68,7 @@ pub struct Pulled {
 #[derive(Clone, Debug)]
 pub struct Page {
     /// In order of the answer.
-    pub messages: Vec<Pulled>,
+    pub messages: Vec<PulledMessage>,
     /// Where to go on.
     pub next: u64,
     /// First readable queue offset.
@@ -80,7 +80,7 @@ pub struct Page {
     /// The broker id to pull from next.
     pub next_node: u64,
     /// The node gives out nothing, and would have another one asked. Where to go on means nothing then.
-    pub elsewhere: bool,
+    pub is_redirect: bool,
 }
 
 /// One queue of a topic.
@@ -111,16 +111,16 @@ pub struct RawClient {
 impl RawClient {
     /// A client of the producer and consumer group `group`.
     pub fn new(group: &str) -> Self {
-        Self::over(Platform::os(), group)
+        Self::with_platform(Platform::os(), group)
     }
 
     /// The same over the network of `platform`, which may speak TLS.
-    pub fn over(platform: Platform, group: &str) -> Self {
+    pub fn with_platform(platform: Platform, group: &str) -> Self {
         Self::with_handler(platform, group, None)
     }
 
     fn with_handler(platform: Platform, group: &str, handler: Option<Arc<dyn Handler>>) -> Self {
-        let config = ClientConfig { connect_timeout: CONNECT_WITHIN, ..ClientConfig::default() };
+        let config = ClientConfig { connect_timeout: CONNECT_TIMEOUT, ..ClientConfig::default() };
         let client = Client::new(platform.clone(), config, handler);
         Self { client, platform, clock: Arc::new(OsClock::new()), group: group.into(), user: None }
     }
@@ -161,24 +161,24 @@ impl RawClient {
     ///
     /// # Errors
     /// No answer.
-    pub async fn call(&self, addr: &str, request: Command, within: Duration) -> Result<Command, CallError> {
-        self.client.call(addr, sign(self.user.as_ref(), request), within).await
+    pub async fn call(&self, addr: &str, request: Command, timeout: Duration) -> Result<Command, CallError> {
+        self.client.call(addr, sign(self.user.as_ref(), request), timeout).await
     }
 
     /// Any request that must succeed.
     ///
     /// # Errors
     /// No answer, or one with another code than success.
-    pub async fn ask(&self, addr: &str, request: Command, within: Duration) -> Result<Command> {
+    pub async fn call_ok(&self, addr: &str, request: Command, timeout: Duration) -> Result<Command> {
         let code = request.code;
-        let reply = self.call(addr, request, within).await?;
-        let remark = reply.remark.as_deref().unwrap_or_default();
+        let response = self.call(addr, request, timeout).await?;
+        let remark = response.remark.as_deref().unwrap_or_default();
         ensure!(
-            reply.code == ResponseCode::SUCCESS,
+            response.code == ResponseCode::SUCCESS,
             "request {code} at {addr}: code {} {remark}",
-            reply.code
+            response.code
         );
-        Ok(reply)
+        Ok(response)
     }
 
     /// One attempt to send one message.
@@ -187,9 +187,9 @@ impl RawClient {
         addr: &str,
         queue: &Queue,
         body: Vec<u8>,
-        within: Duration,
-    ) -> (Outcome, Option<Sent>) {
-        self.send_with(addr, queue, body, "", within).await
+        timeout: Duration,
+    ) -> (Outcome, Option<SendAck>) {
+        self.send_with(addr, queue, body, "", timeout).await
     }
 
     /// The same with a unique key, as RocketMQ's clients send.
@@ -199,9 +199,9 @@ impl RawClient {
         queue: &Queue,
         body: Vec<u8>,
         unique_key: &str,
-        within: Duration,
-    ) -> (Outcome, Option<Sent>) {
-        self.send_with(addr, queue, body, &key_property(unique_key), within).await
+        timeout: Duration,
+    ) -> (Outcome, Option<SendAck>) {
+        self.send_with(addr, queue, body, &key_property(unique_key), timeout).await
     }
 
     async fn send_with(
@@ -210,9 +210,9 @@ impl RawClient {
         queue: &Queue,
         body: Vec<u8>,
         properties: &str,
-        within: Duration,
-    ) -> (Outcome, Option<Sent>) {
-        sent_of(self.call(addr, self.send_request(queue, body, properties), within).await)
+        timeout: Duration,
+    ) -> (Outcome, Option<SendAck>) {
+        send_result(self.call(addr, self.send_request(queue, body, properties), timeout).await)
     }
 
     /// One attempt to send one message that is to be delivered later.
@@ -222,21 +222,21 @@ impl RawClient {
         queue: &Queue,
         body: Vec<u8>,
         level: u8,
-        within: Duration,
+        timeout: Duration,
     ) -> Outcome {
-        self.send_later(addr, queue, body, &format!("DELAY\u{1}{level}\u{2}"), within).await
+        self.send_with_properties(addr, queue, body, &format!("DELAY\u{1}{level}\u{2}"), timeout).await
     }
 
-    /// The same with the properties `asked`, which say when.
-    pub async fn send_later(
+    /// The same with the properties `properties`, which say when.
+    pub async fn send_with_properties(
         &self,
         addr: &str,
         queue: &Queue,
         body: Vec<u8>,
-        asked: &str,
-        within: Duration,
+        properties: &str,
+        timeout: Duration,
     ) -> Outcome {
-        of_mutation(&self.call(addr, self.send_request(queue, body, asked), within).await)
+        classify(&self.call(addr, self.send_request(queue, body, properties), timeout).await)
     }
 
     /// The request that sends one message, not yet signed.
@@ -283,51 +283,51 @@ impl RawClient {
         queue: &Queue,
         from: u64,
         count: u32,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Page> {
-        let reply = self.call(addr, self.pull_request(queue, from, count), within).await?;
+        let response = self.call(addr, self.pull_request(queue, from, count), timeout).await?;
         let empty = [
             ResponseCode::PULL_NOT_FOUND,
             ResponseCode::PULL_RETRY_IMMEDIATELY,
             ResponseCode::PULL_OFFSET_MOVED,
         ];
-        let found = reply.code == ResponseCode::SUCCESS;
-        let remark = reply.remark.as_deref().unwrap_or_default();
+        let found = response.code == ResponseCode::SUCCESS;
+        let remark = response.remark.as_deref().unwrap_or_default();
         ensure!(
-            found || empty.contains(&reply.code),
+            found || empty.contains(&response.code),
             "pull of {queue} at {addr}: code {} {remark}",
-            reply.code
+            response.code
         );
         Ok(Page {
-            messages: if found { messages(&reply.body)? } else { Vec::new() },
-            next: field(&reply, "nextBeginOffset")?,
-            min: field(&reply, "minOffset")?,
-            max: field(&reply, "maxOffset")?,
-            term: number(&reply, "term"),
-            next_node: field(&reply, "suggestWhichBrokerId")?,
-            elsewhere: reply.code == ResponseCode::PULL_RETRY_IMMEDIATELY,
+            messages: if found { parse_messages(&response.body)? } else { Vec::new() },
+            next: field(&response, "nextBeginOffset")?,
+            min: field(&response, "minOffset")?,
+            max: field(&response, "maxOffset")?,
+            term: number(&response, "term"),
+            next_node: field(&response, "suggestWhichBrokerId")?,
+            is_redirect: response.code == ResponseCode::PULL_RETRY_IMMEDIATELY,
         })
     }
 
     /// Makes or changes a topic.
     ///
     /// # Errors
-    /// As [`RawClient::ask`].
-    pub async fn create_topic(&self, addr: &str, topic: &str, queues: u32, within: Duration) -> Result<()> {
-        self.create_topic_with(addr, topic, queues, "", within).await
+    /// As [`RawClient::call_ok`].
+    pub async fn create_topic(&self, addr: &str, topic: &str, queues: u32, timeout: Duration) -> Result<()> {
+        self.create_topic_with(addr, topic, queues, "", timeout).await
     }
 
     /// The same with `attributes`, such as `+message.type=FIFO`.
     ///
     /// # Errors
-    /// As [`RawClient::ask`].
+    /// As [`RawClient::call_ok`].
     pub async fn create_topic_with(
         &self,
         addr: &str,
         topic: &str,
         queues: u32,
         attributes: &str,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<()> {
         let request = Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC)
             .with("topic", topic)
@@ -339,68 +339,74 @@ impl RawClient {
             .with("topicSysFlag", 0)
             .with("order", false);
         let request = if attributes.is_empty() { request } else { request.with("attributes", attributes) };
-        self.ask(addr, request, within).await.map(drop)
+        self.call_ok(addr, request, timeout).await.map(drop)
     }
 
     /// Makes or changes a subscription group.
     ///
     /// # Errors
-    /// As [`RawClient::ask`].
-    pub async fn create_group(&self, addr: &str, group: &str, within: Duration) -> Result<()> {
+    /// As [`RawClient::call_ok`].
+    pub async fn create_group(&self, addr: &str, group: &str, timeout: Duration) -> Result<()> {
         let config = json!({
             "groupName": group, "consumeEnable": true, "consumeFromMinEnable": true,
             "consumeBroadcastEnable": true, "retryQueueNums": 1, "retryMaxTimes": 16, "brokerId": 0,
             "whichBrokerWhenConsumeSlowly": 1, "notifyConsumerIdsChangedEnable": true,
         });
         let request = Command::request(RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP);
-        self.ask(addr, request.with_body(config.to_string()), within).await.map(drop)
+        self.call_ok(addr, request.with_body(config.to_string()), timeout).await.map(drop)
     }
 
     /// All subscription groups that a node knows, as it answers.
     ///
     /// # Errors
-    /// As [`RawClient::ask`]; a body that is not JSON.
-    pub async fn groups(&self, addr: &str, within: Duration) -> Result<Value> {
+    /// As [`RawClient::call_ok`]; a body that is not JSON.
+    pub async fn groups(&self, addr: &str, timeout: Duration) -> Result<Value> {
         let request = Command::request(RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG);
-        let reply = self.ask(addr, request, within).await?;
-        serde_json::from_slice(&reply.body).context("subscription groups")
+        let response = self.call_ok(addr, request, timeout).await?;
+        serde_json::from_slice(&response.body).context("subscription groups")
     }
 
     /// Stores a consumer offset of this client's group, and waits for the answer.
     ///
     /// # Errors
-    /// As [`RawClient::ask`].
-    pub async fn store_offset(&self, addr: &str, queue: &Queue, offset: u64, within: Duration) -> Result<()> {
+    /// As [`RawClient::call_ok`].
+    pub async fn store_offset(
+        &self,
+        addr: &str,
+        queue: &Queue,
+        offset: u64,
+        timeout: Duration,
+    ) -> Result<()> {
         let request = self.offset_request(RequestCode::UPDATE_CONSUMER_OFFSET, queue);
-        self.ask(addr, request.with("commitOffset", offset), within).await.map(drop)
+        self.call_ok(addr, request.with("commitOffset", offset), timeout).await.map(drop)
     }
 
     /// The consumer offset of this client's group.
     ///
     /// # Errors
-    /// As [`RawClient::ask`].
-    pub async fn query_offset(&self, addr: &str, queue: &Queue, within: Duration) -> Result<u64> {
+    /// As [`RawClient::call_ok`].
+    pub async fn query_offset(&self, addr: &str, queue: &Queue, timeout: Duration) -> Result<u64> {
         let request = self.offset_request(RequestCode::QUERY_CONSUMER_OFFSET, queue);
-        field(&self.ask(addr, request, within).await?, "offset")
+        field(&self.call_ok(addr, request, timeout).await?, "offset")
     }
 
     /// One attempt to store a consumer offset of this client's group.
-    pub async fn commit_offset(&self, addr: &str, queue: &Queue, offset: u64, within: Duration) -> Outcome {
+    pub async fn commit_offset(&self, addr: &str, queue: &Queue, offset: u64, timeout: Duration) -> Outcome {
         let request = self.offset_request(RequestCode::UPDATE_CONSUMER_OFFSET, queue);
-        let answer = self.call(addr, request.with("commitOffset", offset), within).await;
-        match (of_mutation(&answer), answer) {
+        let result = self.call(addr, request.with("commitOffset", offset), timeout).await;
+        match (classify(&result), result) {
             // A success that did nothing: the operator's reset stands until a consumer has taken it.
-            (Outcome::Acked, Ok(reply))
-                if reply.remark.as_deref().is_some_and(|text| text.contains("reset")) =>
+            (Outcome::Acked, Ok(response))
+                if response.remark.as_deref().is_some_and(|text| text.contains("reset")) =>
             {
-                Outcome::Failed(reply.remark.unwrap_or_default())
+                Outcome::Failed(response.remark.unwrap_or_default())
             }
             (outcome, _) => outcome,
         }
     }
 
     /// One attempt to set the consumer offset of this client's group, as an operator does.
-    pub async fn reset_offset(&self, addr: &str, queue: &Queue, offset: u64, within: Duration) -> Outcome {
+    pub async fn reset_offset(&self, addr: &str, queue: &Queue, offset: u64, timeout: Duration) -> Outcome {
         let request = Command::request(RequestCode::INVOKE_BROKER_TO_RESET_OFFSET)
             .with("topic", &*queue.topic)
             .with("group", &*self.group)
@@ -408,20 +414,20 @@ impl RawClient {
             .with("offset", offset)
             .with("timestamp", 0)
             .with("isForce", true);
-        of_mutation(&self.call(addr, request, within).await)
+        classify(&self.call(addr, request, timeout).await)
     }
 
     /// The consumer offset of this client's group; `None` if none is stored.
     ///
     /// # Errors
     /// No answer, or one that says neither.
-    pub async fn stored_offset(&self, addr: &str, queue: &Queue, within: Duration) -> Result<Option<u64>> {
+    pub async fn stored_offset(&self, addr: &str, queue: &Queue, timeout: Duration) -> Result<Option<u64>> {
         let request = self.offset_request(RequestCode::QUERY_CONSUMER_OFFSET, queue);
-        let reply = self.call(addr, request.with("setZeroIfNotFound", false), within).await?;
-        match reply.code {
-            ResponseCode::SUCCESS => field(&reply, "offset").map(Some),
+        let response = self.call(addr, request.with("setZeroIfNotFound", false), timeout).await?;
+        match response.code {
+            ResponseCode::SUCCESS => field(&response, "offset").map(Some),
             ResponseCode::QUERY_NOT_FOUND => Ok(None),
-            code => anyhow::bail!("offset at {addr}: code {code} {}", reply.remark.unwrap_or_default()),
+            code => anyhow::bail!("offset at {addr}: code {code} {}", response.remark.unwrap_or_default()),
         }
     }
 
@@ -435,25 +441,25 @@ impl RawClient {
     /// The end of a queue.
     ///
     /// # Errors
-    /// As [`RawClient::ask`].
-    pub async fn max_offset(&self, addr: &str, queue: &Queue, within: Duration) -> Result<u64> {
+    /// As [`RawClient::call_ok`].
+    pub async fn max_offset(&self, addr: &str, queue: &Queue, timeout: Duration) -> Result<u64> {
         let request = Command::request(RequestCode::GET_MAX_OFFSET)
             .with("topic", &*queue.topic)
             .with("queueId", queue.queue_id)
             .with("committed", true);
-        field(&self.ask(addr, request, within).await?, "offset")
+        field(&self.call_ok(addr, request, timeout).await?, "offset")
     }
 
     /// What the name server at `addr` says of a topic.
     ///
     /// # Errors
-    /// As [`RawClient::ask`]; a body that is not JSON.
-    pub async fn route(&self, addr: &str, topic: &str, within: Duration) -> Result<Value> {
+    /// As [`RawClient::call_ok`]; a body that is not JSON.
+    pub async fn route(&self, addr: &str, topic: &str, timeout: Duration) -> Result<Value> {
         let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC)
             .with("topic", topic)
             .with("acceptStandardJsonOnly", true);
-        let reply = self.ask(addr, request, within).await?;
-        serde_json::from_slice(&reply.body).context("route")
+        let response = self.call_ok(addr, request, timeout).await?;
+        serde_json::from_slice(&response.body).context("route")
     }
 }
 
@@ -471,41 +477,41 @@ fn key_property(unique_key: &str) -> String {
 
 /// What became of a send, and where its message lies if it was acknowledged. A place in a queue that the message was not sent
 /// to is an acknowledgement too: clients have `SEND_OK` then, and it is for judges to find that nothing lies there.
-fn sent_of(answer: Result<Command, CallError>) -> (Outcome, Option<Sent>) {
-    match (of_mutation(&answer), answer) {
-        (Outcome::Acked, Ok(reply)) => match sent(&reply) {
-            Ok(sent) => (Outcome::Acked, Some(sent)),
+fn send_result(result: Result<Command, CallError>) -> (Outcome, Option<SendAck>) {
+    match (classify(&result), result) {
+        (Outcome::Acked, Ok(response)) => match parse_ack(&response) {
+            Ok(ack) => (Outcome::Acked, Some(ack)),
             Err(error) => (Outcome::Unknown(format!("unreadable acknowledgement: {error:#}")), None),
         },
         (outcome, _) => (outcome, None),
     }
 }
 
-fn sent(reply: &Command) -> Result<Sent> {
-    let id = reply.ext.get("msgId").context("no `msgId`")?;
+fn parse_ack(response: &Command) -> Result<SendAck> {
+    let id = response.ext.get("msgId").context("no `msgId`")?;
     let (_, commitlog_offset) = parse_offset_message_id(id)?;
-    Ok(Sent {
-        queue_offset: field(reply, "queueOffset")?,
+    Ok(SendAck {
+        queue_offset: field(response, "queueOffset")?,
         commitlog_offset: u64::try_from(commitlog_offset)?,
-        term: number(reply, "term"),
-        log_index: number(reply, "index"),
+        term: number(response, "term"),
+        log_index: number(response, "index"),
     })
 }
 
-fn messages(units: &Bytes) -> Result<Vec<Pulled>> {
+fn parse_messages(units: &Bytes) -> Result<Vec<PulledMessage>> {
     let mut messages = Vec::new();
     for unit in message::walk(units) {
-        messages.push(pulled(&message::parse(unit?)?)?);
+        messages.push(parse_message(&message::parse(unit?)?)?);
     }
     Ok(messages)
 }
 
-fn pulled(view: &MessageView<'_>) -> Result<Pulled> {
+fn parse_message(view: &MessageView<'_>) -> Result<PulledMessage> {
     let body = match view.verify_body() {
         Ok(()) => body::decode(view.body),
         Err(error) => Err(error.into()),
     };
-    Ok(Pulled {
+    Ok(PulledMessage {
         queue_offset: u64::try_from(view.queue_offset)?,
         commitlog_offset: u64::try_from(view.physical_offset)?,
         born_ms: view.born_timestamp_ms,
@@ -515,11 +521,11 @@ fn pulled(view: &MessageView<'_>) -> Result<Pulled> {
     })
 }
 
-fn field(reply: &Command, name: &str) -> Result<u64> {
-    let text = reply.ext.get(name).with_context(|| format!("the answer has no `{name}`"))?;
+fn field(response: &Command, name: &str) -> Result<u64> {
+    let text = response.ext.get(name).with_context(|| format!("the answer has no `{name}`"))?;
     text.parse().with_context(|| format!("`{name}` is {text:?}"))
 }
 
-fn number(reply: &Command, name: &str) -> Option<u64> {
-    reply.ext.get(name)?.parse().ok()
+fn number(response: &Command, name: &str) -> Option<u64> {
+    response.ext.get(name)?.parse().ok()
 }

@@ -43,7 +43,7 @@ pub(crate) struct Rig {
 }
 
 struct Mount {
-    at: PathBuf,
+    path: PathBuf,
     /// The image, for one that can lose its power.
     image: Option<PathBuf>,
 }
@@ -79,7 +79,7 @@ impl Rig {
             StoreDisk::Tmpfs(mib) => {
                 OsDisk.create_dir_all(store)?;
                 let size = format!("size={mib}m");
-                tool(
+                run_tool(
                     "mount",
                     &[
                         "-t".as_ref(),
@@ -97,25 +97,25 @@ impl Rig {
                 OsDisk.create_dir_all(store)?;
                 let image = store.with_extension("img");
                 OsDisk.open(&image, OpenMode::CreateNew)?.set_len(u64::from(mib) << 20)?;
-                tool("mkfs.ext4", &["-q".as_ref(), "-F".as_ref(), image.as_ref()]).await?;
+                run_tool("mkfs.ext4", &["-q".as_ref(), "-F".as_ref(), image.as_ref()]).await?;
                 mount_image(&image, store).await?;
                 Some(image)
             }
         };
-        self.mounts().push(Mount { at: store.to_owned(), image });
+        self.mounts().push(Mount { path: store.to_owned(), image });
         Ok(())
     }
 
     async fn compile_shim(&self, nodes: usize) -> Result<PathBuf> {
         for node in 0..nodes {
             set_clock(&self.clock_file(node), WALL_SHIFT_AT, 0)?;
-            set_clock(&self.clock_file(node), STOOD_STILL_AT, 0)?;
+            set_clock(&self.clock_file(node), SUSPENDED_TIME_AT, 0)?;
         }
         let source = self.dir.join("clock.c");
         files::write(&source, CLOCK_SOURCE)?;
         let shim = self.dir.join("clock.so");
         let flags = ["-shared", "-fPIC", "-O1", "-o"].map(OsStr::new);
-        tool("cc", &[&flags[..], &[shim.as_ref(), source.as_ref()]].concat()).await?;
+        run_tool("cc", &[&flags[..], &[shim.as_ref(), source.as_ref()]].concat()).await?;
         Ok(shim)
     }
 
@@ -137,13 +137,13 @@ impl Rig {
     }
 
     /// For how long a node's monotonic clock has stood still, since its first start.
-    pub(crate) fn stood_still(&self, node: usize, ms: i64) -> Result<()> {
-        self.set_clock(node, STOOD_STILL_AT, ms)
+    pub(crate) fn set_suspended_time(&self, node: usize, ms: i64) -> Result<()> {
+        self.set_clock(node, SUSPENDED_TIME_AT, ms)
     }
 
     fn set_clock(&self, node: usize, at: u64, ms: i64) -> Result<()> {
-        if let Err(why) = &self.shim {
-            bail!("no clock to set: {why:#}");
+        if let Err(error) = &self.shim {
+            bail!("no clock to set: {error:#}");
         }
         set_clock(&self.clock_file(node), at, ms)
     }
@@ -177,15 +177,15 @@ impl Rig {
         let (source, program) = (self.dir.join("power_cut.c"), self.dir.join("power_cut"));
         if !OsDisk.exists(&program) {
             files::write(&source, POWER_CUT_SOURCE)?;
-            tool("cc", &["-O1".as_ref(), "-o".as_ref(), program.as_ref(), source.as_ref()]).await?;
+            run_tool("cc", &["-O1".as_ref(), "-o".as_ref(), program.as_ref(), source.as_ref()]).await?;
         }
-        tool(&program, &[store.as_ref()]).await
+        run_tool(&program, &[store.as_ref()]).await
     }
 
     /// Mounts a disk that was shut down again: its journal is replayed.
-    pub(crate) async fn revive_disk(&self, store: &Path) -> Result<()> {
+    pub(crate) async fn remount_disk(&self, store: &Path) -> Result<()> {
         let image = self.mount_of(store)?.context("the disk is not an image")?;
-        tool("umount", &[store.as_ref()]).await?;
+        run_tool("umount", &[store.as_ref()]).await?;
         mount_image(&image, store).await
     }
 
@@ -194,15 +194,15 @@ impl Rig {
             bail!("no disk of its own: {problem}");
         }
         let mounts = self.mounts();
-        let mount = mounts.iter().find(|mount| mount.at == store);
+        let mount = mounts.iter().find(|mount| mount.path == store);
         Ok(mount.context("the store has no disk of its own")?.image.clone())
     }
 
     /// Takes all mounts away. What still uses them keeps them until it ends.
-    pub(crate) fn dismantle(&self) {
+    pub(crate) fn tear_down(&self) {
         for mount in self.mounts().drain(..) {
             // At the end of everything nobody is left to be told of a failure.
-            let _ = std::process::Command::new("umount").arg("-l").arg(&mount.at).status();
+            let _ = std::process::Command::new("umount").arg("-l").arg(&mount.path).status();
         }
     }
 }
@@ -214,7 +214,7 @@ const FILLER_PIECE_MIN: u64 = 4 << 10;
 
 /// Where a node's clock file has what.
 const WALL_SHIFT_AT: u64 = 0;
-const STOOD_STILL_AT: u64 = 8;
+const SUSPENDED_TIME_AT: u64 = 8;
 
 fn set_clock(file: &Path, at: u64, ms: i64) -> Result<()> {
     let file = OsDisk.open(file, OpenMode::Create)?;
@@ -222,20 +222,20 @@ fn set_clock(file: &Path, at: u64, ms: i64) -> Result<()> {
     Ok(file.write_all_at(&[IoSlice::new(&ms.to_be_bytes())], at)?)
 }
 
-async fn mount_image(image: &Path, at: &Path) -> Result<()> {
-    tool("mount", &["-o".as_ref(), "loop".as_ref(), image.as_ref(), at.as_ref()]).await
+async fn mount_image(image: &Path, path: &Path) -> Result<()> {
+    run_tool("mount", &["-o".as_ref(), "loop".as_ref(), image.as_ref(), path.as_ref()]).await
 }
 
 /// Runs a program of the machine.
 ///
 /// # Errors
 /// If there is none, or what it says.
-pub(crate) async fn tool(program: impl AsRef<OsStr>, args: &[&OsStr]) -> Result<()> {
+pub(crate) async fn run_tool(program: impl AsRef<OsStr>, args: &[&OsStr]) -> Result<()> {
     let name = program.as_ref().display();
-    let done = Command::new(program.as_ref()).args(args).output().await;
-    let done = done.with_context(|| format!("start {name}"))?;
-    let said = String::from_utf8_lossy(&done.stderr);
-    ensure!(done.status.success(), "{name}: {}", said.trim());
+    let output = Command::new(program.as_ref()).args(args).output().await;
+    let output = output.with_context(|| format!("start {name}"))?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{name}: {}", stderr.trim());
     Ok(())
 }
 
@@ -246,7 +246,7 @@ pub(crate) async fn tool(program: impl AsRef<OsStr>, args: &[&OsStr]) -> Result<
 pub(crate) async fn copy_dir(from: &Path, to: &Path) -> Result<()> {
     let inside = from.join(".");
     OsDisk.create_dir_all(to)?;
-    tool("cp", &["-a".as_ref(), "--sparse=always".as_ref(), inside.as_ref(), to.as_ref()]).await
+    run_tool("cp", &["-a".as_ref(), "--sparse=always".as_ref(), inside.as_ref(), to.as_ref()]).await
 }
 
 /// Empties a directory, which may be a mount and so stays itself.
@@ -254,7 +254,7 @@ pub(crate) async fn copy_dir(from: &Path, to: &Path) -> Result<()> {
 /// # Errors
 /// As the system says.
 pub(crate) async fn empty_dir(dir: &Path) -> Result<()> {
-    tool("find", &[dir.as_ref(), "-mindepth".as_ref(), "1".as_ref(), "-delete".as_ref()]).await
+    run_tool("find", &[dir.as_ref(), "-mindepth".as_ref(), "1".as_ref(), "-delete".as_ref()]).await
 }
 
 /// Changes one bit of what is written in the log under `store`, and says which. `choice` decides, evenly; half of all
@@ -293,14 +293,14 @@ pub(crate) fn flip_bit(store: &Path, choice: u64) -> Result<String> {
 
 impl Rig {
     /// What happens to a node's syncs from now on, or does not any more.
-    pub(crate) fn trouble_syncs(&self, node: usize, trouble: SyncTrouble, is_on: bool) -> Result<()> {
-        if let Err(why) = &self.shim {
-            bail!("no shim: {why:#}");
+    pub(crate) fn set_sync_fault(&self, node: usize, fault: SyncFault, is_on: bool) -> Result<()> {
+        if let Err(error) = &self.shim {
+            bail!("no shim: {error:#}");
         }
         let mut path = self.clock_file(node).into_os_string();
-        path.push(match trouble {
-            SyncTrouble::Fails => ".no-sync",
-            SyncTrouble::Stalls => ".slow-sync",
+        path.push(match fault {
+            SyncFault::Fails => ".no-sync",
+            SyncFault::Stalls => ".slow-sync",
         });
         let path = PathBuf::from(path);
         if is_on {
@@ -314,7 +314,7 @@ impl Rig {
 
 /// What may happen to the syncs of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SyncTrouble {
+pub enum SyncFault {
     /// None succeeds.
     Fails,
     /// Each takes half a second longer.
@@ -337,10 +337,10 @@ fn segments(store: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// An entry in a file: log index, where it begins, and bytes.
-type Place = (u64, u64, u64);
+type EntrySpan = (u64, u64, u64);
 
 /// The first segment of a log, and its entries. As in `docs/format.md`.
-pub(crate) fn entries(store: &Path) -> Result<(PathBuf, Vec<Place>)> {
+pub(crate) fn entries(store: &Path) -> Result<(PathBuf, Vec<EntrySpan>)> {
     let path = segments(store)?.into_iter().next().context("no log")?;
     let file = OsDisk.open(&path, OpenMode::Read)?;
     let (mut entries, mut at, len) = (Vec::new(), 0, file.len()?);
@@ -360,12 +360,12 @@ pub(crate) fn entries(store: &Path) -> Result<(PathBuf, Vec<Place>)> {
 /// Changes a bit of an entry in the first segment, and says which log index it has.
 pub(crate) fn damage_entry(store: &Path, number: usize, at: u64) -> Result<u64> {
     let (path, entries) = entries(store)?;
-    let (log_index, begin, bytes) = *entries.get(number).context("no such entry")?;
+    let (log_index, start, bytes) = *entries.get(number).context("no such entry")?;
     ensure!(at < bytes, "entry {log_index} has {bytes} bytes");
     let file = OsDisk.open(&path, OpenMode::ReadWrite)?;
     let mut byte = [0];
-    file.read_exact_at(&mut byte, begin + at)?;
-    file.write_all_at(&[IoSlice::new(&[byte[0] ^ 0x20])], begin + at)?;
+    file.read_exact_at(&mut byte, start + at)?;
+    file.write_all_at(&[IoSlice::new(&[byte[0] ^ 0x20])], start + at)?;
     file.sync_data()?;
     Ok(log_index)
 }
@@ -376,11 +376,11 @@ pub(crate) fn alter(store: &Path, old: &[u8], new: &[u8]) -> Result<()> {
     let (path, entries) = entries(store)?;
     let file = OsDisk.open(&path, OpenMode::ReadWrite)?;
     let mut found = 0;
-    for (_, begin, bytes) in entries {
+    for (_, start, bytes) in entries {
         let mut entry = vec![0; bytes as usize];
-        file.read_exact_at(&mut entry, begin)?;
+        file.read_exact_at(&mut entry, start)?;
         for (at, _) in entry.windows(old.len()).enumerate().filter(|(_, there)| *there == old) {
-            file.write_all_at(&[IoSlice::new(new)], begin + at as u64)?;
+            file.write_all_at(&[IoSlice::new(new)], start + at as u64)?;
             found += 1;
         }
     }
@@ -389,7 +389,7 @@ pub(crate) fn alter(store: &Path, old: &[u8], new: &[u8]) -> Result<()> {
 }
 
 /// Writes more than a pipe holds, and so waits until somebody reads: run it where waiting harms nobody.
-pub(crate) fn stuff(mut pipe: std::io::PipeWriter) {
+pub(crate) fn fill_pipe(mut pipe: std::io::PipeWriter) {
     let line = [b"log filler ".repeat(9), b"\n".to_vec()].concat();
     for _ in 0..(256 << 10) / line.len() {
         // The reader may have been killed meanwhile, which ends this.
@@ -404,7 +404,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flipped_bit_lies_in_what_was_written_and_comes_back_when_flipped_again() {
+    fn a_flipped_bit_is_in_written_data_and_can_be_flipped_back() {
         let dir = std::env::temp_dir().join(format!("trireme-flip-{}", std::process::id()));
         let log = dir.join("commitlog").join("commitlog");
         OsDisk.create_dir_all(&log).unwrap();

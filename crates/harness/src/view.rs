@@ -9,11 +9,11 @@ use platform::Net;
 use web::views::{Status, ViewError};
 
 /// How long a node may take to answer before it counts as silent.
-const ANSWER_WITHIN: Duration = Duration::from_millis(700);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// What the harness knows of one process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Run {
+pub enum ProcessState {
     /// Never started, killed or stopped by us.
     Down,
     /// Started.
@@ -21,12 +21,12 @@ pub enum Run {
     /// Started, and held by SIGSTOP.
     Paused,
     /// Ended without our doing.
-    Ended,
+    Crashed,
 }
 
 /// Why a node says nothing.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum Silence {
+pub enum StatusError {
     /// It is held by SIGSTOP: everybody would wait for it.
     #[error("paused")]
     Paused,
@@ -34,17 +34,17 @@ pub enum Silence {
     #[error("not running")]
     NotRunning,
     /// It ended without our doing.
-    #[error("ended by itself: {ending}")]
-    Ended {
+    #[error("ended by itself: {exit_status}")]
+    Crashed {
         /// Exit status or signal.
-        ending: String,
+        exit_status: String,
     },
     /// It says nothing to clients.
     #[error("does not answer")]
-    Mute,
+    Unresponsive,
     /// It did not answer, or not with a status.
     #[error(transparent)]
-    NoAnswer(Arc<ViewError>),
+    Http(Arc<ViewError>),
 }
 
 /// One node.
@@ -53,42 +53,45 @@ pub struct NodeView {
     /// Its number: `n0` is 0.
     pub id: usize,
     /// Its process.
-    pub run: Run,
+    pub state: ProcessState,
     /// Its word, or why there is none.
-    pub status: Result<Status, Silence>,
+    pub status: Result<Status, StatusError>,
 }
 
 /// All nodes.
 #[derive(Clone, Debug)]
-pub struct View {
+pub struct ClusterView {
     /// By number.
     pub nodes: Vec<NodeView>,
 }
 
-impl View {
+impl ClusterView {
     /// Asks those that run, all at once.
-    pub async fn take(net: &dyn Net, nodes: impl IntoIterator<Item = (usize, Run, String)>) -> Self {
-        let asked = nodes
-            .into_iter()
-            .map(|(id, run, addr)| async move { NodeView { id, run, status: ask(net, run, &addr).await } });
-        Self { nodes: join_all(asked).await }
+    pub async fn fetch(
+        net: &dyn Net,
+        nodes: impl IntoIterator<Item = (usize, ProcessState, String)>,
+    ) -> Self {
+        let requests = nodes.into_iter().map(|(id, state, addr)| async move {
+            NodeView { id, state, status: fetch_status(net, state, &addr).await }
+        });
+        Self { nodes: join_all(requests).await }
     }
 
     /// The node that leads and is ready; of several that say so, the one of the highest term.
     pub fn leader(&self) -> Option<usize> {
-        let leaders = self.statuses().filter(|(_, status)| status.leads());
+        let leaders = self.statuses().filter(|(_, status)| status.is_ready_leader());
         leaders.max_by_key(|(_, status)| status.term).map(|(id, _)| id)
     }
 
     /// The leader, once its group writes all that its build can, and every node that answers knows.
-    pub fn risen(&self) -> Option<usize> {
+    pub fn at_newest_level(&self) -> Option<usize> {
         let leader = self.leader()?;
         let level = self.status(leader)?.feature_level.build;
         self.statuses().all(|(_, status)| status.feature_level.group == level).then_some(leader)
     }
 
     /// The leader, if every node answers and follows it in its term.
-    pub fn whole(&self) -> Option<usize> {
+    pub fn converged(&self) -> Option<usize> {
         let leader = self.leader()?;
         let term = self.status(leader)?.term;
         let name = node_name(leader);
@@ -98,8 +101,8 @@ impl View {
     }
 
     /// The leader, if the group is whole and every node has applied all that any has in its log.
-    pub fn at_rest(&self) -> Option<usize> {
-        let leader = self.whole()?;
+    pub fn idle(&self) -> Option<usize> {
+        let leader = self.converged()?;
         let last = self.statuses().map(|(_, status)| status.last_log_index).max()?;
         self.statuses().all(|(_, status)| status.ready && status.applied_index == last).then_some(leader)
     }
@@ -125,19 +128,19 @@ pub fn node_name(id: usize) -> String {
     format!("n{id}")
 }
 
-async fn ask(net: &dyn Net, run: Run, addr: &str) -> Result<Status, Silence> {
-    match run {
-        Run::Up => {}
-        Run::Paused => return Err(Silence::Paused),
-        Run::Down | Run::Ended => return Err(Silence::NotRunning),
+async fn fetch_status(net: &dyn Net, state: ProcessState, addr: &str) -> Result<Status, StatusError> {
+    match state {
+        ProcessState::Up => {}
+        ProcessState::Paused => return Err(StatusError::Paused),
+        ProcessState::Down | ProcessState::Crashed => return Err(StatusError::NotRunning),
     }
-    Status::ask(net, addr, ANSWER_WITHIN).await.map_err(|error| Silence::NoAnswer(Arc::new(error)))
+    Status::fetch(net, addr, STATUS_TIMEOUT).await.map_err(|error| StatusError::Http(Arc::new(error)))
 }
 
-impl fmt::Display for View {
+impl fmt::Display for ClusterView {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for node in &self.nodes {
-            write!(f, "  {} {:?}: ", node_name(node.id), node.run)?;
+            write!(f, "  {} {:?}: ", node_name(node.id), node.state)?;
             match &node.status {
                 Ok(status) => writeln!(
                     f,
@@ -168,7 +171,7 @@ mod tests {
             "commitIndex": applied, "appliedIndex": applied, "lastLogIndex": applied, "purgedIndex": 0,
             "somethingNew": [1, 2],
         });
-        NodeView { id, run: Run::Up, status: Ok(serde_json::from_value(status).unwrap()) }
+        NodeView { id, state: ProcessState::Up, status: Ok(serde_json::from_value(status).unwrap()) }
     }
 
     #[test]
@@ -178,26 +181,26 @@ mod tests {
             node(1, "leader", 4, "n1", 9),
             node(2, "follower", 4, "n1", 9),
         ];
-        let view = View { nodes };
-        assert_eq!((view.leader(), view.whole(), view.term()), (Some(1), None, Some(4)));
+        let view = ClusterView { nodes };
+        assert_eq!((view.leader(), view.converged(), view.term()), (Some(1), None, Some(4)));
     }
 
     #[test]
-    fn a_group_is_whole_when_all_follow_and_at_rest_when_all_have_applied_everything() {
-        let group = |applied| View {
+    fn a_group_is_converged_when_all_follow_and_idle_when_all_have_applied() {
+        let group = |applied| ClusterView {
             nodes: vec![
                 node(0, "follower", 4, "n1", applied),
                 node(1, "leader", 4, "n1", 9),
                 node(2, "follower", 4, "n1", 9),
             ],
         };
-        assert_eq!((group(8).whole(), group(8).at_rest()), (Some(1), None));
-        assert_eq!(group(9).at_rest(), Some(1));
+        assert_eq!((group(8).converged(), group(8).idle()), (Some(1), None));
+        assert_eq!(group(9).idle(), Some(1));
         let mut behind = group(9);
         behind.nodes[0].status.as_mut().unwrap().ready = false;
-        assert_eq!((behind.whole(), behind.at_rest()), (Some(1), None));
+        assert_eq!((behind.converged(), behind.idle()), (Some(1), None));
         let mut silent = group(9);
-        silent.nodes[2].status = Err(Silence::NotRunning);
-        assert_eq!((silent.leader(), silent.whole()), (Some(1), None));
+        silent.nodes[2].status = Err(StatusError::NotRunning);
+        assert_eq!((silent.leader(), silent.converged()), (Some(1), None));
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 /// How often the condition is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The deadline came first.
 #[derive(Debug)]
@@ -38,47 +38,47 @@ impl fmt::Display for WaitError {
 
 impl std::error::Error for WaitError {}
 
-/// Takes views until `condition` has an answer, for at most `within`.
+/// Takes views until `condition` has an answer, for at most `timeout`.
 ///
 /// # Errors
 /// The deadline, with the last view.
-pub async fn until<V: fmt::Display, T, F: Future<Output = V>>(
+pub async fn poll_until<V: fmt::Display, T, F: Future<Output = V>>(
     what: &str,
-    within: Duration,
+    timeout: Duration,
     logs: PathBuf,
-    mut take: impl FnMut() -> F,
+    mut sample: impl FnMut() -> F,
     mut condition: impl FnMut(&V) -> Option<T>,
 ) -> Result<T, WaitError> {
     let start = Instant::now();
-    let mut ticks = interval(LOOK_EVERY);
+    let mut ticks = interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let view = take().await;
+        let view = sample().await;
         if let Some(found) = condition(&view) {
             return Ok(found);
         }
-        if start.elapsed() >= within {
+        if start.elapsed() >= timeout {
             let (what, last) = (what.to_owned(), view.to_string());
             return Err(WaitError { what, waited: start.elapsed(), last, logs });
         }
     }
 }
 
-/// Asks again and again until there is an answer, for at most `within`.
+/// Asks again and again until there is an answer, for at most `timeout`.
 ///
 /// # Panics
 /// At the deadline, naming `what`.
-pub async fn eventually<T>(what: &str, within: Duration, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
+pub async fn eventually<T>(what: &str, timeout: Duration, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let start = Instant::now();
-    let mut ticks = interval(LOOK_EVERY);
+    let mut ticks = interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        if let Some(answer) = ask().await {
-            return answer;
+        if let Some(value) = probe().await {
+            return value;
         }
-        assert!(start.elapsed() < within, "waited {within:?} for {what}");
+        assert!(start.elapsed() < timeout, "waited {timeout:?} for {what}");
     }
 }
 
@@ -87,9 +87,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_deadline_tells_what_was_missing_and_where_to_look() {
+    async fn a_timeout_reports_the_condition_and_the_logs() {
         let mut views = 0;
-        let error = until(
+        let error = poll_until(
             "seven",
             Duration::from_millis(70),
             "there".into(),

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_that_stood_still_goes_on_where_it_would_be() {
+    fn catch_up_advances_the_monotonic_clock() {
         let clock = OsClock::new();
         assert!(clock.monotonic() < Duration::from_secs(3_600));
         clock.catch_up(Duration::from_secs(3_600));
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manual_clock_moves_only_when_told() {
+    fn manual_clock_moves_only_on_request() {
         let clock = ManualClock::at(1_000);
         assert_eq!(clock.wall_ms(), 1_000);
         clock.advance(Duration::from_millis(5));

@@ -96,11 +96,11 @@ pub trait DiskFile: Send + Sync {
 
 /// What tells a file from its copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FileBirth {
+pub struct FileIdentity {
     /// Its number on the file system.
     pub inode: u64,
     /// When it was made, nanoseconds since 1970; no copy takes this along.
-    pub made_ns: u128,
+    pub created_ns: u128,
 }
 
 /// Where files live.
@@ -121,7 +121,7 @@ pub trait Disk: Send + Sync + 'static {
     ///
     /// # Errors
     /// As the system says.
-    fn keep_private(&self, dir: &Path) -> io::Result<()> {
+    fn make_private(&self, dir: &Path) -> io::Result<()> {
         let _ = dir;
         Ok(())
     }
@@ -188,7 +188,7 @@ pub trait Disk: Send + Sync + 'static {
 
     /// Which file this is: changes when it is copied or put back from a backup, and stays when it is written or
     /// renamed. `None` where the system cannot tell.
-    fn birth(&self, path: &Path) -> Option<FileBirth> {
+    fn identity(&self, path: &Path) -> Option<FileIdentity> {
         let _ = path;
         None
     }
@@ -211,7 +211,7 @@ pub struct OsDisk;
 static FAILED_DIRS: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
 /// Where the former contents of a directory wait to be removed: beside it, for a name can be changed at once within a file system.
-fn left_of(dir: &Path) -> PathBuf {
+fn trash_dir(dir: &Path) -> PathBuf {
     let mut name = dir.file_name().unwrap_or_default().to_owned();
     name.push(".removed");
     dir.with_file_name(name)
@@ -243,7 +243,7 @@ impl Disk for OsDisk {
         fs::create_dir_all(path)
     }
 
-    fn keep_private(&self, dir: &Path) -> io::Result<()> {
+    fn make_private(&self, dir: &Path) -> io::Result<()> {
         fs::set_permissions(dir, fs::Permissions::from_mode(fs::metadata(dir)?.mode() & !0o077))
     }
 
@@ -271,11 +271,11 @@ impl Disk for OsDisk {
 
     fn empty_dir(&self, path: &Path) -> io::Result<()> {
         static COUNT: AtomicU64 = AtomicU64::new(0);
-        let left = left_of(path);
+        let trash = trash_dir(path);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let to = left.join(format!("{}-{number}", std::process::id()));
+        let to = trash.join(format!("{}-{number}", std::process::id()));
         // Another thread may just be removing the place, and a process of the same number may have left something there.
-        if fs::create_dir_all(&left).and_then(|()| fs::rename(path, to)).is_err() {
+        if fs::create_dir_all(&trash).and_then(|()| fs::rename(path, to)).is_err() {
             fs::remove_dir_all(path)?;
         }
         self.finish_emptying(path);
@@ -283,19 +283,19 @@ impl Disk for OsDisk {
     }
 
     fn finish_emptying(&self, path: &Path) {
-        let left = left_of(path);
-        if left.exists() {
+        let trash = trash_dir(path);
+        if trash.exists() {
             // What it cannot remove, or where there is no thread to be had, the next start will.
-            let _ = std::thread::Builder::new().spawn(move || fs::remove_dir_all(left));
+            let _ = std::thread::Builder::new().spawn(move || fs::remove_dir_all(trash));
         }
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let failed = || FAILED_DIRS.lock().unwrap_or_else(PoisonError::into_inner);
         if failed().contains(dir) {
-            let text =
+            let message =
                 format!("an earlier sync of {} has failed: what it holds may not be on disk", dir.display());
-            return Err(io::Error::other(text));
+            return Err(io::Error::other(message));
         }
         File::open(dir)?.sync_all().inspect_err(|_| {
             failed().insert(dir.to_path_buf());
@@ -330,10 +330,10 @@ impl Disk for OsDisk {
         Ok(Some(Box::new(OsLock { _file: file })))
     }
 
-    fn birth(&self, path: &Path) -> Option<FileBirth> {
+    fn identity(&self, path: &Path) -> Option<FileIdentity> {
         let metadata = fs::metadata(path).ok()?;
-        let made = metadata.created().ok()?.duration_since(std::time::UNIX_EPOCH).ok()?;
-        Some(FileBirth { inode: metadata.ino(), made_ns: made.as_nanos() })
+        let created = metadata.created().ok()?.duration_since(std::time::UNIX_EPOCH).ok()?;
+        Some(FileIdentity { inode: metadata.ino(), created_ns: created.as_nanos() })
     }
 
     fn modified_ms(&self, path: &Path) -> Option<u64> {
@@ -350,12 +350,13 @@ impl Disk for OsDisk {
 /// What the kernel says, or else something that no other process ever has: where it may not be asked (`ProcSubset=pid` of
 /// systemd, some sandboxes), nobody knows whether the machine lost power.
 #[expect(clippy::disallowed_methods, reason = "this is the seam")]
-fn boot_id_of(told: Option<String>) -> String {
+fn boot_id_of(kernel_id: Option<String>) -> String {
     static UNKNOWN: OnceLock<String> = OnceLock::new();
-    let told = told.map(|id| id.trim().to_owned()).filter(|id| !id.is_empty());
-    told.unwrap_or_else(|| {
-        let draw = || format!("unknown to process {} ({:032x})", std::process::id(), rand::random::<u128>());
-        UNKNOWN.get_or_init(draw).clone()
+    let kernel_id = kernel_id.map(|id| id.trim().to_owned()).filter(|id| !id.is_empty());
+    kernel_id.unwrap_or_else(|| {
+        let generate =
+            || format!("unknown to process {} ({:032x})", std::process::id(), rand::random::<u128>());
+        UNKNOWN.get_or_init(generate).clone()
     })
 }
 
@@ -436,17 +437,17 @@ impl OsFile {
     /// Gives the file blocks of its own where the file system has no `fallocate` (ext2, some network disks): written zeros
     /// take them, a sparse file would not.
     fn fill_with_zeros(&self, bytes: u64) -> io::Result<()> {
-        static PIECE: [u8; 1 << 16] = [0; 1 << 16];
-        let before = self.0.metadata()?.len();
-        let mut at = before;
+        static ZEROS: [u8; 1 << 16] = [0; 1 << 16];
+        let original_len = self.0.metadata()?.len();
+        let mut at = original_len;
         while at < bytes {
-            let piece = &PIECE[..PIECE.len().min((bytes - at) as usize)];
-            if let Err(error) = self.0.write_all_at(piece, at) {
+            let chunk = &ZEROS[..ZEROS.len().min((bytes - at) as usize)];
+            if let Err(error) = self.0.write_all_at(chunk, at) {
                 // The error is the one to report, and who asked gets nothing.
-                let _ = self.0.set_len(before);
+                let _ = self.0.set_len(original_len);
                 return Err(error);
             }
-            at += piece.len() as u64;
+            at += chunk.len() as u64;
         }
         Ok(())
     }
@@ -466,7 +467,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_boot_of_which_nobody_knows_is_never_the_same_as_another() {
+    fn unknown_boot_id_is_unique_to_the_process() {
         assert_eq!(boot_id_of(Some("id\n".into())), "id");
         let unknown = boot_id_of(None);
         assert!(unknown.len() > 40 && unknown != boot_id_of(Some("another".into())), "{unknown}");
@@ -474,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn an_emptied_directory_is_there_and_what_was_in_it_goes() {
+    fn empty_dir_keeps_the_directory_and_deletes_its_contents() {
         let dir = tempfile::tempdir().unwrap();
         let queues = dir.path().join("queues");
         for _ in 0..3 {
@@ -482,14 +483,14 @@ mod tests {
             OsDisk.empty_dir(&queues).unwrap();
             assert!(OsDisk.list(&queues).unwrap().is_empty());
         }
-        OsDisk.create_dir_all(&left_of(&queues).join("of a killed process")).unwrap();
-        while left_of(&queues).exists() {
+        OsDisk.create_dir_all(&trash_dir(&queues).join("of a killed process")).unwrap();
+        while trash_dir(&queues).exists() {
             OsDisk.finish_emptying(&queues);
         }
     }
 
     #[test]
-    fn a_file_without_fallocate_gets_blocks_of_its_own() {
+    fn zero_filling_allocates_blocks() {
         let dir = tempfile::tempdir().unwrap();
         let file = OsFile(
             File::options().read(true).write(true).create_new(true).open(dir.path().join("f")).unwrap(),
@@ -506,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn vectored_writes_land_one_after_the_other_however_many_they_are() {
+    fn vectored_write_handles_more_slices_than_iov_max() {
         let dir = tempfile::tempdir().unwrap();
         let file = OsDisk.open(&dir.path().join("f"), OpenMode::CreateNew).unwrap();
         let bytes: Vec<[u8; 3]> = (0..3_000_u16).map(|n| [n as u8, (n >> 8) as u8, 7]).collect();
@@ -519,21 +520,21 @@ mod tests {
 
     #[test]
     #[ignore = "needs a file system that records birth times"]
-    fn a_copy_has_another_birth_and_a_write_or_a_new_name_has_not() {
+    fn identity_survives_writes_and_renames_but_not_copies() {
         let dir = tempfile::tempdir().unwrap();
         let (path, moved, copy) = (dir.path().join("f"), dir.path().join("g"), dir.path().join("h"));
         let file = OsDisk.open(&path, OpenMode::CreateNew).unwrap();
-        let birth = OsDisk.birth(&path).expect("the file system records birth times");
+        let identity = OsDisk.identity(&path).expect("the file system records birth times");
         file.write_all_at(&[IoSlice::new(b"written")], 0).unwrap();
         OsDisk.rename(&path, &moved).unwrap();
-        assert_eq!(OsDisk.birth(&moved), Some(birth));
+        assert_eq!(OsDisk.identity(&moved), Some(identity));
         OsDisk.open(&copy, OpenMode::CreateNew).unwrap();
         OsDisk.rename(&copy, &moved).unwrap();
-        assert_ne!(OsDisk.birth(&moved), Some(birth));
+        assert_ne!(OsDisk.identity(&moved), Some(identity));
     }
 
     #[test]
-    fn a_lock_keeps_others_off_until_dropped() {
+    fn lock_is_exclusive_until_dropped() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lock");
         let held = OsDisk.lock(&path).unwrap();

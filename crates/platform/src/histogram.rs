@@ -13,7 +13,7 @@ pub struct Histogram {
 
 /// A histogram at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Counts {
+pub struct HistogramSnapshot {
     /// Upper bounds, inclusive and rising.
     pub bounds: &'static [u64],
     /// How many values fell between a bound and the one before it; the last number is of those above all bounds.
@@ -38,9 +38,9 @@ impl Histogram {
     }
 
     /// What was counted until now. A value that is counted meanwhile may be in the sum and not yet in the counts.
-    pub fn counts(&self) -> Counts {
+    pub fn snapshot(&self) -> HistogramSnapshot {
         let counts = self.counts.iter().map(|count| count.load(Ordering::Relaxed)).collect();
-        Counts { bounds: self.bounds, counts, sum: self.sum.load(Ordering::Relaxed) }
+        HistogramSnapshot { bounds: self.bounds, counts, sum: self.sum.load(Ordering::Relaxed) }
     }
 }
 
@@ -49,13 +49,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bound_belongs_to_what_is_below_it() {
+    fn upper_bounds_are_inclusive() {
         let histogram = Histogram::new(&[1, 3, 10]);
         for value in [0, 1, 2, 3, 4, 10, 11, 5_000] {
             histogram.record(value);
         }
-        let counted = histogram.counts();
-        assert_eq!(counted.counts, [2, 2, 2, 2]);
-        assert_eq!(counted.sum, 5_031);
+        let snapshot = histogram.snapshot();
+        assert_eq!(snapshot.counts, [2, 2, 2, 2]);
+        assert_eq!(snapshot.sum, 5_031);
     }
 }

@@ -22,15 +22,15 @@ mod work;
 use std::sync::Arc;
 
 pub use clock::{Clock, ManualClock, OsClock};
-pub use disk::{Disk, DiskFile, DiskLock, FileBirth, OpenMode, OsDisk, Space};
-pub use histogram::{Counts, Histogram};
+pub use disk::{Disk, DiskFile, DiskLock, FileIdentity, OpenMode, OsDisk, Space};
+pub use histogram::{Histogram, HistogramSnapshot};
 pub use memory::memory_bytes;
 pub use net::{Connection, Listener, Net, ResettingNet, TokioNet};
 pub use ports::{BLOCK_PORTS, PortBlock};
 pub use rng::{OsRng, RngSource, SeededRng};
 pub use sink::Sink;
-pub use task_group::{Spawner, TaskGroup, draw_seed, of_group, spawn};
-pub use tasks::{Jobs, Tasks, Worker};
+pub use task_group::{Spawner, TaskGroup, in_current_group, random_seed, spawn};
+pub use tasks::{JobSender, Tasks, Worker};
 pub use work::Work;
 
 /// How many files and sockets this process may have open.

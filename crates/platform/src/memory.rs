@@ -6,22 +6,22 @@ use std::path::{Path, PathBuf};
 pub fn memory_bytes() -> u64 {
     let info = rustix::system::sysinfo();
     let machine = info.totalram * u64::from(info.mem_unit);
-    let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-    limit(Path::new("/sys/fs/cgroup"), &groups).map_or(machine, |limit| limit.min(machine))
+    let cgroups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+    cgroup_limit(Path::new("/sys/fs/cgroup"), &cgroups).map_or(machine, |limit| limit.min(machine))
 }
 
-/// The smallest limit of the control groups that a process is in, and of those around them. `groups`: its `/proc/self/cgroup`.
+/// The smallest limit of the control groups that a process is in, and of those around them. `cgroups`: its `/proc/self/cgroup`.
 ///
 /// In a container the paths there may be those outside of it, while its own group is all that can be seen: so the root is looked
 /// at in any case.
-fn limit(root: &Path, groups: &str) -> Option<u64> {
-    let of_group = |line: &str| {
+fn cgroup_limit(root: &Path, cgroups: &str) -> Option<u64> {
+    let limit_of = |line: &str| {
         let (_, rest) = line.split_once(':')?;
         let (controllers, path) = rest.split_once(':')?;
         // Version 2 has one hierarchy, without names of controllers.
         let (root, file) = match controllers {
             "" => (root.to_owned(), "memory.max"),
-            _ if controllers.split(',').any(|one| one == "memory") => {
+            _ if controllers.split(',').any(|controller| controller == "memory") => {
                 (root.join("memory"), "memory.limit_in_bytes")
             }
             _ => return None,
@@ -32,7 +32,7 @@ fn limit(root: &Path, groups: &str) -> Option<u64> {
         // One that has no limit says `max`, or a number beyond all memory.
         paths.iter().filter_map(|path| read(path)?.trim().parse::<u64>().ok()).min()
     };
-    groups.lines().filter_map(of_group).min()
+    cgroups.lines().filter_map(limit_of).min()
 }
 
 #[expect(clippy::disallowed_methods, reason = "these files are the kernel's")]
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_smallest_limit_around_a_process_counts() {
+    fn smallest_enclosing_cgroup_limit_applies() {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path();
         let put = |path: &str, text: &str| {
@@ -55,23 +55,23 @@ mod tests {
             std::fs::write(path, text).unwrap();
         };
         let v2 = "0::/pod/box\n";
-        assert_eq!(limit(root, v2), None, "no control groups");
+        assert_eq!(cgroup_limit(root, v2), None, "no control groups");
         put("pod/box/memory.max", "max\n");
-        assert_eq!(limit(root, v2), None);
+        assert_eq!(cgroup_limit(root, v2), None);
         put("pod/memory.max", "536870912\n");
-        assert_eq!(limit(root, v2), Some(512 << 20));
+        assert_eq!(cgroup_limit(root, v2), Some(512 << 20));
         put("pod/box/memory.max", "268435456\n");
-        assert_eq!(limit(root, v2), Some(256 << 20));
+        assert_eq!(cgroup_limit(root, v2), Some(256 << 20));
         put("memory.max", "134217728\n");
         assert_eq!(
-            limit(root, "0::/../../outside\n"),
+            cgroup_limit(root, "0::/../../outside\n"),
             Some(128 << 20),
             "a container sees its own group as the root"
         );
         let v1 = "11:cpu,cpuacct:/docker/ab\n4:memory:/docker/ab\n";
         put("memory/memory.limit_in_bytes", "9223372036854771712\n");
         put("memory/docker/ab/memory.limit_in_bytes", "1048576\n");
-        assert_eq!(limit(root, v1), Some(1 << 20));
-        assert_eq!(limit(root, "what is this"), None);
+        assert_eq!(cgroup_limit(root, v1), Some(1 << 20));
+        assert_eq!(cgroup_limit(root, "what is this"), None);
     }
 }

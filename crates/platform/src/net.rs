@@ -34,7 +34,7 @@ pub trait Listener: Send + Sync {
     fn accept(&self) -> BoxFuture<'_, io::Result<Connection>>;
 
     /// The same, and whether the connection is encrypted.
-    fn accept_marked(&self) -> BoxFuture<'_, io::Result<(Connection, bool)>> {
+    fn accept_with_encryption(&self) -> BoxFuture<'_, io::Result<(Connection, bool)>> {
         Box::pin(async move { Ok((self.accept().await?, false)) })
     }
 
@@ -108,8 +108,8 @@ fn split(stream: TcpStream, resets: bool) -> io::Result<Connection> {
     if resets {
         rustix::net::sockopt::set_socket_linger(&stream, Some(Duration::ZERO))?;
     }
-    let peer = plain(stream.peer_addr()?);
-    let local = plain(stream.local_addr()?);
+    let peer = canonical(stream.peer_addr()?);
+    let local = canonical(stream.local_addr()?);
     let (reader, writer) = stream.into_split();
     let writer: Box<dyn AsyncWrite + Send + Unpin> =
         if resets { Box::new(WithoutFin(Some(writer))) } else { Box::new(writer) };
@@ -164,7 +164,7 @@ impl Drop for WithoutFin {
 }
 
 /// IPv4 in IPv6 clothes becomes IPv4: a message unit with an IPv6 host is unreadable to C++ consumers.
-fn plain(addr: SocketAddr) -> SocketAddr {
+fn canonical(addr: SocketAddr) -> SocketAddr {
     match addr.ip() {
         IpAddr::V6(ip) => {
             let v4: Option<Ipv4Addr> = ip.to_ipv4_mapped();
@@ -180,7 +180,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     #[tokio::test]
-    async fn what_one_end_writes_the_other_reads() {
+    async fn bytes_pass_from_client_to_server() {
         let listener = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = listener.local_addr().to_string();
         let (accepted, connected) = tokio::join!(listener.accept(), TokioNet.connect(&addr));
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn hundreds_connect_before_one_is_accepted() {
+    async fn backlog_holds_hundreds_of_connections() {
         let listener = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let (addr, mut open) = (listener.local_addr().to_string(), Vec::new());
         for _ in 0..300 {
@@ -205,7 +205,7 @@ mod tests {
 
     #[test]
     fn an_ipv4_peer_of_a_dual_stack_socket_shows_as_ipv4() {
-        assert_eq!(plain("[::ffff:10.0.0.1]:7".parse().unwrap()), "10.0.0.1:7".parse().unwrap());
-        assert_eq!(plain("[::1]:7".parse().unwrap()), "[::1]:7".parse().unwrap());
+        assert_eq!(canonical("[::ffff:10.0.0.1]:7".parse().unwrap()), "10.0.0.1:7".parse().unwrap());
+        assert_eq!(canonical("[::1]:7".parse().unwrap()), "[::1]:7".parse().unwrap());
     }
 }

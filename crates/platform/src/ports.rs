@@ -48,9 +48,9 @@ impl PortBlock {
     ///
     /// # Panics
     /// If the block has no such place.
-    pub fn port(&self, place: u16) -> u16 {
-        assert!((1..BLOCK_PORTS).contains(&place), "place {place} in a block of {BLOCK_PORTS} ports");
-        self.base + place
+    pub fn port(&self, index: u16) -> u16 {
+        assert!((1..BLOCK_PORTS).contains(&index), "place {index} in a block of {BLOCK_PORTS} ports");
+        self.base + index
     }
 }
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// What may wait to be written, in bytes.
-const WAITING_BYTES_MAX: usize = 1 << 20;
+const QUEUED_BYTES_MAX: usize = 1 << 20;
 
 /// Takes lines and never waits. Clones write to the same place.
 #[derive(Clone)]
@@ -32,12 +32,12 @@ struct Shared {
 #[derive(Default)]
 struct State {
     lines: VecDeque<Vec<u8>>,
-    waiting_bytes: usize,
+    queued_bytes: usize,
     is_writing: bool,
     /// All lines that were dropped, since the start.
     lost: u64,
     /// Those of them that nobody was told of yet.
-    untold: u64,
+    unreported: u64,
 }
 
 impl Sink {
@@ -70,11 +70,11 @@ impl Sink {
     /// Queues `text`, whole lines with their line breaks, or drops and counts it. Never waits for the reader.
     pub fn push(&self, text: &[u8]) {
         let mut state = self.shared.lock();
-        if state.waiting_bytes + text.len() > WAITING_BYTES_MAX {
-            state.lose();
+        if state.queued_bytes + text.len() > QUEUED_BYTES_MAX {
+            state.record_loss();
             return;
         }
-        state.waiting_bytes += text.len();
+        state.queued_bytes += text.len();
         state.lines.push_back(text.to_vec());
         self.shared.filled.notify_one();
     }
@@ -89,12 +89,12 @@ impl Sink {
         self.shared.lock().lost
     }
 
-    /// Waits until everything is written, or for `within`; for the end of a process.
-    pub fn flush(&self, within: Duration) {
+    /// Waits until everything is written, or for `timeout`; for the end of a process.
+    pub fn flush(&self, timeout: Duration) {
         let state = self.shared.lock();
         let is_busy = |state: &mut State| state.is_writing || !state.lines.is_empty();
         // It is over either way.
-        let _ = self.shared.emptied.wait_timeout_while(state, within, is_busy);
+        let _ = self.shared.emptied.wait_timeout_while(state, timeout, is_busy);
     }
 }
 
@@ -111,9 +111,9 @@ impl Write for &Sink {
 }
 
 impl State {
-    fn lose(&mut self) {
+    fn record_loss(&mut self) {
         self.lost += 1;
-        self.untold += 1;
+        self.unreported += 1;
     }
 }
 
@@ -124,17 +124,17 @@ impl Shared {
 
     fn write_all(&self, mut out: Box<dyn Write + Send>) {
         loop {
-            let (line, untold) = self.next();
-            let told = match untold {
+            let (line, unreported) = self.next();
+            let reported = match unreported {
                 0 => Ok(()),
                 lost => writeln!(out, "{lost} lines lost: nobody read the {}", self.name),
             };
-            let written = told.and_then(|()| out.write_all(&line)).and_then(|()| out.flush());
+            let written = reported.and_then(|()| out.write_all(&line)).and_then(|()| out.flush());
             let mut state = self.lock();
             state.is_writing = false;
             if written.is_err() {
-                state.untold += untold;
-                state.lose();
+                state.unreported += unreported;
+                state.record_loss();
             }
             if state.lines.is_empty() {
                 self.emptied.notify_all();
@@ -147,9 +147,9 @@ impl Shared {
         let mut state = self.lock();
         loop {
             if let Some(line) = state.lines.pop_front() {
-                state.waiting_bytes -= line.len();
+                state.queued_bytes -= line.len();
                 state.is_writing = true;
-                return (line, std::mem::take(&mut state.untold));
+                return (line, std::mem::take(&mut state.unreported));
             }
             state = self.filled.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
@@ -189,7 +189,7 @@ mod tests {
 
     /// S23: a log that nobody reads held the whole broker up.
     #[test]
-    fn a_reader_that_stands_still_costs_lines_and_no_time() {
+    fn stalled_reader_drops_lines_without_blocking() {
         let (sink, let_pass, written) = gated();
         let line = vec![b'x'; 1 << 10];
         for _ in 0..3_000 {
@@ -204,17 +204,17 @@ mod tests {
         sink.flush(LONG);
         let text: String = written.try_iter().collect();
         // In two parts, if the writer took its first line while others were lost already.
-        let told = text.split(" lines lost: nobody read the test\n").map(|before| {
+        let reported = text.split(" lines lost: nobody read the test\n").map(|before| {
             let digits = before.len() - before.trim_end_matches(|c: char| c.is_ascii_digit()).len();
             before[before.len() - digits..].parse().unwrap_or(0)
         });
-        assert_eq!(told.sum::<u64>(), lost, "the loss is told");
+        assert_eq!(reported.sum::<u64>(), lost, "the loss is told");
         assert!(text.ends_with("after\n"));
     }
 
     /// S23: a closed standard error ended the process.
     #[test]
-    fn a_reader_that_is_gone_costs_lines_only() {
+    fn closed_reader_only_drops_lines() {
         let (sink, let_pass, written) = gated();
         let_pass.send(Err(io::ErrorKind::BrokenPipe.into())).unwrap();
         sink.line("into nothing");

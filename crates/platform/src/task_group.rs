@@ -30,11 +30,11 @@ struct Group {
     alive: Mutex<Option<tokio::sync::mpsc::Sender<()>>>,
     all_gone: tokio::sync::Mutex<tokio::sync::mpsc::Receiver<()>>,
     /// While the tasks stand still: those that would have gone on.
-    held: Mutex<Option<Vec<Waker>>>,
+    paused: Mutex<Option<Vec<Waker>>>,
 }
 
 impl TaskGroup {
-    /// An empty group. What [`draw_seed`] gives inside it comes from `rng`.
+    /// An empty group. What [`random_seed`] gives inside it comes from `rng`.
     pub fn new(rng: StdRng) -> Self {
         let (alive, all_gone) = tokio::sync::mpsc::channel(1);
         Self(Arc::new(Group {
@@ -42,7 +42,7 @@ impl TaskGroup {
             rng: Mutex::new(rng),
             alive: Mutex::new(Some(alive)),
             all_gone: tokio::sync::Mutex::new(all_gone),
-            held: Mutex::default(),
+            paused: Mutex::default(),
         }))
     }
 
@@ -52,14 +52,14 @@ impl TaskGroup {
     }
 
     /// Spawns a task of the group.
-    pub fn spawn<F>(&self, on: &Handle, future: F) -> JoinHandle<F::Output>
+    pub fn spawn<F>(&self, runtime: &Handle, future: F) -> JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        let is_late = self.0.alive.lock().unwrap_or_else(PoisonError::into_inner).is_none();
-        let task = on.spawn(boxed(self.counted(boxed(future))));
-        if is_late {
+        let has_ended = self.0.alive.lock().unwrap_or_else(PoisonError::into_inner).is_none();
+        let task = runtime.spawn(boxed(self.tracked(boxed(future))));
+        if has_ended {
             task.abort();
         }
         let mut tasks = self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner);
@@ -71,7 +71,7 @@ impl TaskGroup {
     }
 
     /// Ends all tasks where they stand. Returns when nothing of them is left, nor of what they owned.
-    pub async fn end(&self) {
+    pub async fn shutdown(&self) {
         drop(self.0.alive.lock().unwrap_or_else(PoisonError::into_inner).take());
         let tasks = std::mem::take(&mut *self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner));
         for task in tasks {
@@ -80,31 +80,34 @@ impl TaskGroup {
         let _ = self.0.all_gone.lock().await.recv().await; // nothing is ever sent
     }
 
-    /// No task of the group does anything from now on, until [`TaskGroup::go_on`]: as if its machine stood still.
-    pub fn stand_still(&self) {
-        self.0.held.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default();
+    /// No task of the group does anything from now on, until [`TaskGroup::resume`]: as if its machine stood still.
+    pub fn pause(&self) {
+        self.0.paused.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default();
     }
 
     /// The tasks go on where they stood.
-    pub fn go_on(&self) {
-        let held = self.0.held.lock().unwrap_or_else(PoisonError::into_inner).take();
-        held.into_iter().flatten().for_each(Waker::wake);
+    pub fn resume(&self) {
+        let paused = self.0.paused.lock().unwrap_or_else(PoisonError::into_inner).take();
+        paused.into_iter().flatten().for_each(Waker::wake);
     }
 
     /// Whether a task has to wait until the group goes on.
-    fn is_held(&self, task: &Context<'_>) -> bool {
-        let mut held = self.0.held.lock().unwrap_or_else(PoisonError::into_inner);
-        held.as_mut().map(|held| held.push(task.waker().clone())).is_some()
+    fn park_if_paused(&self, task: &Context<'_>) -> bool {
+        let mut paused = self.0.paused.lock().unwrap_or_else(PoisonError::into_inner);
+        paused.as_mut().map(|paused| paused.push(task.waker().clone())).is_some()
     }
 
     /// The group does not end before `future` is gone.
-    fn counted<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
+    fn tracked<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
         let alive = self.0.alive.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let group = self.clone();
         GROUP.scope(self.clone(), async move {
             let _alive = alive;
             let mut future = pin!(future);
-            poll_fn(|task| if group.is_held(task) { Poll::Pending } else { future.as_mut().poll(task) }).await
+            poll_fn(
+                |task| if group.park_if_paused(task) { Poll::Pending } else { future.as_mut().poll(task) },
+            )
+            .await
         })
     }
 
@@ -127,14 +130,14 @@ where
 
 /// The future, for an owner that spawns and ends it by itself: what it spawns through this module belongs to the caller's
 /// group, if there is one, and that does not end before the future is gone.
-pub fn of_group<'a, F>(future: F) -> Boxed<'a, F::Output>
+pub fn in_current_group<'a, F>(future: F) -> Boxed<'a, F::Output>
 where
     F: Future + Send + 'a,
     F::Output: Send + 'a,
 {
     let (group, future) = (TaskGroup::current(), boxed(future));
     match group {
-        Some(group) => boxed(async move { group.counted(future).await }),
+        Some(group) => boxed(async move { group.tracked(future).await }),
         None => future,
     }
 }
@@ -158,7 +161,7 @@ impl Spawner {
     ///
     /// # Panics
     /// Outside of a runtime.
-    pub fn here() -> Self {
+    pub fn current() -> Self {
         Self { runtime: Handle::current(), group: TaskGroup::current() }
     }
 
@@ -176,7 +179,7 @@ impl Spawner {
 }
 
 /// A seed for a random number generator: of the caller's group, if it belongs to one, else of the system.
-pub fn draw_seed() -> u64 {
+pub fn random_seed() -> u64 {
     thread_local! {
         static RNG: Cell<Option<Box<StdRng>>> = const { Cell::new(None) };
     }
@@ -198,11 +201,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_a_group_spawned_ends_with_it() {
+    async fn shutdown_aborts_nested_tasks() {
         let group = TaskGroup::new(StdRng::seed_from_u64(7));
         let owned = Arc::new(());
         let inner = Arc::clone(&owned);
-        let (running, has_begun) = tokio::sync::oneshot::channel();
+        let (running, has_started) = tokio::sync::oneshot::channel();
         group
             .run(async {
                 spawn(async move {
@@ -215,36 +218,36 @@ mod tests {
                 });
             })
             .await;
-        has_begun.await.unwrap();
+        has_started.await.unwrap();
         assert_eq!(Arc::strong_count(&owned), 2);
-        group.end().await;
+        group.shutdown().await;
         assert_eq!(Arc::strong_count(&owned), 1);
         let late = group.spawn(&Handle::current(), std::future::pending::<()>());
         assert!(late.await.unwrap_err().is_cancelled());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_group_that_stands_still_goes_on_where_it_was() {
+    async fn paused_group_resumes() {
         let group = TaskGroup::new(StdRng::seed_from_u64(7));
         let second = std::time::Duration::from_secs(1);
         let waits =
             group.spawn(&Handle::current(), tokio::time::timeout(second, std::future::pending::<()>()));
-        group.stand_still();
+        group.pause();
         tokio::time::advance(5 * second).await;
         tokio::task::yield_now().await;
         assert!(!waits.is_finished());
-        group.go_on();
+        group.resume();
         assert!(waits.await.unwrap().is_err());
-        group.end().await;
+        group.shutdown().await;
     }
 
     #[tokio::test]
-    async fn seeds_of_a_group_follow_from_its_own() {
+    async fn group_seeds_are_deterministic() {
         let draw = || async {
             let group = TaskGroup::new(StdRng::seed_from_u64(7));
-            group.run(async { (draw_seed(), spawn(async { draw_seed() }).await.unwrap()) }).await
+            group.run(async { (random_seed(), spawn(async { random_seed() }).await.unwrap()) }).await
         };
         assert_eq!(draw().await, draw().await);
-        assert_ne!(draw_seed(), draw_seed());
+        assert_ne!(random_seed(), random_seed());
     }
 }

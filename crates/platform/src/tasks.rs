@@ -36,17 +36,17 @@ impl Tasks {
         name: &str,
         jobs_max: Option<usize>,
         work: impl Work<J>,
-    ) -> io::Result<(Jobs<J>, Worker)> {
+    ) -> io::Result<(JobSender<J>, Worker)> {
         match self {
             Self::Threads => {
                 let (jobs, queue) = match jobs_max {
                     Some(jobs_max) => {
                         let (sender, queue) = mpsc::sync_channel(jobs_max);
-                        (Jobs::Bounded(sender), queue)
+                        (JobSender::Bounded(sender), queue)
                     }
                     None => {
                         let (sender, queue) = mpsc::channel();
-                        (Jobs::Unbounded(sender), queue)
+                        (JobSender::Unbounded(sender), queue)
                     }
                 };
                 let thread = thread::Builder::new().name(name.into()).spawn(move || run(work, &queue))?;
@@ -55,7 +55,7 @@ impl Tasks {
             #[cfg(feature = "sim")]
             Self::Simulated(tasks) => {
                 let (jobs, worker) = tasks.start(jobs_max, work);
-                Ok((Jobs::Simulated(jobs), Worker(WorkerKind::Simulated(worker))))
+                Ok((JobSender::Simulated(jobs), Worker(WorkerKind::Simulated(worker))))
             }
         }
     }
@@ -65,7 +65,7 @@ impl Tasks {
     ///
     /// # Errors
     /// As `work` says, or that it panicked.
-    pub fn off_thread<T, F>(&self, work: F) -> impl Future<Output = io::Result<T>> + Send + use<T, F>
+    pub fn spawn_blocking<T, F>(&self, work: F) -> impl Future<Output = io::Result<T>> + Send + use<T, F>
     where
         T: Send + 'static,
         F: FnOnce() -> io::Result<T> + Send + 'static,
@@ -73,14 +73,14 @@ impl Tasks {
         let running = match self {
             Self::Threads => tokio::task::spawn_blocking(work),
             #[cfg(feature = "sim")]
-            Self::Simulated(tasks) => tasks.later(work),
+            Self::Simulated(tasks) => tasks.spawn_blocking(work),
         };
         async move { running.await.map_err(io::Error::other)? }
     }
 }
 
 /// The end of a worker's queue that takes jobs.
-pub enum Jobs<J> {
+pub enum JobSender<J> {
     /// Of a thread; a job waits while the queue is full.
     Bounded(SyncSender<J>),
     /// Of a thread.
@@ -90,7 +90,7 @@ pub enum Jobs<J> {
     Simulated(SimJobs<J>),
 }
 
-impl<J> Clone for Jobs<J> {
+impl<J> Clone for JobSender<J> {
     fn clone(&self) -> Self {
         match self {
             Self::Bounded(sender) => Self::Bounded(sender.clone()),
@@ -101,7 +101,7 @@ impl<J> Clone for Jobs<J> {
     }
 }
 
-impl<J: 'static> Jobs<J> {
+impl<J: 'static> JobSender<J> {
     /// Puts a job into the queue, once there is room. Returns whether the worker is still there to do it.
     pub fn send(&self, job: J) -> bool {
         match self {
@@ -127,10 +127,10 @@ impl<J: 'static> Jobs<J> {
 
     /// Whoever called is about to wait, on this thread, for what is in the queue. A thread gets to it by itself; in a
     /// simulation all of it is done on return.
-    pub fn hurry(&self) {
+    pub fn expedite(&self) {
         #[cfg(feature = "sim")]
         if let Self::Simulated(jobs) = self {
-            jobs.hurry();
+            jobs.drain();
         }
     }
 }
@@ -145,7 +145,7 @@ enum WorkerKind {
 }
 
 impl Worker {
-    /// Waits until it has ended, which takes that all clones of its [`Jobs`] are gone. Returns whether it did so in
+    /// Waits until it has ended, which takes that all clones of its [`JobSender`] are gone. Returns whether it did so in
     /// order, and not by a panic.
     pub fn join(self) -> bool {
         match self.0 {
@@ -158,18 +158,18 @@ impl Worker {
 
 fn run<J>(mut work: impl Work<J>, queue: &Receiver<J>) {
     loop {
-        let next = match work.patience() {
+        let next = match work.idle_timeout() {
             None => queue.recv().map_err(|_| RecvTimeoutError::Disconnected),
-            Some(patience) => queue.recv_timeout(patience),
+            Some(idle_timeout) => queue.recv_timeout(idle_timeout),
         };
         match next {
             Ok(first) => {
                 let mut jobs = vec![first];
                 jobs.extend(queue.try_iter().take(BATCH_MAX));
-                work.take(jobs);
-                work.tell();
+                work.process(jobs);
+                work.notify();
             }
-            Err(RecvTimeoutError::Timeout) => work.idle(),
+            Err(RecvTimeoutError::Timeout) => work.on_idle(),
             Err(RecvTimeoutError::Disconnected) => return,
         }
     }
@@ -184,37 +184,37 @@ mod tests {
 
     /// Tells what it takes, and when it is idle.
     struct Echo {
-        heard: Sender<Vec<u32>>,
-        patience: Option<Duration>,
+        batches: Sender<Vec<u32>>,
+        timeout: Option<Duration>,
     }
 
     impl Work<u32> for Echo {
-        fn patience(&mut self) -> Option<Duration> {
-            self.patience.take()
+        fn idle_timeout(&mut self) -> Option<Duration> {
+            self.timeout.take()
         }
 
-        fn take(&mut self, jobs: Vec<u32>) {
-            let _ = self.heard.send(jobs);
+        fn process(&mut self, jobs: Vec<u32>) {
+            let _ = self.batches.send(jobs);
         }
 
-        fn idle(&mut self) {
-            let _ = self.heard.send(Vec::new());
+        fn on_idle(&mut self) {
+            let _ = self.batches.send(Vec::new());
         }
     }
 
     #[test]
-    fn a_worker_does_what_is_queued_and_ends_with_its_queue() {
+    fn worker_drains_its_queue_and_exits() {
         for jobs_max in [Some(1), None] {
-            let (heard, told) = mpsc::channel();
-            let work = Echo { heard, patience: Some(Duration::from_millis(1)) };
+            let (batches, received) = mpsc::channel();
+            let work = Echo { batches, timeout: Some(Duration::from_millis(1)) };
             let (jobs, worker) = Tasks::Threads.start("echo", jobs_max, work).unwrap();
-            assert_eq!(told.recv().unwrap(), Vec::<u32>::new(), "nothing came within its patience");
+            assert_eq!(received.recv().unwrap(), Vec::<u32>::new(), "nothing came within its patience");
             for job in 0..100 {
                 assert!(jobs.send(job));
             }
             drop(jobs);
             assert!(worker.join());
-            assert_eq!(told.iter().flatten().collect::<Vec<_>>(), (0..100).collect::<Vec<_>>());
+            assert_eq!(received.iter().flatten().collect::<Vec<_>>(), (0..100).collect::<Vec<_>>());
         }
     }
 }

@@ -13,9 +13,9 @@ pub use tokio::sync::watch::error::{RecvError, SendError};
 
 /// Wakes whoever waits, also when it goes.
 #[derive(Default)]
-struct Bell(Arc<Notify>);
+struct Notifier(Arc<Notify>);
 
-impl Drop for Bell {
+impl Drop for Notifier {
     fn drop(&mut self) {
         self.0.notify_waiters();
     }
@@ -25,13 +25,13 @@ impl Drop for Bell {
 pub struct Sender<T> {
     // Before the bell, whose last ring tells that it is gone.
     value: watch::Sender<T>,
-    bell: Bell,
+    notifier: Notifier,
 }
 
 /// An end that follows it.
 pub struct Receiver<T> {
     value: watch::Receiver<T>,
-    rings: Arc<Notify>,
+    notify: Arc<Notify>,
 }
 
 /// A channel that begins with `value`.
@@ -43,13 +43,13 @@ pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
 
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
-        Self { value: self.value.clone(), bell: Bell(Arc::clone(&self.bell.0)) }
+        Self { value: self.value.clone(), notifier: Notifier(Arc::clone(&self.notifier.0)) }
     }
 }
 
 impl<T> Clone for Receiver<T> {
     fn clone(&self) -> Self {
-        Self { value: self.value.clone(), rings: Arc::clone(&self.rings) }
+        Self { value: self.value.clone(), notify: Arc::clone(&self.notify) }
     }
 }
 
@@ -62,7 +62,7 @@ impl<T: Default> Default for Sender<T> {
 impl<T> Sender<T> {
     /// A channel that nobody follows yet.
     pub fn new(value: T) -> Self {
-        Self { value: watch::Sender::new(value), bell: Bell::default() }
+        Self { value: watch::Sender::new(value), notifier: Notifier::default() }
     }
 
     /// The value, held while the guard is.
@@ -76,28 +76,28 @@ impl<T> Sender<T> {
     /// With the value, if nobody does.
     pub fn send(&self, value: T) -> Result<(), SendError<T>> {
         self.value.send(value)?;
-        self.bell.0.notify_waiters();
+        self.notifier.0.notify_waiters();
         Ok(())
     }
 
     /// Changes the value, and tells who waits. Returns the one before.
     pub fn send_replace(&self, value: T) -> T {
-        let before = self.value.send_replace(value);
-        self.bell.0.notify_waiters();
-        before
+        let previous = self.value.send_replace(value);
+        self.notifier.0.notify_waiters();
+        previous
     }
 
     /// Changes the value, and tells who waits.
     pub fn send_modify(&self, change: impl FnOnce(&mut T)) {
         self.value.send_modify(change);
-        self.bell.0.notify_waiters();
+        self.notifier.0.notify_waiters();
     }
 
     /// Changes the value; who waits is told if `change` says so. Returns whether they were.
     pub fn send_if_modified(&self, change: impl FnOnce(&mut T) -> bool) -> bool {
         let has_changed = self.value.send_if_modified(change);
         if has_changed {
-            self.bell.0.notify_waiters();
+            self.notifier.0.notify_waiters();
         }
         has_changed
     }
@@ -109,7 +109,7 @@ impl<T> Sender<T> {
 
     /// An end that follows this one, and has seen the value as it is.
     pub fn subscribe(&self) -> Receiver<T> {
-        Receiver { value: self.value.subscribe(), rings: Arc::clone(&self.bell.0) }
+        Receiver { value: self.value.subscribe(), notify: Arc::clone(&self.notifier.0) }
     }
 }
 
@@ -130,12 +130,12 @@ impl<T> Receiver<T> {
     /// If none will come.
     pub async fn changed(&mut self) -> Result<(), RecvError> {
         loop {
-            let ring = self.rings.notified();
-            tokio::pin!(ring);
+            let notified = self.notify.notified();
+            tokio::pin!(notified);
             // From here on no ring is missed.
-            ring.as_mut().enable();
+            notified.as_mut().enable();
             match self.value.has_changed() {
-                Ok(false) => ring.await,
+                Ok(false) => notified.await,
                 // One value may still be unseen when its sender is gone. Neither is waited for.
                 Ok(true) | Err(_) => return self.value.changed().await,
             }
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_waits_longest_wakes_first_and_all_hear_of_the_end() {
+    async fn receivers_wake_in_fifo_order_and_see_the_close() {
         let sender = Sender::new(0);
         let woken = Arc::new(Mutex::new(Vec::new()));
         let waiters: Vec<_> = (0..20)

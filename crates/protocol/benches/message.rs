@@ -18,7 +18,7 @@ fn text() -> String {
 }
 
 /// As a half message has them.
-fn many() -> String {
+fn half_message_properties() -> String {
     let half = [
         ("TRAN_MSG", "true"),
         ("PGROUP", "transaction_producers"),
@@ -62,9 +62,9 @@ fn message(c: &mut Criterion) {
     group.bench_function("a property that is not", |b| {
         b.iter(|| properties::get(black_box(&text), "DELAY").map(str::len));
     });
-    let many = many();
+    let half_message_properties = half_message_properties();
     group.bench_function("one of ten properties that is not", |b| {
-        b.iter(|| properties::get(black_box(&many), "DELAY").map(str::len));
+        b.iter(|| properties::get(black_box(&half_message_properties), "DELAY").map(str::len));
     });
     group.bench_function("the hash of a key", |b| {
         b.iter(|| hash::java_hash_code(black_box("7F000001B0B118B4AAC2089E1B5C0000")));

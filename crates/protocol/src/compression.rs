@@ -63,18 +63,18 @@ pub fn lz4(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, CompressionError> 
 pub fn zstd(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, CompressionError> {
     /// Binary logarithm of the largest window, which the decoder allocates before the first byte comes out.
     const WINDOW_LOG_MAX: u32 = 23;
-    let broken = |source| CompressionError::Broken { format: "zstd", source };
-    let mut decoder = zstd::stream::read::Decoder::with_buffer(bytes).map_err(broken)?;
-    decoder.window_log_max(WINDOW_LOG_MAX).map_err(broken)?;
+    let corrupt = |source| CompressionError::Broken { format: "zstd", source };
+    let mut decoder = zstd::stream::read::Decoder::with_buffer(bytes).map_err(corrupt)?;
+    decoder.window_log_max(WINDOW_LOG_MAX).map_err(corrupt)?;
     read_limited("zstd", decoder, bytes_max)
 }
 
 /// Reads to the end, or to one byte more than allowed: memory grows with what comes out, never with what a header
 /// claims.
-fn read_limited(format: &'static str, from: impl Read, limit: usize) -> Result<Vec<u8>, CompressionError> {
+fn read_limited(format: &'static str, reader: impl Read, limit: usize) -> Result<Vec<u8>, CompressionError> {
     let mut out = Vec::new();
-    let mut from = from.take(limit as u64 + 1);
-    from.read_to_end(&mut out).map_err(|source| CompressionError::Broken { format, source })?;
+    let mut reader = reader.take(limit as u64 + 1);
+    reader.read_to_end(&mut out).map_err(|source| CompressionError::Broken { format, source })?;
     if out.len() > limit {
         return Err(CompressionError::TooLong { format, limit });
     }

@@ -23,16 +23,16 @@ pub struct ExtFields {
 /// Where one field lies in the text: its name, directly followed by its value.
 #[derive(Debug, Clone, Copy)]
 struct Span {
-    at: u32,
+    start: u32,
     name_bytes: u32,
     value_bytes: u32,
-    /// Of the name, see [`mark`].
-    mark: u32,
+    /// Of the name, see [`fingerprint`].
+    fingerprint: u32,
 }
 
 /// Tells most names apart without a look at the text: a header is asked for a dozen fields on its way, and has a dozen.
 #[inline]
-fn mark(name: &str) -> u32 {
+fn fingerprint(name: &str) -> u32 {
     match name.as_bytes() {
         [] => 0,
         bytes @ [first, .., last] => {
@@ -120,12 +120,12 @@ impl ExtFields {
 
     /// Sets a field; a value it had is replaced, at the place it had.
     pub fn insert(&mut self, name: impl AsRef<str>, value: impl AsRef<str>) {
-        self.put(name.as_ref(), |text| text.push_str(value.as_ref()));
+        self.insert_with(name.as_ref(), |text| text.push_str(value.as_ref()));
     }
 
     /// Sets a field to whatever `value` displays, without an intermediate string.
     pub fn insert_display(&mut self, name: &str, value: impl Display) {
-        self.put(name, |text| write!(text, "{value}").expect("writing to a string never fails"));
+        self.insert_with(name, |text| write!(text, "{value}").expect("writing to a string never fails"));
     }
 
     /// Sets a field to the digits of a number: sooner done than by way of `Display`, for what every message takes.
@@ -193,15 +193,15 @@ impl ExtFields {
         name: &str,
         write: impl FnOnce(&mut String) -> Result<(), E>,
     ) -> Result<(), E> {
-        let at = self.text.len();
+        let start = self.text.len();
         self.text.push_str(name);
-        let value_at = self.text.len();
+        let value_start = self.text.len();
         write(&mut self.text)?;
         let span = Span {
-            at: offset(at),
-            name_bytes: offset(value_at - at),
-            value_bytes: offset(self.text.len() - value_at),
-            mark: mark(name),
+            start: offset(start),
+            name_bytes: offset(value_start - start),
+            value_bytes: offset(self.text.len() - value_start),
+            fingerprint: fingerprint(name),
         };
         self.fields.push(span);
         Ok(())
@@ -213,7 +213,7 @@ impl ExtFields {
         let keep: Vec<bool> = if count <= PAIRWISE_FIELDS_MAX {
             let mut seen = [0_u64; 4];
             let is_new = |span: &Span| {
-                let bit = span.mark.wrapping_mul(0x9E37_79B1) >> 24;
+                let bit = span.fingerprint.wrapping_mul(0x9E37_79B1) >> 24;
                 let word = &mut seen[bit as usize / 64];
                 std::mem::replace(word, *word | 1 << (bit % 64)) != *word
             };
@@ -247,7 +247,7 @@ impl ExtFields {
         self.text.len()
     }
 
-    fn put(&mut self, name: &str, write: impl FnOnce(&mut String)) {
+    fn insert_with(&mut self, name: &str, write: impl FnOnce(&mut String)) {
         let found = self.find(name);
         let done: Result<(), std::convert::Infallible> = self.push_with(name, |text| {
             write(text);
@@ -268,21 +268,22 @@ impl ExtFields {
     #[inline]
     fn find_from(&self, from: usize, name: &str) -> Option<usize> {
         // The mark of a short name has all of its bytes.
-        let (mark, is_whole) = (mark(name), name.len() <= 3);
+        let (fingerprint, is_whole) = (fingerprint(name), name.len() <= 3);
         let found = |span: &Span| {
-            span.mark == mark && (is_whole && span.name_bytes <= 3 || self.name_of(*span) == name)
+            span.fingerprint == fingerprint
+                && (is_whole && span.name_bytes <= 3 || self.name_of(*span) == name)
         };
         self.fields[from..].iter().position(found).map(|index| from + index)
     }
 
     #[inline]
     fn name_of(&self, span: Span) -> &str {
-        &self.text[span.at as usize..][..span.name_bytes as usize]
+        &self.text[span.start as usize..][..span.name_bytes as usize]
     }
 
     #[inline]
     fn value_of(&self, span: Span) -> &str {
-        &self.text[(span.at + span.name_bytes) as usize..][..span.value_bytes as usize]
+        &self.text[(span.start + span.name_bytes) as usize..][..span.value_bytes as usize]
     }
 
     fn parsed<T: std::str::FromStr>(
@@ -341,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn booleans_are_javas() {
+    fn booleans_parse_like_java() {
         let ext: ExtFields =
             [("a", "TRUE"), ("b", "1"), ("c", ""), ("d", "true"), ("e", " true")].into_iter().collect();
         let read: Vec<_> = ["a", "b", "c", "d", "e", "f"].map(|name| ext.bool(name)).to_vec();
@@ -349,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_name_the_field_and_the_text() {
+    fn number_errors_include_the_field_and_the_value() {
         let ext: ExtFields = [("queueId", "x7"), ("offset", "9223372036854775808")].into_iter().collect();
         let error = ext.required_i32("queueId").unwrap_err();
         assert_eq!(error.to_string(), "header field queueId is not a 32-bit number: \"x7\"");
@@ -358,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_two_fields_counts_in_a_short_and_in_a_long_header() {
+    fn the_last_duplicate_wins_in_short_and_long_headers() {
         for count in [3, 3 * PAIRWISE_FIELDS_MAX] {
             let mut ext = ExtFields::new();
             for index in 0..count {

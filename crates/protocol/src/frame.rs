@@ -69,7 +69,7 @@ impl Prefix {
         }
         let frame_bytes = LENGTH_BYTES + after_length;
         if frame_bytes > FRAME_BYTES_MAX {
-            if let Some(protocol) = foreign(buf) {
+            if let Some(protocol) = detect_foreign_protocol(buf) {
                 return Err(FrameError::Foreign { protocol });
             }
             return Err(FrameError::TooLong { bytes: frame_bytes as u64, limit: FRAME_BYTES_MAX });
@@ -88,7 +88,7 @@ impl Prefix {
 }
 
 /// The protocol of a client that has the wrong port, by its first bytes. As the length of a frame they exceed the limit.
-fn foreign(buf: &[u8]) -> Option<&'static str> {
+fn detect_foreign_protocol(buf: &[u8]) -> Option<&'static str> {
     const FIRST_BYTES: [(&[u8], &str); 7] = [
         (b"PRI ", "HTTP/2, with which gRPC clients begin"),
         (b"GET ", "HTTP"),
@@ -108,7 +108,7 @@ impl Command {
     /// # Errors
     /// If the frame would be too long, or a number does not fit the binary header.
     pub fn encode_head(&self, body_bytes: usize) -> Result<Bytes, FrameError> {
-        let mut out = Vec::with_capacity(head_bytes(self));
+        let mut out = Vec::with_capacity(estimate_head_bytes(self));
         encode_head(self, body_bytes, &mut out)?;
         Ok(out.into())
     }
@@ -119,7 +119,7 @@ impl Command {
     /// As [`Command::encode_head`]; `out` is as it was then.
     pub fn encode_to(&self, out: &mut Vec<u8>) -> Result<(), FrameError> {
         let before = out.len();
-        out.reserve(head_bytes(self) + self.body.len());
+        out.reserve(estimate_head_bytes(self) + self.body.len());
         encode_head(self, self.body.len(), out).inspect_err(|_| out.truncate(before))?;
         out.put_slice(&self.body);
         Ok(())
@@ -137,7 +137,7 @@ impl Command {
 }
 
 /// About how many bytes the front of a frame has, rather more than fewer.
-fn head_bytes(command: &Command) -> usize {
+fn estimate_head_bytes(command: &Command) -> usize {
     /// What the JSON header has around its fields and remark, generously.
     const JSON_BYTES: usize = 192;
     /// What JSON puts around one field, with some room for escapes.

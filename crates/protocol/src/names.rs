@@ -125,15 +125,15 @@ pub fn validate_group(group: &str) -> Result<(), NameError> {
     validate("group", group, GROUP_CHARS_MAX)
 }
 
-fn validate(what: &'static str, name: &str, chars_max: usize) -> Result<(), NameError> {
+fn validate(kind: &'static str, name: &str, chars_max: usize) -> Result<(), NameError> {
     if name.trim().is_empty() {
-        return Err(NameError::Blank(what));
+        return Err(NameError::Blank(kind));
     }
     if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"%|_-".contains(&byte)) {
-        return Err(NameError::IllegalCharacter(what));
+        return Err(NameError::IllegalCharacter(kind));
     }
     if name.len() > chars_max {
-        return Err(NameError::TooLong(what));
+        return Err(NameError::TooLong(kind));
     }
     Ok(())
 }

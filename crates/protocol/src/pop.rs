@@ -184,8 +184,8 @@ impl Parts {
             for (offset, count) in part.offsets.iter().zip(&part.counts).filter(|(_, count)| **count > 0) {
                 let _ = write!(text, "{origin} qo{queue_id}%{offset} {count};");
             }
-            let least = part.counts.iter().min().copied().unwrap_or(0);
-            let _ = write!(text, "{origin} {queue_id} {least};");
+            let min_count = part.counts.iter().min().copied().unwrap_or(0);
+            let _ = write!(text, "{origin} {queue_id} {min_count};");
         }
         text.pop();
         text
@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_handle_is_read_as_it_is_written() {
+    fn handles_round_trip() {
         let text = "120 1700000000000 60000 4 0 broker-a 3 121";
         let handle: Handle = text.parse().unwrap();
         assert_eq!((handle.pop_ms, handle.queue_id, handle.offset), (1_700_000_000_000, 3, Some(121)));
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn the_texts_beside_a_pop_have_one_item_a_queue() {
+    fn pop_response_fields_have_one_item_per_queue() {
         let part = |start_offset, offsets: &[i64], counts: &[u32]| Part {
             start_offset,
             offsets: offsets.to_vec(),

@@ -103,15 +103,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_serves_for_its_request_its_challenge_and_its_secret_only() {
+    fn a_mac_is_bound_to_its_request_challenge_and_secret() {
         let (secret, other) =
             (RegisterSecret::new("three banks of oars"), RegisterSecret::new("two banks of oars"));
         let request =
             || Command::request(103).with("brokerName", "a").with("brokerId", 0).with_body("topics");
-        let proved = secret.prove(request(), "c1");
-        assert!(secret.is_proved(&proved, "c1"));
-        assert!(secret.is_proved(&secret.prove(proved.clone(), "c1"), "c1"), "proved once more");
-        assert!(!secret.is_proved(&proved, "c2") && !other.is_proved(&proved, "c1"));
+        let signed = secret.prove(request(), "c1");
+        assert!(secret.is_proved(&signed, "c1"));
+        assert!(secret.is_proved(&secret.prove(signed.clone(), "c1"), "c1"), "proved once more");
+        assert!(!secret.is_proved(&signed, "c2") && !other.is_proved(&signed, "c1"));
         assert!(!secret.is_proved(&request(), "c1"));
         let changed: [fn(&mut Command); 5] = [
             |command| command.code = 104,
@@ -121,7 +121,7 @@ mod tests {
             |command| command.ext.insert(PROOF, "zz"),
         ];
         for (number, change) in changed.into_iter().enumerate() {
-            let mut command = proved.clone();
+            let mut command = signed.clone();
             change(&mut command);
             assert!(!secret.is_proved(&command, "c1"), "change {number}");
         }

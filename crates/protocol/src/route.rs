@@ -210,8 +210,8 @@ impl TopicConfig {
         let [topic_name, reads, writes, perm, filter_type, attributes @ ..] = &parts[..] else {
             return Err(TopicConfigError::TooFewParts { parts: parts.len(), least: PARTS_MIN });
         };
-        let wrong = |part, text: &str| TopicConfigError::Part { part, text: text.to_owned() };
-        let number = |part, text: &str| text.parse::<i32>().map_err(|_| wrong(part, text));
+        let invalid = |part, text: &str| TopicConfigError::Part { part, text: text.to_owned() };
+        let number = |part, text: &str| text.parse::<i32>().map_err(|_| invalid(part, text));
         let attributes = attributes.first().and_then(|text| crate::json::from_slice(text.as_bytes()).ok());
         Ok(Self {
             attributes: attributes.unwrap_or_default(),
@@ -221,7 +221,7 @@ impl TopicConfig {
                 .iter()
                 .copied()
                 .find(|one| one.name() == *filter_type)
-                .ok_or_else(|| wrong("topicFilterType", filter_type))?,
+                .ok_or_else(|| invalid("topicFilterType", filter_type))?,
             topic_name: (*topic_name).to_owned(),
             write_queue_nums: number("writeQueueNums", writes)?,
             ..Self::default()

@@ -168,14 +168,14 @@ impl Key {
             order = (0..ext.len()).collect();
         }
         // Most differ in their first byte, which is compared without a call.
-        let name = |at: &usize| {
-            let (name, _) = ext.at(*at);
+        let name = |index: &usize| {
+            let (name, _) = ext.at(*index);
             (name.bytes().next(), name)
         };
         if !order.iter().is_sorted_by_key(name) {
             order.sort_unstable_by_key(name);
         }
-        let fields = order.iter().map(|at| ext.at(*at)).filter(|(name, _)| is_signed(name));
+        let fields = order.iter().map(|index| ext.at(*index)).filter(|(name, _)| is_signed(name));
         let mac = self.mac_of(fields.map(|(_, value)| value), &request.body);
         self.order = order;
         mac
@@ -194,7 +194,7 @@ mod tests {
 
     /// The two of RocketMQ 4.9.7, 5.3.3 and 5.5.0 that were recorded.
     #[test]
-    fn signatures_are_those_of_java() {
+    fn signatures_match_java() {
         let pull =
             Command::request(11).with("topic", "TopicTest").with("queueId", 0).with("consumerGroup", "g1");
         let send = Command::request(310).with_body("hello");
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_old_clients_add_after_signing_does_not_count() {
+    fn a_field_that_old_clients_add_after_signing_is_ignored() {
         let signed = Credentials::new("u", "secret").sign(Command::request(12).with("topic", "T"));
         let added = signed.with(UNIQUE_KEY_QUERY, true);
         assert!(!is_signed_with(&added, "secret"));
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_over_http_is_signed_with_its_path_and_time() {
+    fn an_http_signature_covers_the_path_and_time() {
         let proof = HttpProof::new(&Credentials::new("a:b", "secret"), "POST", "/drain?off=true", 17);
         let read = HttpProof::read(&proof.to_string()).unwrap();
         assert_eq!((&read, &*read.access_key), (&proof, "a:b"));

@@ -6,7 +6,9 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::time::Duration;
 
-use settings::{Endpoint, HOST_AND_PORT, InForce, Notice, Properties, Reader, Refusals, Vocabulary};
+use settings::{
+    EffectiveValue, Endpoint, HOST_AND_PORT, Notice, Properties, Reader, SettingErrors, Vocabulary,
+};
 use tls::{ClientSettings, ServerSettings, TrustedProxies};
 
 /// Clients with the VIP channel enabled connect this many ports below the address in the route.
@@ -43,7 +45,7 @@ pub struct Config {
     /// TLS towards nodes and name servers; `None` for plain text.
     pub upstream_tls: Option<ClientSettings>,
     /// Every property with its value, sorted by name.
-    pub in_force: Vec<InForce>,
+    pub effective: Vec<EffectiveValue>,
 }
 
 impl Config {
@@ -51,13 +53,13 @@ impl Config {
     ///
     /// # Errors
     /// Every invalid value, with its place.
-    pub fn read(properties: Properties, home: &Path) -> Result<(Self, Vec<Notice>), Refusals> {
+    pub fn read(properties: Properties, home: &Path) -> Result<(Self, Vec<Notice>), SettingErrors> {
         let mut reader = Reader::new(properties, VOCABULARY, home);
         let allowed = format!("{HOST_AND_PORT};{HOST_AND_PORT}");
         let namesrv_addrs =
             reader.parsed("namesrvAddr", Vec::new(), &allowed, parse_addrs, |addrs| addrs.join(";"));
-        if reader.written("namesrvAddr").is_none_or(|addrs| items(addrs).next().is_none()) {
-            reader.refuse(&["namesrvAddr"], "the proxy needs a name server: pass -n host:port");
+        if reader.raw_value("namesrvAddr").is_none_or(|addrs| items(addrs).next().is_none()) {
+            reader.reject(&["namesrvAddr"], "the proxy needs a name server: pass -n host:port");
         }
         let mut port = |name, default| {
             Some(reader.integer(name, default, 0..=65_535, "") as u16).filter(|port| *port > 0)
@@ -104,34 +106,34 @@ impl Config {
             trusted_proxies: TrustedProxies::read(&mut reader),
             tls: ServerSettings::read(&mut reader),
             upstream_tls: ClientSettings::read(&mut reader),
-            in_force: Vec::new(),
+            effective: Vec::new(),
         };
         config.check(&mut reader);
         let values = reader.finish()?;
-        config.in_force = values.in_force;
-        config.in_force.sort_by_key(|property| property.name);
+        config.effective = values.effective;
+        config.effective.sort_by_key(|property| property.name);
         Ok((config, values.notices))
     }
 
     /// The ports that are configured explicitly.
     pub(crate) fn fixed_ports(&self) -> impl Iterator<Item = u16> {
-        let of_groups = self.group_ports.values().flat_map(|port| [*port, port - VIP_PORT_OFFSET]);
-        self.namesrv_port.into_iter().chain(self.http_port).chain(of_groups)
+        let group_ports = self.group_ports.values().flat_map(|port| [*port, port - VIP_PORT_OFFSET]);
+        self.namesrv_port.into_iter().chain(self.http_port).chain(group_ports)
     }
 
     fn check(&self, reader: &mut Reader) {
         let mut seen = BTreeSet::new();
         if let Some(port) = self.fixed_ports().find(|port| !seen.insert(*port)) {
-            let why = format!(
+            let reason = format!(
                 "port {port} is used twice; a group also takes the port {VIP_PORT_OFFSET} below its own"
             );
-            reader.refuse(&["listenPort", "httpPort", "groupPorts"], why);
+            reader.reject(&["listenPort", "httpPort", "groupPorts"], reason);
         }
         if self.group_ports.is_empty()
             && self.group_port_range.is_none()
-            && reader.written("groupPorts").is_none_or(str::is_empty)
+            && reader.raw_value("groupPorts").is_none_or(str::is_empty)
         {
-            reader.refuse(&["groupPortRange"], "no broker group would be served: list some in groupPorts");
+            reader.reject(&["groupPortRange"], "no broker group would be served: list some in groupPorts");
         }
         let is_own = |addr: &String| {
             let Some(Endpoint { host, port }) = Endpoint::parse(addr) else { return false };
@@ -144,10 +146,10 @@ impl Config {
                 && ip.is_some_and(|ip| ip == self.bind || (ip.is_loopback() && self.bind.is_unspecified()))
         };
         if let Some(addr) = self.namesrv_addrs.iter().find(|addr| is_own(addr)) {
-            let why = format!(
+            let reason = format!(
                 "the proxy cannot listen on {addr}, the address of its name server: choose another port with --port"
             );
-            reader.refuse(&["namesrvAddr", "listenPort"], why);
+            reader.reject(&["namesrvAddr", "listenPort"], reason);
         }
     }
 }
@@ -190,7 +192,7 @@ fn parse_range(text: &str) -> Option<RangeInclusive<u16>> {
 pub(crate) mod tests {
     use super::*;
 
-    pub(crate) fn read(text: &str) -> Result<Config, Refusals> {
+    pub(crate) fn read(text: &str) -> Result<Config, SettingErrors> {
         let properties = Properties::parse(text.as_bytes(), "proxy.conf").unwrap();
         Config::read(properties, Path::new("/")).map(|(config, _)| config)
     }

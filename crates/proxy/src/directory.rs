@@ -9,7 +9,7 @@ use std::time::Duration;
 use platform::{Net, watch};
 use protocol::route::{BrokerData, ClusterInfo};
 use protocol::{Command, RequestCode, ResponseCode, names};
-use remoting::{LogLimit, Server, ServerConfig, Shared};
+use remoting::{LogLimit, Server, ServerConfig, SharedLimits};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
@@ -39,14 +39,14 @@ pub(crate) struct Directory {
     /// Where clients connect.
     pub net: Arc<dyn Net>,
     pub server_config: ServerConfig,
-    served: Mutex<BTreeMap<String, Served>>,
+    served: Mutex<BTreeMap<String, ServedGroup>>,
     /// When the last refresh began. Locked during a refresh, so that no group gets two ports.
     refreshed: tokio::sync::Mutex<Option<Instant>>,
     namesrv_error: watch::Sender<Option<String>>,
     log_limit: LogLimit,
 }
 
-struct Served {
+struct ServedGroup {
     frontend: Arc<Frontend>,
     port: u16,
     servers: Vec<Server>,
@@ -58,8 +58,8 @@ impl Directory {
         let server_config = ServerConfig {
             // `net` limits the connections.
             connections_max: usize::MAX,
-            idle_close: config.idle_close,
-            shared: Arc::new(Shared::new(usize::MAX, config.buffered_bytes_max)),
+            idle_timeout: config.idle_close,
+            shared: Arc::new(SharedLimits::new(usize::MAX, config.buffered_bytes_max)),
             in_flight_bytes_max: CONNECTION_REQUEST_BYTES_MAX,
             outbound_bytes_max: CONNECTION_RESPONSE_BYTES_MAX,
             ..ServerConfig::default()
@@ -81,7 +81,7 @@ impl Directory {
         Ok(Arc::new(directory))
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Served>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, ServedGroup>> {
         self.served.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -104,13 +104,13 @@ impl Directory {
         loop {
             self.refresh().await;
             self.log_outages(&mut next_warnings);
-            let began = Instant::now();
+            let started = Instant::now();
             let is_urgent = |frontend: &Arc<Frontend>| {
                 frontend.group.leader.borrow().is_none() || frontend.group.has_legacy_nodes()
             };
             loop {
                 sleep(FAST_REFRESH_INTERVAL).await;
-                if began.elapsed() >= REFRESH_INTERVAL || self.frontends().iter().any(is_urgent) {
+                if started.elapsed() >= REFRESH_INTERVAL || self.frontends().iter().any(is_urgent) {
                     break;
                 }
             }
@@ -155,7 +155,7 @@ impl Directory {
     pub async fn refresh(&self) {
         let called = Instant::now();
         let mut refreshed = self.refreshed.lock().await;
-        if refreshed.is_some_and(|began| began > called) {
+        if refreshed.is_some_and(|started| started > called) {
             return;
         }
         *refreshed = Some(Instant::now());
@@ -186,7 +186,7 @@ impl Directory {
     async fn list_groups(&self) -> Result<BTreeMap<String, BrokerData>, NamesrvError> {
         let request = Command::request_of_broker(RequestCode::GET_BROKER_CLUSTER_INFO);
         let mut groups = Err(NamesrvError::NotConfigured);
-        for (addr, response) in self.upstream.ask_all(&request).await {
+        for (addr, response) in self.upstream.call_all(&request).await {
             let failed = |remark| NamesrvError::Failed { addr: addr.clone(), remark };
             let info = response.and_then(|response| match response.code {
                 ResponseCode::SUCCESS => {
@@ -239,7 +239,7 @@ impl Directory {
         };
         let servers = vec![listen(port).await?, listen(port - VIP_PORT_OFFSET).await?];
         info!(group = name, port, "listening for clients");
-        self.lock().insert(name.to_owned(), Served { frontend, port, servers });
+        self.lock().insert(name.to_owned(), ServedGroup { frontend, port, servers });
         Ok(())
     }
 }

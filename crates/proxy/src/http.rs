@@ -50,9 +50,9 @@ async fn ready(State(Context { directory, is_stopping }): State<Context>) -> (St
 }
 
 async fn metrics(State(Context { directory, .. }): State<Context>, headers: HeaderMap) -> Response {
-    let format = Format::asked(&headers);
+    let format = Format::negotiate(&headers);
     let common = vec![("node_type", "proxy".to_owned())];
-    format.answer(format.write(common, move |out| write_metrics(&directory, out)))
+    format.response(format.write(common, move |out| write_metrics(&directory, out)))
 }
 
 /// `node_id` is the broker group, as in the brokers' own metrics.

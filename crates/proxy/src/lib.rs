@@ -71,7 +71,7 @@ pub async fn run(
     let tls = tls::Server::new(config.tls.clone(), &platform)?;
     let upstream = Upstream::new(&config, &platform)?;
     let (bind, namesrv_port, http_port) = (config.bind, config.namesrv_port, config.http_port);
-    let net = tls.over(tls::proxy_protocol::over(Arc::new(ClientNet::new()), config.trusted_proxies.clone()));
+    let net = tls.wrap(tls::proxy_protocol::wrap(Arc::new(ClientNet::new()), config.trusted_proxies.clone()));
     let directory = Directory::start(config, upstream, net).await?;
     let mut servers = Vec::new();
     if let Some(port) = namesrv_port {
@@ -84,7 +84,7 @@ pub async fn run(
     let (_keep_serving, http_shutdown) = watch::channel(false);
     if let Some(port) = http_port {
         let addr = SocketAddr::new(bind, port);
-        let listener = tls.over(Arc::clone(&platform.net)).listen(addr).await.map_err(|error| {
+        let listener = tls.wrap(Arc::clone(&platform.net)).listen(addr).await.map_err(|error| {
             io::Error::new(error.kind(), format!("cannot listen on {addr} for HTTP (--http-port): {error}"))
         })?;
         let router = http::router(Arc::clone(&directory), shutdown.clone());
@@ -94,7 +94,7 @@ pub async fn run(
             }
         });
     }
-    tasks.spawn(tls.follow_files());
+    tasks.spawn(tls.watch_files());
     tasks.spawn(Arc::clone(&directory).follow());
     info!(%bind, namesrv_port, http_port, "proxy started");
 

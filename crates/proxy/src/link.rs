@@ -22,7 +22,7 @@ use tracing::warn;
 
 use crate::group::Leader;
 use crate::relay::Relay;
-use crate::upstream::{Owned, Upstream};
+use crate::upstream::{OwnedConnection, Upstream};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long requests wait for the repeated heartbeat. It has been sent by then, so it still comes first.
@@ -55,8 +55,8 @@ enum LinkError {
 
 /// An upstream connection that is ready for the client's requests.
 struct Link {
-    connection: Owned,
-    handler: Arc<FromNode>,
+    connection: OwnedConnection,
+    handler: Arc<UpstreamHandler>,
     /// `None` at a broker without sessions.
     session: Option<OpenResponse>,
 }
@@ -155,7 +155,7 @@ impl Linker<'_> {
 }
 
 async fn superseded(leaders: &mut watch::Receiver<Option<Leader>>, leader: &Leader) {
-    let _ = leaders.wait_for(|now| now.as_ref() != Some(leader)).await; // the relay keeps the sender alive
+    let _ = leaders.wait_for(|current| current.as_ref() != Some(leader)).await; // the relay keeps the sender alive
 }
 
 /// Steps 1 to 3. May be cancelled at any point, since it sends none of the client's open requests.
@@ -165,7 +165,7 @@ async fn establish(
     leader: &Leader,
     previous: Option<&OpenResponse>,
 ) -> Result<Link, LinkError> {
-    let handler = Arc::new(FromNode { relay: Arc::clone(relay), closed: Notify::new() });
+    let handler = Arc::new(UpstreamHandler { relay: Arc::clone(relay), closed: Notify::new() });
     let on_behalf_of = leader.trusts_proxy.then_some(&*relay.client);
     let connection = upstream.connect(&leader.addr, on_behalf_of, handler.clone()).await?;
     let mut session = None;
@@ -245,12 +245,12 @@ async fn sweep_until_finished(relay: &Relay) {
 }
 
 /// The handler of an upstream connection.
-struct FromNode {
+struct UpstreamHandler {
     relay: Arc<Relay>,
     closed: Notify,
 }
 
-impl Handler for FromNode {
+impl Handler for UpstreamHandler {
     fn on_request(&self, _: &Arc<Connection>, mut request: Command, responder: Responder) {
         let client = Arc::clone(&self.relay.client);
         if request.is_oneway() {

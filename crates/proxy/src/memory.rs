@@ -15,13 +15,13 @@ use tracing::warn;
 pub(crate) struct ResponseMemory {
     limit: usize,
     total: AtomicUsize,
-    shares: Mutex<BTreeMap<u64, Weak<Share>>>,
+    shares: Mutex<BTreeMap<u64, Weak<MemoryShare>>>,
     pub evictions: AtomicU64,
     log_limit: LogLimit,
 }
 
 /// The part of one client connection.
-pub(crate) struct Share {
+pub(crate) struct MemoryShare {
     memory: Arc<ResponseMemory>,
     client: Weak<Connection>,
     id: u64,
@@ -29,9 +29,9 @@ pub(crate) struct Share {
 }
 
 /// A body that is counted until it has been written.
-struct Counted {
+struct CountedBody {
     body: Bytes,
-    share: Arc<Share>,
+    share: Arc<MemoryShare>,
 }
 
 impl ResponseMemory {
@@ -40,7 +40,7 @@ impl ResponseMemory {
         Self { limit, total, shares: Mutex::default(), evictions, log_limit: LogLimit::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<Share>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<MemoryShare>>> {
         self.shares.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -48,9 +48,10 @@ impl ResponseMemory {
         self.total.load(Ordering::Relaxed)
     }
 
-    pub fn share(self: &Arc<Self>, client: &Arc<Connection>) -> Arc<Share> {
+    pub fn share(self: &Arc<Self>, client: &Arc<Connection>) -> Arc<MemoryShare> {
         let (id, bytes) = (client.id(), AtomicUsize::new(0));
-        let share = Arc::new(Share { memory: Arc::clone(self), client: Arc::downgrade(client), id, bytes });
+        let share =
+            Arc::new(MemoryShare { memory: Arc::clone(self), client: Arc::downgrade(client), id, bytes });
         self.lock().insert(id, Arc::downgrade(&share));
         share
     }
@@ -74,30 +75,30 @@ impl ResponseMemory {
     }
 }
 
-impl Share {
+impl MemoryShare {
     /// The same body, counted until it is dropped.
     pub fn count(self: &Arc<Self>, body: Bytes) -> Bytes {
         self.bytes.fetch_add(body.len(), Ordering::Relaxed);
         if self.memory.total.fetch_add(body.len(), Ordering::Relaxed) + body.len() > self.memory.limit {
             self.memory.evict_largest();
         }
-        Bytes::from_owner(Counted { body, share: Arc::clone(self) })
+        Bytes::from_owner(CountedBody { body, share: Arc::clone(self) })
     }
 }
 
-impl Drop for Share {
+impl Drop for MemoryShare {
     fn drop(&mut self) {
         self.memory.lock().remove(&self.id);
     }
 }
 
-impl AsRef<[u8]> for Counted {
+impl AsRef<[u8]> for CountedBody {
     fn as_ref(&self) -> &[u8] {
         &self.body
     }
 }
 
-impl Drop for Counted {
+impl Drop for CountedBody {
     fn drop(&mut self) {
         self.share.bytes.fetch_sub(self.body.len(), Ordering::Relaxed);
         self.share.memory.total.fetch_sub(self.body.len(), Ordering::Relaxed);

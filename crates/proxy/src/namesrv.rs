@@ -36,12 +36,12 @@ impl Handler for NamesrvFrontend {
             let failure = |error: RelayError| {
                 Command::response_to(&request, ResponseCode::SYSTEM_ERROR).with_remark(error.to_string())
             };
-            responder.send(answer(&directory, &request, &host).await.unwrap_or_else(failure));
+            responder.send(handle(&directory, &request, &host).await.unwrap_or_else(failure));
         });
     }
 }
 
-async fn answer(directory: &Directory, request: &Command, host: &str) -> Result<Command, RelayError> {
+async fn handle(directory: &Directory, request: &Command, host: &str) -> Result<Command, RelayError> {
     let upstream = &directory.upstream;
     match request.code {
         // A name server ties a registration to its connection, which all clients of the proxy share.
@@ -57,14 +57,14 @@ async fn answer(directory: &Directory, request: &Command, host: &str) -> Result<
         | code::DELETE_TOPIC_IN_NAMESRV
         | code::REGISTER_TOPIC_IN_NAMESRV
         | code::UPDATE_NAMESRV_CONFIG => {
-            let responses = upstream.ask_all(request).await.into_iter().map(|(_, response)| response);
+            let responses = upstream.call_all(request).await.into_iter().map(|(_, response)| response);
             let worst = responses.min_by_key(|response| {
                 response.as_ref().is_ok_and(|response| response.code == ResponseCode::SUCCESS)
             });
             Ok(worst.ok_or(NamesrvError::NotConfigured)??)
         }
         _ => {
-            let mut response = upstream.ask_any(request).await?;
+            let mut response = upstream.call_any(request).await?;
             if (request.code, response.code) == (code::GET_ROUTEINFO_BY_TOPIC, ResponseCode::SUCCESS) {
                 response.body = rewrite_route(directory, &response.body, host).await?;
             }

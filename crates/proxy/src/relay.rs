@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::group::Group;
-use crate::memory::Share;
+use crate::memory::MemoryShare;
 use crate::open_request::OpenRequest;
 
 /// The heartbeat and the unregistrations after it are kept up to this size.
@@ -32,7 +32,7 @@ pub(crate) struct Relay {
     pub group: Arc<Group>,
     /// Wakes the link's task: a request has to wait, or the client has left and may be done with.
     pub changed: Notify,
-    memory: Arc<Share>,
+    memory: Arc<MemoryShare>,
     state: Mutex<State>,
 }
 
@@ -50,7 +50,7 @@ struct State {
 }
 
 impl Relay {
-    pub fn new(client: Arc<Connection>, group: Arc<Group>, memory: Arc<Share>) -> Self {
+    pub fn new(client: Arc<Connection>, group: Arc<Group>, memory: Arc<MemoryShare>) -> Self {
         Self { client, group, changed: Notify::new(), memory, state: Mutex::default() }
     }
 
@@ -124,18 +124,18 @@ impl Relay {
         let mut state = self.lock();
         // The requests of an earlier connection are resolved at the next leader instead.
         if state.upstream.as_ref().is_some_and(|upstream| upstream.id() == from.id()) {
-            let answers = state.match_responses(responses);
+            let matched = state.match_responses(responses);
             drop(state);
-            self.deliver(answers);
+            self.deliver(matched);
         }
     }
 
-    fn deliver(&self, mut answers: Vec<(Responder, Command)>) {
-        for (responder, mut response) in answers.extract_if(.., |(_, response)| !response.body.is_empty()) {
+    fn deliver(&self, mut matched: Vec<(Responder, Command)>) {
+        for (responder, mut response) in matched.extract_if(.., |(_, response)| !response.body.is_empty()) {
             response.body = self.memory.count(response.body);
             responder.send(response);
         }
-        Responder::send_all(answers);
+        Responder::send_all(matched);
         if self.client.is_closed() {
             self.changed.notify_one();
         }
@@ -165,8 +165,8 @@ impl Relay {
             };
             counter.fetch_add(1, Ordering::Relaxed);
         }
-        let answers = self.lock().match_responses(responses);
-        self.deliver(answers);
+        let matched = self.lock().match_responses(responses);
+        self.deliver(matched);
     }
 
     /// Fails the requests of the last upstream connection whose outcome nobody can report.
@@ -262,7 +262,7 @@ impl State {
 
     /// Takes out the requests that these responses answer.
     fn match_responses(&mut self, responses: Vec<Command>) -> Vec<(Responder, Command)> {
-        let mut answers = Vec::with_capacity(responses.len());
+        let mut matched = Vec::with_capacity(responses.len());
         for response in responses {
             let Some(OpenRequest { request, responder, .. }) = self.sent.remove(&response.opaque) else {
                 continue;
@@ -270,9 +270,9 @@ impl State {
             if response.code == ResponseCode::SUCCESS {
                 self.remember(request);
             }
-            answers.push((responder, response));
+            matched.push((responder, response));
         }
-        answers
+        matched
     }
 
     fn remember(&mut self, mut request: Command) {

@@ -47,7 +47,7 @@ impl Upstream {
         let tls =
             config.upstream_tls.clone().map(|settings| tls::Client::new(settings, platform)).transpose()?;
         let net = Arc::clone(&platform.net);
-        let secured = tls.as_ref().map_or_else(|| Arc::clone(&net), |tls| tls.over(Arc::clone(&net)));
+        let secured = tls.as_ref().map_or_else(|| Arc::clone(&net), |tls| tls.wrap(Arc::clone(&net)));
         let client =
             Client::new(Platform { net: secured, ..platform.clone() }, ClientConfig::default(), None);
         Ok(Self {
@@ -66,7 +66,7 @@ impl Upstream {
         addr: &str,
         on_behalf_of: Option<&Connection>,
         handler: Arc<dyn Handler>,
-    ) -> io::Result<Owned> {
+    ) -> io::Result<OwnedConnection> {
         let mut net = Arc::clone(&self.net);
         if let Some(client) = on_behalf_of {
             net = Arc::new(WithHeader {
@@ -75,18 +75,18 @@ impl Upstream {
             });
         }
         if let Some(tls) = &self.tls {
-            net = tls.over(net);
+            net = tls.wrap(net);
         }
         let socket = timeout(CONNECT_TIMEOUT, net.connect(addr)).await??;
-        Ok(Owned(self.client.adopt(socket, handler)))
+        Ok(OwnedConnection(self.client.adopt(socket, handler)))
     }
 
     /// Asks the name servers in turn, until one answers.
-    pub async fn ask_any(&self, request: &Command) -> Result<Command, NamesrvError> {
+    pub async fn call_any(&self, request: &Command) -> Result<Command, NamesrvError> {
         let (first, count) = (self.preferred.load(Ordering::Relaxed), self.namesrv_addrs.len());
         let mut result = Err(NamesrvError::NotConfigured);
         for index in (first..first + count).map(|index| index % count) {
-            match self.ask(&self.namesrv_addrs[index], request).await {
+            match self.call(&self.namesrv_addrs[index], request).await {
                 // A name server that has just restarted knows no topics yet, but another may.
                 Ok(response) if is_missing_route(request, &response) => result = Ok(response),
                 Ok(response) => {
@@ -107,12 +107,12 @@ impl Upstream {
     }
 
     /// Asks all name servers at once. Returns each one's address and response.
-    pub async fn ask_all(&self, request: &Command) -> Vec<(&String, Result<Command, NamesrvError>)> {
-        join_all(self.namesrv_addrs.iter().map(|addr| async move { (addr, self.ask(addr, request).await) }))
+    pub async fn call_all(&self, request: &Command) -> Vec<(&String, Result<Command, NamesrvError>)> {
+        join_all(self.namesrv_addrs.iter().map(|addr| async move { (addr, self.call(addr, request).await) }))
             .await
     }
 
-    async fn ask(&self, addr: &str, request: &Command) -> Result<Command, NamesrvError> {
+    async fn call(&self, addr: &str, request: &Command) -> Result<Command, NamesrvError> {
         Ok(self
             .client
             .call(addr, Command { flag: 0, ..request.clone() }, NAMESRV_TIMEOUT)
@@ -136,9 +136,9 @@ fn is_missing_route(request: &Command, response: &Command) -> bool {
 }
 
 /// A connection that is closed when this is dropped.
-pub(crate) struct Owned(pub Arc<Connection>);
+pub(crate) struct OwnedConnection(pub Arc<Connection>);
 
-impl Drop for Owned {
+impl Drop for OwnedConnection {
     fn drop(&mut self) {
         self.0.close();
     }

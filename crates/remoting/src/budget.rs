@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::lifecycle::Lifecycle;
-use crate::shared::Shared;
+use crate::shared::SharedLimits;
 
 /// What the unanswered requests of a connection, and the replies not yet written, add up to.
 ///
@@ -16,7 +16,7 @@ pub(crate) struct Budget {
     bytes_max: usize,
     requests_max: usize,
     /// What all connections take together.
-    shared: Arc<Shared>,
+    shared: Arc<SharedLimits>,
     /// Whose reader waits for room, and whose writer, when finishing, for the last request.
     lifecycle: Arc<Lifecycle>,
 }
@@ -25,7 +25,7 @@ impl Budget {
     pub fn new(
         bytes_max: usize,
         requests_max: usize,
-        shared: Arc<Shared>,
+        shared: Arc<SharedLimits>,
         lifecycle: Arc<Lifecycle>,
     ) -> Self {
         assert!(bytes_max > 0 && requests_max > 0, "a connection without room for one request");
@@ -60,10 +60,10 @@ pub(crate) struct Permit {
 }
 
 impl Permit {
-    pub fn take(budget: &Arc<Budget>, bytes: usize) -> Self {
+    pub fn acquire(budget: &Arc<Budget>, bytes: usize) -> Self {
         budget.requests.fetch_add(1, Ordering::AcqRel);
         budget.bytes.fetch_add(bytes, Ordering::AcqRel);
-        budget.shared.take(bytes);
+        budget.shared.acquire(bytes);
         Self { budget: budget.clone(), bytes, request_bytes: bytes, requests: 1 }
     }
 
@@ -74,7 +74,7 @@ impl Permit {
     }
 
     /// Takes in the share of another request of the same connection.
-    pub fn join(&mut self, mut other: Self) {
+    pub fn merge(&mut self, mut other: Self) {
         debug_assert!(Arc::ptr_eq(&self.budget, &other.budget), "of another connection");
         self.bytes += std::mem::take(&mut other.bytes);
         self.request_bytes += std::mem::take(&mut other.request_bytes);
@@ -88,7 +88,7 @@ impl Drop for Permit {
             return;
         }
         let budget = &*self.budget;
-        budget.shared.give_back(self.request_bytes);
+        budget.shared.release(self.request_bytes);
         let bytes = budget.bytes.fetch_sub(self.bytes, Ordering::AcqRel);
         let requests = budget.requests.fetch_sub(self.requests, Ordering::AcqRel);
         assert!(bytes >= self.bytes && requests >= self.requests, "a permit was given back twice");
@@ -106,25 +106,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_permit_takes_its_share_and_gives_it_back_with_its_reply() {
-        let shared = Arc::new(Shared::new(1, 100));
+    fn permit_holds_its_share_until_dropped() {
+        let shared = Arc::new(SharedLimits::new(1, 100));
         let budget = Arc::new(Budget::new(50, 2, shared.clone(), Arc::new(Lifecycle::new())));
-        let mut first = Permit::take(&budget, 20);
+        let mut first = Permit::acquire(&budget, 20);
         assert!(!budget.is_full() && !budget.is_idle());
         first.grow(30);
         assert!(budget.is_full(), "a reply counts as well");
-        assert!(shared.try_take(55) && !shared.try_take(1), "the reply does not count against the others");
-        shared.give_back(55);
+        assert!(
+            shared.try_acquire(55) && !shared.try_acquire(1),
+            "the reply does not count against the others"
+        );
+        shared.release(55);
         drop(first);
         assert!(!budget.is_full() && budget.is_idle());
-        let both = [Permit::take(&budget, 1), Permit::take(&budget, 1)];
+        let both = [Permit::acquire(&budget, 1), Permit::acquire(&budget, 1)];
         assert!(budget.is_full(), "two requests are all that may be open");
         drop(both);
         assert!(budget.is_idle());
-        let mut one = Permit::take(&budget, 20);
-        one.join(Permit::take(&budget, 30));
+        let mut one = Permit::acquire(&budget, 20);
+        one.merge(Permit::acquire(&budget, 30));
         assert!(budget.is_full() && budget.requests() == 2, "joined, they count as before");
         drop(one);
-        assert!(!budget.is_full() && budget.is_idle() && shared.try_take(100));
+        assert!(!budget.is_full() && budget.is_idle() && shared.try_acquire(100));
     }
 }

@@ -14,7 +14,7 @@ use crate::connection::Connection;
 use crate::error::{CallError, NotSent};
 use crate::registry::Registry;
 use crate::reply::{Handler, Responder};
-use crate::shared::Shared;
+use crate::shared::SharedLimits;
 
 /// Calls other nodes. Cloning gives another handle to the same connections.
 #[derive(Clone)]
@@ -27,7 +27,7 @@ struct Inner {
     config: ClientConfig,
     handler: Arc<dyn Handler>,
     registry: Arc<Registry>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedLimits>,
     /// By address as given. `None` once shut down.
     slots: Mutex<Option<BTreeMap<String, Slot>>>,
 }
@@ -43,13 +43,13 @@ impl Client {
     /// A client without connections. `handler` gets the requests that servers send to us; without one they
     /// are answered with code 3.
     pub fn new(platform: Platform, config: ClientConfig, handler: Option<Arc<dyn Handler>>) -> Self {
-        let handler = handler.unwrap_or_else(|| Arc::new(Refuse));
+        let handler = handler.unwrap_or_else(|| Arc::new(RejectAll));
         let inner = Inner {
             platform,
             config,
             handler,
             registry: Arc::default(),
-            shared: Arc::new(Shared::of_this_process()),
+            shared: Arc::new(SharedLimits::for_this_process()),
             slots: Mutex::new(Some(BTreeMap::new())),
         };
         Self { inner: Arc::new(inner) }
@@ -66,8 +66,8 @@ impl Client {
             Ok(connection) => connection?,
             Err(_) => return Err(not_sent(addr, NotSent::ConnectTimeout(timeout))),
         };
-        let left = deadline.saturating_duration_since(Instant::now());
-        connection.call(command, left).await.map_err(|error| named(error, addr))
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        connection.call(command, remaining).await.map_err(|error| with_addr(error, addr))
     }
 
     /// Sends a request that gets no response. On return it is queued on an open connection, not written.
@@ -75,7 +75,7 @@ impl Client {
     /// # Errors
     /// Always [`CallError::NotSent`].
     pub async fn oneway(&self, addr: &str, command: Command) -> Result<(), CallError> {
-        self.connection(addr).await?.oneway(command).map_err(|error| named(error, addr))
+        self.connection(addr).await?.oneway(command).map_err(|error| with_addr(error, addr))
     }
 
     /// The open connection to `addr`, made now if there is none.
@@ -83,7 +83,7 @@ impl Client {
     /// # Errors
     /// Always [`CallError::NotSent`].
     pub async fn connection(&self, addr: &str) -> Result<Arc<Connection>, CallError> {
-        let mut outcome = match self.look_up(addr) {
+        let mut outcome = match self.get_or_connect(addr) {
             Some(Slot::Open(connection)) => return Ok(connection),
             Some(Slot::Connecting(outcome)) => outcome,
             None => return Err(not_sent(addr, NotSent::Stopped)),
@@ -112,11 +112,11 @@ impl Client {
         for connection in self.inner.registry.all() {
             connection.close();
         }
-        self.inner.registry.empty().await;
+        self.inner.registry.wait_until_empty().await;
     }
 
     /// What there is for `addr`, starting to connect if there is nothing; `None` if shut down.
-    fn look_up(&self, addr: &str) -> Option<Slot> {
+    fn get_or_connect(&self, addr: &str) -> Option<Slot> {
         let mut slots = self.inner.lock();
         let slots = slots.as_mut()?;
         match slots.get(addr) {
@@ -179,7 +179,7 @@ fn not_sent(addr: &str, reason: NotSent) -> CallError {
 }
 
 /// The address as the caller wrote it says more than the one it resolved to.
-fn named(error: CallError, addr: &str) -> CallError {
+fn with_addr(error: CallError, addr: &str) -> CallError {
     let addr = addr.to_owned();
     match error {
         CallError::NotSent { reason, .. } => CallError::NotSent { addr, reason },
@@ -188,9 +188,9 @@ fn named(error: CallError, addr: &str) -> CallError {
 }
 
 /// Answers every request with code 3.
-struct Refuse;
+struct RejectAll;
 
-impl Handler for Refuse {
+impl Handler for RejectAll {
     fn on_request(&self, _connection: &Arc<Connection>, request: Command, responder: Responder) {
         let remark = format!("request type {} not supported", request.code);
         responder.send(

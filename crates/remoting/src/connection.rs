@@ -14,8 +14,8 @@ use crate::budget::Budget;
 use crate::config::Limits;
 use crate::error::{CallError, NotSent, Unknown};
 use crate::lifecycle::Lifecycle;
-use crate::outbox::{Frame, Outbox, Refused};
-use crate::pending::{Lost, Pending};
+use crate::outbox::{Frame, Outbox, PushError};
+use crate::pending::{CallAborted, PendingCalls};
 
 /// Relayed bodies up to this size are copied next to their headers, so that a burst of small frames is one buffer.
 const COPIED_BODY_BYTES_MAX: usize = 4 << 10;
@@ -34,7 +34,7 @@ pub struct Connection {
     pub(crate) limits: Limits,
     pub(crate) budget: Arc<Budget>,
     pub(crate) outbox: Outbox,
-    pub(crate) pending: Pending,
+    pub(crate) pending: PendingCalls,
     /// Number of our next request. Its own space: the peer's numbers mean nothing here.
     next_opaque: AtomicI32,
     opened: Instant,
@@ -61,7 +61,7 @@ impl Connection {
             lifecycle,
             budget: Arc::new(budget),
             limits,
-            pending: Pending::new(),
+            pending: PendingCalls::new(),
             next_opaque: AtomicI32::new(1),
             opened: Instant::now(),
             last_write_ms: AtomicU64::new(0),
@@ -146,9 +146,9 @@ impl Connection {
     /// # Errors
     /// Always [`CallError::NotSent`]: closed, overloaded, or too large for a frame.
     pub fn oneway(&self, command: Command) -> Result<(), CallError> {
-        let command = self.numbered(command.oneway());
+        let command = self.assign_opaque(command.oneway());
         let frame = self.encode(&command)?;
-        self.outbox.try_push(&mut Some(frame)).map_err(|refused| self.refused(&refused))
+        self.outbox.try_push(&mut Some(frame)).map_err(|push_error| self.push_error(&push_error))
     }
 
     /// Sends a request and waits for its response, up to `timeout` in all. The request number is set here.
@@ -159,7 +159,7 @@ impl Connection {
     /// # Errors
     /// See [`CallError`].
     pub async fn call(&self, command: Command, timeout: Duration) -> Result<Command, CallError> {
-        let command = self.numbered(command);
+        let command = self.assign_opaque(command);
         let opaque = command.opaque;
         let mut frame = self.encode(&command)?;
         frame.call = Some(opaque);
@@ -167,20 +167,20 @@ impl Connection {
         let Some(response) = self.pending.register(opaque) else {
             return Err(self.not_sent(NotSent::Closed));
         };
-        let mut waiting = Waiting { connection: self, opaque, answered: false };
+        let mut guard = CallGuard { connection: self, opaque, answered: false };
         match timeout_at(deadline, self.outbox.push_request(frame)).await {
             Ok(Ok(())) => {}
-            Ok(Err(refused)) => return Err(self.refused(&refused)),
+            Ok(Err(push_error)) => return Err(self.push_error(&push_error)),
             Err(_) => return Err(self.not_sent(NotSent::Timeout(timeout))),
         }
         match timeout_at(deadline, response).await {
             Ok(Ok(Ok(response))) => {
-                waiting.answered = true;
+                guard.answered = true;
                 Ok(response)
             }
-            Ok(Ok(Err(Lost::BeforeWriting))) => Err(self.not_sent(NotSent::Closed)),
-            Ok(Ok(Err(Lost::AfterWriting)) | Err(_)) => Err(self.unknown(Unknown::Closed)),
-            Err(_) if self.outbox.take_back(opaque) => Err(self.not_sent(NotSent::Timeout(timeout))),
+            Ok(Ok(Err(CallAborted::BeforeWriting))) => Err(self.not_sent(NotSent::Closed)),
+            Ok(Ok(Err(CallAborted::AfterWriting)) | Err(_)) => Err(self.unknown(Unknown::Closed)),
+            Err(_) if self.outbox.cancel(opaque) => Err(self.not_sent(NotSent::Timeout(timeout))),
             Err(_) => Err(self.unknown(Unknown::Timeout(timeout))),
         }
     }
@@ -191,8 +191,8 @@ impl Connection {
         if !self.lifecycle.close() {
             return;
         }
-        let left = self.outbox.close();
-        let unwritten: Vec<i32> = left.iter().filter_map(|frame| frame.call).collect();
+        let queued = self.outbox.close();
+        let unwritten: Vec<i32> = queued.iter().filter_map(|frame| frame.call).collect();
         self.pending.close(&unwritten);
         self.lifecycle.stop_tasks();
     }
@@ -209,7 +209,7 @@ impl Connection {
 
     /// Whether the peer waits for more answers, or callers of ours for more responses, than frames are queued: others
     /// may be about to queue theirs.
-    pub(crate) fn has_more_under_way(&self) -> bool {
+    pub(crate) fn expects_more_frames(&self) -> bool {
         self.budget.requests() + self.pending.len() > self.outbox.len()
     }
 
@@ -217,7 +217,7 @@ impl Connection {
         self.outbox.push_replies(frames);
     }
 
-    pub(crate) fn wrote(&self) {
+    pub(crate) fn record_write(&self) {
         self.last_write_ms.store(self.opened.elapsed().as_millis() as u64, Ordering::Relaxed);
     }
 
@@ -225,7 +225,7 @@ impl Connection {
         self.opened + Duration::from_millis(self.last_write_ms.load(Ordering::Relaxed))
     }
 
-    fn numbered(&self, mut command: Command) -> Command {
+    fn assign_opaque(&self, mut command: Command) -> Command {
         command.opaque = self.next_opaque();
         command
     }
@@ -234,10 +234,10 @@ impl Connection {
         Frame::encode(command, Vec::new()).map_err(|error| self.not_sent(NotSent::Encode(Arc::new(error))))
     }
 
-    fn refused(&self, refused: &Refused) -> CallError {
-        self.not_sent(match *refused {
-            Refused::Closed => NotSent::Closed,
-            Refused::Full { queued_bytes } => {
+    fn push_error(&self, push_error: &PushError) -> CallError {
+        self.not_sent(match *push_error {
+            PushError::Closed => NotSent::Closed,
+            PushError::Full { queued_bytes } => {
                 NotSent::Overloaded { queued_bytes, limit_bytes: self.outbox.bytes_max() }
             }
         })
@@ -264,17 +264,17 @@ impl fmt::Debug for Connection {
 }
 
 /// Ends the wait of a call however its future ends: answered, timed out, or dropped.
-struct Waiting<'a> {
+struct CallGuard<'a> {
     connection: &'a Connection,
     opaque: i32,
     answered: bool,
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
         if !self.answered {
-            self.connection.pending.forget(self.opaque);
-            self.connection.outbox.take_back(self.opaque);
+            self.connection.pending.remove(self.opaque);
+            self.connection.outbox.cancel(self.opaque);
         }
     }
 }

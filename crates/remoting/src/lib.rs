@@ -34,4 +34,4 @@ pub use error::{CallError, NotSent, Unknown};
 pub use log_limit::LogLimit;
 pub use reply::{Handler, Reply, Responder};
 pub use server::Server;
-pub use shared::Shared;
+pub use shared::SharedLimits;

@@ -47,8 +47,8 @@ impl Lifecycle {
 
     /// From open to finishing; nothing in any other phase.
     pub fn finish(&self) {
-        let was = self.phase.compare_exchange(OPEN, FINISHING, Ordering::AcqRel, Ordering::Acquire);
-        if was.is_ok() {
+        let result = self.phase.compare_exchange(OPEN, FINISHING, Ordering::AcqRel, Ordering::Acquire);
+        if result.is_ok() {
             self.wake_reader();
             self.wake_writer();
         }

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_a_second_and_a_count_of_the_rest() {
+    fn admits_one_line_per_second_and_counts_the_rest() {
         let (limit, start) = (LogLimit::default(), Instant::now());
         assert_eq!(limit.admit_at(start), Some(0));
         assert_eq!(limit.admit_at(start), None);

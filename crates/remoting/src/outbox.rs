@@ -59,14 +59,14 @@ impl Frame {
     }
 
     /// Its pieces in the order of the wire; some may be empty.
-    pub fn pieces(&self) -> impl Iterator<Item = &Bytes> {
+    pub fn buffers(&self) -> impl Iterator<Item = &Bytes> {
         [&self.head, &self.body].into_iter().chain(&self.chunks)
     }
 }
 
 /// Why a frame was not queued.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Refused {
+pub(crate) enum PushError {
     Full { queued_bytes: usize },
     Closed,
 }
@@ -80,7 +80,7 @@ pub(crate) struct Outbox {
     /// Whose write task is woken when the queue stops being empty.
     lifecycle: Arc<Lifecycle>,
     /// Callers wait here for room.
-    room: Notify,
+    capacity_freed: Notify,
     bytes_max: usize,
 }
 
@@ -95,7 +95,7 @@ struct State {
 
 impl Outbox {
     pub fn new(bytes_max: usize, lifecycle: Arc<Lifecycle>) -> Self {
-        Self { state: Mutex::default(), lifecycle, room: Notify::new(), bytes_max }
+        Self { state: Mutex::default(), lifecycle, capacity_freed: Notify::new(), bytes_max }
     }
 
     pub fn bytes_max(&self) -> usize {
@@ -115,13 +115,13 @@ impl Outbox {
     }
 
     /// Queues a request of our own if there is room now, and takes it out of `frame` then.
-    pub fn try_push(&self, frame: &mut Option<Frame>) -> Result<(), Refused> {
+    pub fn try_push(&self, frame: &mut Option<Frame>) -> Result<(), PushError> {
         let mut state = self.lock();
         if state.closed {
-            return Err(Refused::Closed);
+            return Err(PushError::Closed);
         }
         if state.bytes >= self.bytes_max {
-            return Err(Refused::Full { queued_bytes: state.bytes });
+            return Err(PushError::Full { queued_bytes: state.bytes });
         }
         if let Some(frame) = frame.take() {
             self.push(&mut state, frame);
@@ -130,28 +130,28 @@ impl Outbox {
     }
 
     /// Queues a request of our own as soon as there is room.
-    pub async fn push_request(&self, frame: Frame) -> Result<(), Refused> {
+    pub async fn push_request(&self, frame: Frame) -> Result<(), PushError> {
         let mut frame = Some(frame);
         loop {
-            let room = self.room.notified();
-            tokio::pin!(room);
-            room.as_mut().enable(); // before looking, so that room made in between is not missed
+            let capacity_freed = self.capacity_freed.notified();
+            tokio::pin!(capacity_freed);
+            capacity_freed.as_mut().enable(); // before looking, so that room made in between is not missed
             match self.try_push(&mut frame) {
-                Err(Refused::Full { .. }) => room.await,
+                Err(PushError::Full { .. }) => capacity_freed.await,
                 done => return done,
             }
         }
     }
 
     /// Returns once the queue is below its bound, or closed.
-    pub async fn wait_for_room(&self) {
+    pub async fn wait_for_capacity(&self) {
         let is_full = || self.lock().bytes >= self.bytes_max;
         while is_full() {
-            let room = self.room.notified();
-            tokio::pin!(room);
-            room.as_mut().enable(); // before checking again, so that room made in between is not missed
+            let capacity_freed = self.capacity_freed.notified();
+            tokio::pin!(capacity_freed);
+            capacity_freed.as_mut().enable(); // before checking again, so that room made in between is not missed
             if is_full() {
-                room.await;
+                capacity_freed.await;
             }
         }
     }
@@ -167,10 +167,12 @@ impl Outbox {
     }
 
     /// Takes our own request back if no byte of it was handed to the socket.
-    pub fn take_back(&self, call: i32) -> bool {
+    pub fn cancel(&self, call: i32) -> bool {
         let mut state = self.lock();
-        let Some(at) = state.frames.iter().position(|frame| frame.call == Some(call)) else { return false };
-        let frame = state.frames.remove(at).expect("just found there");
+        let Some(index) = state.frames.iter().position(|frame| frame.call == Some(call)) else {
+            return false;
+        };
+        let frame = state.frames.remove(index).expect("just found there");
         state.bytes -= frame.bytes;
         state.count -= frame.count;
         true
@@ -191,7 +193,7 @@ impl Outbox {
         }
         state.bytes -= taken;
         if was_full && state.bytes < self.bytes_max {
-            self.room.notify_waiters();
+            self.capacity_freed.notify_waiters();
         }
     }
 
@@ -206,14 +208,14 @@ impl Outbox {
 
     /// Takes nothing more, and gives up what is queued.
     pub fn close(&self) -> VecDeque<Frame> {
-        let left = {
+        let queued = {
             let mut state = self.lock();
             state.closed = true;
             (state.bytes, state.count) = (0, 0);
             std::mem::take(&mut state.frames)
         };
-        self.room.notify_waiters();
-        left
+        self.capacity_freed.notify_waiters();
+        queued
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -234,7 +236,7 @@ mod tests {
         Frame { call: Some(call), ..Frame::encode(&command, Vec::new()).unwrap() }
     }
 
-    fn try_push(outbox: &Outbox, call: i32, body_bytes: usize) -> Result<(), Refused> {
+    fn try_push(outbox: &Outbox, call: i32, body_bytes: usize) -> Result<(), PushError> {
         outbox.try_push(&mut Some(frame(call, body_bytes)))
     }
 
@@ -243,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_keeps_the_order_and_ends_at_its_bounds() {
+    fn batch_preserves_order_and_respects_its_limits() {
         let outbox = outbox(usize::MAX);
         for call in 0..5 {
             assert!(try_push(&outbox, call, 1_000).is_ok());
@@ -261,22 +263,22 @@ mod tests {
     }
 
     #[test]
-    fn what_is_queued_can_be_taken_back_and_what_was_taken_cannot() {
+    fn only_queued_requests_can_be_canceled() {
         let outbox = outbox(usize::MAX);
         assert!(try_push(&outbox, 1, 10).is_ok());
         assert!(try_push(&outbox, 2, 10).is_ok());
         let mut batch = Vec::new();
         outbox.take_batch(&mut batch, 1, 1);
-        assert!(!outbox.take_back(1));
-        assert!(outbox.take_back(2));
-        assert!(!outbox.take_back(2));
+        assert!(!outbox.cancel(1));
+        assert!(outbox.cancel(2));
+        assert!(!outbox.cancel(2));
     }
 
     #[tokio::test]
-    async fn a_request_waits_for_room_and_a_closed_outbox_refuses_it() {
+    async fn request_waits_for_capacity_and_fails_after_close() {
         let outbox = Arc::new(outbox(100));
         assert!(try_push(&outbox, 1, 200).is_ok());
-        assert!(matches!(try_push(&outbox, 2, 1), Err(Refused::Full { .. })));
+        assert!(matches!(try_push(&outbox, 2, 1), Err(PushError::Full { .. })));
         let waiting = tokio::spawn({
             let outbox = outbox.clone();
             async move { outbox.push_request(frame(3, 1)).await }
@@ -285,6 +287,6 @@ mod tests {
         outbox.take_batch(&mut batch, usize::MAX, 1);
         waiting.await.unwrap().unwrap();
         assert_eq!(calls(outbox.close().make_contiguous()), [3]);
-        assert_eq!(outbox.push_request(frame(4, 1)).await, Err(Refused::Closed));
+        assert_eq!(outbox.push_request(frame(4, 1)).await, Err(PushError::Closed));
     }
 }

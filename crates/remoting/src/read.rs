@@ -14,7 +14,7 @@ use crate::budget::Permit;
 use crate::connection::Connection;
 use crate::log_limit::LogLimit;
 use crate::reply::{Handler, Responder};
-use crate::shared::Shared;
+use crate::shared::SharedLimits;
 
 /// The buffer of a busy connection is made this large. Bodies are slices of it, so it is neither tiny nor huge.
 const READ_BYTES: usize = 64 << 10;
@@ -26,14 +26,14 @@ const TLS_HANDSHAKE: u8 = 0x16;
 type Reader = Box<dyn AsyncRead + Send + Unpin>;
 
 /// Why reading ended.
-enum End {
+enum ReadEnd {
     /// The peer closed.
     Eof,
     /// We closed, or finish.
     Stopped,
     Idle(Duration),
     /// A frame was begun and not ended in time.
-    HalfFrame(Duration),
+    FrameTimeout(Duration),
     Io(io::Error),
     Malformed(FrameError),
     Tls,
@@ -46,26 +46,26 @@ pub(crate) async fn run(
     handler: Arc<dyn Handler>,
     log_limit: &LogLimit,
 ) {
-    let told = Told { connection, handler: &*handler };
+    let guard = CloseGuard { connection, handler: &*handler };
     handler.on_open(connection);
     let end = read_all(&mut reader, connection, &*handler).await;
     log(&end, log_limit);
-    if matches!(end, End::Stopped) {
+    if matches!(end, ReadEnd::Stopped) {
         // Finishing: answers are still to be written. The write task closes.
         while !connection.is_closed() {
             connection.lifecycle.reader_woken().await;
         }
     }
-    drop(told);
+    drop(guard);
 }
 
 /// Closes and tells the handler, also when the handler panicked.
-struct Told<'a> {
+struct CloseGuard<'a> {
     connection: &'a Arc<Connection>,
     handler: &'a dyn Handler,
 }
 
-impl Drop for Told<'_> {
+impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {
         self.connection.close();
         if !std::thread::panicking() {
@@ -73,61 +73,61 @@ impl Drop for Told<'_> {
             return;
         }
         // A second panic while the first unwinds would end the process.
-        let told = std::panic::AssertUnwindSafe(|| self.handler.on_close(self.connection));
-        if std::panic::catch_unwind(told).is_err() {
+        let on_close = std::panic::AssertUnwindSafe(|| self.handler.on_close(self.connection));
+        if std::panic::catch_unwind(on_close).is_err() {
             tracing::error!("handler panicked again on close");
         }
     }
 }
 
-async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &dyn Handler) -> End {
+async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &dyn Handler) -> ReadEnd {
     let mut buf = BytesMut::new();
-    let mut requests = Requests { connection, handler, read: Vec::new(), responses: Vec::new() };
-    let mut idle = Idle::new(connection);
+    let mut batch = ReadBatch { connection, handler, requests: Vec::new(), responses: Vec::new() };
+    let mut idle = IdleTimer::new(connection);
     let (mut is_first, mut read_bytes) = (true, 0);
-    let mut large = Large { shared: &connection.limits.shared, bytes: 0 };
+    let mut reservation = LargeFrameReservation { shared: &connection.limits.shared, bytes: 0 };
     loop {
         loop {
-            let may_wait = !connection.is_open() || !has_room(connection, &large);
+            let may_wait = !connection.is_open() || !has_capacity(connection, &reservation);
             if may_wait {
                 // What is read gives its room back only once it is answered.
-                requests.hand_over();
+                batch.dispatch();
             }
-            if let Err(end) = wait_for_room(connection, &large, &mut idle).await {
+            if let Err(end) = wait_for_capacity(connection, &reservation, &mut idle).await {
                 return end;
             }
             let before = buf.len();
             match frame::decode(&mut buf) {
                 Ok(Some(command)) => {
-                    idle.frame_since = None;
-                    large.give_back();
-                    requests.take(command, before - buf.len());
+                    idle.frame_started = None;
+                    reservation.release();
+                    batch.push(command, before - buf.len());
                 }
                 Ok(None) => break,
                 Err(error) => {
-                    requests.hand_over();
-                    return End::Malformed(error);
+                    batch.dispatch();
+                    return ReadEnd::Malformed(error);
                 }
             }
         }
-        requests.hand_over();
+        batch.dispatch();
         if let Some(target) = handler.relays_to() {
             tokio::select! {
                 biased;
-                () = target.outbox.wait_for_room() => {}
+                () = target.outbox.wait_for_capacity() => {}
                 () = connection.lifecycle.reader_woken() => continue,
             }
         }
         if !buf.is_empty() {
             // The decoder has passed the lengths, if they are there.
             let frame_bytes = frame::frame_bytes(&buf).ok().flatten().unwrap_or(0);
-            if let Err(end) = large.wait_for(frame_bytes, connection, &mut idle).await {
+            if let Err(end) = reservation.reserve(frame_bytes, connection, &mut idle).await {
                 return end;
             }
             let last_read = idle.last_read;
-            idle.frame_since.get_or_insert(last_read);
+            idle.frame_started.get_or_insert(last_read);
         }
-        make_room(&mut buf, read_bytes);
+        reserve_buffer(&mut buf, read_bytes);
         let read = tokio::select! {
            biased;
             () = connection.lifecycle.reader_woken() => continue, // the loop above looks at what changed
@@ -135,47 +135,51 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
             end = idle.expired() => return end,
         };
         match read {
-            Ok(0) => return End::Eof,
+            Ok(0) => return ReadEnd::Eof,
             Ok(bytes) => (idle.last_read, read_bytes) = (Instant::now(), bytes.max(read_bytes / 2)),
-            Err(error) => return End::Io(error),
+            Err(error) => return ReadEnd::Io(error),
         }
         if std::mem::take(&mut is_first) && buf[0] == TLS_HANDSHAKE {
-            return End::Tls;
+            return ReadEnd::Tls;
         }
     }
 }
 
 /// Whether the next request may be read. Whoever has taken the memory for a frame already finishes it: others wait for that.
-fn has_room(connection: &Connection, large: &Large<'_>) -> bool {
-    !connection.budget.is_full() && (large.bytes > 0 || !large.shared.is_full())
+fn has_capacity(connection: &Connection, reservation: &LargeFrameReservation<'_>) -> bool {
+    !connection.budget.is_full() && (reservation.bytes > 0 || !reservation.shared.is_full())
 }
 
 /// Returns when the next request may be read, or with the reason why none will be.
-async fn wait_for_room(connection: &Connection, large: &Large<'_>, idle: &mut Idle<'_>) -> Result<(), End> {
+async fn wait_for_capacity(
+    connection: &Connection,
+    reservation: &LargeFrameReservation<'_>,
+    idle: &mut IdleTimer<'_>,
+) -> Result<(), ReadEnd> {
     loop {
         if !connection.is_open() {
-            return Err(End::Stopped);
+            return Err(ReadEnd::Stopped);
         }
-        if has_room(connection, large) {
+        if has_capacity(connection, reservation) {
             return Ok(());
         }
         // It is not the peer that keeps its frame from coming in.
-        let was_begun = idle.frame_since.take().is_some();
-        wait_for_change(connection, || has_room(connection, large), idle).await?;
-        idle.frame_since = was_begun.then(Instant::now);
+        let was_mid_frame = idle.frame_started.take().is_some();
+        wait_for_change(connection, || has_capacity(connection, reservation), idle).await?;
+        idle.frame_started = was_mid_frame.then(Instant::now);
     }
 }
 
-/// Waits until `is_so` may have come true, unless it is so already.
+/// Waits until `condition` may have come true, unless it is so already.
 async fn wait_for_change(
     connection: &Connection,
-    is_so: impl FnOnce() -> bool,
-    idle: &mut Idle<'_>,
-) -> Result<(), End> {
+    condition: impl FnOnce() -> bool,
+    idle: &mut IdleTimer<'_>,
+) -> Result<(), ReadEnd> {
     let freed = connection.limits.shared.freed();
     tokio::pin!(freed);
     freed.as_mut().enable(); // before looking, so that nothing is missed in between
-    if is_so() {
+    if condition() {
         return Ok(());
     }
     tokio::select! {
@@ -187,30 +191,30 @@ async fn wait_for_change(
 }
 
 /// What a frame that does not fit the usual buffer has taken of the memory of all connections.
-struct Large<'a> {
-    shared: &'a Shared,
+struct LargeFrameReservation<'a> {
+    shared: &'a SharedLimits,
     bytes: usize,
 }
 
-impl Large<'_> {
+impl LargeFrameReservation<'_> {
     /// Takes a frame's whole length, or waits for it; once a frame.
-    async fn wait_for(
+    async fn reserve(
         &mut self,
         frame_bytes: usize,
         connection: &Connection,
-        idle: &mut Idle<'_>,
-    ) -> Result<(), End> {
+        idle: &mut IdleTimer<'_>,
+    ) -> Result<(), ReadEnd> {
         while frame_bytes > READ_BYTES && self.bytes == 0 {
-            if self.shared.try_take(frame_bytes) {
+            if self.shared.try_acquire(frame_bytes) {
                 self.bytes = frame_bytes;
                 return Ok(());
             }
             if !connection.is_open() {
-                return Err(End::Stopped);
+                return Err(ReadEnd::Stopped);
             }
             let mut is_taken = false;
             let take = || {
-                is_taken = self.shared.try_take(frame_bytes);
+                is_taken = self.shared.try_acquire(frame_bytes);
                 is_taken
             };
             wait_for_change(connection, take, idle).await?;
@@ -221,46 +225,46 @@ impl Large<'_> {
         Ok(())
     }
 
-    fn give_back(&mut self) {
+    fn release(&mut self) {
         if self.bytes > 0 {
-            self.shared.give_back(std::mem::take(&mut self.bytes));
+            self.shared.release(std::mem::take(&mut self.bytes));
         }
     }
 }
 
-impl Drop for Large<'_> {
+impl Drop for LargeFrameReservation<'_> {
     fn drop(&mut self) {
-        self.give_back();
+        self.release();
     }
 }
 
 /// The requests that one read has brought.
-struct Requests<'a> {
+struct ReadBatch<'a> {
     connection: &'a Arc<Connection>,
     handler: &'a dyn Handler,
-    read: Vec<(Command, Responder)>,
+    requests: Vec<(Command, Responder)>,
     /// Those that no call waits for.
     responses: Vec<Command>,
 }
 
-impl Requests<'_> {
+impl ReadBatch<'_> {
     /// Takes a frame: a request waits for the others of its read, a response goes to whoever waits for it.
-    fn take(&mut self, command: Command, frame_bytes: usize) {
+    fn push(&mut self, command: Command, frame_bytes: usize) {
         if command.is_response() {
             self.responses.extend(self.connection.pending.complete(command));
             return;
         }
-        let permit = Permit::take(&self.connection.budget, frame_bytes);
+        let permit = Permit::acquire(&self.connection.budget, frame_bytes);
         let responder = Responder::new(self.connection, permit, &command);
-        self.read.push((command, responder));
+        self.requests.push((command, responder));
     }
 
-    fn hand_over(&mut self) {
+    fn dispatch(&mut self) {
         if !self.responses.is_empty() {
             self.handler.on_responses(self.connection, std::mem::take(&mut self.responses));
         }
-        if !self.read.is_empty() {
-            self.handler.on_requests(self.connection, std::mem::take(&mut self.read));
+        if !self.requests.is_empty() {
+            self.handler.on_requests(self.connection, std::mem::take(&mut self.requests));
         }
     }
 }
@@ -269,7 +273,7 @@ impl Requests<'_> {
 /// length claims; short ones share one allocation until it is used up.
 ///
 /// `read_bytes`: what the last reads brought. A burst like those fits in one read, and a quiet connection keeps a small buffer.
-fn make_room(buf: &mut BytesMut, read_bytes: usize) {
+fn reserve_buffer(buf: &mut BytesMut, read_bytes: usize) {
     let frame_bytes = frame::frame_bytes(buf).ok().flatten().unwrap_or(0);
     let expected = frame_bytes.saturating_sub(buf.len()).max(read_bytes.min(READ_BYTES));
     let wanted = expected.clamp(SPARE_BYTES_MIN, READ_BYTES.max(buf.len()));
@@ -279,68 +283,70 @@ fn make_room(buf: &mut BytesMut, read_bytes: usize) {
 }
 
 /// Watches for traffic in both directions, and for frames that do not end, with one timer, set anew only when it fires.
-struct Idle<'a> {
+struct IdleTimer<'a> {
     connection: &'a Connection,
     last_read: Instant,
     /// When the frame began of which a part has been read.
-    frame_since: Option<Instant>,
+    frame_started: Option<Instant>,
     timer: std::pin::Pin<Box<Sleep>>,
 }
 
-impl<'a> Idle<'a> {
+impl<'a> IdleTimer<'a> {
     fn new(connection: &'a Connection) -> Self {
         let now = Instant::now();
         let limits = &connection.limits;
-        let first = if limits.idle_close.is_zero() { limits.frame_within } else { limits.idle_close };
-        let timer = Box::pin(sleep_until(now + first.min(limits.frame_within)));
-        Self { connection, last_read: now, frame_since: None, timer }
+        let first = if limits.idle_timeout.is_zero() { limits.frame_timeout } else { limits.idle_timeout };
+        let timer = Box::pin(sleep_until(now + first.min(limits.frame_timeout)));
+        Self { connection, last_read: now, frame_started: None, timer }
     }
 
     /// Returns when there was no traffic for the configured time, or a frame has not ended in its time or, at the
     /// latest, twice that.
-    async fn expired(&mut self) -> End {
-        let (idle_close, frame_within) =
-            (self.connection.limits.idle_close, self.connection.limits.frame_within);
+    async fn expired(&mut self) -> ReadEnd {
+        let (idle_timeout, frame_timeout) =
+            (self.connection.limits.idle_timeout, self.connection.limits.frame_timeout);
         loop {
             self.timer.as_mut().await;
-            if self.frame_since.is_some_and(|since| since.elapsed() >= frame_within) {
-                return End::HalfFrame(frame_within);
+            if self.frame_started.is_some_and(|since| since.elapsed() >= frame_timeout) {
+                return ReadEnd::FrameTimeout(frame_timeout);
             }
-            let mut next = Instant::now() + frame_within;
-            if !idle_close.is_zero() {
+            let mut next = Instant::now() + frame_timeout;
+            if !idle_timeout.is_zero() {
                 let last = self.last_read.max(self.connection.last_write());
-                if last.elapsed() >= idle_close {
-                    return End::Idle(idle_close);
+                if last.elapsed() >= idle_timeout {
+                    return ReadEnd::Idle(idle_timeout);
                 }
                 // The write time is rounded down to milliseconds, so the deadline is never in the past.
-                next = next.min(last + idle_close);
+                next = next.min(last + idle_timeout);
             }
             self.timer.as_mut().reset(next);
         }
     }
 }
 
-fn log(end: &End, log_limit: &LogLimit) {
+fn log(end: &ReadEnd, log_limit: &LogLimit) {
     match end {
-        End::Eof => tracing::debug!("peer closed"),
-        End::Stopped => {}
-        End::Idle(after) => tracing::info!(idle_ms = after.as_millis() as u64, "closing an idle connection"),
-        End::HalfFrame(within) => {
+        ReadEnd::Eof => tracing::debug!("peer closed"),
+        ReadEnd::Stopped => {}
+        ReadEnd::Idle(after) => {
+            tracing::info!(idle_ms = after.as_millis() as u64, "closing an idle connection")
+        }
+        ReadEnd::FrameTimeout(timeout) => {
             if let Some(suppressed) = log_limit.admit() {
                 tracing::warn!(
-                    within_ms = within.as_millis() as u64,
+                    within_ms = timeout.as_millis() as u64,
                     suppressed,
                     "a frame was begun and not ended in time, closing"
                 );
             }
         }
-        End::Io(error) => tracing::debug!(%error, "read failed"),
-        End::Malformed(error) => {
+        ReadEnd::Io(error) => tracing::debug!(%error, "read failed"),
+        ReadEnd::Malformed(error) => {
             if let Some(suppressed) = log_limit.admit() {
                 tracing::warn!(%error, suppressed, "malformed frame, closing");
             }
         }
-        End::Tls => {
+        ReadEnd::Tls => {
             if let Some(suppressed) = log_limit.admit() {
                 tracing::warn!(
                     suppressed,

@@ -32,7 +32,7 @@ impl Registry {
     }
 
     /// Waits until no connection's task runs.
-    pub async fn empty(&self) {
+    pub async fn wait_until_empty(&self) {
         loop {
             let emptied = self.emptied.notified();
             tokio::pin!(emptied);
@@ -44,25 +44,28 @@ impl Registry {
         }
     }
 
-    /// Starts both tasks of a connection. `place` is free again when both are over.
+    /// Starts both tasks of a connection. `permit` is free again when both are over.
     pub fn start(
         self: &Arc<Self>,
         socket: platform::Connection,
         handler: Arc<dyn Handler>,
         limits: Limits,
-        place: Option<OwnedSemaphorePermit>,
+        permit: Option<OwnedSemaphorePermit>,
     ) -> Arc<Connection> {
         let connection = Arc::new(Connection::new(socket.peer, socket.local, limits));
         self.lock().insert(connection.id(), connection.clone());
         let span = tracing::info_span!("connection", id = connection.id(), peer = %connection.peer());
-        let entry = Entry { registry: self.clone(), connection: connection.clone(), _place: place };
-        let writing = platform::spawn(write::run(socket.writer, connection.clone()).instrument(span.clone()));
+        let registration =
+            Registration { registry: self.clone(), connection: connection.clone(), _permit: permit };
+        let write_task =
+            platform::spawn(write::run(socket.writer, connection.clone()).instrument(span.clone()));
         platform::spawn(
             async move {
-                let entry = entry; // dropped last, also when the handler panics
-                read::run(socket.reader, &entry.connection, handler, &entry.registry.log_limit).await;
+                let registration = registration; // dropped last, also when the handler panics
+                read::run(socket.reader, &registration.connection, handler, &registration.registry.log_limit)
+                    .await;
                 // It can only have failed by being cancelled with its whole runtime.
-                let _ = writing.await;
+                let _ = write_task.await;
             }
             .instrument(span),
         );
@@ -74,13 +77,13 @@ impl Registry {
     }
 }
 
-struct Entry {
+struct Registration {
     registry: Arc<Registry>,
     connection: Arc<Connection>,
-    _place: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
-impl Drop for Entry {
+impl Drop for Registration {
     fn drop(&mut self) {
         let is_empty = {
             let mut connections = self.registry.lock();

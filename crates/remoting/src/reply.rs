@@ -96,28 +96,28 @@ impl Responder {
     }
 
     /// The same for answers that are ready together: what goes over one connection leaves in one piece.
-    pub fn send_all(answers: impl IntoIterator<Item = (Self, Command)>) {
-        let answers = answers.into_iter();
-        let count_max = answers.size_hint().1.unwrap_or_default();
-        let mut together: Option<Together> = None;
-        for (responder, reply) in answers {
+    pub fn send_all(responses: impl IntoIterator<Item = (Self, Command)>) {
+        let responses = responses.into_iter();
+        let count_max = responses.size_hint().1.unwrap_or_default();
+        let mut batch: Option<ReplyBatch> = None;
+        for (responder, reply) in responses {
             if responder.oneway {
                 continue;
             }
-            match &mut together {
-                Some(others) if Arc::ptr_eq(&others.connection, &responder.connection) => {
-                    others.add(responder, reply);
+            match &mut batch {
+                Some(current) if Arc::ptr_eq(&current.connection, &responder.connection) => {
+                    current.add(responder, reply);
                 }
                 _ => {
-                    let next = Together::begin(responder, reply, count_max);
-                    if let Some(others) = std::mem::replace(&mut together, next) {
-                        others.go();
+                    let next = ReplyBatch::start(responder, reply, count_max);
+                    if let Some(current) = std::mem::replace(&mut batch, next) {
+                        current.send();
                     }
                 }
             }
         }
-        if let Some(others) = together {
-            others.go();
+        if let Some(current) = batch {
+            current.send();
         }
     }
 
@@ -126,9 +126,9 @@ impl Responder {
         if self.oneway {
             return None;
         }
-        self.address(&mut reply.head);
+        self.mark_as_response(&mut reply.head);
         let frame = Frame::encode(&reply.head, reply.chunks)
-            .or_else(|error| Frame::encode(&self.unsendable(reply.head, &error), Vec::new()));
+            .or_else(|error| Frame::encode(&self.to_error_response(reply.head, &error), Vec::new()));
         let Ok(mut frame) = frame else {
             self.connection.close(); // the peer must not wait forever
             return None;
@@ -141,9 +141,11 @@ impl Responder {
 
     /// Puts a whole answer behind what is in `out`. Returns whether it is there; the connection is closed if not.
     fn encode_to(&self, mut reply: Command, out: &mut Vec<u8>) -> bool {
-        self.address(&mut reply);
-        let encoded =
-            reply.encode_to(out).or_else(|error| self.unsendable(reply, &error).encode_to(out)).is_ok();
+        self.mark_as_response(&mut reply);
+        let encoded = reply
+            .encode_to(out)
+            .or_else(|error| self.to_error_response(reply, &error).encode_to(out))
+            .is_ok();
         if !encoded {
             self.connection.close(); // the peer must not wait forever
         }
@@ -151,13 +153,13 @@ impl Responder {
     }
 
     /// Makes a command the answer to this request.
-    fn address(&self, reply: &mut Command) {
+    fn mark_as_response(&self, reply: &mut Command) {
         reply.opaque = self.opaque;
         reply.flag = RESPONSE_FLAG;
     }
 
     /// What the peer gets instead of a reply that does not fit, so that it need not wait for its time-out.
-    fn unsendable(&self, mut reply: Command, error: &FrameError) -> Command {
+    fn to_error_response(&self, mut reply: Command, error: &FrameError) -> Command {
         tracing::error!(connection = self.connection.id(), code = reply.code, %error, "reply cannot be sent");
         reply.code = code::response::SYSTEM_ERROR;
         reply.version = protocol::VERSION;
@@ -169,20 +171,20 @@ impl Responder {
 }
 
 /// Answers that leave over one connection in one piece.
-struct Together {
+struct ReplyBatch {
     connection: Arc<Connection>,
     frames: Vec<u8>,
     count: usize,
     permit: Permit,
 }
 
-impl Together {
+impl ReplyBatch {
     /// Of the answer to a send, with some room.
-    const ANSWER_BYTES: usize = 448;
+    const RESPONSE_BYTES: usize = 448;
 
     /// `count_max`: how many answers there may be.
-    fn begin(responder: Responder, reply: Command, count_max: usize) -> Option<Self> {
-        let mut frames = Vec::with_capacity(count_max.clamp(1, 256) * Self::ANSWER_BYTES);
+    fn start(responder: Responder, reply: Command, count_max: usize) -> Option<Self> {
+        let mut frames = Vec::with_capacity(count_max.clamp(1, 256) * Self::RESPONSE_BYTES);
         if !responder.encode_to(reply, &mut frames) {
             return None;
         }
@@ -192,15 +194,15 @@ impl Together {
     }
 
     fn add(&mut self, responder: Responder, reply: Command) {
-        let before = self.frames.len();
+        let previous_len = self.frames.len();
         if responder.encode_to(reply, &mut self.frames) {
             self.count += 1;
-            self.permit.join(responder.permit);
-            self.permit.grow(self.frames.len() - before);
+            self.permit.merge(responder.permit);
+            self.permit.grow(self.frames.len() - previous_len);
         }
     }
 
-    fn go(self) {
+    fn send(self) {
         self.connection.queue_replies([Frame::replies(self.frames, self.count, self.permit)]);
     }
 }

@@ -16,15 +16,15 @@ use crate::registry::Registry;
 use crate::reply::Handler;
 
 /// Pause after a failed accept (out of file descriptors, mostly): trying at once would only burn a core.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A listening address and its connections. Dropped without [`shutdown`](Self::shutdown), it closes them all.
 pub struct Server {
     local: SocketAddr,
     registry: Arc<Registry>,
-    drain: Duration,
+    drain_timeout: Duration,
     stop: watch::Sender<bool>,
-    accepting: Option<JoinHandle<()>>,
+    accept_task: Option<JoinHandle<()>>,
 }
 
 impl Server {
@@ -45,9 +45,9 @@ impl Server {
         let local = listener.local_addr();
         let registry = Arc::new(Registry::default());
         let (stop, stopped) = watch::channel(false);
-        let drain = config.drain;
-        let accepting = platform::spawn(accept_all(listener, handler, config, registry.clone(), stopped));
-        Ok(Self { local, registry, drain, stop, accepting: Some(accepting) })
+        let drain_timeout = config.drain_timeout;
+        let accept_task = platform::spawn(accept_loop(listener, handler, config, registry.clone(), stopped));
+        Ok(Self { local, registry, drain_timeout, stop, accept_task: Some(accept_task) })
     }
 
     /// The address in force.
@@ -64,27 +64,27 @@ impl Server {
     /// the rest. On return no task of it runs and the address is free.
     pub async fn shutdown(mut self) {
         self.stop.send_replace(true);
-        if let Some(accepting) = self.accepting.take() {
-            let _ = accepting.await; // fails only if the runtime is going away
+        if let Some(accept_task) = self.accept_task.take() {
+            let _ = accept_task.await; // fails only if the runtime is going away
         }
         for connection in self.registry.all() {
             connection.finish();
         }
-        if timeout(self.drain, self.registry.empty()).await.is_err() {
+        if timeout(self.drain_timeout, self.registry.wait_until_empty()).await.is_err() {
             let connections = self.registry.len();
             tracing::debug!(addr = %self.local, connections, "closing connections with requests in flight");
             for connection in self.registry.all() {
                 connection.close();
             }
-            self.registry.empty().await;
+            self.registry.wait_until_empty().await;
         }
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        if let Some(accepting) = &self.accepting {
-            accepting.abort();
+        if let Some(accept_task) = &self.accept_task {
+            accept_task.abort();
             for connection in self.registry.all() {
                 connection.close();
             }
@@ -92,7 +92,7 @@ impl Drop for Server {
     }
 }
 
-async fn accept_all(
+async fn accept_loop(
     listener: Box<dyn Listener>,
     handler: Arc<dyn Handler>,
     config: ServerConfig,
@@ -107,9 +107,9 @@ async fn accept_all(
         };
         match accepted {
             Ok(socket) => {
-                let is_few = registry.len() < config.connections_max;
-                if let Some(place) = is_few.then(|| config.shared.socket()).flatten() {
-                    registry.start(socket, handler.clone(), config.limits(), Some(place));
+                let is_below_limit = registry.len() < config.connections_max;
+                if let Some(permit) = is_below_limit.then(|| config.shared.try_acquire_socket()).flatten() {
+                    registry.start(socket, handler.clone(), config.limits(), Some(permit));
                     continue;
                 }
                 if let Some(suppressed) = registry.log_limit.admit() {
@@ -121,7 +121,7 @@ async fn accept_all(
                 if let Some(suppressed) = registry.log_limit.admit() {
                     tracing::warn!(%error, suppressed, "accept failed");
                 }
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }

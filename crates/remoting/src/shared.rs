@@ -12,12 +12,12 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 /// Part of the process' open files that clients may have; the rest is for segments, queues, peers and HTTP.
 const FILES_FOR_CLIENTS: (u64, u64) = (1, 2);
 /// Part of the machine's memory that requests may take, and its bounds in bytes.
-const MEMORY_PART: u64 = 8;
-const BYTES: std::ops::RangeInclusive<u64> = (64 << 20)..=(512 << 20);
+const MEMORY_DIVISOR: u64 = 8;
+const MEMORY_BYTES: std::ops::RangeInclusive<u64> = (64 << 20)..=(512 << 20);
 
 /// Taken from by all servers whose configuration has it.
 #[derive(Debug)]
-pub struct Shared {
+pub struct SharedLimits {
     sockets: Arc<Semaphore>,
     bytes: AtomicUsize,
     bytes_max: usize,
@@ -27,7 +27,7 @@ pub struct Shared {
     freed: Notify,
 }
 
-impl Shared {
+impl SharedLimits {
     /// Room for this many connections, and this many bytes of requests.
     ///
     /// # Panics
@@ -47,15 +47,16 @@ impl Shared {
     }
 
     /// As much as this machine and this process' limit of open files suggest.
-    pub fn of_this_process() -> Self {
+    pub fn for_this_process() -> Self {
         let (part, of) = FILES_FOR_CLIENTS;
         let connections = platform::open_files_max() / of * part;
-        let bytes = (platform::memory_bytes() / MEMORY_PART).clamp(*BYTES.start(), *BYTES.end());
+        let bytes =
+            (platform::memory_bytes() / MEMORY_DIVISOR).clamp(*MEMORY_BYTES.start(), *MEMORY_BYTES.end());
         Self::new(connections.max(1) as usize, bytes as usize)
     }
 
     /// A place for one more connection, if there is one.
-    pub(crate) fn socket(&self) -> Option<OwnedSemaphorePermit> {
+    pub(crate) fn try_acquire_socket(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.sockets).try_acquire_owned().ok()
     }
 
@@ -65,18 +66,17 @@ impl Shared {
     }
 
     /// Takes `bytes`, whether they are there or not.
-    pub(crate) fn take(&self, bytes: usize) {
+    pub(crate) fn acquire(&self, bytes: usize) {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Takes `bytes` for a frame on its way in, if they are there; one that is larger than all there is goes alone.
-    pub(crate) fn try_take(&self, bytes: usize) -> bool {
-        let fits =
-            |taken: usize| (taken == 0 || taken + bytes <= self.large_bytes_max).then_some(taken + bytes);
+    pub(crate) fn try_acquire(&self, bytes: usize) -> bool {
+        let fits = |used: usize| (used == 0 || used + bytes <= self.large_bytes_max).then_some(used + bytes);
         self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_ok()
     }
 
-    pub(crate) fn give_back(&self, bytes: usize) {
+    pub(crate) fn release(&self, bytes: usize) {
         let before = self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         assert!(before >= bytes, "{bytes} bytes given back of {before}");
         // Whoever waits needs more than what was left, and that is at most a frame.
@@ -96,17 +96,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_taken_is_bounded_and_comes_back() {
-        let shared = Shared::new(1, 100);
-        assert!(shared.try_take(60) && !shared.try_take(16) && shared.try_take(15) && !shared.is_full());
-        shared.take(25);
+    fn limits_are_enforced_and_released() {
+        let shared = SharedLimits::new(1, 100);
+        assert!(
+            shared.try_acquire(60) && !shared.try_acquire(16) && shared.try_acquire(15) && !shared.is_full()
+        );
+        shared.acquire(25);
         assert!(shared.is_full());
-        shared.give_back(100);
-        assert!(shared.try_take(1_000), "a frame larger than all there is goes alone");
-        assert!(!shared.try_take(1));
-        let place = shared.socket();
-        assert!(place.is_some() && shared.socket().is_none());
-        drop(place);
-        assert!(shared.socket().is_some());
+        shared.release(100);
+        assert!(shared.try_acquire(1_000), "a frame larger than all there is goes alone");
+        assert!(!shared.try_acquire(1));
+        let permit = shared.try_acquire_socket();
+        assert!(permit.is_some() && shared.try_acquire_socket().is_none());
+        drop(permit);
+        assert!(shared.try_acquire_socket().is_some());
     }
 }

@@ -43,7 +43,7 @@ pub(crate) async fn run(mut writer: Writer, connection: Arc<Connection>) {
                 break;
             }
             connection.lifecycle.writer_woken().await;
-            if connection.has_more_under_way() {
+            if connection.expects_more_frames() {
                 tokio::task::yield_now().await;
             }
             continue;
@@ -66,61 +66,64 @@ pub(crate) async fn run(mut writer: Writer, connection: Arc<Connection>) {
 }
 
 async fn write_batch(writer: &mut Writer, batch: &[Frame], connection: &Connection) -> io::Result<()> {
-    let mut left = Left { frames: batch, written: 0 };
-    while !left.frames.is_empty() {
-        let wrote = if left.has_few_pieces() {
-            write_some::<SLICES_FEW>(writer, &left).await?
+    let mut unwritten = Unwritten { frames: batch, written: 0 };
+    while !unwritten.frames.is_empty() {
+        let wrote = if unwritten.has_few_buffers() {
+            write_some::<SLICES_FEW>(writer, &unwritten).await?
         } else {
-            write_some::<SLICES_MAX>(writer, &left).await?
+            write_some::<SLICES_MAX>(writer, &unwritten).await?
         };
         if wrote == 0 {
             return Err(io::ErrorKind::WriteZero.into());
         }
-        connection.wrote();
-        left.advance(wrote);
+        connection.record_write();
+        unwritten.advance(wrote);
     }
     // Without TLS there is nothing to do.
     writer.flush().await
 }
 
 /// One system call, or a wait for room and one behind it. Returns the bytes that went.
-async fn write_some<const SLICES: usize>(writer: &mut Writer, left: &Left<'_>) -> io::Result<usize> {
+async fn write_some<const SLICES: usize>(
+    writer: &mut Writer,
+    unwritten: &Unwritten<'_>,
+) -> io::Result<usize> {
     poll_fn(|context| {
         let mut slices = [IoSlice::new(&[]); SLICES];
-        let used = left.gather(&mut slices);
+        let used = unwritten.gather(&mut slices);
         Pin::new(&mut *writer).poll_write_vectored(context, &slices[..used])
     })
     .await
 }
 
 /// What of a batch is still to be written.
-struct Left<'a> {
+struct Unwritten<'a> {
     frames: &'a [Frame],
     /// Bytes of the first frame that are gone; fewer than it has.
     written: usize,
 }
 
-impl<'a> Left<'a> {
-    fn has_few_pieces(&self) -> bool {
-        let mut pieces = 0;
+impl<'a> Unwritten<'a> {
+    fn has_few_buffers(&self) -> bool {
+        let mut buffers = 0;
         self.frames.iter().all(|frame| {
-            pieces += frame.pieces().count();
-            pieces <= SLICES_FEW
+            buffers += frame.buffers().count();
+            buffers <= SLICES_FEW
         })
     }
 
     /// Points the slices at what comes next, and says how many of them; no slice is empty.
     fn gather(&self, slices: &mut [IoSlice<'a>]) -> usize {
         let (mut skip, mut used) = (self.written, 0);
-        for piece in self.frames.iter().flat_map(Frame::pieces) {
+        for buffer in self.frames.iter().flat_map(Frame::buffers) {
             if used == slices.len() {
                 break;
             }
-            if skip >= piece.len() {
-                skip -= piece.len(); // all of it is written, or it is empty
+            if skip >= buffer.len() {
+                skip -= buffer.len(); // all of it is written, or it is empty
                 continue;
             }
-            slices[used] = IoSlice::new(&piece[skip..]);
+            slices[used] = IoSlice::new(&buffer[skip..]);
             skip = 0;
             used += 1;
         }
@@ -129,11 +132,11 @@ impl<'a> Left<'a> {
 
     fn advance(&mut self, bytes: usize) {
         self.written += bytes;
-        while let Some((first, behind)) = self.frames.split_first()
+        while let Some((first, rest)) = self.frames.split_first()
             && self.written >= first.bytes()
         {
             self.written -= first.bytes();
-            self.frames = behind;
+            self.frames = rest;
         }
     }
 }
@@ -147,12 +150,12 @@ mod tests {
     use super::*;
 
     /// Takes at most `at_most` bytes a call.
-    struct Sluggish {
+    struct ShortWriter {
         taken: Arc<std::sync::Mutex<Vec<u8>>>,
         at_most: usize,
     }
 
-    impl AsyncWrite for Sluggish {
+    impl AsyncWrite for ShortWriter {
         fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
             let bytes = buf.len().min(self.at_most);
             self.taken.lock().unwrap().extend_from_slice(&buf[..bytes]);
@@ -179,7 +182,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_arrive_whole_and_in_order_however_little_the_socket_takes() {
+    async fn frames_survive_short_writes() {
         for (at_most, count) in [(1, 300), (3, 300), (7, 20), (64, 2), (1 << 20, 20), (1 << 20, 300)] {
             let frames: Vec<Frame> = (0..count)
                 .map(|n: u16| {
@@ -193,7 +196,7 @@ mod tests {
                 .flat_map(|frame| [&frame.head[..], &frame.body, &frame.chunks[1]].concat())
                 .collect();
             let taken = Arc::new(std::sync::Mutex::new(Vec::new()));
-            let mut writer: Writer = Box::new(Sluggish { taken: taken.clone(), at_most });
+            let mut writer: Writer = Box::new(ShortWriter { taken: taken.clone(), at_most });
             let any = "127.0.0.1:1".parse().unwrap();
             let connection = Connection::new(any, any, crate::ServerConfig::default().limits());
             write_batch(&mut writer, &frames, &connection).await.unwrap();

@@ -2,12 +2,12 @@
 
 /// An encoding with more than one byte per ASCII character.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wide {
+pub(crate) struct WideEncoding {
     unit_bytes: usize,
     is_little_endian: bool,
 }
 
-impl Wide {
+impl WideEncoding {
     /// Detects the encoding by its byte order mark, or by the zero bytes of an ASCII first character.
     pub(crate) fn detect(bytes: &[u8]) -> Option<Self> {
         let (unit_bytes, is_little_endian) = match bytes {
@@ -45,8 +45,8 @@ impl Wide {
 ///
 /// # Errors
 /// The wide encoding in which the file starts, if the rest is not valid in it.
-pub(crate) fn decode(bytes: &[u8]) -> Result<String, Wide> {
-    if let Some(wide) = Wide::detect(bytes) {
+pub(crate) fn decode(bytes: &[u8]) -> Result<String, WideEncoding> {
+    if let Some(wide) = WideEncoding::detect(bytes) {
         return wide.decode(bytes).ok_or(wide);
     }
     let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);

@@ -19,12 +19,12 @@ impl Endpoint {
     pub fn parse(text: &str) -> Option<Self> {
         let (host, port) = text.trim().rsplit_once(':')?;
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-        let is_sound = match bare {
+        let is_valid = match bare {
             Some(bare) => bare.parse::<std::net::Ipv6Addr>().is_ok(),
             None => !host.is_empty() && !host.contains(|c: char| c.is_whitespace() || ":;,/[]".contains(c)),
         };
         let port = port.parse().ok().filter(|port| *port > 0)?;
-        is_sound.then(|| Self { host: bare.unwrap_or(host).to_owned(), port })
+        is_valid.then(|| Self { host: bare.unwrap_or(host).to_owned(), port })
     }
 }
 

@@ -19,9 +19,9 @@ mod summary;
 mod syntax;
 
 pub use endpoint::{Endpoint, HOST_AND_PORT};
-pub use notice::{Notice, Refusal, Refusals};
+pub use notice::{Notice, SettingError, SettingErrors};
 pub use place::Place;
-pub use properties::{Entry, NotAPair, Properties};
-pub use reader::{InForce, Reader, Values, Vocabulary};
+pub use properties::{Entry, InvalidPair, Properties};
+pub use reader::{EffectiveValue, Reader, Values, Vocabulary};
 pub use summary::summarize;
 pub use syntax::SyntaxError;

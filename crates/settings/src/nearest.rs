@@ -3,14 +3,14 @@
 use strsim::{damerau_levenshtein, normalized_damerau_levenshtein};
 
 /// Below this likeness (0 to 1) a suggestion would only mislead.
-const LIKENESS_MIN: f64 = 0.6;
+const SIMILARITY_MIN: f64 = 0.6;
 
 /// The known name most like `key`, if one is like it. Case does not count, nor does the order of the words in
 /// it: `enableAcl` is `aclEnable`.
 pub(crate) fn nearest<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     known
-        .map(|name| (likeness(key, name), name))
-        .filter(|(likeness, _)| *likeness >= LIKENESS_MIN)
+        .map(|name| (similarity(key, name), name))
+        .filter(|(similarity, _)| *similarity >= SIMILARITY_MIN)
         .max_by(|a, b| a.0.total_cmp(&b.0))
         .map(|(_, name)| name)
 }
@@ -39,7 +39,7 @@ pub(crate) fn is_rewording_of(key: &str, name: &str) -> bool {
         && fewer.iter().all(|a| more.iter().any(|b| matches(a, b)))
 }
 
-fn likeness(a: &str, b: &str) -> f64 {
+fn similarity(a: &str, b: &str) -> f64 {
     let plain = normalized_damerau_levenshtein(&a.to_lowercase(), &b.to_lowercase());
     plain.max(normalized_damerau_levenshtein(&sorted_words(a), &sorted_words(b)))
 }
@@ -62,9 +62,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mistyped_name_finds_what_was_meant() {
+    fn suggests_the_closest_known_name() {
         let known = ["listenPort", "storePathRootDir", "aclEnable", "flushDiskType", "enableDLegerCommitLog"];
-        for (key, meant) in [
+        for (key, expected) in [
             ("listenport", Some("listenPort")),
             ("lisenPort", Some("listenPort")),
             ("storeRootPathDir", Some("storePathRootDir")),
@@ -74,7 +74,7 @@ mod tests {
             ("color", None),
             ("", None),
         ] {
-            assert_eq!(nearest(key, known.into_iter()), meant, "for {key:?}");
+            assert_eq!(nearest(key, known.into_iter()), expected, "for {key:?}");
         }
     }
 }

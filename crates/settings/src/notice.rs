@@ -26,7 +26,7 @@ pub enum Notice {
         place: Place,
     },
     /// A name of RocketMQ's that changes nothing here.
-    WithoutEffect {
+    NoEffect {
         /// As written.
         key: String,
         /// Where.
@@ -42,7 +42,7 @@ pub enum Notice {
         place: Place,
     },
     /// Neither `true` nor `false`, and so false, as in Java.
-    OddBoolean {
+    InvalidBoolean {
         /// The name.
         key: String,
         /// As written.
@@ -51,7 +51,7 @@ pub enum Notice {
         place: Place,
     },
     /// Something else is in force than what was written.
-    Instead {
+    Adjusted {
         /// The name.
         key: String,
         /// As written.
@@ -59,7 +59,7 @@ pub enum Notice {
         /// Where.
         place: Place,
         /// What is in force.
-        taken: String,
+        effective: String,
         /// What may be written.
         allowed: String,
     },
@@ -72,7 +72,7 @@ pub enum Notice {
 impl Notice {
     /// Whether it deserves a warning; the others only inform.
     pub fn is_warning(&self) -> bool {
-        !matches!(self, Self::Alias { .. } | Self::WithoutEffect { .. } | Self::Note(_))
+        !matches!(self, Self::Alias { .. } | Self::NoEffect { .. } | Self::Note(_))
     }
 }
 
@@ -86,16 +86,16 @@ impl fmt::Display for Notice {
                 write!(f, "{place}: {key} is no known property and does nothing")
             }
             Self::Alias { key, name, place } => write!(f, "{place}: {key} is taken for {name}"),
-            Self::WithoutEffect { key, place } => {
+            Self::NoEffect { key, place } => {
                 write!(f, "{place}: {key} is accepted and has no effect here")
             }
             Self::Repeated { key, earlier, place } => {
                 write!(f, "{place}: {key} is set again; the value of {earlier} does not count")
             }
-            Self::Instead { key, value, place, taken, allowed } => {
-                write!(f, "{place}: {key} = \"{value}\" is taken for {taken}; allowed is {allowed}")
+            Self::Adjusted { key, value, place, effective, allowed } => {
+                write!(f, "{place}: {key} = \"{value}\" is taken for {effective}; allowed is {allowed}")
             }
-            Self::OddBoolean { key, value, place } => {
+            Self::InvalidBoolean { key, value, place } => {
                 write!(f, "{place}: {key} = {value:?} counts as false, as in RocketMQ; write true or false")
             }
             Self::Warning(text) | Self::Note(text) => f.write_str(text),
@@ -105,7 +105,7 @@ impl fmt::Display for Notice {
 
 /// Why the process must not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum SettingError {
     /// A known name with a value it cannot have.
     #[error("{place}: {key} = {value:?} is refused; allowed is {allowed}{}", comment_hint(.value))]
     Value {
@@ -139,8 +139,8 @@ pub enum Refusal {
         place: Place,
     },
     /// Values that are each allowed, but not together.
-    #[error("{}{why}", quoted(.set))]
-    Together {
+    #[error("{}{why}", quote_settings(.set))]
+    Conflict {
         /// Those of the names that were set, with their values and places.
         set: Vec<(String, String, Place)>,
         /// Why not, and what to do.
@@ -157,30 +157,30 @@ fn comment_hint(value: &str) -> &'static str {
     if has_comment(value) { " (a comment needs a line of its own)" } else { "" }
 }
 
-fn quoted(set: &[(String, String, Place)]) -> String {
+fn quote_settings(set: &[(String, String, Place)]) -> String {
     let parts: Vec<_> = set.iter().map(|(key, value, place)| format!("{place}: {key} = {value:?}")).collect();
     if parts.is_empty() { String::new() } else { format!("{}: ", parts.join(" with ")) }
 }
 
 /// Every reason why the process must not start, one a line. Never empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusals {
+pub struct SettingErrors {
     /// In the order they were met.
-    pub refusals: Vec<Refusal>,
+    pub errors: Vec<SettingError>,
     /// What would have been said besides.
     pub notices: Vec<Notice>,
 }
 
-impl fmt::Display for Refusals {
+impl fmt::Display for SettingErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (number, refusal) in self.refusals.iter().enumerate() {
-            if number > 0 {
+        for (index, error) in self.errors.iter().enumerate() {
+            if index > 0 {
                 writeln!(f)?;
             }
-            write!(f, "{refusal}")?;
+            write!(f, "{error}")?;
         }
         Ok(())
     }
 }
 
-impl std::error::Error for Refusals {}
+impl std::error::Error for SettingErrors {}

@@ -15,7 +15,7 @@ impl Reader {
     /// A path that exists exactly as written is never expanded or refused, because it may hold a node's data.
     pub fn path(&mut self, name: &'static str, default: &Path) -> PathBuf {
         let default = default.display().to_string();
-        let text = self.written(name).unwrap_or_default();
+        let text = self.raw_value(name).unwrap_or_default();
         if !(text.starts_with(['~', '$']) || text.contains("${")) {
             return self.text(name, &default).into();
         }
@@ -29,7 +29,7 @@ impl Reader {
             .filter_map(|home| written.strip_prefix(home))
             .find(|rest| (rest.is_empty() || rest.starts_with('/')) && !rest.contains("${"));
         let Some(rest) = below_home else {
-            self.refuse_value(name, "a path without placeholders, except a leading ~, $HOME or ${user.home}");
+            self.reject_value(name, "a path without placeholders, except a leading ~, $HOME or ${user.home}");
             return written.into();
         };
         let expanded = format!("{}{rest}", self.home.display());

@@ -19,7 +19,7 @@ pub struct Entry {
 
 impl Entry {
     /// Whether it stands in a file, and not on the command line or in the environment.
-    pub fn is_of_file(&self) -> bool {
+    pub fn is_from_file(&self) -> bool {
         matches!(self.place, Place::Line { .. })
     }
 }
@@ -27,7 +27,7 @@ impl Entry {
 /// A text that is not a property.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}: expected key=value")]
-pub struct NotAPair {
+pub struct InvalidPair {
     /// The whole text.
     pub text: String,
 }
@@ -73,13 +73,13 @@ impl Properties {
     ///
     /// # Errors
     /// If it has no `=`, or nothing before it.
-    pub fn set_pair(&mut self, pair: &str) -> Result<(), NotAPair> {
+    pub fn set_pair(&mut self, pair: &str) -> Result<(), InvalidPair> {
         match pair.split_once('=') {
             Some((key, value)) if !key.trim().is_empty() => {
                 self.set(key, value, Place::CommandLine);
                 Ok(())
             }
-            _ => Err(NotAPair { text: pair.to_owned() }),
+            _ => Err(InvalidPair { text: pair.to_owned() }),
         }
     }
 
@@ -111,7 +111,7 @@ impl Properties {
 }
 
 /// Whether `pattern`, which may hold one `*`, covers `name`.
-pub(crate) fn covers(pattern: &str, name: &str) -> bool {
+pub(crate) fn matches_pattern(pattern: &str, name: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == name,
         Some((head, tail)) => name.strip_prefix(head).is_some_and(|rest| rest.ends_with(tail)),
@@ -119,7 +119,7 @@ pub(crate) fn covers(pattern: &str, name: &str) -> bool {
 }
 
 /// The known name that `key` was probably meant to be.
-pub(crate) fn meant<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn suggest<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     nearest::nearest(key, known)
 }
 
@@ -147,14 +147,14 @@ mod tests {
         let mut properties = Properties::new();
         properties.set_pair("a=b=c").unwrap();
         assert_eq!(properties.get("a").unwrap().value, "b=c");
-        for wrong in ["a", "=b", " =b", ""] {
-            assert_eq!(properties.set_pair(wrong), Err(NotAPair { text: wrong.to_owned() }));
+        for invalid in ["a", "=b", " =b", ""] {
+            assert_eq!(properties.set_pair(invalid), Err(InvalidPair { text: invalid.to_owned() }));
         }
     }
 
     #[test]
-    fn a_pattern_covers_what_its_star_stands_for() {
-        for (pattern, name, is_covered) in [
+    fn a_star_matches_any_substring() {
+        for (pattern, name, is_match) in [
             ("*ThreadPoolNums", "sendMessageThreadPoolNums", true),
             ("*ThreadPoolNums", "ThreadPoolNums", true),
             ("server*Threads", "serverSelectorThreads", true),
@@ -162,7 +162,7 @@ mod tests {
             ("forceRegister", "forceRegister", true),
             ("forceRegister", "forceregister", false),
         ] {
-            assert_eq!(covers(pattern, name), is_covered, "{pattern} and {name}");
+            assert_eq!(matches_pattern(pattern, name), is_match, "{pattern} and {name}");
         }
     }
 }

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use crate::nearest::{is_rewording_of, is_typo_of};
 use crate::notice::has_comment;
-use crate::properties::{covers, meant};
-use crate::{Entry, Notice, Place, Properties, Refusal, Refusals};
+use crate::properties::{matches_pattern, suggest};
+use crate::{Entry, Notice, Place, Properties, SettingError, SettingErrors};
 
 /// Names that are known without being asked for.
 #[derive(Clone, Copy, Debug, Default)]
@@ -23,7 +23,7 @@ pub struct Vocabulary {
 
 /// One value in force.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InForce {
+pub struct EffectiveValue {
     /// The name asked for.
     pub name: &'static str,
     /// As a file would have it; empty where unset.
@@ -33,7 +33,7 @@ pub struct InForce {
 }
 
 /// A line of a property file that sets this value.
-impl fmt::Display for InForce {
+impl fmt::Display for EffectiveValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let value = self.value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r");
         write!(f, "{}={value}", self.name)
@@ -44,7 +44,7 @@ impl fmt::Display for InForce {
 #[derive(Clone, Debug)]
 pub struct Values {
     /// Every name asked for, in that order.
-    pub in_force: Vec<InForce>,
+    pub effective: Vec<EffectiveValue>,
     /// What the operator should know.
     pub notices: Vec<Notice>,
 }
@@ -57,9 +57,9 @@ pub struct Reader {
     pub(crate) properties: Properties,
     pub(crate) home: PathBuf,
     vocabulary: Vocabulary,
-    in_force: Vec<InForce>,
+    effective: Vec<EffectiveValue>,
     notices: Vec<Notice>,
-    refusals: Vec<Refusal>,
+    errors: Vec<SettingError>,
 }
 
 impl Reader {
@@ -74,13 +74,13 @@ impl Reader {
             }));
         }
         let home = home.to_owned();
-        Self { properties, home, vocabulary, in_force: Vec::new(), notices, refusals: Vec::new() }
+        Self { properties, home, vocabulary, effective: Vec::new(), notices, errors: Vec::new() }
     }
 
     /// Any text; `default` where the name is not set. Warns about comments, placeholders and quotes, which
     /// count as part of the value.
     pub fn text(&mut self, name: &'static str, default: &str) -> String {
-        let written = self.written(name).unwrap_or_default();
+        let written = self.raw_value(name).unwrap_or_default();
         let is_quoted =
             ['"', '\''].iter().any(|quote| written.starts_with(*quote) && written.ends_with(*quote));
         if has_comment(written) {
@@ -116,7 +116,7 @@ impl Reader {
             && !written.eq_ignore_ascii_case("false")
         {
             let (key, value, place) = (name.to_owned(), written.clone(), place.clone());
-            self.notices.push(Notice::OddBoolean { key, value, place });
+            self.notices.push(Notice::InvalidBoolean { key, value, place });
         }
         value
     }
@@ -134,7 +134,7 @@ impl Reader {
     /// A switch that must not be turned off by accident. It is false only if the value clearly says so (`false`, `no`,
     /// `off`, `0`); any other value except `true` is refused.
     pub fn safety_switch(&mut self, name: &'static str, default: bool) -> bool {
-        let word = self.written(name).and_then(|text| text.split('#').next()).unwrap_or_default().trim();
+        let word = self.raw_value(name).and_then(|text| text.split('#').next()).unwrap_or_default().trim();
         if ["false", "no", "off", "0"].iter().any(|off| word.eq_ignore_ascii_case(off)) {
             self.bool(name, default)
         } else {
@@ -150,8 +150,8 @@ impl Reader {
         range: RangeInclusive<u64>,
         unit: &str,
     ) -> u64 {
-        let of = if unit.is_empty() { String::new() } else { format!(" of {unit}") };
-        let allowed = format!("a whole number{of} from {} to {}", range.start(), range.end());
+        let unit_suffix = if unit.is_empty() { String::new() } else { format!(" of {unit}") };
+        let allowed = format!("a whole number{unit_suffix} from {} to {}", range.start(), range.end());
         let parse = |text: &str| text.parse().ok().filter(|number| range.contains(number));
         self.parsed(name, default, &allowed, parse, ToString::to_string)
     }
@@ -169,17 +169,21 @@ impl Reader {
         let Some(number) = number.filter(|number| !range.contains(number)) else {
             return self.integer(name, default, range, unit);
         };
-        let taken = number.clamp(*range.start(), *range.end());
-        self.instead(name, taken.to_string(), format!("{} to {}", range.start(), range.end()));
-        taken
+        let effective_value = number.clamp(*range.start(), *range.end());
+        self.adjust(name, effective_value.to_string(), format!("{} to {}", range.start(), range.end()));
+        effective_value
     }
 
     /// Takes `taken` for what is written, with a warning. The name must not have been asked for.
-    pub fn instead(&mut self, name: &'static str, taken: String, allowed: String) {
+    pub fn adjust(&mut self, name: &'static str, effective_value: String, allowed: String) {
         let Some(entry) = self.properties.get(name) else { return };
         let (key, value, place) = (entry.key.clone(), entry.value.clone(), entry.place.clone());
-        self.in_force.push(InForce { name, value: taken.clone(), place: Some(place.clone()) });
-        self.notices.push(Notice::Instead { key, value, place, taken, allowed });
+        self.effective.push(EffectiveValue {
+            name,
+            value: effective_value.clone(),
+            place: Some(place.clone()),
+        });
+        self.notices.push(Notice::Adjusted { key, value, place, effective: effective_value, allowed });
     }
 
     /// As [`Reader::integer`]; `None` where the name is not set, or set to nothing.
@@ -189,8 +193,8 @@ impl Reader {
         range: RangeInclusive<u64>,
         unit: &str,
     ) -> Option<u64> {
-        let of = if unit.is_empty() { String::new() } else { format!(" of {unit}") };
-        let allowed = format!("a whole number{of} from {} to {}", range.start(), range.end());
+        let unit_suffix = if unit.is_empty() { String::new() } else { format!(" of {unit}") };
+        let allowed = format!("a whole number{unit_suffix} from {} to {}", range.start(), range.end());
         let parse = |text: &str| match text {
             "" => Some(None),
             _ => text.parse().ok().filter(|number| range.contains(number)).map(Some),
@@ -216,7 +220,7 @@ impl Reader {
             |value| {
                 words
                     .iter()
-                    .find(|(_, of)| of == value)
+                    .find(|(_, candidate)| candidate == value)
                     .map_or_else(String::new, |(word, _)| (*word).to_owned())
             },
         )
@@ -251,11 +255,11 @@ impl Reader {
         parse: impl FnOnce(&str) -> Option<T>,
         write: impl FnOnce(&T) -> String,
     ) -> T {
-        debug_assert!(self.in_force.iter().all(|known| known.name != name), "{name} is read twice");
+        debug_assert!(self.effective.iter().all(|value| value.name != name), "{name} is read twice");
         let entry = self.properties.get(name);
         let parsed = entry.map(|entry| parse(&entry.value));
         if let (Some(entry), Some(None)) = (entry, &parsed) {
-            self.refusals.push(Refusal::Value {
+            self.errors.push(SettingError::Value {
                 key: name.to_owned(),
                 value: entry.value.clone(),
                 place: entry.place.clone(),
@@ -264,12 +268,12 @@ impl Reader {
         }
         let value = parsed.flatten().unwrap_or(default);
         let place = entry.map(|entry| entry.place.clone());
-        self.in_force.push(InForce { name, value: write(&value), place });
+        self.effective.push(EffectiveValue { name, value: write(&value), place });
         value
     }
 
     /// What stands in the file, if the name is set.
-    pub fn written(&self, name: &str) -> Option<&str> {
+    pub fn raw_value(&self, name: &str) -> Option<&str> {
         self.properties.get(name).map(|entry| entry.value.as_str())
     }
 
@@ -283,35 +287,35 @@ impl Reader {
     /// # Panics
     /// If the name was not asked for.
     pub fn derive(&mut self, name: &'static str, value: impl Into<String>) {
-        let known = self.in_force.iter_mut().find(|known| known.name == name);
+        let known = self.effective.iter_mut().find(|known| known.name == name);
         known.unwrap_or_else(|| panic!("{name} is derived before it is read")).value = value.into();
     }
 
     /// Refuses a value that parsed: `allowed` says what it may be.
-    pub fn refuse_value(&mut self, name: &str, allowed: impl Into<String>) {
+    pub fn reject_value(&mut self, name: &str, allowed: impl Into<String>) {
         if let Some(entry) = self.properties.get(name) {
-            self.refusals.push(Refusal::Value {
+            self.errors.push(SettingError::Value {
                 key: name.to_owned(),
                 value: entry.value.clone(),
                 place: entry.place.clone(),
                 allowed: allowed.into(),
             });
         } else {
-            self.refuse(&[name], format!("{name}: allowed is {}", allowed.into()));
+            self.reject(&[name], format!("{name}: allowed is {}", allowed.into()));
         }
     }
 
     /// Refuses values that cannot stand together; those of `names` that are set are quoted.
-    pub fn refuse(&mut self, names: &[&str], why: impl Into<String>) {
+    pub fn reject(&mut self, names: &[&str], reason: impl Into<String>) {
         let set = names.iter().filter_map(|name| self.properties.get(name));
         let set = set.map(|entry| (entry.key.clone(), entry.value.clone(), entry.place.clone())).collect();
-        self.refusals.push(Refusal::Together { set, why: why.into() });
+        self.errors.push(SettingError::Conflict { set, why: reason.into() });
     }
 
     /// Says that a name already asked for changes nothing here, where it is set.
-    pub fn has_no_effect(&mut self, name: &str) {
+    pub fn note_no_effect(&mut self, name: &str) {
         if let Some(Entry { key, place, .. }) = self.properties.get(name) {
-            self.notices.push(Notice::WithoutEffect { key: key.clone(), place: place.clone() });
+            self.notices.push(Notice::NoEffect { key: key.clone(), place: place.clone() });
         }
     }
 
@@ -337,8 +341,8 @@ impl Reader {
         if is_commented_out || value.is_empty() || value.eq_ignore_ascii_case("false") {
             return None;
         }
-        let is_meant = |name: &&str| is_typo_of(key, name) || is_rewording_of(key, name);
-        self.unset_security_settings().find(is_meant)
+        let is_intended = |name: &&str| is_typo_of(key, name) || is_rewording_of(key, name);
+        self.unset_security_settings().find(is_intended)
     }
 
     /// The security setting whose line became part of this entry, because the line before it ends in a backslash.
@@ -349,15 +353,16 @@ impl Reader {
     }
 
     fn unset_security_settings(&self) -> impl Iterator<Item = &'static str> {
-        let is_security = |name: &&str| self.vocabulary.security.iter().any(|pattern| covers(pattern, name));
-        self.in_force.iter().map(|known| known.name).filter(is_security).filter(|name| !self.is_set(name))
+        let is_security =
+            |name: &&str| self.vocabulary.security.iter().any(|pattern| matches_pattern(pattern, name));
+        self.effective.iter().map(|known| known.name).filter(is_security).filter(|name| !self.is_set(name))
     }
 
     /// Ends the reading: what was never asked for is unknown, or without effect.
     ///
     /// # Errors
     /// Every refusal there was.
-    pub fn finish(mut self) -> Result<Values, Refusals> {
+    pub fn finish(mut self) -> Result<Values, SettingErrors> {
         let mut seen: Vec<&Entry> = Vec::new();
         for entry in self.properties.entries() {
             let earlier = seen.iter().rev().find(|seen| seen.key == entry.key);
@@ -367,25 +372,25 @@ impl Reader {
             let is_new = earlier.is_none();
             seen.push(entry);
             if let Some(name) = self.swallowed(entry).filter(|_| entry.key != "export") {
-                self.refusals.push(Refusal::Swallowed { name, place: entry.place.clone() });
+                self.errors.push(SettingError::Swallowed { name, place: entry.place.clone() });
             }
-            if !is_new || self.in_force.iter().any(|known| known.name == entry.key) {
+            if !is_new || self.effective.iter().any(|known| known.name == entry.key) {
                 continue;
             }
             let (key, place) = (entry.key.clone(), entry.place.clone());
-            if self.vocabulary.without_effect.iter().any(|pattern| covers(pattern, &key)) {
-                self.notices.push(Notice::WithoutEffect { key, place });
+            if self.vocabulary.without_effect.iter().any(|pattern| matches_pattern(pattern, &key)) {
+                self.notices.push(Notice::NoEffect { key, place });
             } else if let Some(name) = self.misspelled(entry) {
-                self.refusals.push(Refusal::Misspelled { name, place });
+                self.errors.push(SettingError::Misspelled { name, place });
             } else {
-                let nearest = meant(&key, self.in_force.iter().map(|known| known.name)).map(str::to_owned);
+                let nearest = suggest(&key, self.effective.iter().map(|known| known.name)).map(str::to_owned);
                 self.notices.push(Notice::Unknown { key, place, nearest });
             }
         }
-        if self.refusals.is_empty() {
-            Ok(Values { in_force: self.in_force, notices: self.notices })
+        if self.errors.is_empty() {
+            Ok(Values { effective: self.effective, notices: self.notices })
         } else {
-            Err(Refusals { refusals: self.refusals, notices: self.notices })
+            Err(SettingErrors { errors: self.errors, notices: self.notices })
         }
     }
 }
@@ -435,11 +440,11 @@ mod tests {
         assert_eq!(reader.text("name", "y"), "x");
         assert_eq!(reader.optional_text("nothing"), None);
         let values = reader.finish().unwrap();
-        let in_force: Vec<_> = values.in_force.iter().map(ToString::to_string).collect();
+        let effective: Vec<_> = values.effective.iter().map(ToString::to_string).collect();
         let expected = "port=80 other=9 maybe=7 never= none= on=true off=false unset=true mode=SYNC list=a;b name=x nothing=";
-        assert_eq!(in_force.join(" "), expected);
-        assert_eq!(values.in_force[0].place.as_ref().unwrap().to_string(), "b.conf line 1");
-        assert_eq!(values.in_force[1].place, None);
+        assert_eq!(effective.join(" "), expected);
+        assert_eq!(values.effective[0].place.as_ref().unwrap().to_string(), "b.conf line 1");
+        assert_eq!(values.effective[1].place, None);
         assert_eq!(
             values.notices.iter().map(ToString::to_string).collect::<Vec<_>>(),
             [r#"b.conf line 3: off = "0" counts as false, as in RocketMQ; write true or false"#]
@@ -447,14 +452,14 @@ mod tests {
     }
 
     #[test]
-    fn every_bad_value_is_told_with_file_line_key_value_and_what_is_allowed() {
+    fn every_invalid_value_is_reported_with_its_location() {
         let mut reader = reader("port=99999\n\nperiod=soon\nmode=sync\nsize=-1");
         assert_eq!(reader.integer("port", 10911, 1..=65535, ""), 10911);
         reader.integer("period", 30_000, 10_000..=60_000, "ms");
         reader.one_of("mode", &1, &[("SYNC_FLUSH", 1), ("ASYNC_FLUSH", 2)]);
         reader.integer("size", 5, 0..=9, "bytes");
-        reader.refuse(&["mode", "absent", "port"], "choose one of the two");
-        let refusals = reader.finish().unwrap_err();
+        reader.reject(&["mode", "absent", "port"], "choose one of the two");
+        let errors = reader.finish().unwrap_err();
         let expected = [
             r#"b.conf line 1: port = "99999" is refused; allowed is a whole number from 1 to 65535"#,
             r#"b.conf line 3: period = "soon" is refused; allowed is a whole number of ms from 10000 to 60000"#,
@@ -462,11 +467,11 @@ mod tests {
             r#"b.conf line 5: size = "-1" is refused; allowed is a whole number of bytes from 0 to 9"#,
             r#"b.conf line 4: mode = "sync" with b.conf line 1: port = "99999": choose one of the two"#,
         ];
-        assert_eq!(refusals.to_string(), expected.join("\n"));
+        assert_eq!(errors.to_string(), expected.join("\n"));
     }
 
     #[test]
-    fn what_nobody_asked_for_is_said_once_with_the_nearest_known_name() {
+    fn unread_properties_are_reported_once_with_a_suggestion() {
         let mut reader = reader(
             "lisenPort=1\nsendMessageThreadPoolNums=16\nforceRegister=true\nzzz=1\nzzz=2\n\
              enableDLedgerCommitLog=true\nlistenPort=3",
@@ -486,8 +491,9 @@ mod tests {
             (true, "b.conf line 4: zzz is no known property and does nothing"),
             (true, "b.conf line 5: zzz is set again; the value of b.conf line 4 does not count"),
         ];
-        let said: Vec<_> = values.notices.iter().map(|one| (one.is_warning(), one.to_string())).collect();
-        let said: Vec<_> = said.iter().map(|(is_warning, text)| (*is_warning, text.as_str())).collect();
-        assert_eq!(said, expected);
+        let notices: Vec<_> =
+            values.notices.iter().map(|notice| (notice.is_warning(), notice.to_string())).collect();
+        let notices: Vec<_> = notices.iter().map(|(is_warning, text)| (*is_warning, text.as_str())).collect();
+        assert_eq!(notices, expected);
     }
 }

@@ -7,7 +7,7 @@ use std::sync::PoisonError;
 use platform::{Disk, OpenMode, OsDisk};
 
 use crate::Reader;
-use crate::encoding::Wide;
+use crate::encoding::WideEncoding;
 
 /// Shortest secret: 16 random characters cannot be guessed over a network.
 pub const SECRET_CHARS_MIN: usize = 16;
@@ -25,14 +25,14 @@ impl Reader {
         }
         let secret = match (written, file) {
             (Some(_), Some(_)) => {
-                self.refuse(&[file_name], format!("{name} and {file_name} exclude each other"));
+                self.reject(&[file_name], format!("{name} and {file_name} exclude each other"));
                 return None;
             }
             (Some(secret), None) => secret,
-            (None, Some(file)) => match self.secret_in(&file) {
+            (None, Some(file)) => match self.read_secret_file(&file) {
                 Ok(secret) => secret,
                 Err(error) => {
-                    self.refuse_value(file_name, format!("a file that can be read: {error}"));
+                    self.reject_value(file_name, format!("a file that can be read: {error}"));
                     return None;
                 }
             },
@@ -40,13 +40,13 @@ impl Reader {
         };
         let chars = secret.chars().count();
         if chars < SECRET_CHARS_MIN {
-            self.refuse(&[], format!("{name} has {chars} characters, and needs at least {SECRET_CHARS_MIN}"));
+            self.reject(&[], format!("{name} has {chars} characters, and needs at least {SECRET_CHARS_MIN}"));
             return None;
         }
         Some(secret)
     }
 
-    fn secret_in(&self, file: &Path) -> std::io::Result<String> {
+    fn read_secret_file(&self, file: &Path) -> std::io::Result<String> {
         let mut secrets = self.properties.secrets.lock().unwrap_or_else(PoisonError::into_inner);
         match secrets.entry(file.display().to_string()) {
             Entry::Occupied(known) => Ok(known.get().clone()),
@@ -65,7 +65,7 @@ fn first_line(path: &Path) -> std::io::Result<String> {
     }
     let mut content = vec![0; bytes as usize];
     file.read_exact_at(&mut content, 0)?;
-    if let Some(wide) = Wide::detect(&content).filter(|_| str::from_utf8(&content).is_err()) {
+    if let Some(wide) = WideEncoding::detect(&content).filter(|_| str::from_utf8(&content).is_err()) {
         return Err(std::io::Error::other(format!("the file is {}; save it as UTF-8", wide.name())));
     }
     let content = String::from_utf8(content).map_err(std::io::Error::other)?;

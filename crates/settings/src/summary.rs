@@ -12,7 +12,7 @@ pub fn summarize(notices: &[Notice]) -> Vec<Notice> {
     for notice in notices {
         match notice {
             Notice::Unknown { key, nearest, .. } => unknown.push((notice, key.as_str(), nearest.as_deref())),
-            Notice::WithoutEffect { key, .. } => without_effect.push((notice, key.as_str())),
+            Notice::NoEffect { key, .. } => without_effect.push((notice, key.as_str())),
             _ => summary.push(notice.clone()),
         }
     }

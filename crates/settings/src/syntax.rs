@@ -89,12 +89,12 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
 /// Parts at the first bare `=`, `:` or blank; blanks around the separator belong to neither side.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
-    let key_ends = line.find(|c| {
+    let key_end = line.find(|c| {
         let separates = !escaped && (is_blank(c) || c == '=' || c == ':');
         escaped = !escaped && c == '\\';
         separates
     });
-    let (key, rest) = line.split_at(key_ends.unwrap_or(line.len()));
+    let (key, rest) = line.split_at(key_end.unwrap_or(line.len()));
     let rest = rest.trim_start_matches(is_blank);
     let rest = rest.strip_prefix(['=', ':']).unwrap_or(rest);
     (key, rest.trim_start_matches(is_blank))
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_taken_apart_as_java_does() {
+    fn lines_are_parsed_as_java_does() {
         for (text, line, key, value) in [
             ("a=b", 1, "a", "b"),
             ("a = b", 1, "a", "b"),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_utf_8_is_latin_1() {
+    fn invalid_utf_8_is_read_as_latin_1() {
         assert_eq!(pairs(b"a=\xdcbung", "f").unwrap()[0].value, "Übung");
     }
 

@@ -6,25 +6,25 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::{Expression, SqlError};
 
 /// What came of reading a text.
-type Read = Result<Arc<Expression>, SqlError>;
+type ParseResult = Result<Arc<Expression>, SqlError>;
 
 /// So many bytes of texts are kept in each of the two halves. What was read of a text takes up to twenty times as much.
-const HALF_BYTES_MAX: usize = 1 << 20;
+const GENERATION_BYTES_MAX: usize = 1 << 20;
 /// What an entry counts beside its text.
-const ENTRY_BYTES: usize = 256;
+const ENTRY_OVERHEAD_BYTES: usize = 256;
 
 /// Reads each text once, as long as it is asked for now and then. So are texts that cannot be read.
 #[derive(Debug, Default)]
 pub struct Cache {
-    halves: Mutex<Halves>,
+    generations: Mutex<Generations>,
 }
 
 /// When the new half is full it becomes the old one, and what nobody asked for since is forgotten.
 #[derive(Debug, Default)]
-struct Halves {
-    new: HashMap<Box<str>, Read>,
+struct Generations {
+    new: HashMap<Box<str>, ParseResult>,
     new_bytes: usize,
-    old: HashMap<Box<str>, Read>,
+    old: HashMap<Box<str>, ParseResult>,
 }
 
 impl Cache {
@@ -33,35 +33,35 @@ impl Cache {
     /// # Errors
     /// If it is none.
     pub fn get(&self, text: &str) -> Result<Arc<Expression>, SqlError> {
-        if let Some(read) = self.halves.lock().unwrap_or_else(PoisonError::into_inner).get(text) {
-            return read;
+        if let Some(parsed) = self.generations.lock().unwrap_or_else(PoisonError::into_inner).get(text) {
+            return parsed;
         }
         // Not under the lock. Two may read the same text: they get the same.
-        let read = Expression::parse(text).map(Arc::new);
-        if !matches!(read, Err(SqlError::TooLong { .. })) {
-            self.halves.lock().unwrap_or_else(PoisonError::into_inner).put(text.into(), read.clone());
+        let parsed = Expression::parse(text).map(Arc::new);
+        if !matches!(parsed, Err(SqlError::TooLong { .. })) {
+            self.generations.lock().unwrap_or_else(PoisonError::into_inner).put(text.into(), parsed.clone());
         }
-        read
+        parsed
     }
 }
 
-impl Halves {
-    fn get(&mut self, text: &str) -> Option<Read> {
-        if let Some(read) = self.new.get(text) {
-            return Some(read.clone());
+impl Generations {
+    fn get(&mut self, text: &str) -> Option<ParseResult> {
+        if let Some(parsed) = self.new.get(text) {
+            return Some(parsed.clone());
         }
-        let (text, read) = self.old.remove_entry(text)?;
-        self.put(text, read.clone());
-        Some(read)
+        let (text, parsed) = self.old.remove_entry(text)?;
+        self.put(text, parsed.clone());
+        Some(parsed)
     }
 
-    fn put(&mut self, text: Box<str>, read: Read) {
-        let bytes = text.len() + ENTRY_BYTES;
-        if self.new_bytes + bytes > HALF_BYTES_MAX {
+    fn put(&mut self, text: Box<str>, parsed: ParseResult) {
+        let bytes = text.len() + ENTRY_OVERHEAD_BYTES;
+        if self.new_bytes + bytes > GENERATION_BYTES_MAX {
             self.old = std::mem::take(&mut self.new);
             self.new_bytes = 0;
         }
-        if self.new.insert(text, read).is_none() {
+        if self.new.insert(text, parsed).is_none() {
             self.new_bytes += bytes;
         }
     }
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_read_once_and_stays_while_it_is_asked_for() {
+    fn an_expression_stays_cached_while_it_is_used() {
         let cache = Cache::default();
         let first = cache.get("a = 5").unwrap();
         assert!(cache.get("a =").is_err() && cache.get("a =").is_err());
@@ -82,8 +82,11 @@ mod tests {
                 assert!(Arc::ptr_eq(&first, &cache.get("a = 5").unwrap()), "after {number} others");
             }
         }
-        let halves = cache.halves.lock().unwrap();
-        assert!(halves.new_bytes <= HALF_BYTES_MAX);
-        assert!((halves.new.len() + halves.old.len()) * ENTRY_BYTES <= 2 * HALF_BYTES_MAX);
+        let generations = cache.generations.lock().unwrap();
+        assert!(generations.new_bytes <= GENERATION_BYTES_MAX);
+        assert!(
+            (generations.new.len() + generations.old.len()) * ENTRY_OVERHEAD_BYTES
+                <= 2 * GENERATION_BYTES_MAX
+        );
     }
 }

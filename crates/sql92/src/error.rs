@@ -46,25 +46,25 @@ pub enum SqlError {
 }
 
 /// A part of the expression as an error quotes it.
-pub fn quoted(part: impl Display) -> String {
-    shortened(part, QUOTED_CHARS_MAX)
+pub fn excerpt(part: impl Display) -> String {
+    truncate(part, QUOTED_CHARS_MAX)
 }
 
 /// The beginning of a text. No more of it is made: the long form of a short expression may have no end that anybody waits for.
-pub fn shortened(part: impl Display, chars_max: usize) -> String {
-    let mut text = Bounded { text: String::new(), chars_left: chars_max };
+pub fn truncate(part: impl Display, chars_max: usize) -> String {
+    let mut text = BoundedWriter { text: String::new(), chars_left: chars_max };
     if write!(text, "{part}").is_err() {
         text.text.push('…');
     }
     text.text
 }
 
-struct Bounded {
+struct BoundedWriter {
     text: String,
     chars_left: usize,
 }
 
-impl Write for Bounded {
+impl Write for BoundedWriter {
     fn write_str(&mut self, more: &str) -> std::fmt::Result {
         let end = more.char_indices().nth(self.chars_left).map(|(end, _)| end);
         let taken = &more[..end.unwrap_or(more.len())];

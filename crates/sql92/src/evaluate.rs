@@ -8,7 +8,7 @@ use crate::tree::{Literal, Node, Order, Search};
 /// A text is not of the type that a comparison needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a property is not of the type that it is compared with")]
-pub struct Misfit;
+pub struct TypeMismatch;
 
 #[derive(Clone, Copy, Debug)]
 enum Value<'a> {
@@ -23,58 +23,62 @@ enum Value<'a> {
 /// Whether an expression holds; `values` are its properties by their slots.
 ///
 /// # Errors
-/// `Misfit`.
-pub fn truth(node: &Node, values: &[Option<&str>]) -> Result<Option<bool>, Misfit> {
-    match value(node, values)? {
+/// `TypeMismatch`.
+pub fn eval_bool(node: &Node, values: &[Option<&str>]) -> Result<Option<bool>, TypeMismatch> {
+    match eval(node, values)? {
         Value::Bool(holds) => Ok(Some(holds)),
         _ => Ok(None),
     }
 }
 
-fn value<'a>(node: &'a Node, values: &[Option<&'a str>]) -> Result<Value<'a>, Misfit> {
+fn eval<'a>(node: &'a Node, values: &[Option<&'a str>]) -> Result<Value<'a>, TypeMismatch> {
     Ok(match node {
         Node::Literal(literal) => Value::from(literal),
         Node::Property { slot, .. } => values[*slot].map_or(Value::Null, Value::Text),
-        Node::AsBool(inner) => match value(inner, values)? {
+        Node::AsBool(inner) => match eval(inner, values)? {
             Value::Null => Value::Null,
             other => Value::Bool(matches!(other, Value::Bool(true))),
         },
-        Node::Negated(inner) => match value(inner, values)? {
+        Node::Negated(inner) => match eval(inner, values)? {
             Value::Int(number) => Value::Int(number.wrapping_neg()),
             Value::Long(number) => Value::Long(number.wrapping_neg()),
             Value::Double(number) => Value::Double(-number),
             _ => Value::Null,
         },
-        Node::Not(inner) => truth(inner, values)?.map(|holds| !holds).into(),
-        Node::All(nodes) => first(nodes, values, false)?.into(),
-        Node::Any(nodes) => first(nodes, values, true)?.into(),
-        Node::Equal(sides) => equal(value(&sides[0], values)?, value(&sides[1], values)?)?.into(),
-        Node::Ordered(order, sides) => match value(&sides[0], values)? {
+        Node::Not(inner) => eval_bool(inner, values)?.map(|holds| !holds).into(),
+        Node::And(nodes) => short_circuit(nodes, values, false)?.into(),
+        Node::Or(nodes) => short_circuit(nodes, values, true)?.into(),
+        Node::Equal(sides) => equal(eval(&sides[0], values)?, eval(&sides[1], values)?)?.into(),
+        Node::Ordered(order, sides) => match eval(&sides[0], values)? {
             Value::Null => Value::Null,
-            left => ordered(*order, left, value(&sides[1], values)?)?.into(),
+            left => ordered(*order, left, eval(&sides[1], values)?)?.into(),
         },
         Node::Between(parts) => {
             between(parts, values, [Order::GreaterOrEqual, Order::LessOrEqual], false)?.into()
         }
         Node::NotBetween(parts) => between(parts, values, [Order::Less, Order::Greater], true)?.into(),
-        Node::In { property, texts, is_not } => match value(property, values)? {
+        Node::In { property, texts, is_not } => match eval(property, values)? {
             Value::Text(text) => Value::Bool(texts.contains(text) != *is_not),
             _ => Value::Null,
         },
         // Nothing is found in no text, nor left out of it.
-        Node::Search { wanted, .. } if wanted.is_empty() => Value::Bool(false),
-        Node::Search { kind, within, wanted, is_not } => match value(within, values)? {
-            Value::Text(text) => Value::Bool(found(*kind, text, wanted) != *is_not),
+        Node::Search { needle, .. } if needle.is_empty() => Value::Bool(false),
+        Node::Search { kind, haystack: within, needle, is_not } => match eval(within, values)? {
+            Value::Text(text) => Value::Bool(search(*kind, text, needle) != *is_not),
             _ => Value::Bool(false),
         },
     })
 }
 
 /// The first that is `decisive` decides; those behind it are not looked at. Else it is neither if any is neither.
-fn first(nodes: &[Node], values: &[Option<&str>], decisive: bool) -> Result<Option<bool>, Misfit> {
+fn short_circuit(
+    nodes: &[Node],
+    values: &[Option<&str>],
+    decisive: bool,
+) -> Result<Option<bool>, TypeMismatch> {
     let mut all = Some(!decisive);
     for node in nodes {
-        match truth(node, values)? {
+        match eval_bool(node, values)? {
             Some(holds) if holds == decisive => return Ok(Some(decisive)),
             Some(_) => {}
             None => all = None,
@@ -83,20 +87,20 @@ fn first(nodes: &[Node], values: &[Option<&str>], decisive: bool) -> Result<Opti
     Ok(all)
 }
 
-/// Two comparisons of one value, `decisive` as in [`first`].
+/// Two comparisons of one value, `decisive` as in [`short_circuit`].
 fn between(
     parts: &[Node; 3],
     values: &[Option<&str>],
     orders: [Order; 2],
     decisive: bool,
-) -> Result<Option<bool>, Misfit> {
-    let compared = value(&parts[0], values)?;
+) -> Result<Option<bool>, TypeMismatch> {
+    let compared = eval(&parts[0], values)?;
     if matches!(compared, Value::Null) {
         return Ok(None);
     }
     let mut both = Some(!decisive);
     for (order, bound) in orders.into_iter().zip(&parts[1..]) {
-        match ordered(order, compared, value(bound, values)?)? {
+        match ordered(order, compared, eval(bound, values)?)? {
             Some(holds) if holds == decisive => return Ok(Some(decisive)),
             Some(_) => {}
             None => both = None,
@@ -105,7 +109,7 @@ fn between(
     Ok(both)
 }
 
-fn equal(left: Value<'_>, right: Value<'_>) -> Result<Option<bool>, Misfit> {
+fn equal(left: Value<'_>, right: Value<'_>) -> Result<Option<bool>, TypeMismatch> {
     match (left, right) {
         (Value::Null, Value::Null) => Ok(Some(true)),
         (Value::Null, _) => Ok(None),
@@ -114,28 +118,28 @@ fn equal(left: Value<'_>, right: Value<'_>) -> Result<Option<bool>, Misfit> {
     }
 }
 
-fn ordered(order: Order, left: Value<'_>, right: Value<'_>) -> Result<Option<bool>, Misfit> {
-    let found = match (left, right) {
+fn ordered(order: Order, left: Value<'_>, right: Value<'_>) -> Result<Option<bool>, TypeMismatch> {
+    let ordering = match (left, right) {
         (Value::Null, _) | (_, Value::Null) => return Ok(None),
         // Texts have no order but that of the numbers they are.
         (Value::Text(left), Value::Text(right)) => double(left)?.total_cmp(&double(right)?),
         _ => compare(left, right)?,
     };
     Ok(Some(match order {
-        Order::Less => found.is_lt(),
-        Order::LessOrEqual => found.is_le(),
-        Order::Greater => found.is_gt(),
-        Order::GreaterOrEqual => found.is_ge(),
+        Order::Less => ordering.is_lt(),
+        Order::LessOrEqual => ordering.is_le(),
+        Order::Greater => ordering.is_gt(),
+        Order::GreaterOrEqual => ordering.is_ge(),
     }))
 }
 
 /// Two values that are there, the text among them read as what the other one is. Types that have nothing in common are
 /// "less", as at RocketMQ.
-fn compare(left: Value<'_>, right: Value<'_>) -> Result<Ordering, Misfit> {
+fn compare(left: Value<'_>, right: Value<'_>) -> Result<Ordering, TypeMismatch> {
     use Value::{Bool, Double, Int, Long, Text};
     Ok(match (left, right) {
         (Bool(left), Bool(right)) => left.cmp(&right),
-        (Bool(_), Text(_)) => return Err(Misfit),
+        (Bool(_), Text(_)) => return Err(TypeMismatch),
         (Text(left), Bool(right)) => left.eq_ignore_ascii_case("true").cmp(&right),
         (Text(left), Text(right)) => left.cmp(right),
         (Int(left), Int(right)) => left.cmp(&right),
@@ -147,25 +151,25 @@ fn compare(left: Value<'_>, right: Value<'_>) -> Result<Ordering, Misfit> {
         (Double(left), Int(right)) => left.total_cmp(&f64::from(right)),
         (Long(left), Double(right)) => (left as f64).total_cmp(&right),
         (Double(left), Long(right)) => left.total_cmp(&(right as f64)),
-        (Int(left), Text(right)) => left.cmp(&number::integer(right).ok_or(Misfit)?),
-        (Text(left), Int(right)) => number::integer::<i32>(left).ok_or(Misfit)?.cmp(&right),
-        (Long(left), Text(right)) => left.cmp(&number::integer(right).ok_or(Misfit)?),
-        (Text(left), Long(right)) => number::integer::<i64>(left).ok_or(Misfit)?.cmp(&right),
+        (Int(left), Text(right)) => left.cmp(&number::integer(right).ok_or(TypeMismatch)?),
+        (Text(left), Int(right)) => number::integer::<i32>(left).ok_or(TypeMismatch)?.cmp(&right),
+        (Long(left), Text(right)) => left.cmp(&number::integer(right).ok_or(TypeMismatch)?),
+        (Text(left), Long(right)) => number::integer::<i64>(left).ok_or(TypeMismatch)?.cmp(&right),
         (Double(left), Text(right)) => left.total_cmp(&double(right)?),
         (Text(left), Double(right)) => double(left)?.total_cmp(&right),
         _ => Ordering::Less,
     })
 }
 
-fn double(text: &str) -> Result<f64, Misfit> {
-    number::double(text).ok_or(Misfit)
+fn double(text: &str) -> Result<f64, TypeMismatch> {
+    number::double(text).ok_or(TypeMismatch)
 }
 
-fn found(kind: Search, text: &str, wanted: &str) -> bool {
+fn search(kind: Search, text: &str, needle: &str) -> bool {
     match kind {
-        Search::Contains => text.contains(wanted),
-        Search::StartsWith => text.starts_with(wanted),
-        Search::EndsWith => text.ends_with(wanted),
+        Search::Contains => text.contains(needle),
+        Search::StartsWith => text.starts_with(needle),
+        Search::EndsWith => text.ends_with(needle),
     }
 }
 

@@ -17,7 +17,7 @@ mod tree;
 
 pub use cache::Cache;
 pub use error::{DEPTH_MAX, SqlError, TEXT_BYTES_MAX};
-pub use evaluate::Misfit;
+pub use evaluate::TypeMismatch;
 
 use tree::Node;
 
@@ -48,9 +48,9 @@ impl Expression {
 
     /// About how much work it is at most to evaluate it for a message with so many bytes of properties. An everyday expression
     /// on an everyday message: some thousands.
-    pub fn work(&self, property_bytes: usize) -> u64 {
-        const EACH_PART: usize = 64;
-        (property_bytes + EACH_PART) as u64 * self.parts as u64
+    pub fn cost(&self, property_bytes: usize) -> u64 {
+        const COST_PER_PART: usize = 64;
+        (property_bytes + COST_PER_PART) as u64 * self.parts as u64
     }
 
     /// True, false, or neither of them.
@@ -60,23 +60,23 @@ impl Expression {
     pub fn evaluate<'a>(
         &self,
         properties: impl IntoIterator<Item = (&'a str, &'a str)>,
-    ) -> Result<Option<bool>, Misfit> {
-        const FEW: usize = 8;
-        let (mut few, mut many) = ([None; FEW], Vec::new());
-        let values = if self.names.len() <= FEW {
-            &mut few[..]
+    ) -> Result<Option<bool>, TypeMismatch> {
+        const INLINE_SLOTS: usize = 8;
+        let (mut inline, mut spilled) = ([None; INLINE_SLOTS], Vec::new());
+        let values = if self.names.len() <= INLINE_SLOTS {
+            &mut inline[..]
         } else {
-            many.resize(self.names.len(), None);
-            &mut many[..]
+            spilled.resize(self.names.len(), None);
+            &mut spilled[..]
         };
         if !self.names.is_empty() {
             for (name, value) in properties {
-                if let Ok(at) = self.names.binary_search_by(|(known, _)| (**known).cmp(name)) {
-                    values[self.names[at].1] = Some(value);
+                if let Ok(index) = self.names.binary_search_by(|(known, _)| (**known).cmp(name)) {
+                    values[self.names[index].1] = Some(value);
                 }
             }
         }
-        evaluate::truth(&self.root, values)
+        evaluate::eval_bool(&self.root, values)
     }
 }
 
@@ -86,6 +86,6 @@ const PRINTED_CHARS_MAX: usize = 4_096;
 /// In the form that RocketMQ prints, or the beginning of it.
 impl std::fmt::Display for Expression {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&error::shortened(&self.root, PRINTED_CHARS_MAX))
+        f.write_str(&error::truncate(&self.root, PRINTED_CHARS_MAX))
     }
 }

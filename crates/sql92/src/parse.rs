@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::error::{DEPTH_MAX, SqlError, TEXT_BYTES_MAX, quoted};
-use crate::token::{Token, Tokens};
+use crate::error::{DEPTH_MAX, SqlError, TEXT_BYTES_MAX, excerpt};
+use crate::token::{Lexer, Token};
 use crate::tree::{Literal, Node, Order, Search};
 
 /// What was read of a text.
@@ -23,10 +23,10 @@ pub fn parse(text: &str) -> Result<Parsed, SqlError> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(SqlError::TooLong { bytes: text.len() });
     }
-    let mut tokens = Tokens::new(text);
-    let next = tokens.read()?;
-    let mut parser = Parser { tokens, next, slots: BTreeMap::new(), depth: 0, links: 0, parts: 0 };
-    let root = parser.any()?;
+    let mut tokens = Lexer::new(text);
+    let next = tokens.next_token()?;
+    let mut parser = Parser { tokens, next, slots: BTreeMap::new(), depth: 0, chained: 0, parts: 0 };
+    let root = parser.or_expression()?;
     let root = as_boolean(root)?;
     let parts = parser.parts;
     let names = parser.slots.into_iter().map(|(name, slot)| (name.into(), slot)).collect();
@@ -34,52 +34,52 @@ pub fn parse(text: &str) -> Result<Parsed, SqlError> {
 }
 
 struct Parser<'a> {
-    tokens: Tokens<'a>,
+    tokens: Lexer<'a>,
     next: (Token<'a>, usize),
     slots: BTreeMap<&'a str, usize>,
     /// How many signs and parentheses are open.
     depth: usize,
     /// Comparisons whose left side is a comparison, in the whole text: each makes the tree one deeper.
-    links: usize,
+    chained: usize,
     /// How many values, properties and signs were read.
     parts: usize,
 }
 
 impl<'a> Parser<'a> {
     fn advance(&mut self) -> Result<Token<'a>, SqlError> {
-        let next = self.tokens.read()?;
+        let next = self.tokens.next_token()?;
         Ok(std::mem::replace(&mut self.next, next).0)
     }
 
     /// Goes on behind the next token if it is this one.
-    fn takes(&mut self, token: Token<'static>) -> Result<bool, SqlError> {
-        let is_it = self.next.0 == token;
-        if is_it {
+    fn eat(&mut self, token: Token<'static>) -> Result<bool, SqlError> {
+        let is_match = self.next.0 == token;
+        if is_match {
             self.advance()?;
         }
-        Ok(is_it)
+        Ok(is_match)
     }
 
     fn unexpected<T>(&self, expected: &'static str) -> Result<T, SqlError> {
-        let (token, at) = self.next;
-        let (line, column) = self.tokens.place(at);
-        Err(SqlError::Unexpected { found: quoted(token.quoted()), line, column, expected })
+        let (token, position) = self.next;
+        let (line, column) = self.tokens.line_and_column(position);
+        Err(SqlError::Unexpected { found: excerpt(token.text()), line, column, expected })
     }
 
     fn expect(&mut self, token: Token<'static>, name: &'static str) -> Result<(), SqlError> {
-        if self.takes(token)? { Ok(()) } else { self.unexpected(name) }
+        if self.eat(token)? { Ok(()) } else { self.unexpected(name) }
     }
 
-    fn any(&mut self) -> Result<Node, SqlError> {
-        let first = self.all()?;
-        let rest = self.joined(Token::Keyword("OR"), Self::all)?;
-        join(first, rest, Node::Any)
+    fn or_expression(&mut self) -> Result<Node, SqlError> {
+        let first = self.and_expression()?;
+        let rest = self.joined(Token::Keyword("OR"), Self::and_expression)?;
+        join(first, rest, Node::Or)
     }
 
-    fn all(&mut self) -> Result<Node, SqlError> {
+    fn and_expression(&mut self) -> Result<Node, SqlError> {
         let first = self.equality()?;
         let rest = self.joined(Token::Keyword("AND"), Self::equality)?;
-        join(first, rest, Node::All)
+        join(first, rest, Node::And)
     }
 
     fn joined(
@@ -88,35 +88,35 @@ impl<'a> Parser<'a> {
         operand: fn(&mut Self) -> Result<Node, SqlError>,
     ) -> Result<Vec<Node>, SqlError> {
         let mut nodes = Vec::new();
-        while self.takes(by)? {
+        while self.eat(by)? {
             nodes.push(as_boolean(operand(self)?)?);
         }
         Ok(nodes)
     }
 
     /// A comparison begins, of what was compared already unless `is_first`.
-    fn link(&mut self, is_first: &mut bool) -> Result<(), SqlError> {
-        self.links += usize::from(!std::mem::take(is_first));
-        if self.links > DEPTH_MAX { Err(SqlError::TooDeep) } else { Ok(()) }
+    fn count_comparison(&mut self, is_first: &mut bool) -> Result<(), SqlError> {
+        self.chained += usize::from(!std::mem::take(is_first));
+        if self.chained > DEPTH_MAX { Err(SqlError::TooDeep) } else { Ok(()) }
     }
 
     fn equality(&mut self) -> Result<Node, SqlError> {
         let (mut left, mut is_first) = (self.comparison()?, true);
         loop {
-            let is_not = if self.takes(Token::Sign("="))? {
+            let is_not = if self.eat(Token::Symbol("="))? {
                 false
-            } else if self.takes(Token::Sign("<>"))? {
+            } else if self.eat(Token::Symbol("<>"))? {
                 true
-            } else if self.takes(Token::Keyword("IS"))? {
-                self.link(&mut is_first)?;
-                let is_not = self.takes(Token::Keyword("NOT"))?;
+            } else if self.eat(Token::Keyword("IS"))? {
+                self.count_comparison(&mut is_first)?;
+                let is_not = self.eat(Token::Keyword("NOT"))?;
                 self.expect(Token::Keyword("NULL"), "NULL")?;
                 left = negated_if(is_not, Node::Equal(Box::new([left, Node::Literal(Literal::Null)])));
                 continue;
             } else {
                 return Ok(left);
             };
-            self.link(&mut is_first)?;
+            self.count_comparison(&mut is_first)?;
             let right = self.comparison()?;
             left = negated_if(is_not, equal(left, right)?);
         }
@@ -126,12 +126,12 @@ impl<'a> Parser<'a> {
         let (mut left, mut is_first) = (self.unary()?, true);
         loop {
             if let Some(order) = self.order()? {
-                self.link(&mut is_first)?;
+                self.count_comparison(&mut is_first)?;
                 let right = self.unary()?;
                 left = Node::Ordered(order, Box::new([comparable(left)?, comparable(right)?]));
                 continue;
             }
-            let is_not = self.takes(Token::Keyword("NOT"))?;
+            let is_not = self.eat(Token::Keyword("NOT"))?;
             let Token::Keyword(keyword) = self.next.0 else {
                 return if is_not { self.unexpected("BETWEEN, IN or CONTAINS") } else { Ok(left) };
             };
@@ -144,10 +144,12 @@ impl<'a> Parser<'a> {
                 _ => return Ok(left),
             };
             self.advance()?;
-            self.link(&mut is_first)?;
+            self.count_comparison(&mut is_first)?;
             left = match search {
-                Some(kind) => Node::Search { kind, within: Box::new(left), wanted: self.text()?, is_not },
-                None if keyword == "IN" => self.within(left, is_not)?,
+                Some(kind) => {
+                    Node::Search { kind, haystack: Box::new(left), needle: self.string_literal()?, is_not }
+                }
+                None if keyword == "IN" => self.in_list(left, is_not)?,
                 None => self.between(left, is_not)?,
             };
         }
@@ -155,10 +157,10 @@ impl<'a> Parser<'a> {
 
     fn order(&mut self) -> Result<Option<Order>, SqlError> {
         let order = match self.next.0 {
-            Token::Sign("<") => Order::Less,
-            Token::Sign("<=") => Order::LessOrEqual,
-            Token::Sign(">") => Order::Greater,
-            Token::Sign(">=") => Order::GreaterOrEqual,
+            Token::Symbol("<") => Order::Less,
+            Token::Symbol("<=") => Order::LessOrEqual,
+            Token::Symbol(">") => Order::Greater,
+            Token::Symbol(">=") => Order::GreaterOrEqual,
             _ => return Ok(None),
         };
         self.advance()?;
@@ -176,20 +178,20 @@ impl<'a> Parser<'a> {
         Ok(if is_not { Node::NotBetween(parts) } else { Node::Between(parts) })
     }
 
-    fn within(&mut self, left: Node, is_not: bool) -> Result<Node, SqlError> {
-        self.expect(Token::Sign("("), "(")?;
-        let mut texts = BTreeSet::from([self.text()?]);
-        while self.takes(Token::Sign(","))? {
-            texts.insert(self.text()?);
+    fn in_list(&mut self, left: Node, is_not: bool) -> Result<Node, SqlError> {
+        self.expect(Token::Symbol("("), "(")?;
+        let mut texts = BTreeSet::from([self.string_literal()?]);
+        while self.eat(Token::Symbol(","))? {
+            texts.insert(self.string_literal()?);
         }
-        self.expect(Token::Sign(")"), ")")?;
+        self.expect(Token::Symbol(")"), ")")?;
         match left {
             Node::Property { .. } => Ok(Node::In { property: Box::new(left), texts, is_not }),
-            other => Err(SqlError::NoProperty(quoted(other))),
+            other => Err(SqlError::NoProperty(excerpt(other))),
         }
     }
 
-    fn text(&mut self) -> Result<Box<str>, SqlError> {
+    fn string_literal(&mut self) -> Result<Box<str>, SqlError> {
         let Token::Text(text) = self.next.0 else { return self.unexpected("a text in single quotes") };
         self.advance()?;
         Ok(unescaped(text))
@@ -201,15 +203,15 @@ impl<'a> Parser<'a> {
         if self.depth > DEPTH_MAX {
             return Err(SqlError::TooDeep);
         }
-        let node = if self.takes(Token::Sign("+"))? {
+        let node = if self.eat(Token::Symbol("+"))? {
             self.unary()?
-        } else if self.takes(Token::Sign("-"))? {
+        } else if self.eat(Token::Symbol("-"))? {
             Node::Negated(Box::new(self.unary()?))
-        } else if self.takes(Token::Keyword("NOT"))? {
+        } else if self.eat(Token::Keyword("NOT"))? {
             Node::Not(Box::new(as_boolean(self.unary()?)?))
-        } else if self.takes(Token::Sign("("))? {
-            let inner = self.any()?;
-            self.expect(Token::Sign(")"), ")")?;
+        } else if self.eat(Token::Symbol("("))? {
+            let inner = self.or_expression()?;
+            self.expect(Token::Symbol(")"), ")")?;
             inner
         } else {
             self.primary()?
@@ -252,7 +254,7 @@ fn as_boolean(node: Node) -> Result<Node, SqlError> {
     match node {
         Node::Property { .. } => Ok(Node::AsBool(Box::new(node))),
         node if node.is_boolean() => Ok(node),
-        node => Err(SqlError::NotBoolean(quoted(node))),
+        node => Err(SqlError::NotBoolean(excerpt(node))),
     }
 }
 
@@ -263,13 +265,13 @@ fn negated_if(is_not: bool, node: Node) -> Node {
 fn equal(left: Node, right: Node) -> Result<Node, SqlError> {
     for side in [&left, &right] {
         if matches!(side, Node::Literal(Literal::Null)) {
-            return Err(SqlError::NullCompared(quoted(side)));
+            return Err(SqlError::NullCompared(excerpt(side)));
         }
     }
     if let (Node::Literal(Literal::Bool(_)), Node::Literal(other)) = (&left, &right)
         && !matches!(other, Literal::Bool(_))
     {
-        return Err(SqlError::Incomparable { left: quoted(left), right: quoted(other) });
+        return Err(SqlError::Incomparable { left: excerpt(left), right: excerpt(other) });
     }
     Ok(Node::Equal(Box::new([left, right])))
 }
@@ -277,7 +279,7 @@ fn equal(left: Node, right: Node) -> Result<Node, SqlError> {
 /// Only numbers have an order, and properties, which may be some.
 fn comparable(node: Node) -> Result<Node, SqlError> {
     let is_text = matches!(node, Node::Literal(Literal::Text(_)));
-    if is_text || node.is_boolean() { Err(SqlError::NotOrdered(quoted(node))) } else { Ok(node) }
+    if is_text || node.is_boolean() { Err(SqlError::NotOrdered(excerpt(node))) } else { Ok(node) }
 }
 
 fn check_bounds(low: &Literal, high: &Literal) -> Result<(), SqlError> {
@@ -306,14 +308,14 @@ fn unescaped(text: &str) -> Box<str> {
 }
 
 fn integer(digits: &str) -> Result<Literal, SqlError> {
-    let value: i64 = digits.parse().map_err(|_| SqlError::Integer(quoted(digits)))?;
+    let value: i64 = digits.parse().map_err(|_| SqlError::Integer(excerpt(digits)))?;
     Ok(i32::try_from(value).map_or(Literal::Long(value), Literal::Int))
 }
 
 fn float(digits: &str) -> Result<Literal, SqlError> {
     match digits.parse::<f64>() {
-        Ok(value) if value.is_infinite() => Err(SqlError::FloatTooLarge(quoted(digits))),
+        Ok(value) if value.is_infinite() => Err(SqlError::FloatTooLarge(excerpt(digits))),
         Ok(value) if value > 0.0 => Ok(Literal::Double(value)),
-        _ => Err(SqlError::FloatTooSmall(quoted(digits))),
+        _ => Err(SqlError::FloatTooSmall(excerpt(digits))),
     }
 }

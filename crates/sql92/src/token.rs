@@ -18,7 +18,7 @@ const KEYWORDS: [&str; 12] = [
     "ENDSWITH",
 ];
 
-/// What `Tokens::read` finds.
+/// What `Lexer::next_token` finds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Token<'a> {
     /// One of [`KEYWORDS`], in capitals.
@@ -32,7 +32,7 @@ pub enum Token<'a> {
     /// What stands between quotes; a quote in it is still doubled.
     Text(&'a str),
     /// A comparison, a parenthesis, a comma, plus or minus.
-    Sign(&'static str),
+    Symbol(&'static str),
     /// Nothing more.
     End,
 }
@@ -40,9 +40,9 @@ pub enum Token<'a> {
 impl Token<'_> {
     /// As it is quoted in an error.
     #[expect(clippy::match_same_arms, reason = "the texts of one arm live longer than those of the other")]
-    pub fn quoted(&self) -> &str {
+    pub fn text(&self) -> &str {
         match self {
-            Self::Keyword(text) | Self::Sign(text) => text,
+            Self::Keyword(text) | Self::Symbol(text) => text,
             Self::Name(text) | Self::Integer(text) | Self::Float(text) | Self::Text(text) => text,
             Self::End => "<EOF>",
         }
@@ -51,63 +51,63 @@ impl Token<'_> {
 
 /// Reads an expression from its beginning. What comes behind an error, or is never asked for, is not looked at.
 #[derive(Clone, Debug)]
-pub struct Tokens<'a> {
+pub struct Lexer<'a> {
     text: &'a str,
-    at: usize,
+    start: usize,
     /// Behind it no line ends, so that no comment of one line does.
     last_line_end: Option<usize>,
 }
 
-impl<'a> Tokens<'a> {
+impl<'a> Lexer<'a> {
     pub fn new(text: &'a str) -> Self {
-        Self { text, at: 0, last_line_end: text.rfind(['\n', '\r']) }
+        Self { text, start: 0, last_line_end: text.rfind(['\n', '\r']) }
     }
 
     /// Line and column of a byte, both from 1.
-    pub fn place(&self, at: usize) -> (usize, usize) {
-        let before = &self.text[..at];
-        let line_begin = before.rfind('\n').map_or(0, |end| end + 1);
-        (before.matches('\n').count() + 1, before[line_begin..].chars().count() + 1)
+    pub fn line_and_column(&self, offset: usize) -> (usize, usize) {
+        let before = &self.text[..offset];
+        let line_start = before.rfind('\n').map_or(0, |end| end + 1);
+        (before.matches('\n').count() + 1, before[line_start..].chars().count() + 1)
     }
 
     /// The next one, and the byte where it begins.
     ///
     /// # Errors
     /// If none begins there.
-    pub fn read(&mut self) -> Result<(Token<'a>, usize), SqlError> {
-        self.skip();
-        let (rest, at) = (&self.text[self.at..], self.at);
-        let Some(first) = rest.bytes().next() else { return Ok((Token::End, at)) };
+    pub fn next_token(&mut self) -> Result<(Token<'a>, usize), SqlError> {
+        self.skip_trivia();
+        let (rest, start) = (&self.text[self.start..], self.start);
+        let Some(first) = rest.bytes().next() else { return Ok((Token::End, start)) };
         let (token, bytes) = match first {
             b'a'..=b'z' | b'A'..=b'Z' | b'_' | b'$' => word(rest),
             b'\'' => self.quoted_text(rest)?,
-            b'0'..=b'9' | b'.' => number(rest).ok_or_else(|| self.lexical(at))?,
+            b'0'..=b'9' | b'.' => number(rest).ok_or_else(|| self.lexical(start))?,
             _ => {
                 let signs = ["<>", "<=", ">=", "<", ">", "=", "(", ")", ",", "+", "-"];
                 let sign = signs.into_iter().find(|sign| rest.starts_with(sign));
-                sign.map(|sign| (Token::Sign(sign), sign.len())).ok_or_else(|| self.lexical(at))?
+                sign.map(|sign| (Token::Symbol(sign), sign.len())).ok_or_else(|| self.lexical(start))?
             }
         };
-        self.at += bytes;
-        Ok((token, at))
+        self.start += bytes;
+        Ok((token, start))
     }
 
-    fn lexical(&self, at: usize) -> SqlError {
-        let (line, column) = self.place(at);
+    fn lexical(&self, offset: usize) -> SqlError {
+        let (line, column) = self.line_and_column(offset);
         SqlError::Lexical { line, column }
     }
 
     /// Passes over blanks and comments. One that does not end is none.
-    fn skip(&mut self) {
+    fn skip_trivia(&mut self) {
         loop {
-            let rest = &self.text[self.at..];
-            let blanks = rest.len() - rest.trim_start_matches([' ', '\t', '\n', '\r', '\u{c}']).len();
-            if blanks > 0 {
-                self.at += blanks;
-            } else if rest.starts_with("--") && self.last_line_end.is_some_and(|end| end > self.at) {
-                self.at += rest.find(['\n', '\r']).map_or(rest.len(), |end| end + 1);
+            let rest = &self.text[self.start..];
+            let whitespace = rest.len() - rest.trim_start_matches([' ', '\t', '\n', '\r', '\u{c}']).len();
+            if whitespace > 0 {
+                self.start += whitespace;
+            } else if rest.starts_with("--") && self.last_line_end.is_some_and(|end| end > self.start) {
+                self.start += rest.find(['\n', '\r']).map_or(rest.len(), |end| end + 1);
             } else if let Some(end) = rest.strip_prefix("/*").and_then(|comment| comment.find("*/")) {
-                self.at += "/*".len() + end + "*/".len();
+                self.start += "/*".len() + end + "*/".len();
             } else {
                 return;
             }
@@ -124,7 +124,7 @@ impl<'a> Tokens<'a> {
             }
             from = quote + 2;
         }
-        let end = end.ok_or_else(|| self.lexical(self.at))?;
+        let end = end.ok_or_else(|| self.lexical(self.start))?;
         Ok((Token::Text(&rest[1..end]), end + 1))
     }
 }

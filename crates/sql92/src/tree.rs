@@ -45,9 +45,9 @@ pub enum Node {
     Negated(Box<Node>),
     Not(Box<Node>),
     /// Two and more; each is asked for only if those before it do not decide.
-    All(Vec<Node>),
+    And(Vec<Node>),
     /// Likewise.
-    Any(Vec<Node>),
+    Or(Vec<Node>),
     /// `IS NULL` too, with the literal on the right.
     Equal(Box<[Node; 2]>),
     Ordered(Order, Box<[Node; 2]>),
@@ -61,8 +61,8 @@ pub enum Node {
     },
     Search {
         kind: Search,
-        within: Box<Node>,
-        wanted: Box<str>,
+        haystack: Box<Node>,
+        needle: Box<str>,
         is_not: bool,
     },
 }
@@ -121,8 +121,8 @@ impl Display for Node {
             Self::AsBool(node) => node.fmt(f),
             Self::Negated(node) => write!(f, "(- {node})"),
             Self::Not(node) => write!(f, "(NOT {node})"),
-            Self::All(nodes) => chain(f, nodes, "&&"),
-            Self::Any(nodes) => chain(f, nodes, "||"),
+            Self::And(nodes) => chain(f, nodes, "&&"),
+            Self::Or(nodes) => chain(f, nodes, "||"),
             Self::Equal(sides) => write!(f, "({} == {})", sides[0], sides[1]),
             Self::Ordered(order, sides) => write!(f, "({} {order} {})", sides[0], sides[1]),
             Self::Between(parts) => {
@@ -137,8 +137,8 @@ impl Display for Node {
                 let texts: Vec<&str> = texts.iter().map(|text| &**text).collect();
                 write!(f, "{property} {}IN ( {} )", if *is_not { "NOT " } else { "" }, texts.join(", "))
             }
-            Self::Search { kind, within, is_not, .. } => {
-                write!(f, "({}{kind} {within})", if *is_not { "NOT " } else { "" })
+            Self::Search { kind, haystack, is_not, .. } => {
+                write!(f, "({}{kind} {haystack})", if *is_not { "NOT " } else { "" })
             }
         }
     }

@@ -21,11 +21,11 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const EXPIRY_WARNING_MS: u64 = 14 * 24 * 3_600_000;
 
 /// The alarm for a certificate that has expired or soon will. `what` names it.
-pub(crate) fn expiry_alarm(what: &str, not_after_ms: Option<u64>, now_ms: u64) -> Option<String> {
+pub(crate) fn expiry_alarm(name: &str, not_after_ms: Option<u64>, now_ms: u64) -> Option<String> {
     let not_after_ms = not_after_ms.filter(|not_after_ms| *not_after_ms < now_ms + EXPIRY_WARNING_MS)?;
     Some(match not_after_ms.checked_sub(now_ms) {
-        Some(left_ms) => format!("{what} ends in {} days", left_ms / 86_400_000),
-        None => format!("{what} has ended"),
+        Some(remaining_ms) => format!("{name} ends in {} days", remaining_ms / 86_400_000),
+        None => format!("{name} has ended"),
     })
 }
 
@@ -35,8 +35,8 @@ pub(crate) fn check_renewal(
     [old_ms, new_ms]: [Option<u64>; 2],
     now_ms: u64,
 ) -> Result<(), TlsError> {
-    let is_worse = old_ms.is_some_and(|ms| ms > now_ms) && new_ms.is_some_and(|ms| ms <= now_ms);
-    identity.filter(|_| is_worse).map_or(Ok(()), |identity| {
+    let is_downgrade = old_ms.is_some_and(|ms| ms > now_ms) && new_ms.is_some_and(|ms| ms <= now_ms);
+    identity.filter(|_| is_downgrade).map_or(Ok(()), |identity| {
         Err(TlsError::Unsupported {
             path: identity.certificate.display().to_string(),
             cause: "it has expired".into(),
@@ -59,10 +59,10 @@ pub(crate) struct Certified {
 }
 
 /// A certificate that nobody has signed, for this process alone.
-pub(crate) fn made() -> Result<Certified, TlsError> {
-    let made = rcgen::generate_simple_self_signed(["trireme".to_owned()])?;
-    let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(made.signing_key.serialize_der()));
-    let key = CertifiedKey::from_der(vec![made.cert.der().clone()], key, &provider())?;
+pub(crate) fn self_signed() -> Result<Certified, TlsError> {
+    let generated = rcgen::generate_simple_self_signed(["trireme".to_owned()])?;
+    let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(generated.signing_key.serialize_der()));
+    let key = CertifiedKey::from_der(vec![generated.cert.der().clone()], key, &provider())?;
     Ok(Certified { key: Arc::new(key), not_after_ms: None })
 }
 
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     #[expect(clippy::disallowed_methods, reason = "a test writes its own files")]
-    fn a_file_is_read_as_editors_save_it() {
+    fn pem_reader_tolerates_editor_artifacts() {
         let (file, disk) = (tempfile::NamedTempFile::new().unwrap(), platform::Platform::os().disk);
         let pem = rcgen::generate_simple_self_signed(["n0".to_owned()]).unwrap().cert.pem();
         for text in [format!("\u{feff}{pem}"), pem.replace('\n', "\r\n"), pem.replace('\n', " \n\n  ")] {

@@ -19,7 +19,7 @@ use tokio_rustls::TlsConnector;
 use tracing::{error, info};
 
 use crate::settings::ClientSettings;
-use crate::stream::{halves, joined};
+use crate::stream::{into_connection, join_halves};
 use crate::{TlsError, advice, certificate, provider};
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -31,12 +31,12 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// If a file that the settings name cannot be used.
-pub fn connecting(
+pub fn wrap_client(
     net: Arc<dyn Net>,
     settings: &ClientSettings,
     platform: &Platform,
 ) -> Result<Arc<dyn Net>, TlsError> {
-    Ok(Client::new(settings.clone(), platform)?.over(net))
+    Ok(Client::new(settings.clone(), platform)?.wrap(net))
 }
 
 /// The connecting side of TLS. Each new connection uses the certificates that the files hold at that moment.
@@ -64,12 +64,12 @@ struct Loaded {
 
 impl Loaded {
     fn new(settings: &ClientSettings, files: Vec<Vec<u8>>) -> Result<Self, TlsError> {
-        let believed = match settings.trust.as_ref().zip(files.last()) {
-            Some((path, pem)) => Believed::SignedBy(certificate::roots(pem, path)?),
-            None => Believed::All,
+        let trust = match settings.trust.as_ref().zip(files.last()) {
+            Some((path, pem)) => ServerTrust::SignedBy(certificate::roots(pem, path)?),
+            None => ServerTrust::Any,
         };
         let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-        let config = config.dangerous().with_custom_certificate_verifier(Arc::new(believed));
+        let config = config.dangerous().with_custom_certificate_verifier(Arc::new(trust));
         let (config, not_after_ms) = match &settings.identity {
             None => (config.with_no_client_auth(), None),
             Some(identity) => {
@@ -96,8 +96,8 @@ impl Client {
     }
 
     /// The same network, with TLS on outgoing connections.
-    pub fn over(self: &Arc<Self>, net: Arc<dyn Net>) -> Arc<dyn Net> {
-        Arc::new(Connecting { net, client: Arc::clone(self) })
+    pub fn wrap(self: &Arc<Self>, net: Arc<dyn Net>) -> Arc<dyn Net> {
+        Arc::new(TlsNet { net, client: Arc::clone(self) })
     }
 
     /// Reports renewed files that cannot be used, or a certificate that expires soon.
@@ -122,8 +122,8 @@ impl Client {
         let reloaded = files.and_then(|files| {
             if files != state.loaded.files {
                 let loaded = Loaded::new(settings, files)?;
-                let ends = [state.loaded.not_after_ms, loaded.not_after_ms];
-                certificate::check_renewal(settings.identity.as_ref(), ends, self.clock.wall_ms())?;
+                let expiries = [state.loaded.not_after_ms, loaded.not_after_ms];
+                certificate::check_renewal(settings.identity.as_ref(), expiries, self.clock.wall_ms())?;
                 state.loaded = loaded;
                 info!("reloaded the TLS certificates for outgoing connections");
             }
@@ -138,12 +138,12 @@ impl Client {
     }
 }
 
-struct Connecting {
+struct TlsNet {
     net: Arc<dyn Net>,
     client: Arc<Client>,
 }
 
-impl Net for Connecting {
+impl Net for TlsNet {
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         self.net.listen(addr)
     }
@@ -156,24 +156,26 @@ impl Net for Connecting {
             let name = ServerName::try_from(host.to_owned());
             let name = name.unwrap_or_else(|_| ServerName::IpAddress(peer.ip().into()));
             let connector = self.client.reload().loaded.connector.clone();
-            let stream =
-                connector.connect(name, joined(reader, writer)).await.map_err(advice::explain_handshake)?;
-            Ok(halves(stream, (peer, local)))
+            let stream = connector
+                .connect(name, join_halves(reader, writer))
+                .await
+                .map_err(advice::explain_handshake)?;
+            Ok(into_connection(stream, (peer, local)))
         })
     }
 }
 
 /// Who is believed to be the server.
 #[derive(Debug)]
-pub(crate) enum Believed {
+pub(crate) enum ServerTrust {
     /// Everybody, as RocketMQ's clients do by default: it keeps listeners out, and nobody who stands in between.
-    All,
+    Any,
     /// Those whom one of these has signed, whatever their names: nodes are known by their addresses.
     SignedBy(Arc<RootCertStore>),
 }
 
 /// In either case the other end must hold the key of its certificate.
-impl ServerCertVerifier for Believed {
+impl ServerCertVerifier for ServerTrust {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,

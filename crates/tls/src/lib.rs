@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `server.rs` | ports that take TLS and plain text, told apart by their first byte |
 //! | `proxy_protocol.rs` | the header that a load balancer sends ahead of TLS |
-//! | `greeting.rs` | the listener that runs both of these handshakes |
+//! | `handshake.rs` | the listener that runs both of these handshakes |
 //! | `client.rs` | connections to such ports |
 //! | `peers.rs` | nodes of one group, which need no certificates and may have some |
 //! | `certificate.rs` | certificates and keys: from files, and made for the moment |
@@ -14,7 +14,7 @@
 mod advice;
 mod certificate;
 mod client;
-mod greeting;
+mod handshake;
 mod peers;
 pub mod proxy_protocol;
 mod server;
@@ -26,12 +26,12 @@ use std::sync::{Arc, OnceLock};
 
 use rustls::crypto::CryptoProvider;
 
-pub use client::{Client, connecting};
+pub use client::{Client, wrap_client};
 pub use peers::{ChannelKey, PeerSettings, Peers};
 pub use proxy_protocol::TrustedProxies;
 pub use server::Server;
 pub use settings::{ClientAuth, ClientSettings, Identity, Mode, ServerSettings};
-pub use stream::{FIRST_BYTE, first_byte};
+pub use stream::{FIRST_BYTE, peek_first_byte};
 
 /// Why TLS cannot be had as it is configured.
 #[derive(Debug, thiserror::Error)]

@@ -19,9 +19,9 @@ use rustls::{ClientConfig, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tracing::{error, info};
 
-use crate::client::Believed;
+use crate::client::ServerTrust;
 use crate::settings::Identity;
-use crate::stream::{halves, joined};
+use crate::stream::{into_connection, join_halves};
 use crate::{TlsError, advice, certificate, provider};
 
 /// What the two ends of one connection have and nobody else.
@@ -43,11 +43,11 @@ pub struct PeerSettings {
 pub struct Peers {
     settings: PeerSettings,
     disk: Arc<dyn Disk>,
-    now: Mutex<Now>,
+    loaded: Mutex<Loaded>,
 }
 
 /// What is in force.
-struct Now {
+struct Loaded {
     /// The files as they were read last.
     files: Vec<Vec<u8>>,
     acceptor: TlsAcceptor,
@@ -56,29 +56,29 @@ struct Now {
     error: Option<String>,
 }
 
-impl Now {
+impl Loaded {
     fn new(settings: &PeerSettings, files: Vec<Vec<u8>>) -> Result<Self, TlsError> {
         let versions = &[&rustls::version::TLS13];
         let certified = match &settings.identity {
             Some(identity) => certificate::parse(identity, &files[0], &files[1])?,
-            None => certificate::made()?,
+            None => certificate::self_signed()?,
         };
         let resolver = Arc::new(SingleCertAndKey::from(certified.key));
         let trusted = settings.trust.as_ref().zip(files.last());
         let roots = trusted.map(|(path, pem)| certificate::roots(pem, path)).transpose()?;
-        let callers = match &roots {
+        let client_verifier = match &roots {
             None => Arc::new(NoClientAuth),
             Some(roots) => WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider())
                 .build()
                 .map_err(|error| rustls::Error::General(error.to_string()))?,
         };
-        let called = roots.map_or(Believed::All, Believed::SignedBy);
+        let server_trust = roots.map_or(ServerTrust::Any, ServerTrust::SignedBy);
         let server = ServerConfig::builder_with_provider(provider()).with_protocol_versions(versions)?;
         let mut server =
-            server.with_client_cert_verifier(callers).with_cert_resolver(Arc::clone(&resolver) as _);
+            server.with_client_cert_verifier(client_verifier).with_cert_resolver(Arc::clone(&resolver) as _);
         server.send_tls13_tickets = 0;
         let client = ClientConfig::builder_with_provider(provider()).with_protocol_versions(versions)?;
-        let client = client.dangerous().with_custom_certificate_verifier(Arc::new(called));
+        let client = client.dangerous().with_custom_certificate_verifier(Arc::new(server_trust));
         let mut client = client.with_client_cert_resolver(resolver);
         client.resumption = Resumption::disabled();
         Ok(Self {
@@ -102,58 +102,67 @@ impl Peers {
     /// # Errors
     /// If a file cannot be used, or the machine gives no randomness.
     pub fn new(settings: PeerSettings, disk: Arc<dyn Disk>) -> Result<Self, TlsError> {
-        let now = Now::new(&settings, settings.read(&*disk)?)?;
-        Ok(Self { settings, disk, now: Mutex::new(now) })
+        let loaded = Loaded::new(&settings, settings.read(&*disk)?)?;
+        Ok(Self { settings, disk, loaded: Mutex::new(loaded) })
     }
 
     /// Both sides with the certificates as the files have them. One that cannot be used leaves the old one in force.
-    fn ends(&self) -> (TlsAcceptor, TlsConnector) {
+    fn endpoints(&self) -> (TlsAcceptor, TlsConnector) {
         let files = self.settings.read(&*self.disk);
-        let mut now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         let newer = match files {
-            Ok(files) if files == now.files => None,
-            Ok(files) => Some(Now::new(&self.settings, files)),
+            Ok(files) if files == loaded.files => None,
+            Ok(files) => Some(Loaded::new(&self.settings, files)),
             Err(error) => Some(Err(error)),
         };
         match newer {
-            None => now.error = None,
+            None => loaded.error = None,
             Some(Ok(newer)) => {
                 info!("new certificate in force between the nodes");
-                *now = newer;
+                *loaded = newer;
             }
             Some(Err(error)) => {
                 let error = error.to_string();
-                if now.error.as_ref() != Some(&error) {
+                if loaded.error.as_ref() != Some(&error) {
                     error!("new certificate between the nodes not used, the old one stays: {error}");
-                    now.error = Some(error);
+                    loaded.error = Some(error);
                 }
             }
         }
-        (now.acceptor.clone(), now.connector.clone())
+        (loaded.acceptor.clone(), loaded.connector.clone())
     }
 
     /// The caller's side.
     ///
     /// # Errors
     /// If the connection breaks, or the other end speaks no TLS.
-    pub async fn call(&self, connection: Connection) -> io::Result<(Connection, ChannelKey)> {
+    pub async fn connect(&self, connection: Connection) -> io::Result<(Connection, ChannelKey)> {
         let Connection { reader, writer, peer, local } = connection;
         let name = ServerName::IpAddress(peer.ip().into());
-        let stream =
-            self.ends().1.connect(name, joined(reader, writer)).await.map_err(advice::explain_handshake)?;
+        let stream = self
+            .endpoints()
+            .1
+            .connect(name, join_halves(reader, writer))
+            .await
+            .map_err(advice::explain_handshake)?;
         let key = stream.get_ref().1.export_keying_material([0; 32], LABEL, Some(&[]));
-        Ok((halves(stream, (peer, local)), key.map_err(io::Error::other)?))
+        Ok((into_connection(stream, (peer, local)), key.map_err(io::Error::other)?))
     }
 
     /// The listener's side.
     ///
     /// # Errors
     /// If the connection breaks, or the other end speaks no TLS.
-    pub async fn answer(&self, connection: Connection) -> io::Result<(Connection, ChannelKey)> {
+    pub async fn accept(&self, connection: Connection) -> io::Result<(Connection, ChannelKey)> {
         let Connection { reader, writer, peer, local } = connection;
-        let stream = self.ends().0.accept(joined(reader, writer)).await.map_err(advice::explain_handshake)?;
+        let stream = self
+            .endpoints()
+            .0
+            .accept(join_halves(reader, writer))
+            .await
+            .map_err(advice::explain_handshake)?;
         let key = stream.get_ref().1.export_keying_material([0; 32], LABEL, Some(&[]));
-        Ok((halves(stream, (peer, local)), key.map_err(io::Error::other)?))
+        Ok((into_connection(stream, (peer, local)), key.map_err(io::Error::other)?))
     }
 }
 
@@ -172,17 +181,17 @@ mod tests {
     }
 
     /// Both ends of a connection over which a word came.
-    async fn met(caller: &Peers, listener: &Peers) -> io::Result<(ChannelKey, ChannelKey)> {
+    async fn handshake(caller: &Peers, listener: &Peers) -> io::Result<(ChannelKey, ChannelKey)> {
         let port = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await?;
         let addr = port.local_addr().to_string();
         let call = async {
-            let (mut connection, key) = caller.call(TokioNet.connect(&addr).await?).await?;
+            let (mut connection, key) = caller.connect(TokioNet.connect(&addr).await?).await?;
             // A caller hears only now that its certificate is refused.
             connection.reader.read_exact(&mut [0; 4]).await?;
             io::Result::Ok(key)
         };
         let answer = async {
-            let (mut connection, key) = listener.answer(port.accept().await?).await?;
+            let (mut connection, key) = listener.accept(port.accept().await?).await?;
             connection.writer.write_all(b"oars").await?;
             connection.writer.flush().await?;
             Ok(key)
@@ -191,9 +200,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn both_ends_of_a_connection_have_one_key_and_nobody_between_has_it() {
+    async fn channel_key_is_shared_and_unique_per_connection() {
         let (one, other) = (peers(PeerSettings::default()), peers(PeerSettings::default()));
-        let (first, second) = (met(&one, &other).await.unwrap(), met(&one, &other).await.unwrap());
+        let (first, second) =
+            (handshake(&one, &other).await.unwrap(), handshake(&one, &other).await.unwrap());
         assert!(first.0 == first.1 && second.0 == second.1 && first.0 != second.0);
     }
 
@@ -213,7 +223,7 @@ mod tests {
         }
 
         #[expect(clippy::disallowed_methods, reason = "a test writes its own files")]
-        fn signs(&self, dir: &Path) -> PeerSettings {
+        fn issue(&self, dir: &Path) -> PeerSettings {
             let key = KeyPair::generate().unwrap();
             let certificate =
                 CertificateParams::new(["n0".to_owned()]).unwrap().signed_by(&key, &self.issuer).unwrap();
@@ -230,25 +240,28 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nodes_that_check_certificates_meet_those_only_that_have_one() {
+    async fn verifying_nodes_require_a_trusted_certificate() {
         let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
         let (ours, theirs) = (Authority::new(), Authority::new());
-        let settings = ours.signs(dirs[0].path());
+        let settings = ours.issue(dirs[0].path());
         let shows = peers(PeerSettings { trust: None, ..settings.clone() });
         let (checks, checks_too) = (peers(settings.clone()), peers(settings));
-        let (has_none, stranger) = (peers(PeerSettings::default()), peers(theirs.signs(dirs[1].path())));
+        let (has_none, stranger) = (peers(PeerSettings::default()), peers(theirs.issue(dirs[1].path())));
         // In the order in which a group gets them: all show one, then one after the other checks.
-        for (one, other, is_good) in [
+        for (one, other, should_connect) in [
             (&shows, &has_none, true),
             (&checks, &shows, true),
             (&checks, &checks_too, true),
             (&checks, &has_none, false),
             (&checks, &stranger, false),
         ] {
-            assert_eq!((met(one, other).await.is_ok(), met(other, one).await.is_ok()), (is_good, is_good));
+            assert_eq!(
+                (handshake(one, other).await.is_ok(), handshake(other, one).await.is_ok()),
+                (should_connect, should_connect)
+            );
         }
         // The next connection goes by the files as they are then.
-        let newer = ours.signs(dirs[1].path());
-        assert!(met(&checks, &stranger).await.is_ok() && newer.identity.is_some());
+        let newer = ours.issue(dirs[1].path());
+        assert!(handshake(&checks, &stranger).await.is_ok() && newer.identity.is_some());
     }
 }

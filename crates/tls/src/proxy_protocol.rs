@@ -18,7 +18,7 @@ use tracing::warn;
 pub use header::v2_header;
 pub use trusted::TrustedProxies;
 
-use crate::greeting::{self, BoxFuture, Greeter, SILENT_MAX};
+use crate::handshake::{self, BoxFuture, FIRST_BYTE_TIMEOUT, Handshaker};
 use crate::stream::with_prefix;
 use header::HeaderError;
 
@@ -28,8 +28,8 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Wraps `net` so that accepted connections report the client in their PROXY header as their peer. Put TLS on top of the result.
-pub fn over(net: Arc<dyn Net>, trusted: TrustedProxies) -> Arc<dyn Net> {
-    greeting::over(net, Arc::new(Acceptor { trusted, logged_at: Mutex::new(None) }))
+pub fn wrap(net: Arc<dyn Net>, trusted: TrustedProxies) -> Arc<dyn Net> {
+    handshake::wrap(net, Arc::new(Acceptor { trusted, logged_at: Mutex::new(None) }))
 }
 
 struct Acceptor {
@@ -49,10 +49,10 @@ enum Rejection {
     Closed(#[from] io::Error),
 }
 
-impl Greeter for Acceptor {
-    fn greet(&self, mut connection: Connection) -> BoxFuture<'_, Option<(Connection, bool)>> {
+impl Handshaker for Acceptor {
+    fn handshake(&self, mut connection: Connection) -> BoxFuture<'_, Option<(Connection, bool)>> {
         Box::pin(async move {
-            let first = timeout(SILENT_MAX, connection.reader.read_u8()).await.ok()?.ok()?;
+            let first = timeout(FIRST_BYTE_TIMEOUT, connection.reader.read_u8()).await.ok()?.ok()?;
             let from = connection.peer;
             let accepted = timeout(HEADER_TIMEOUT, self.accept(connection, vec![first])).await;
             match accepted.unwrap_or(Err(Rejection::Timeout)) {
@@ -117,7 +117,7 @@ mod tests {
     use tokio::io::AsyncWriteExt;
 
     use super::*;
-    use crate::client::connecting;
+    use crate::client::wrap_client;
     use crate::server::Server;
     use crate::settings::{ClientSettings, Mode, ServerSettings};
 
@@ -142,7 +142,7 @@ mod tests {
 
     async fn listen(trusted: &str, mode: Mode) -> (Box<dyn Listener>, String) {
         let tls = Server::new(ServerSettings { mode, ..ServerSettings::default() }, &Platform::os()).unwrap();
-        let net = tls.over(over(Arc::new(TokioNet), TrustedProxies::parse(trusted).unwrap()));
+        let net = tls.wrap(wrap(Arc::new(TokioNet), TrustedProxies::parse(trusted).unwrap()));
         let listener = net.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = listener.local_addr().to_string();
         (listener, addr)
@@ -179,8 +179,8 @@ mod tests {
         let (listener, addr) = listen("127.0.0.1", Mode::Enforcing).await;
         let source = "[2001:db8::7]:4097".parse().unwrap();
         let net = Arc::new(Prepend(v2_header(source, listener.local_addr())));
-        let net = connecting(net, &ClientSettings::default(), &Platform::os()).unwrap();
-        let (client, accepted) = tokio::join!(net.connect(&addr), listener.accept_marked());
+        let net = wrap_client(net, &ClientSettings::default(), &Platform::os()).unwrap();
+        let (client, accepted) = tokio::join!(net.connect(&addr), listener.accept_with_encryption());
         let (accepted, is_encrypted) = accepted.unwrap();
         assert!(client.is_ok() && is_encrypted);
         assert_eq!(accepted.peer, source);

@@ -15,17 +15,17 @@ use tokio_rustls::TlsAcceptor;
 use tracing::{debug, error, info, warn};
 
 use crate::certificate::{self, Certified};
-use crate::greeting::{self, BoxFuture, Greeter, SILENT_MAX};
+use crate::handshake::{self, BoxFuture, FIRST_BYTE_TIMEOUT, Handshaker};
 use crate::settings::{ClientAuth, Mode, ServerSettings};
-use crate::stream::{FIRST_BYTE, first_byte, halves, joined};
+use crate::stream::{FIRST_BYTE, into_connection, join_halves, peek_first_byte};
 use crate::{TlsError, advice, provider};
 
 /// How often the files of certificates are looked at.
-const LOOK: Duration = Duration::from_secs(2);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 /// A client has so long for its part of a handshake.
-const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Between two log lines about connections that were closed for the same reason.
-const REFUSED_LOGGED_EVERY: Duration = Duration::from_secs(60);
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What listening ports need for TLS. Certificates are read again when their files change.
 pub struct Server {
@@ -33,18 +33,18 @@ pub struct Server {
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
     config: ArcSwapOption<ServerConfig>,
-    known: Mutex<Known>,
+    state: Mutex<State>,
 }
 
 #[derive(Default)]
-struct Known {
+struct State {
     /// The files as they were read last.
     files: Vec<Vec<u8>>,
     not_after_ms: Option<u64>,
     /// Why the newest files are not used.
     error: Option<String>,
     /// When a client was refused and logged last (monotonic), by reason.
-    refused: BTreeMap<&'static str, Duration>,
+    rejections_logged_at: BTreeMap<&'static str, Duration>,
 }
 
 impl Server {
@@ -58,7 +58,7 @@ impl Server {
             disk: Arc::clone(&platform.disk),
             clock: Arc::clone(&platform.clock),
             config: ArcSwapOption::empty(),
-            known: Mutex::default(),
+            state: Mutex::default(),
         };
         if server.settings.mode != Mode::Disabled {
             server.load()?;
@@ -66,8 +66,8 @@ impl Server {
         Ok(Arc::new(server))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Puts the files in force; says whether they have changed.
@@ -79,7 +79,7 @@ impl Server {
         }
         let Certified { key, not_after_ms } = match &self.settings.identity {
             Some(identity) => certificate::parse(identity, &files[0], &files[1])?,
-            None => certificate::made()?,
+            None => certificate::self_signed()?,
         };
         certificate::check_renewal(identity, [self.not_after_ms(), not_after_ms], self.clock.wall_ms())?;
         let verifier = match (self.settings.client_auth, &self.settings.trust, files.last()) {
@@ -96,28 +96,28 @@ impl Server {
         let config = config.with_client_cert_verifier(verifier);
         let config = config.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
         self.config.store(Some(Arc::new(config)));
-        let mut known = self.lock();
-        (known.files, known.not_after_ms) = (files, not_after_ms);
+        let mut state = self.lock();
+        (state.files, state.not_after_ms) = (files, not_after_ms);
         Ok(true)
     }
 
     /// Takes up new certificates as long as it is polled. One that cannot be used leaves the old one in force, and is an alarm.
-    pub async fn follow_files(self: Arc<Self>) {
+    pub async fn watch_files(self: Arc<Self>) {
         if self.config.load().is_none() || self.lock().files.is_empty() {
             return;
         }
         loop {
-            sleep(LOOK).await;
+            sleep(RELOAD_INTERVAL).await;
             let loaded = self.load();
             let error = loaded.as_ref().err().map(certificate::reload_alarm);
             if let Ok(true) = loaded {
                 info!("new certificate in force");
             }
-            let mut known = self.lock();
-            if let Some(error) = error.as_ref().filter(|error| known.error.as_ref() != Some(error)) {
+            let mut state = self.lock();
+            if let Some(error) = error.as_ref().filter(|error| state.error.as_ref() != Some(error)) {
                 error!("{error}");
             }
-            known.error = error;
+            state.error = error;
         }
     }
 
@@ -128,37 +128,39 @@ impl Server {
 
     /// What an operator has to see to, in a sentence.
     pub fn alarm(&self) -> Option<String> {
-        let known = self.lock();
-        let ends = certificate::expiry_alarm("the TLS certificate", known.not_after_ms, self.clock.wall_ms());
-        known.error.clone().or(ends)
+        let state = self.lock();
+        let expiry =
+            certificate::expiry_alarm("the TLS certificate", state.not_after_ms, self.clock.wall_ms());
+        state.error.clone().or(expiry)
     }
 
     /// The same network, whose listeners speak TLS as the settings say. What connects there speaks plain text.
-    pub fn over(self: &Arc<Self>, net: Arc<dyn Net>) -> Arc<dyn Net> {
+    pub fn wrap(self: &Arc<Self>, net: Arc<dyn Net>) -> Arc<dyn Net> {
         match self.settings.mode {
             Mode::Disabled => net,
-            _ => greeting::over(net, Arc::clone(self) as Arc<dyn Greeter>),
+            _ => handshake::wrap(net, Arc::clone(self) as Arc<dyn Handshaker>),
         }
     }
 
     /// Finds out whether a connection speaks TLS. `None` if it is of no more use.
-    async fn handshake(&self, connection: Connection) -> Option<(Connection, bool)> {
+    async fn detect_and_accept(&self, connection: Connection) -> Option<(Connection, bool)> {
         let from = connection.peer;
-        let (first, connection) = timeout(SILENT_MAX, first_byte(connection)).await.ok()?.ok()?;
+        let (first, connection) =
+            timeout(FIRST_BYTE_TIMEOUT, peek_first_byte(connection)).await.ok()?.ok()?;
         if first != FIRST_BYTE {
             if self.settings.mode != Mode::Enforcing {
                 return Some((connection, false));
             }
-            self.log_refused(from, "it speaks plain text, and tls.server.mode is enforcing", "");
+            self.log_rejection(from, "it speaks plain text, and tls.server.mode is enforcing", "");
             return None;
         }
         let config = self.config.load_full()?;
         let Connection { reader, writer, peer, local } = connection;
-        let accepting = TlsAcceptor::from(config).accept(joined(reader, writer));
-        match timeout(HANDSHAKE_WITHIN, accepting).await {
-            Ok(Ok(stream)) => Some((halves(stream, (peer, local)), true)),
+        let accepting = TlsAcceptor::from(config).accept(join_halves(reader, writer));
+        match timeout(HANDSHAKE_TIMEOUT, accepting).await {
+            Ok(Ok(stream)) => Some((into_connection(stream, (peer, local)), true)),
             Ok(Err(error)) => {
-                self.log_refused(
+                self.log_rejection(
                     from,
                     "its TLS handshake failed: ",
                     &advice::explain_handshake(error).to_string(),
@@ -166,25 +168,29 @@ impl Server {
                 None
             }
             Err(_) => {
-                debug!(%from, "no TLS within {HANDSHAKE_WITHIN:?}");
+                debug!(%from, "no TLS within {HANDSHAKE_TIMEOUT:?}");
                 None
             }
         }
     }
 
-    fn log_refused(&self, from: SocketAddr, reason: &'static str, detail: &str) {
+    fn log_rejection(&self, from: SocketAddr, reason: &'static str, detail: &str) {
         let now = self.clock.monotonic();
-        let mut known = self.lock();
-        if known.refused.get(reason).is_none_or(|at| now.saturating_sub(*at) >= REFUSED_LOGGED_EVERY) {
-            known.refused.insert(reason, now);
+        let mut state = self.lock();
+        if state
+            .rejections_logged_at
+            .get(reason)
+            .is_none_or(|at| now.saturating_sub(*at) >= REJECTION_LOG_INTERVAL)
+        {
+            state.rejections_logged_at.insert(reason, now);
             warn!(target: "audit", %from, "closed a connection: {reason}{detail}");
         }
     }
 }
 
-impl Greeter for Server {
-    fn greet(&self, connection: Connection) -> BoxFuture<'_, Option<(Connection, bool)>> {
-        Box::pin(self.handshake(connection))
+impl Handshaker for Server {
+    fn handshake(&self, connection: Connection) -> BoxFuture<'_, Option<(Connection, bool)>> {
+        Box::pin(self.detect_and_accept(connection))
     }
 }
 
@@ -196,11 +202,11 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::connecting;
     use crate::settings::{ClientSettings, Identity};
+    use crate::wrap_client;
 
-    async fn said(server: &Arc<Server>, net: &dyn Net, words: &[u8]) -> io::Result<Vec<u8>> {
-        let listener = server.over(Arc::new(TokioNet)).listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
+    async fn response(server: &Arc<Server>, net: &dyn Net, payload: &[u8]) -> io::Result<Vec<u8>> {
+        let listener = server.wrap(Arc::new(TokioNet)).listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = listener.local_addr().to_string();
         // Says nothing, and holds up nobody where the first byte is waited for.
         let _silent = match server.settings.mode {
@@ -209,24 +215,24 @@ mod tests {
         };
         let listen = async {
             let mut connection = listener.accept().await.unwrap();
-            let mut heard = vec![0; words.len()];
-            connection.reader.read_exact(&mut heard).await.unwrap();
-            connection.writer.write_all(&heard).await.unwrap();
+            let mut received = vec![0; payload.len()];
+            connection.reader.read_exact(&mut received).await.unwrap();
+            connection.writer.write_all(&received).await.unwrap();
             connection.writer.flush().await.unwrap();
             connection
         };
-        let ask = async {
+        let client = async {
             let mut connection = net.connect(&addr).await?;
-            connection.writer.write_all(words).await?;
+            connection.writer.write_all(payload).await?;
             connection.writer.flush().await?;
-            let mut answer = vec![0; words.len()];
-            connection.reader.read_exact(&mut answer).await?;
-            io::Result::Ok(answer)
+            let mut response = vec![0; payload.len()];
+            connection.reader.read_exact(&mut response).await?;
+            io::Result::Ok(response)
         };
-        tokio::pin!(ask);
+        tokio::pin!(client);
         tokio::select! {
-            answer = &mut ask => answer,
-            _open = listen => ask.await,
+            response = &mut client => response,
+            _open = listen => client.await,
         }
     }
 
@@ -235,23 +241,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_takes_what_its_mode_allows() {
+    async fn port_accepts_what_its_mode_allows() {
         let platform = Platform::os();
-        let tls = connecting(Arc::new(TokioNet), &ClientSettings::default(), &platform).unwrap();
-        let words = vec![7; 300_000];
-        for (mode, plain, secret) in
+        let tls = wrap_client(Arc::new(TokioNet), &ClientSettings::default(), &platform).unwrap();
+        let payload = vec![7; 300_000];
+        for (mode, plain, encrypted) in
             [(Mode::Disabled, true, false), (Mode::Permissive, true, true), (Mode::Enforcing, false, true)]
         {
             let server = server(mode);
             assert_eq!(
-                said(&server, &TokioNet, &words).await.is_ok_and(|said| said == words),
+                response(&server, &TokioNet, &payload).await.is_ok_and(|response| response == payload),
                 plain,
                 "{mode:?}"
             );
             if mode != Mode::Disabled {
                 assert_eq!(
-                    said(&server, &*tls, &words).await.is_ok_and(|said| said == words),
-                    secret,
+                    response(&server, &*tls, &payload).await.is_ok_and(|response| response == payload),
+                    encrypted,
                     "{mode:?}"
                 );
             }
@@ -269,7 +275,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_new_certificate_is_taken_up_and_a_bad_one_is_not() {
+    async fn valid_certificate_is_reloaded_and_a_bad_one_is_not() {
         let dir = tempfile::tempdir().unwrap();
         let identity = files(dir.path());
         let make = || rcgen::generate_simple_self_signed(["n0".to_owned()]).unwrap();
@@ -283,13 +289,13 @@ mod tests {
         let server = Server::new(settings, &Platform::os()).unwrap();
         let trusting = |identity: &Identity| {
             let settings = ClientSettings { trust: Some(identity.certificate.clone()), identity: None };
-            connecting(Arc::new(TokioNet), &settings, &Platform::os()).unwrap()
+            wrap_client(Arc::new(TokioNet), &settings, &Platform::os()).unwrap()
         };
         let pinned = files(&dir.path().join("pinned"));
         Platform::os().disk.create_dir_all(&dir.path().join("pinned")).unwrap();
         write(&pinned, &first.cert.pem(), "");
         let by_first = trusting(&pinned);
-        assert!(said(&server, &*by_first, b"oars").await.is_ok());
+        assert!(response(&server, &*by_first, b"oars").await.is_ok());
         let mut expired = rcgen::CertificateParams::new(["n0".to_owned()]).unwrap();
         expired.not_after = rcgen::date_time_ymd(2001, 1, 1);
         write(
@@ -301,11 +307,11 @@ mod tests {
         // Half of a change: the key does not fit.
         write(&identity, &second.cert.pem(), &first.signing_key.serialize_pem());
         assert!(server.load().is_err());
-        assert!(said(&server, &*by_first, b"oars").await.is_ok());
+        assert!(response(&server, &*by_first, b"oars").await.is_ok());
         write(&identity, &second.cert.pem(), &second.signing_key.serialize_pem());
         assert!(server.load().unwrap() && !server.load().unwrap());
-        assert!(said(&server, &*trusting(&identity), b"oars").await.is_ok());
-        assert!(said(&server, &*by_first, b"oars").await.is_err(), "nobody whom it trusts");
+        assert!(response(&server, &*trusting(&identity), b"oars").await.is_ok());
+        assert!(response(&server, &*by_first, b"oars").await.is_err(), "nobody whom it trusts");
         assert!(server.not_after_ms().is_some() && server.alarm().is_none());
     }
 
@@ -314,8 +320,8 @@ mod tests {
         let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
         let [of_server, of_client] = dirs.each_ref().map(|dir| files(dir.path()));
         let renew = |identity: &Identity| {
-            let made = rcgen::generate_simple_self_signed(["n0".to_owned()]).unwrap();
-            write(identity, &made.cert.pem(), &made.signing_key.serialize_pem());
+            let created = rcgen::generate_simple_self_signed(["n0".to_owned()]).unwrap();
+            write(identity, &created.cert.pem(), &created.signing_key.serialize_pem());
         };
         renew(&of_server);
         renew(&of_client);
@@ -329,15 +335,15 @@ mod tests {
         let settings =
             ClientSettings { trust: Some(of_server.certificate.clone()), identity: Some(of_client.clone()) };
         let client = crate::Client::new(settings, &Platform::os()).unwrap();
-        let net = client.over(Arc::new(TokioNet));
+        let net = client.wrap(Arc::new(TokioNet));
         for renewed in [&of_client, &of_server] {
             renew(renewed);
             assert!(server.load().unwrap());
-            assert_eq!(said(&server, &*net, b"oars").await.unwrap(), b"oars");
+            assert_eq!(response(&server, &*net, b"oars").await.unwrap(), b"oars");
             assert_eq!(client.alarm(), None);
         }
         write(&of_client, "", "");
-        assert!(said(&server, &*net, b"oars").await.is_ok(), "the old certificate stays");
+        assert!(response(&server, &*net, b"oars").await.is_ok(), "the old certificate stays");
         assert!(client.alarm().unwrap().contains("cert.pem has no certificate"));
     }
 }

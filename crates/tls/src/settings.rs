@@ -70,13 +70,13 @@ fn read_identity(reader: &mut Reader, names: [&'static str; 3]) -> Option<Identi
         let remedy =
             files.1.as_deref().map(|key| format!(". If the key is encrypted, {}", advice::decrypt(key)));
         reader
-            .refuse(&[key], format!("{password} is not supported; remove it{}", remedy.unwrap_or_default()));
+            .reject(&[key], format!("{password} is not supported; remove it{}", remedy.unwrap_or_default()));
     }
     match files {
         (Some(certificate), Some(key)) => Some(Identity { certificate, key }),
         (None, None) => None,
         _ => {
-            reader.refuse(&[certificate, key], format!("{certificate} and {key} belong together"));
+            reader.reject(&[certificate, key], format!("{certificate} and {key} belong together"));
             None
         }
     }
@@ -94,8 +94,8 @@ impl ServerSettings {
         let identity = read_identity(reader, names);
         if !reader.safety_switch("tls.test.mode.enable", true) && identity.is_none() {
             if mode == Mode::Enforcing {
-                let why = "without a certificate nobody could connect: set tls.server.certPath and tls.server.keyPath";
-                reader.refuse(&["tls.server.mode", "tls.test.mode.enable"], why);
+                let reason = "without a certificate nobody could connect: set tls.server.certPath and tls.server.keyPath";
+                reader.reject(&["tls.server.mode", "tls.test.mode.enable"], reason);
             }
             mode = Mode::Disabled;
         }
@@ -105,10 +105,10 @@ impl ServerSettings {
             ("require", ClientAuth::Require),
         ];
         let client_auth = reader.one_of("tls.server.need.client.auth", &ClientAuth::None, &auth);
-        let is_checked = reader.safety_switch("tls.server.authClient", false);
+        let is_verified = reader.safety_switch("tls.server.authClient", false);
         let trust = reader.optional_path("tls.server.trustCertPath");
-        if client_auth != ClientAuth::None && (trust.is_none() || !is_checked) {
-            reader.refuse(
+        if client_auth != ClientAuth::None && (trust.is_none() || !is_verified) {
+            reader.reject(
                 &["tls.server.need.client.auth"],
                 "a certificate that nobody checks proves nothing: set tls.server.authClient=true and tls.server.trustCertPath",
             );
@@ -121,15 +121,15 @@ impl ClientSettings {
     /// Reads them; `None` if plain text is spoken (`tls.enable=false`, the default).
     pub fn read(reader: &mut Reader) -> Option<Self> {
         // RocketMQ writes `useTLS=false` back into its files, which must not override `tls.enable`.
-        let is_wanted =
+        let is_enabled =
             ["tls.enable", "useTLS"].map(|name| reader.safety_switch(name, false)).contains(&true);
         let names = ["tls.client.certPath", "tls.client.keyPath", "tls.client.keyPassword"];
         let identity = read_identity(reader, names);
-        let is_checked = reader.safety_switch("tls.client.authServer", false);
+        let is_verified = reader.safety_switch("tls.client.authServer", false);
         let trust = reader.optional_path("tls.client.trustCertPath");
-        if is_checked && trust.is_none() {
-            reader.refuse(&["tls.client.authServer"], "it needs tls.client.trustCertPath");
+        if is_verified && trust.is_none() {
+            reader.reject(&["tls.client.authServer"], "it needs tls.client.trustCertPath");
         }
-        is_wanted.then_some(Self { trust: trust.filter(|_| is_checked), identity })
+        is_enabled.then_some(Self { trust: trust.filter(|_| is_verified), identity })
     }
 }

@@ -14,12 +14,12 @@ type Reader = Box<dyn AsyncRead + Send + Unpin>;
 type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 
 /// The halves of a connection as one stream.
-pub(crate) fn joined(reader: Reader, writer: Writer) -> Join<Reader, Writer> {
+pub(crate) fn join_halves(reader: Reader, writer: Writer) -> Join<Reader, Writer> {
     tokio::io::join(reader, writer)
 }
 
 /// A stream as the halves of `connection`.
-pub(crate) fn halves<S: AsyncRead + AsyncWrite + Send + 'static>(
+pub(crate) fn into_connection<S: AsyncRead + AsyncWrite + Send + 'static>(
     stream: S,
     (peer, local): (std::net::SocketAddr, std::net::SocketAddr),
 ) -> Connection {
@@ -31,7 +31,7 @@ pub(crate) fn halves<S: AsyncRead + AsyncWrite + Send + 'static>(
 ///
 /// # Errors
 /// If the connection ends before.
-pub async fn first_byte(mut connection: Connection) -> io::Result<(u8, Connection)> {
+pub async fn peek_first_byte(mut connection: Connection) -> io::Result<(u8, Connection)> {
     let first = connection.reader.read_u8().await?;
     Ok((first, with_prefix(connection, vec![first])))
 }

@@ -13,18 +13,18 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// Answers of ours are far smaller; anything above is not ours.
-const ANSWER_BYTES_MAX: usize = 4 << 20;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// Status code and body of an answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct HttpResponse {
     /// 200 and its like.
     pub status: u16,
     /// The body as it came.
     pub body: Bytes,
 }
 
-impl Answer {
+impl HttpResponse {
     /// Whether the status is 200.
     pub fn is_ok(&self) -> bool {
         self.status == 200
@@ -40,7 +40,7 @@ impl Answer {
     ///
     /// # Errors
     /// If it is not JSON, or lacks what the view must have.
-    pub fn read<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
+    pub fn parse<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
         serde_json::from_slice(&self.body)
     }
 }
@@ -48,7 +48,7 @@ impl Answer {
 /// A question without an answer.
 #[derive(Debug, thiserror::Error)]
 #[error("no answer to {method} http://{addr}{path}: {reason}")]
-pub struct AskError {
+pub struct HttpError {
     /// `GET` or `POST`.
     pub method: Method,
     /// Whom it was for, `host:port`.
@@ -57,12 +57,12 @@ pub struct AskError {
     pub path: String,
     /// What stopped it.
     #[source]
-    pub reason: NoAnswer,
+    pub reason: TransportError,
 }
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
-pub enum NoAnswer {
+pub enum TransportError {
     /// The connection could not be made.
     #[error("cannot connect: {0}")]
     Connect(io::Error),
@@ -89,45 +89,55 @@ pub enum NoAnswer {
 /// `GET path` at `addr`, `host:port`.
 ///
 /// # Errors
-/// Nobody there, no whole answer within `within`, or one that is not HTTP. Any status is an answer.
-pub async fn get(net: &dyn Net, addr: &str, path: &str, within: Duration) -> Result<Answer, AskError> {
-    ask(net, Method::GET, addr, path, None, within).await
+/// Nobody there, no whole answer within `timeout`, or one that is not HTTP. Any status is an answer.
+pub async fn get(
+    net: &dyn Net,
+    addr: &str,
+    path: &str,
+    timeout: Duration,
+) -> Result<HttpResponse, HttpError> {
+    request(net, Method::GET, addr, path, None, timeout).await
 }
 
 /// `POST path` at `addr`, `host:port`, without a body.
 ///
 /// # Errors
 /// As [`get`].
-pub async fn post(net: &dyn Net, addr: &str, path: &str, within: Duration) -> Result<Answer, AskError> {
-    ask(net, Method::POST, addr, path, None, within).await
+pub async fn post(
+    net: &dyn Net,
+    addr: &str,
+    path: &str,
+    timeout: Duration,
+) -> Result<HttpResponse, HttpError> {
+    request(net, Method::POST, addr, path, None, timeout).await
 }
 
 /// The same with an `Authorization` header.
 ///
 /// # Errors
 /// As [`get`].
-pub async fn post_as(
+pub async fn post_authorized(
     net: &dyn Net,
     addr: &str,
     path: &str,
     authorization: &str,
-    within: Duration,
-) -> Result<Answer, AskError> {
-    ask(net, Method::POST, addr, path, Some(authorization), within).await
+    timeout: Duration,
+) -> Result<HttpResponse, HttpError> {
+    request(net, Method::POST, addr, path, Some(authorization), timeout).await
 }
 
-async fn ask(
+async fn request(
     net: &dyn Net,
     method: Method,
     addr: &str,
     path: &str,
     authorization: Option<&str>,
-    within: Duration,
-) -> Result<Answer, AskError> {
+    timeout: Duration,
+) -> Result<HttpResponse, HttpError> {
     let exchange = exchange(net, method.clone(), addr, path, authorization);
-    let answered = tokio::time::timeout(within, exchange).await;
-    let answered = answered.unwrap_or(Err(NoAnswer::Timeout(within)));
-    answered.map_err(|reason| AskError { method, addr: addr.to_owned(), path: path.to_owned(), reason })
+    let result = tokio::time::timeout(timeout, exchange).await;
+    let result = result.unwrap_or(Err(TransportError::Timeout(timeout)));
+    result.map_err(|reason| HttpError { method, addr: addr.to_owned(), path: path.to_owned(), reason })
 }
 
 async fn exchange(
@@ -136,7 +146,7 @@ async fn exchange(
     addr: &str,
     path: &str,
     authorization: Option<&str>,
-) -> Result<Answer, NoAnswer> {
+) -> Result<HttpResponse, TransportError> {
     let mut request = Request::builder()
         .method(method)
         .uri(path)
@@ -146,25 +156,25 @@ async fn exchange(
         request = request.header(header::AUTHORIZATION, authorization);
     }
     let request = request.body(Empty::<Bytes>::new())?;
-    let socket = net.connect(addr).await.map_err(NoAnswer::Connect)?;
+    let socket = net.connect(addr).await.map_err(TransportError::Connect)?;
     let socket = TokioIo::new(tokio::io::join(socket.reader, socket.writer));
     let (mut sender, connection) = http1::handshake(socket).await?;
-    let answered = async {
+    let result = async {
         let response = sender.send_request(request).await?;
         let status = response.status().as_u16();
-        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
         let body = body.map_err(|error| match error.downcast_ref::<LengthLimitError>() {
-            Some(_) => NoAnswer::TooLong { limit: ANSWER_BYTES_MAX },
-            None => NoAnswer::Body(error),
+            Some(_) => TransportError::TooLong { limit: RESPONSE_BYTES_MAX },
+            None => TransportError::Body(error),
         })?;
-        Ok(Answer { status, body: body.to_bytes() })
+        Ok(HttpResponse { status, body: body.to_bytes() })
     };
-    tokio::pin!(answered);
+    tokio::pin!(result);
     tokio::select! {
         biased;
-        answer = &mut answered => answer,
+        response = &mut result => response,
         // What the connection had to say is on its way to the answer, its failure included.
-        _ = connection => answered.await,
+        _ = connection => result.await,
     }
 }
 
@@ -179,7 +189,7 @@ mod tests {
     const LONG: Duration = Duration::from_secs(20);
 
     /// Answers one request with these bytes and closes; returns what it was asked.
-    async fn asked(answer: &'static str) -> (Result<Answer, AskError>, String) {
+    async fn serve_once(response: &'static str) -> (Result<HttpResponse, HttpError>, String) {
         let listener = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = listener.local_addr().to_string();
         let served = async {
@@ -188,15 +198,15 @@ mod tests {
             while !request.ends_with(b"\r\n\r\n") {
                 request.push(socket.reader.read_u8().await.unwrap());
             }
-            let _ = socket.writer.write_all(answer.as_bytes()).await; // some askers leave early
+            let _ = socket.writer.write_all(response.as_bytes()).await; // some askers leave early
             String::from_utf8(request).unwrap()
         };
         tokio::join!(post(&TokioNet, &addr, "/leader/transfer?to=n1", LONG), served)
     }
 
     #[tokio::test]
-    async fn whole_and_chunked_answers_are_read_whatever_their_status() {
-        for (answer, status, body) in [
+    async fn reads_plain_and_chunked_responses_with_any_status() {
+        for (response, status, body) in [
             ("HTTP/1.1 200 OK\r\ncontent-length: 8\r\n\r\n{\"a\": 1}", 200, json!({"a": 1})),
             ("HTTP/1.0 200 OK\r\n\r\n{\"a\":\n1}", 200, json!({"a": 1})),
             (
@@ -206,36 +216,36 @@ mod tests {
             ),
             ("HTTP/1.1 404 x\r\ncontent-length: 7\r\n\r\nnothing", 404, json!("nothing")),
         ] {
-            let (answered, request) = asked(answer).await;
-            let answered = answered.unwrap();
-            assert_eq!((answered.status, answered.json()), (status, body), "{answer}");
+            let (result, request) = serve_once(response).await;
+            let result = result.unwrap();
+            assert_eq!((result.status, result.json()), (status, body), "{response}");
             assert!(request.starts_with("POST /leader/transfer?to=n1 HTTP/1.1\r\n"), "{request}");
         }
     }
 
     #[tokio::test]
-    async fn what_is_not_whole_is_no_answer() {
-        for answer in [
+    async fn an_incomplete_response_is_an_error() {
+        for response in [
             "",
             "220 smtp ready\r\n",
             "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n{\"a\"",
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\n{\"",
             "HTTP/1.1 200 OK\r\ncontent-length: 5000000\r\n\r\n",
         ] {
-            let (answered, _) = asked(answer).await;
-            let error = answered.unwrap_err().to_string();
-            assert!(error.starts_with("no answer to POST http://127.0.0.1:"), "{answer:?}: {error}");
+            let (result, _) = serve_once(response).await;
+            let error = result.unwrap_err().to_string();
+            assert!(error.starts_with("no answer to POST http://127.0.0.1:"), "{response:?}: {error}");
         }
     }
 
     #[tokio::test]
-    async fn a_silent_or_missing_peer_is_given_up_in_time() {
+    async fn a_silent_or_missing_server_is_an_error() {
         let listener = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = listener.local_addr().to_string();
         let silent = get(&TokioNet, &addr, "/status", Duration::from_millis(20)).await.unwrap_err();
-        assert!(matches!(silent.reason, NoAnswer::Timeout(_)), "{silent}");
+        assert!(matches!(silent.reason, TransportError::Timeout(_)), "{silent}");
         drop(listener);
         let missing = get(&TokioNet, &addr, "/status", LONG).await.unwrap_err();
-        assert!(matches!(missing.reason, NoAnswer::Connect(_)), "{missing}");
+        assert!(matches!(missing.reason, TransportError::Connect(_)), "{missing}");
     }
 }

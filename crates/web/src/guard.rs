@@ -15,19 +15,19 @@ use axum::response::Response;
 use serde_json::json;
 
 /// Host names by which a node may be called, beside addresses and `localhost`.
-pub type Names = Arc<Vec<String>>;
+pub type AllowedHosts = Arc<Vec<String>>;
 
 /// Refuses, before a route that changes something, what a page of another site asks for; for
 /// `axum::middleware::from_fn_with_state`.
-pub async fn own_pages_only(State(names): State<Names>, request: Request, next: Next) -> Response {
-    match foreign(request.headers(), &names) {
+pub async fn reject_cross_site(State(names): State<AllowedHosts>, request: Request, next: Next) -> Response {
+    match cross_site_reason(request.headers(), &names) {
         None => next.run(request).await,
-        Some(why) => crate::json(StatusCode::FORBIDDEN, &json!({"error": why})),
+        Some(reason) => crate::json(StatusCode::FORBIDDEN, &json!({"error": reason})),
     }
 }
 
 /// Why a request is taken for one of a foreign page, in a sentence.
-fn foreign(headers: &HeaderMap, names: &[String]) -> Option<String> {
+fn cross_site_reason(headers: &HeaderMap, names: &[String]) -> Option<String> {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?").trim());
     if let Some(site) = text("sec-fetch-site")
         && !["same-origin", "none"].contains(&site)
@@ -36,19 +36,19 @@ fn foreign(headers: &HeaderMap, names: &[String]) -> Option<String> {
     }
     let host = text(header::HOST.as_str());
     if let Some(origin) = text(header::ORIGIN.as_str()) {
-        let from = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
-        if from.is_none() || from != host {
+        let origin_host = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
+        if origin_host.is_none() || origin_host != host {
             return Some(format!("refused: it comes from a page of another site (Origin: {origin})"));
         }
     }
     let host = host?;
-    (!is_ours(host, names)).then(|| {
+    (!is_allowed_host(host, names)).then(|| {
         format!("refused: {host:?} is not a name of this node (DNS rebinding); use its address, or one of {names:?}")
     })
 }
 
 /// An address cannot be made to lead elsewhere.
-fn is_ours(host: &str, names: &[String]) -> bool {
+fn is_allowed_host(host: &str, names: &[String]) -> bool {
     let bare = match host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((bare, _)) => bare,
         None => host.split_once(':').map_or(host, |(name, _)| name),
@@ -68,10 +68,11 @@ mod tests {
 
     /// S26: a foreign page could hand the lead over.
     #[test]
-    fn a_foreign_page_is_told_from_a_program_and_from_our_own() {
+    fn only_cross_site_requests_are_rejected() {
         let names = ["broker-0.mq".to_owned()];
-        let judged = |pairs: &[(&'static str, &str)]| foreign(&headers(pairs), &names).is_none();
-        for ours in [
+        let is_allowed =
+            |pairs: &[(&'static str, &str)]| cross_site_reason(&headers(pairs), &names).is_none();
+        for allowed in [
             &[][..],
             &[("host", "127.0.0.1:30913")],
             &[("host", "[::1]:30913")],
@@ -85,9 +86,9 @@ mod tests {
             ],
             &[("host", "10.0.0.7:30913"), ("sec-fetch-site", "none")],
         ] {
-            assert!(judged(ours), "{ours:?}");
+            assert!(is_allowed(allowed), "{allowed:?}");
         }
-        for foreign in [
+        for rejected in [
             &[("host", "127.0.0.1:30913"), ("origin", "http://evil.example")][..],
             &[("host", "127.0.0.1:30913"), ("origin", "null")],
             &[("host", "127.0.0.1:30913"), ("origin", "http://127.0.0.1:8080")],
@@ -98,7 +99,7 @@ mod tests {
             &[("host", "127.0.0.1.evil.example")],
             &[("origin", "http://127.0.0.1:30913")],
         ] {
-            assert!(!judged(foreign), "{foreign:?}");
+            assert!(!is_allowed(rejected), "{rejected:?}");
         }
     }
 }

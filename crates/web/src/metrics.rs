@@ -7,7 +7,7 @@ use std::fmt;
 
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
-use platform::Counts;
+use platform::HistogramSnapshot;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{
     DescriptorEncoder, EncodeGaugeValue, EncodeLabelSet, NoLabelSet, prometheus_text, text,
@@ -33,7 +33,7 @@ pub enum Format {
 
 impl Format {
     /// What a request asks for.
-    pub fn asked(headers: &HeaderMap) -> Self {
+    pub fn negotiate(headers: &HeaderMap) -> Self {
         let accepted = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
         if accepted.into_iter().any(|value| value.contains(OPEN_METRICS)) {
             Self::OpenMetrics
@@ -42,18 +42,18 @@ impl Format {
         }
     }
 
-    /// All that `tell` tells, in this form. `common` are labels of every value.
+    /// All that `collect` tells, in this form. `common` are labels of every value.
     ///
     /// # Panics
-    /// If `tell` fails, which it does only if it wants to: the text takes everything.
+    /// If `collect` fails, which it does only if it wants to: the text takes everything.
     pub fn write(
         self,
         common: Vec<(&'static str, String)>,
-        tell: impl Fn(&mut Families<'_>) -> fmt::Result + Send + Sync + 'static,
+        collect: impl Fn(&mut Families<'_>) -> fmt::Result + Send + Sync + 'static,
     ) -> String {
         let common = common.into_iter().map(|(name, value)| (Cow::Borrowed(name), Cow::Owned(value)));
         let mut registry = Registry::with_labels(common);
-        registry.register_collector(Box::new(Teller(tell)));
+        registry.register_collector(Box::new(FnCollector(collect)));
         let mut out = String::new();
         let written = match self {
             Self::Text => prometheus_text::encode(&mut out, &registry),
@@ -64,7 +64,7 @@ impl Format {
     }
 
     /// The answer with a text in this form.
-    pub fn answer(self, text: String) -> Response {
+    pub fn response(self, text: String) -> Response {
         let content_type = match self {
             Self::Text => prometheus_text::CONTENT_TYPE,
             Self::OpenMetrics => OPEN_METRICS_TYPE,
@@ -73,15 +73,15 @@ impl Format {
     }
 }
 
-struct Teller<F>(F);
+struct FnCollector<F>(F);
 
-impl<F> fmt::Debug for Teller<F> {
+impl<F> fmt::Debug for FnCollector<F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Teller")
     }
 }
 
-impl<F: Fn(&mut Families<'_>) -> fmt::Result + Send + Sync + 'static> Collector for Teller<F> {
+impl<F: Fn(&mut Families<'_>) -> fmt::Result + Send + Sync + 'static> Collector for FnCollector<F> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         (self.0)(&mut Families(encoder))
     }
@@ -147,16 +147,16 @@ impl Families<'_> {
         name: &str,
         help: &str,
         unit: u64,
-        rows: impl IntoIterator<Item = (L, Counts)>,
+        rows: impl IntoIterator<Item = (L, HistogramSnapshot)>,
     ) -> fmt::Result {
-        let told = |counted: u64| counted as f64 / unit as f64;
+        let scale = |counted: u64| counted as f64 / unit as f64;
         let mut family = self.0.encode_descriptor(name, help, None, MetricType::Histogram)?;
         rows.into_iter().try_for_each(|(labels, counted)| {
-            let bounds = counted.bounds.iter().map(|bound| told(*bound)).chain([f64::INFINITY]);
+            let bounds = counted.bounds.iter().map(|bound| scale(*bound)).chain([f64::INFINITY]);
             let buckets: Vec<(f64, u64)> = bounds.zip(counted.counts.iter().copied()).collect();
             let count = counted.counts.iter().sum();
             let mut row = family.encode_family(&labels)?;
-            row.encode_histogram::<NoLabelSet>(told(counted.sum), count, &buckets, None)
+            row.encode_histogram::<NoLabelSet>(scale(counted.sum), count, &buckets, None)
         })
     }
 }
@@ -170,20 +170,20 @@ mod tests {
 
     fn written(format: Format) -> Vec<String> {
         let histogram = Histogram::new(&[1_000, 3_000]);
-        for took in [500, 3_000, 9_000] {
-            histogram.record(took);
+        for value in [500, 3_000, 9_000] {
+            histogram.record(value);
         }
         let text = format.write(vec![("cluster", "a\"b\\c\nd".into())], move |families| {
             families.gauge("g", "A gauge.", 3_u64)?;
             families.counters("c", "A counter.", [([("topic", "T")], 7)])?;
-            families.histograms("h_milliseconds", "Times.", 1_000, [([("of", "x")], histogram.counts())])
+            families.histograms("h_milliseconds", "Times.", 1_000, [([("of", "x")], histogram.snapshot())])
         });
         text.lines().map(str::to_owned).collect()
     }
 
     /// Names and labels are the same in both; only what stands around them differs.
     #[test]
-    fn both_forms_tell_the_same() {
+    fn both_formats_have_the_same_series() {
         let old = written(Format::Text);
         let common = r#"cluster="a\"b\\c\nd""#;
         let expected = [
@@ -213,13 +213,13 @@ mod tests {
 
     #[test]
     fn a_scraper_gets_the_form_it_asks_for() {
-        let asked = |accept: &'static str| {
-            Format::asked(&HeaderMap::from_iter([(header::ACCEPT, HeaderValue::from_static(accept))]))
+        let format_for = |accept: &'static str| {
+            Format::negotiate(&HeaderMap::from_iter([(header::ACCEPT, HeaderValue::from_static(accept))]))
         };
-        assert_eq!(Format::asked(&HeaderMap::new()), Format::Text);
-        assert_eq!(asked("*/*"), Format::Text);
+        assert_eq!(Format::negotiate(&HeaderMap::new()), Format::Text);
+        assert_eq!(format_for("*/*"), Format::Text);
         assert_eq!(
-            asked(
+            format_for(
                 "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.3,*/*;q=0.1"
             ),
             Format::OpenMetrics

@@ -13,7 +13,7 @@ use platform::Net;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::client::{self, Answer, AskError};
+use crate::client::{self, HttpError, HttpResponse};
 pub use access::{Access, Denial};
 
 /// Why there is no view.
@@ -21,18 +21,18 @@ pub use access::{Access, Denial};
 pub enum ViewError {
     /// Nothing came.
     #[error(transparent)]
-    NoAnswer(#[from] AskError),
+    NoResponse(#[from] HttpError),
     /// The node answered that it cannot say.
     #[error("status {status}: {}", .refusal.error)]
     Refused {
         /// Such as 503.
         status: u16,
         /// What it says instead.
-        refusal: Refusal,
+        refusal: ErrorBody,
     },
     /// The answer is not the view.
     #[error("unexpected answer to {path}")]
-    Unreadable {
+    Malformed {
         /// What was asked for.
         path: String,
         /// What is wrong with it.
@@ -43,7 +43,7 @@ pub enum ViewError {
 /// What a node says that refuses; of what is not JSON, the text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Refusal {
+pub struct ErrorBody {
     /// Why, in a sentence.
     pub error: String,
     /// The node's term.
@@ -56,25 +56,28 @@ pub struct Refusal {
     pub linearizable: Option<bool>,
 }
 
-impl Refusal {
-    /// What stands in `answer`.
-    pub fn of(answer: &Answer) -> Self {
-        let text = || String::from_utf8_lossy(&answer.body).into_owned();
-        answer.read().unwrap_or_else(|_| Self { error: text(), ..Self::default() })
+impl ErrorBody {
+    /// What stands in `response`.
+    pub fn from_response(response: &HttpResponse) -> Self {
+        let text = || String::from_utf8_lossy(&response.body).into_owned();
+        response.parse().unwrap_or_else(|_| Self { error: text(), ..Self::default() })
     }
 }
 
-async fn view<T: DeserializeOwned>(
+async fn fetch_view<T: DeserializeOwned>(
     net: &dyn Net,
     addr: &str,
     path: &str,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<T, ViewError> {
-    let answer = client::get(net, addr, path, within).await?;
-    if !answer.is_ok() {
-        return Err(ViewError::Refused { status: answer.status, refusal: Refusal::of(&answer) });
+    let response = client::get(net, addr, path, timeout).await?;
+    if !response.is_ok() {
+        return Err(ViewError::Refused {
+            status: response.status,
+            refusal: ErrorBody::from_response(&response),
+        });
     }
-    answer.read().map_err(|source| ViewError::Unreadable { path: path.to_owned(), source })
+    response.parse().map_err(|source| ViewError::Malformed { path: path.to_owned(), source })
 }
 
 /// `GET /leader`: who leads a broker group.
@@ -105,9 +108,9 @@ pub struct Leader {
 
 /// How `/leader` is to be answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ask {
+pub enum Consistency {
     /// With a majority's word.
-    Majority,
+    Quorum,
     /// With what the node believes, at once.
     Local,
 }
@@ -117,12 +120,17 @@ impl Leader {
     ///
     /// # Errors
     /// No answer, a refusal (503: no majority confirms), or one that is not the view.
-    pub async fn ask(net: &dyn Net, addr: &str, ask: Ask, within: Duration) -> Result<Self, ViewError> {
-        let path = match ask {
-            Ask::Majority => "/leader",
-            Ask::Local => "/leader?local=true",
+    pub async fn fetch(
+        net: &dyn Net,
+        addr: &str,
+        fetch: Consistency,
+        timeout: Duration,
+    ) -> Result<Self, ViewError> {
+        let path = match fetch {
+            Consistency::Quorum => "/leader",
+            Consistency::Local => "/leader?local=true",
         };
-        view(net, addr, path, within).await
+        fetch_view(net, addr, path, timeout).await
     }
 }
 
@@ -143,8 +151,8 @@ impl RoutedLeader {
     ///
     /// # Errors
     /// No answer, a refusal (404: no broker of it is registered), or one that is not the view.
-    pub async fn ask(net: &dyn Net, addr: &str, group: &str, within: Duration) -> Result<Self, ViewError> {
-        view(net, addr, &format!("/groups/{group}/leader"), within).await
+    pub async fn fetch(net: &dyn Net, addr: &str, group: &str, timeout: Duration) -> Result<Self, ViewError> {
+        fetch_view(net, addr, &format!("/groups/{group}/leader"), timeout).await
     }
 }
 
@@ -232,7 +240,7 @@ pub struct Status {
     /// Highest log index purged.
     pub purged_index: u64,
     /// Commitlog offsets.
-    pub commitlog: LogEnds,
+    pub commitlog: CommitlogOffsets,
     /// `SYNC_FLUSH` or `ASYNC_FLUSH`.
     pub flush: String,
     /// Of a leader, how long ago a majority was heard, in milliseconds.
@@ -308,7 +316,7 @@ pub struct Membership {
 /// Commitlog offsets; each end is exclusive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct LogEnds {
+pub struct CommitlogOffsets {
     /// Where the log begins.
     pub min: u64,
     /// On disk to here.
@@ -404,17 +412,17 @@ impl Status {
     ///
     /// # Errors
     /// No answer, a refusal, or one that is not the view.
-    pub async fn ask(net: &dyn Net, addr: &str, within: Duration) -> Result<Self, ViewError> {
-        let status: Self = view(net, addr, "/status", within).await?;
+    pub async fn fetch(net: &dyn Net, addr: &str, timeout: Duration) -> Result<Self, ViewError> {
+        let status: Self = fetch_view(net, addr, "/status", timeout).await?;
         if status.node.is_empty() {
             let source = serde::de::Error::custom("the node has no name");
-            return Err(ViewError::Unreadable { path: "/status".to_owned(), source });
+            return Err(ViewError::Malformed { path: "/status".to_owned(), source });
         }
         Ok(status)
     }
 
     /// Whether it leads and may serve.
-    pub fn leads(&self) -> bool {
+    pub fn is_ready_leader(&self) -> bool {
         self.role == Role::Leader && self.ready
     }
 }
@@ -426,7 +434,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_forms_of_leader_are_read_and_written_as_they_came() {
+    fn both_forms_of_leader_round_trip() {
         for text in [
             r#"{"term":1,"leader":"n0","addr":"h:1","readIndex":5,"linearizable":true}"#,
             r#"{"term":7,"leader":null,"addr":null,"ready":false,"fenced":true,"linearizable":false}"#,
@@ -439,7 +447,7 @@ mod tests {
 
     /// Scripts and dashboards read these names.
     #[test]
-    fn a_status_is_read_and_written_with_the_names_that_it_always_had() {
+    fn status_field_names_are_stable() {
         let text = concat!(
             r#"{"cluster":"C","group":"broker-a","node":"n0","version":"1","role":"leader","term":3,"leader":"n0","#,
             r#""ready":true,"groupId":"ab","fenced":false,"halted":"h","waitsFor":"w","fatal":"f","#,
@@ -464,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_may_lack_all_but_the_name_and_have_more() {
+    fn status_tolerates_missing_and_unknown_fields() {
         let status = json!({"node": "n1", "role": "emperor", "somethingNew": [1], "peers": [{"id": "n2"}]});
         let status: Status = serde_json::from_value(status).unwrap();
         assert_eq!((&*status.node, status.role, &*status.peers[0].id), ("n1", Role::Unknown, "n2"));
@@ -472,18 +480,19 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_read_from_either_of_its_forms_or_from_plain_text() {
-        let refusal = |body: &'static str| Refusal::of(&Answer { status: 503, body: body.into() });
+    fn an_error_body_is_parsed_from_either_form_or_plain_text() {
+        let refusal =
+            |body: &'static str| ErrorBody::from_response(&HttpResponse { status: 503, body: body.into() });
         let text = r#"{"error":"no majority","term":3,"believedLeader":"n1","linearizable":false}"#;
-        let told = refusal(text);
-        let expected = Refusal {
+        let body = refusal(text);
+        let expected = ErrorBody {
             error: "no majority".into(),
             term: Some(3),
             believed_leader: Some("n1".into()),
             linearizable: Some(false),
         };
-        assert_eq!(told, expected);
-        assert_eq!(serde_json::to_string(&told).unwrap(), text);
+        assert_eq!(body, expected);
+        assert_eq!(serde_json::to_string(&body).unwrap(), text);
         assert_eq!(refusal(r#"{"error":"e","leader":"n2","term":1}"#).believed_leader.as_deref(), Some("n2"));
         assert_eq!(refusal("bad gateway").error, "bad gateway");
     }

@@ -6,8 +6,8 @@ use crate::history::History;
 /// Checks that no node gave up by itself.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C20", "crash");
-    for (at, what) in &history.exits {
-        verdict.reject(what.clone(), [at.event]);
+    for (at, message) in &history.exits {
+        verdict.reject(message.clone(), [at.event]);
     }
     verdict
 }
@@ -17,7 +17,7 @@ mod tests {
     use crate::checker::script::{Script, assert_only};
 
     #[test]
-    fn a_node_that_ended_by_itself_is_told() {
+    fn an_unexpected_exit_is_reported() {
         let mut script = Script::new();
         script.acked(1, "a", 0).exit("n1", "signal: 6 (SIGABRT)").drain_all(&["a"]);
         let verdict = assert_only(&script.history(), &["C20"]);

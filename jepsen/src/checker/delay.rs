@@ -9,9 +9,9 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
-use super::arrivals::{arrivals, read_until};
+use super::deliveries::{deliveries, drained_at};
 use super::verdict::{Verdict, events_of_read, events_of_send};
-use crate::history::{Function, History, Moment, Outcome, Send};
+use crate::history::{EventTime, Function, History, Outcome, Send};
 
 /// Stored times are cut to milliseconds, and a tick of the broker may come within one.
 pub const EARLY_NS: u64 = 50_000_000;
@@ -23,31 +23,32 @@ pub const RECOVERY_NS: u64 = 5_000_000_000;
 /// Checks every message that was to be delivered later.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C13", "delay");
-    let seen = arrivals(&history.delayed, &mut verdict);
+    let seen = deliveries(&history.delayed, &mut verdict);
     let spans = disruptions(history);
-    let read_until = read_until(&history.delayed.reads);
+    let drained = drained_at(&history.delayed.reads);
     for send in &history.delayed.sends {
         let delay_ns = send.delay_ms * 1_000_000;
         let Some(seen) = seen.get(&*send.attempt) else {
-            missing(send, delay_ns, &spans, &read_until, &mut verdict);
+            check_missing(send, delay_ns, &spans, &drained, &mut verdict);
             continue;
         };
         if send.outcome == Outcome::Failed {
-            let what = format!("{} was delivered, though sending it had failed for certain", send.value);
-            verdict.reject(what, events_of_send(send).chain(events_of_read(seen.by)));
+            let message = format!("{} was delivered, though sending it had failed for certain", send.value);
+            verdict.reject(message, events_of_send(send).chain(events_of_read(seen.first_read)));
         }
-        seen.reject_doubles(send, &mut verdict);
+        seen.reject_duplicates(send, &mut verdict);
         let due = send.invoked.ns + delay_ns;
-        if seen.first.ns + EARLY_NS < due && !clock_was_set(history, send, seen.first) {
-            let what = format!("{} was delivered {} ms early", send.value, (due - seen.first.ns) / 1_000_000);
-            verdict.reject(what, events_of_send(send).chain(events_of_read(seen.by)));
+        if seen.first.ns + EARLY_NS < due && !clock_jumped(history, send, seen.first) {
+            let message =
+                format!("{} was delivered {} ms early", send.value, (due - seen.first.ns) / 1_000_000);
+            verdict.reject(message, events_of_send(send).chain(events_of_read(seen.first_read)));
         }
         if let Some(acked) = send.acked() {
-            let latest = latest(acked.ns + delay_ns, &spans);
-            if seen.first.ns > latest {
+            let deadline = deadline(acked.ns + delay_ns, &spans);
+            if seen.first.ns > deadline {
                 let late = (seen.first.ns - acked.ns - delay_ns) / 1_000_000;
-                let what = format!("{} was delivered {late} ms late", send.value);
-                verdict.reject(what, events_of_send(send).chain(events_of_read(seen.by)));
+                let message = format!("{} was delivered {late} ms late", send.value);
+                verdict.reject(message, events_of_send(send).chain(events_of_read(seen.first_read)));
             }
         }
     }
@@ -73,41 +74,41 @@ fn disruptions(history: &History) -> Vec<Range<u64>> {
     spans
 }
 
-fn missing(
+fn check_missing(
     send: &Send,
     delay_ns: u64,
     spans: &[Range<u64>],
-    read_until: &HashMap<&str, u64>,
+    drained: &HashMap<&str, u64>,
     verdict: &mut Verdict,
 ) {
     let Some(acked) = send.acked() else { return };
-    let latest = latest(acked.ns + delay_ns, spans);
-    match read_until.get(&*send.queue) {
-        Some(until) if *until > latest => {
-            let what = format!("{} was acknowledged, and never delivered to {}", send.value, send.queue);
-            verdict.reject(what, events_of_send(send));
+    let deadline = deadline(acked.ns + delay_ns, spans);
+    match drained.get(&*send.queue) {
+        Some(until) if *until > deadline => {
+            let message = format!("{} was acknowledged, and never delivered to {}", send.value, send.queue);
+            verdict.reject(message, events_of_send(send));
         }
-        Some(_) => verdict.doubt(format!("{} was not waited for long enough", send.value)),
-        None => verdict.doubt(format!("{} was not read to its end", send.queue)),
+        Some(_) => verdict.mark_unknown(format!("{} was not waited for long enough", send.value)),
+        None => verdict.mark_unknown(format!("{} was not read to its end", send.queue)),
     }
 }
 
-fn clock_was_set(history: &History, send: &Send, seen: Moment) -> bool {
-    let mut set = history.faults.iter().filter(|fault| fault.function == Function::ClockJump);
-    set.any(|fault| fault.at > send.invoked && fault.at < seen)
+fn clock_jumped(history: &History, send: &Send, seen: EventTime) -> bool {
+    let mut jumps = history.faults.iter().filter(|fault| fault.function == Function::ClockJump);
+    jumps.any(|fault| fault.at > send.invoked && fault.at < seen)
 }
 
 /// Until when a message due at `due` may be seen first.
-fn latest(due: u64, spans: &[Range<u64>]) -> u64 {
-    let mut latest = due + LATE_NS;
+fn deadline(due: u64, spans: &[Range<u64>]) -> u64 {
+    let mut deadline = due + LATE_NS;
     // In order of their beginnings, so that one fault's excuse can lead into the next.
     for span in spans {
-        let over = span.end.saturating_add(RECOVERY_NS);
-        if span.start <= latest && over >= due {
-            latest = latest.max(over.saturating_add(LATE_NS));
+        let recovered = span.end.saturating_add(RECOVERY_NS);
+        if span.start <= deadline && recovered >= due {
+            deadline = deadline.max(recovered.saturating_add(LATE_NS));
         }
     }
-    latest
+    deadline
 }
 
 #[cfg(test)]
@@ -124,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_once_and_in_time_is_valid() {
+    fn one_timely_delivery_is_valid() {
         let mut script = script();
         script.delay_poll(9, &[], false).later(1_100).delay_poll(9, &[("x", 0)], false);
         script.later(5_000).delay_poll(9, &[("x", 0)], true);
@@ -132,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_excuses_being_late_until_it_is_healed() {
+    fn a_fault_excuses_late_delivery_until_it_is_healed() {
         let late = |fault: bool, ms| {
             let mut script = script();
             if fault {
@@ -166,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_excuses_being_early_and_not_being_late() {
+    fn a_clock_jump_excuses_early_but_not_late_delivery() {
         let jumped = |wait_ms| {
             let mut script = script();
             script.fault(Function::ClockJump, "n0", "installed").later(wait_ms);
@@ -178,9 +179,9 @@ mod tests {
     }
 
     #[test]
-    fn each_way_to_break_the_promise_is_caught() {
-        type Story = fn(&mut Script) -> &mut Script;
-        let cases: [(Story, &str); 5] = [
+    fn each_kind_of_violation_is_caught() {
+        type Case = fn(&mut Script) -> &mut Script;
+        let cases: [(Case, &str); 5] = [
             (|s| s.delay_poll(9, &[("x", 0)], true), "x was delivered 997 ms early"),
             (|s| s.later(9_000).delay_poll(9, &[], true), "x was acknowledged, and never delivered to d/0"),
             (
@@ -193,16 +194,16 @@ mod tests {
             ),
             (|s| s.later(6_000).delay_poll(9, &[("x", 0)], true), "x was delivered 5002 ms late"),
         ];
-        for (story, expected) in cases {
+        for (case, expected) in cases {
             let mut script = script();
-            story(&mut script);
+            case(&mut script);
             let verdict = assert_only(&script.history(), &["C13"]);
             assert_eq!(verdict.witnesses[0].what, expected);
         }
     }
 
     #[test]
-    fn what_was_not_read_to_the_end_is_unknown() {
+    fn a_queue_that_was_not_drained_is_unknown() {
         assert_eq!(check(&script().history()).validity, Validity::Unknown);
     }
 }

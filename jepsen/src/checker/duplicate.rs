@@ -10,7 +10,7 @@ use super::verdict::Verdict;
 use crate::history::History;
 
 #[derive(Default)]
-struct Places<'a> {
+struct Positions<'a> {
     offsets: BTreeSet<u64>,
     queues: BTreeSet<&'a str>,
     events: Vec<u64>,
@@ -19,16 +19,16 @@ struct Places<'a> {
 /// Checks that the broker made no message twice.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C4", "duplicate");
-    let mut places: HashMap<(&str, &str), Places<'_>> = HashMap::new();
+    let mut positions: HashMap<(&str, &str), Positions<'_>> = HashMap::new();
     let mut attempts: HashMap<&str, BTreeSet<&str>> = HashMap::new();
     let mut order: Vec<(&str, &str)> = Vec::new();
-    for read in history.answered_reads() {
+    for read in history.successful_reads() {
         let event = read.completed.unwrap_or(read.invoked).event;
         for record in read.records.iter().filter(|record| record.damage.is_none()) {
             let key = (&*record.attempt, read.node.as_deref().unwrap_or(""));
-            let entry = places.entry(key).or_insert_with(|| {
+            let entry = positions.entry(key).or_insert_with(|| {
                 order.push(key);
-                Places::default()
+                Positions::default()
             });
             let new_offset = entry.offsets.insert(record.queue_offset);
             if entry.queues.insert(&read.queue) || new_offset {
@@ -37,34 +37,35 @@ pub fn check(history: &History) -> Verdict {
             attempts.entry(&record.value).or_default().insert(&record.attempt);
         }
     }
-    let mut told = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     for key in order {
-        let (attempt, found) = (key.0, &places[&key]);
-        if (found.offsets.len() > 1 || found.queues.len() > 1) && told.insert(attempt) {
-            let what = format!(
+        let (attempt, found) = (key.0, &positions[&key]);
+        if (found.offsets.len() > 1 || found.queues.len() > 1) && reported.insert(attempt) {
+            let message = format!(
                 "{attempt} lies at offsets {:?} of {}",
                 found.offsets,
                 found.queues.iter().copied().collect::<Vec<_>>().join(", ")
             );
-            verdict.reject(what, found.events.iter().copied());
+            verdict.reject(message, found.events.iter().copied());
         }
     }
-    retried(history, &attempts, &mut verdict);
+    check_retries(history, &attempts, &mut verdict);
     verdict
 }
 
-fn retried(history: &History, attempts: &HashMap<&str, BTreeSet<&str>>, verdict: &mut Verdict) {
-    let mut several: Vec<_> = attempts.iter().filter(|(_, attempts)| attempts.len() > 1).collect();
-    several.sort();
+fn check_retries(history: &History, attempts: &HashMap<&str, BTreeSet<&str>>, verdict: &mut Verdict) {
+    let mut retried_values: Vec<_> = attempts.iter().filter(|(_, attempts)| attempts.len() > 1).collect();
+    retried_values.sort();
     if history.start.retries {
-        if !several.is_empty() {
-            verdict
-                .notes
-                .push(format!("{} messages came more than once through client retries", several.len()));
+        if !retried_values.is_empty() {
+            verdict.notes.push(format!(
+                "{} messages came more than once through client retries",
+                retried_values.len()
+            ));
         }
         return;
     }
-    for (value, attempts) in several {
+    for (value, attempts) in retried_values {
         let events = history.sends.iter().filter(|send| &*send.value == *value);
         verdict.reject(
             format!("{value} came as several attempts, {attempts:?}, of a client that tries once"),
@@ -95,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clients_retry_counts_but_is_not_the_brokers_doing() {
+    fn a_client_retry_is_counted_but_not_blamed_on_the_broker() {
         let mut script = Script::new();
         script.unknown_attempt(1, "a", "a.0").acked_attempt(2, "a", "a.1", 1);
         script.drain_attempts(&[("a", "a.0"), ("a", "a.1")]);

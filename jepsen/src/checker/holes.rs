@@ -3,21 +3,21 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::verdict::{Verdict, at_node, events_of_read};
+use super::verdict::{Verdict, events_of_read, node_of};
 use crate::history::{History, Read};
 
 /// Checks that queue offsets are dense and that their bounds only grow.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C5", "holes");
-    holes(history, &mut verdict);
-    bounds(history, &mut verdict);
+    check_holes(history, &mut verdict);
+    check_bounds(history, &mut verdict);
     verdict
 }
 
-fn holes(history: &History, verdict: &mut Verdict) {
+fn check_holes(history: &History, verdict: &mut Verdict) {
     let mut drains: BTreeMap<(&str, &str), Vec<&Read>> = BTreeMap::new();
-    for read in history.answered_reads().filter(|read| read.drain) {
-        drains.entry((at_node(read), &read.queue)).or_default().push(read);
+    for read in history.successful_reads().filter(|read| read.drain) {
+        drains.entry((node_of(read), &read.queue)).or_default().push(read);
     }
     for ((node, queue), pages) in drains {
         let seen: BTreeSet<u64> =
@@ -32,17 +32,17 @@ fn holes(history: &History, verdict: &mut Verdict) {
         let ends = pages.iter().filter(|page| page.done).filter_map(|page| page.max);
         let end = ends.max().or_else(|| seen.last().map(|last| last + 1));
         let (Some(lowest), Some(end)) = (lowest, end) else { continue };
-        for (from, to) in missing(&seen, lowest, end) {
-            let what =
+        for (from, to) in missing_ranges(&seen, lowest, end) {
+            let message =
                 format!("{queue} at {node} has offsets [{lowest}, {end}), but nothing at [{from}, {to})");
             let around = pages.iter().rfind(|page| page.from <= from).unwrap_or(&pages[0]);
-            verdict.reject(what, events_of_read(around));
+            verdict.reject(message, events_of_read(around));
         }
     }
 }
 
 /// The half-open ranges of `[lowest, end)` that are not in `seen`.
-fn missing(seen: &BTreeSet<u64>, lowest: u64, end: u64) -> Vec<(u64, u64)> {
+fn missing_ranges(seen: &BTreeSet<u64>, lowest: u64, end: u64) -> Vec<(u64, u64)> {
     let mut ranges = Vec::new();
     let mut expected = lowest;
     let inside = seen.iter().copied().filter(|&offset| offset >= lowest && offset < end);
@@ -57,12 +57,12 @@ fn missing(seen: &BTreeSet<u64>, lowest: u64, end: u64) -> Vec<(u64, u64)> {
 
 /// Only answers that bear a leader's term are compared: a follower that restarts may show an older end
 /// until it has caught up, and that is not a lie.
-fn bounds(history: &History, verdict: &mut Verdict) {
-    let mut answers: HashMap<&str, Vec<&Read>> = HashMap::new();
-    for read in history.answered_reads().filter(|read| read.term.is_some()) {
-        answers.entry(&read.queue).or_default().push(read);
+fn check_bounds(history: &History, verdict: &mut Verdict) {
+    let mut responses: HashMap<&str, Vec<&Read>> = HashMap::new();
+    for read in history.successful_reads().filter(|read| read.term.is_some()) {
+        responses.entry(&read.queue).or_default().push(read);
     }
-    let mut queues: Vec<_> = answers.into_iter().collect();
+    let mut queues: Vec<_> = responses.into_iter().collect();
     queues.sort_by_key(|(queue, _)| *queue);
     for (queue, reads) in queues {
         // Reads stand in order of invocation. `best` are the highest bounds of the reads completed
@@ -85,13 +85,13 @@ fn bounds(history: &History, verdict: &mut Verdict) {
             let known = best.range(..=read.term.unwrap_or(0)).map(|(_, best)| *best);
             let min = known.clone().map(|[min, _]| min).max_by_key(|read| read.min);
             let max = known.map(|[_, max]| max).max_by_key(|read| read.max);
-            back(queue, "minimum", min, read, |read| read.min, verdict);
-            back(queue, "maximum", max, read, |read| read.max, verdict);
+            check_monotonic(queue, "minimum", min, read, |read| read.min, verdict);
+            check_monotonic(queue, "maximum", max, read, |read| read.max, verdict);
         }
     }
 }
 
-fn back(
+fn check_monotonic(
     queue: &str,
     bound: &str,
     before: Option<&Read>,
@@ -100,14 +100,14 @@ fn back(
     verdict: &mut Verdict,
 ) {
     let Some(before) = before else { return };
-    let (Some(was), Some(is)) = (value(before), value(read)) else { return };
-    if is < was {
-        let what = format!(
-            "the {bound} offset of {queue} went back from {was} at {} to {is} at {}",
-            at_node(before),
-            at_node(read)
+    let (Some(old), Some(new)) = (value(before), value(read)) else { return };
+    if new < old {
+        let message = format!(
+            "the {bound} offset of {queue} went back from {old} at {} to {new} at {}",
+            node_of(before),
+            node_of(read)
         );
-        verdict.reject(what, events_of_read(before).chain(events_of_read(read)));
+        verdict.reject(message, events_of_read(before).chain(events_of_read(read)));
     }
 }
 
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_that_nothing_lies_at_is_a_hole() {
+    fn an_offset_without_a_message_is_a_hole() {
         let mut script = Script::new();
         script.acked(1, "a", 0).acked(1, "c", 2).sentinel(3);
         for node in ["n0", "n1", "n2"] {
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_answer_of_an_older_leader_is_not_held_against_it() {
+    fn a_late_response_from_an_older_leader_is_valid() {
         let mut script = Script::new();
         script.acked(1, "a", 0).acked(1, "b", 1);
         script.poll_of_leader(9, "n0", 4, &[("a", 0), ("b", 1)], 2);
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_later_leader_told_does_not_hide_a_leader_that_goes_back() {
+    fn a_later_leader_does_not_mask_a_regression() {
         let mut script = Script::new();
         script.acked(1, "a", 0).acked(1, "b", 1).acked(1, "c", 2);
         script.poll_of_leader(9, "n0", 3, &[("a", 0), ("b", 1)], 2);
@@ -171,9 +171,9 @@ mod tests {
     #[test]
     fn missing_ranges_are_half_open() {
         let seen = [2, 3, 6].into_iter().collect();
-        assert_eq!(missing(&seen, 1, 9), [(1, 2), (4, 6), (7, 9)]);
-        assert_eq!(missing(&seen, 2, 4), []);
-        assert_eq!(missing(&BTreeSet::new(), 0, 2), [(0, 2)]);
-        assert_eq!(missing(&BTreeSet::new(), 0, 0), []);
+        assert_eq!(missing_ranges(&seen, 1, 9), [(1, 2), (4, 6), (7, 9)]);
+        assert_eq!(missing_ranges(&seen, 2, 4), []);
+        assert_eq!(missing_ranges(&BTreeSet::new(), 0, 2), [(0, 2)]);
+        assert_eq!(missing_ranges(&BTreeSet::new(), 0, 0), []);
     }
 }

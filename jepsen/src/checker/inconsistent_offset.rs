@@ -6,13 +6,13 @@
 use std::collections::{HashMap, HashSet};
 
 use super::verdict::Verdict;
-use crate::history::{History, Place};
+use crate::history::{History, Position};
 
 /// Who said what of a place.
 struct Claim<'a> {
     queue: &'a str,
     attempt: &'a str,
-    place: Place,
+    position: Position,
     event: u64,
     /// The node read from; `None` for the reply to the send.
     reader: Option<&'a str>,
@@ -24,87 +24,87 @@ pub fn check(history: &History) -> Verdict {
     let claims = claims(history);
     let mut by_queue_offset: HashMap<(&str, u64), &Claim<'_>> = HashMap::new();
     let mut by_commitlog_offset: HashMap<u64, &Claim<'_>> = HashMap::new();
-    let mut told: HashSet<(&str, u64)> = HashSet::new();
+    let mut reported: HashSet<(&str, u64)> = HashSet::new();
     for claim in &claims {
-        let key = (claim.queue, claim.place.queue_offset);
+        let key = (claim.queue, claim.position.queue_offset);
         let first = *by_queue_offset.entry(key).or_insert(claim);
         let same_message = first.attempt == claim.attempt;
-        if (!same_message || first.place != claim.place) && told.insert(key) {
-            let what = format!(
+        if (!same_message || first.position != claim.position) && reported.insert(key) {
+            let message = format!(
                 "{} offset {} is {} as {}, but {} as {}",
                 claim.queue,
-                claim.place.queue_offset,
-                named(first),
-                by(first),
-                named(claim),
-                by(claim)
+                claim.position.queue_offset,
+                describe_message(first),
+                describe_source(first),
+                describe_message(claim),
+                describe_source(claim)
             );
-            verdict.reject(what, [first.event, claim.event]);
+            verdict.reject(message, [first.event, claim.event]);
         }
-        let first = *by_commitlog_offset.entry(claim.place.commitlog_offset).or_insert(claim);
-        if (first.queue, first.attempt) != (claim.queue, claim.attempt) && told.insert(key) {
-            let what = format!(
+        let first = *by_commitlog_offset.entry(claim.position.commitlog_offset).or_insert(claim);
+        if (first.queue, first.attempt) != (claim.queue, claim.attempt) && reported.insert(key) {
+            let message = format!(
                 "commitlog offset {} is {} of {} as {}, but {} of {} as {}",
-                claim.place.commitlog_offset,
+                claim.position.commitlog_offset,
                 first.attempt,
                 first.queue,
-                by(first),
+                describe_source(first),
                 claim.attempt,
                 claim.queue,
-                by(claim)
+                describe_source(claim)
             );
-            verdict.reject(what, [first.event, claim.event]);
+            verdict.reject(message, [first.event, claim.event]);
         }
     }
-    replies_against_reads(&claims, &told, &mut verdict);
+    compare_acks_with_reads(&claims, &reported, &mut verdict);
     verdict
 }
 
 /// An acknowledged attempt that was read, but never where the reply had put it.
-fn replies_against_reads(claims: &[Claim<'_>], told: &HashSet<(&str, u64)>, verdict: &mut Verdict) {
+fn compare_acks_with_reads(claims: &[Claim<'_>], reported: &HashSet<(&str, u64)>, verdict: &mut Verdict) {
     let mut reads: HashMap<(&str, &str), Vec<&Claim<'_>>> = HashMap::new();
     for claim in claims.iter().filter(|claim| claim.reader.is_some()) {
         reads.entry((claim.queue, claim.attempt)).or_default().push(claim);
     }
-    for reply in claims.iter().filter(|claim| claim.reader.is_none()) {
-        let Some(reads) = reads.get(&(reply.queue, reply.attempt)) else { continue };
-        let at = reply.place.queue_offset;
-        if reads.iter().any(|read| read.place.queue_offset == at) || told.contains(&(reply.queue, at)) {
+    for ack in claims.iter().filter(|claim| claim.reader.is_none()) {
+        let Some(reads) = reads.get(&(ack.queue, ack.attempt)) else { continue };
+        let at = ack.position.queue_offset;
+        if reads.iter().any(|read| read.position.queue_offset == at) || reported.contains(&(ack.queue, at)) {
             continue;
         }
-        let what = format!(
+        let message = format!(
             "{} was acknowledged at {} offset {at}, but is read at offset {}",
-            reply.attempt, reply.queue, reads[0].place.queue_offset
+            ack.attempt, ack.queue, reads[0].position.queue_offset
         );
-        verdict.reject(what, [reply.event, reads[0].event]);
+        verdict.reject(message, [ack.event, reads[0].event]);
     }
 }
 
 fn claims(history: &History) -> Vec<Claim<'_>> {
-    let replies = history.acked_sends().map(|(send, acked, place)| Claim {
+    let acks = history.acked_sends().map(|(send, acked, position)| Claim {
         queue: &send.queue,
         attempt: &send.attempt,
-        place,
+        position,
         event: acked.event,
         reader: None,
     });
-    let reads = history.answered_reads().flat_map(|read| {
+    let reads = history.successful_reads().flat_map(|read| {
         read.records.iter().filter(|record| record.damage.is_none()).map(|record| Claim {
             queue: &read.queue,
             attempt: &record.attempt,
-            place: record.place(),
+            position: record.position(),
             event: read.completed.unwrap_or(read.invoked).event,
             reader: Some(read.node.as_deref().unwrap_or("a node")),
         })
     });
-    replies.chain(reads).collect()
+    acks.chain(reads).collect()
 }
 
-fn named(claim: &Claim<'_>) -> String {
-    format!("{} (commitlog offset {})", claim.attempt, claim.place.commitlog_offset)
+fn describe_message(claim: &Claim<'_>) -> String {
+    format!("{} (commitlog offset {})", claim.attempt, claim.position.commitlog_offset)
 }
 
-fn by(claim: &Claim<'_>) -> String {
+fn describe_source(claim: &Claim<'_>) -> String {
     claim.reader.map_or_else(|| "acknowledged".to_owned(), |node| format!("read at {node}"))
 }
 
@@ -113,7 +113,7 @@ mod tests {
     use crate::checker::script::{Script, assert_only, assert_valid};
 
     #[test]
-    fn the_same_place_for_every_reader_is_valid() {
+    fn the_same_position_for_every_reader_is_valid() {
         let mut script = Script::new();
         script.acked(1, "a", 0).poll(9, &[("a", 0)]).acked(1, "b", 1).poll(9, &[("b", 1)]);
         script.drain_all(&["a", "b"]);

@@ -7,19 +7,20 @@
 use std::collections::HashMap;
 
 use super::verdict::{Verdict, events, events_of_send};
-use crate::history::{Function, History, Op, Send, Sighting};
+use crate::history::{Function, History, Op, Send, StatusSample};
 
 /// Checks the confirmed reads, and the route at rest.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C15", "leader-read");
-    let of =
-        |function| history.ops.iter().filter(move |op| op.function == function && op.answered().is_some());
-    let reads: Vec<&Op> = of(Function::Leader).collect();
-    in_order(&reads, &mut verdict);
-    one_a_term(history, &reads, &mut verdict);
-    above_acks(history, &reads, &mut verdict);
-    for route in of(Function::Route).filter(|route| route.done) {
-        let newest = history.sightings.iter().filter(|seen| seen.leads && seen.at < route.invoked);
+    let completed = |function| {
+        history.ops.iter().filter(move |op| op.function == function && op.succeeded_at().is_some())
+    };
+    let reads: Vec<&Op> = completed(Function::Leader).collect();
+    check_monotonic(&reads, &mut verdict);
+    check_one_leader_per_term(history, &reads, &mut verdict);
+    check_read_index(history, &reads, &mut verdict);
+    for route in completed(Function::Route).filter(|route| route.done) {
+        let newest = history.samples.iter().filter(|seen| seen.is_leader && seen.at < route.invoked);
         let Some(newest) = newest.max_by_key(|seen| seen.term) else { continue };
         // Whoever watches looks now and then: a read may have heard of a later leader already.
         let is_later = |read: &&&Op| read.completed < Some(route.invoked) && read.term > Some(newest.term);
@@ -27,20 +28,21 @@ pub fn check(history: &History) -> Verdict {
         let leader = later.and_then(|read| read.leader.as_deref()).unwrap_or(&newest.node);
         if route.leader.as_deref() != Some(leader) {
             let named = route.leader.as_deref().unwrap_or("nobody");
-            let what = format!("{leader} leads, and at rest the name server names {named}");
-            verdict.reject(what, [newest.at.event].into_iter().chain(events(route.invoked, route.completed)));
+            let message = format!("{leader} leads, and at rest the name server names {named}");
+            verdict
+                .reject(message, [newest.at.event].into_iter().chain(events(route.invoked, route.completed)));
         }
     }
     verdict
 }
 
-fn in_order(reads: &[&Op], verdict: &mut Verdict) {
-    let mut by_answer = reads.to_vec();
-    by_answer.sort_by_key(|read| read.completed);
-    let mut by_answer = by_answer.into_iter().peekable();
+fn check_monotonic(reads: &[&Op], verdict: &mut Verdict) {
+    let mut by_completion = reads.to_vec();
+    by_completion.sort_by_key(|read| read.completed);
+    let mut by_completion = by_completion.into_iter().peekable();
     let (mut term, mut index): (Option<&Op>, Option<&Op>) = (None, None);
     for read in reads {
-        while let Some(before) = by_answer.next_if(|before| before.completed < Some(read.invoked)) {
+        while let Some(before) = by_completion.next_if(|before| before.completed < Some(read.invoked)) {
             if term.is_none_or(|best| best.term < before.term) {
                 term = Some(before);
             }
@@ -48,42 +50,42 @@ fn in_order(reads: &[&Op], verdict: &mut Verdict) {
                 index = Some(before);
             }
         }
-        let mut back = |what: &str, before: Option<&Op>, value: fn(&Op) -> Option<u64>| {
+        let mut check_not_lower = |field: &str, before: Option<&Op>, value: fn(&Op) -> Option<u64>| {
             let Some(before) = before else { return };
-            let (Some(was), Some(is)) = (value(before), value(read)) else { return };
-            if is < was {
-                let what = format!("a confirmed read told {what} {was}, and a later one {is}");
-                let shown = events(before.invoked, before.completed);
-                verdict.reject(what, shown.chain(events(read.invoked, read.completed)));
+            let (Some(old), Some(new)) = (value(before), value(read)) else { return };
+            if new < old {
+                let message = format!("a confirmed read told {field} {old}, and a later one {new}");
+                let evidence = events(before.invoked, before.completed);
+                verdict.reject(message, evidence.chain(events(read.invoked, read.completed)));
             }
         };
-        back("term", term, |op| op.term);
-        back("read index", index, |op| op.number);
+        check_not_lower("term", term, |op| op.term);
+        check_not_lower("read index", index, |op| op.number);
     }
 }
 
-fn one_a_term(history: &History, reads: &[&Op], verdict: &mut Verdict) {
+fn check_one_leader_per_term(history: &History, reads: &[&Op], verdict: &mut Verdict) {
     let mut leaders: HashMap<u64, &Op> = HashMap::new();
-    let mut seen: HashMap<u64, &Sighting> = HashMap::new();
-    for sighting in history.sightings.iter().filter(|sighting| sighting.leads) {
-        seen.entry(sighting.term).or_insert(sighting);
+    let mut seen: HashMap<u64, &StatusSample> = HashMap::new();
+    for sample in history.samples.iter().filter(|sample| sample.is_leader) {
+        seen.entry(sample.term).or_insert(sample);
     }
     for read in reads {
         let (Some(term), Some(leader)) = (read.term, &read.leader) else { continue };
         let first = *leaders.entry(term).or_insert(read);
-        let shown = events(read.invoked, read.completed);
+        let evidence = events(read.invoked, read.completed);
         if first.leader != read.leader {
             let other = first.leader.as_deref().unwrap_or_default();
-            let what = format!("confirmed reads named {other} and {leader} as leaders of term {term}");
-            verdict.reject(what, events(first.invoked, first.completed).chain(shown));
-        } else if let Some(sighting) = seen.get(&term).filter(|sighting| sighting.node != *leader) {
-            let what = format!("a confirmed read named {leader}, and {} leads term {term}", sighting.node);
-            verdict.reject(what, shown.chain([sighting.at.event]));
+            let message = format!("confirmed reads named {other} and {leader} as leaders of term {term}");
+            verdict.reject(message, events(first.invoked, first.completed).chain(evidence));
+        } else if let Some(sample) = seen.get(&term).filter(|sample| sample.node != *leader) {
+            let message = format!("a confirmed read named {leader}, and {} leads term {term}", sample.node);
+            verdict.reject(message, evidence.chain([sample.at.event]));
         }
     }
 }
 
-fn above_acks(history: &History, reads: &[&Op], verdict: &mut Verdict) {
+fn check_read_index(history: &History, reads: &[&Op], verdict: &mut Verdict) {
     let mut acks: Vec<(&Send, u64)> =
         history.acked_sends().filter_map(|(send, ..)| Some((send, send.log_index?))).collect();
     acks.sort_by_key(|(send, _)| send.completed);
@@ -98,11 +100,11 @@ fn above_acks(history: &History, reads: &[&Op], verdict: &mut Verdict) {
         if let (Some((send, index)), Some(read_index)) = (highest, read.number)
             && read_index < index
         {
-            let what = format!(
+            let message = format!(
                 "{} was acknowledged at log index {index}, and a later confirmed read told read index {read_index}",
                 send.value
             );
-            verdict.reject(what, events_of_send(send).chain(events(read.invoked, read.completed)));
+            verdict.reject(message, events_of_send(send).chain(events(read.invoked, read.completed)));
         }
     }
 }
@@ -126,9 +128,9 @@ mod tests {
     }
 
     #[test]
-    fn each_way_to_be_behind_is_caught() {
-        type Story = fn(&mut Script) -> &mut Script;
-        let cases: [(Story, &str); 7] = [
+    fn each_kind_of_stale_read_is_caught() {
+        type Case = fn(&mut Script) -> &mut Script;
+        let cases: [(Case, &str); 7] = [
             (
                 |s| s.leader(7, 3, "n1", 9).leader(7, 2, "n2", 10),
                 "a confirmed read told term 3, and a later one 2",
@@ -153,9 +155,9 @@ mod tests {
                 "n1 leads, and at rest the name server names n0",
             ),
         ];
-        for (story, expected) in cases {
+        for (case, expected) in cases {
             let mut script = script();
-            story(&mut script);
+            case(&mut script);
             let verdict = assert_only(&script.history(), &["C15"]);
             assert_eq!(verdict.witnesses[0].what, expected);
         }

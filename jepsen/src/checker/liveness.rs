@@ -6,45 +6,46 @@
 
 use std::collections::BTreeMap;
 
-use super::verdict::{Verdict, at_node, events_of_read, events_of_send};
-use crate::history::{History, Moment, Read};
+use super::verdict::{Verdict, events_of_read, events_of_send, node_of};
+use crate::history::{EventTime, History, Read};
 
 /// Checks that the group made progress in every queue after the faults ended.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C24", "liveness");
     let Some((healed, limit_ms)) = history.liveness else {
-        return verdict.unjudged("the history does not mark the end of the faults");
+        return verdict.skip("the history does not mark the end of the faults");
     };
     let deadline_ns = healed.ns.saturating_add(limit_ms.saturating_mul(1_000_000));
-    let mut report = |what: String, events: Vec<u64>| {
+    let mut report = |message: String, events: Vec<u64>| {
         if history.end_ns < deadline_ns {
-            verdict.doubt(format!("the history ends before the limit of {limit_ms} ms, and {what}"));
+            verdict
+                .mark_unknown(format!("the history ends before the limit of {limit_ms} ms, and {message}"));
         } else {
-            let what = format!("{limit_ms} ms after the faults ended, {what}");
-            verdict.reject(what, [healed.event].into_iter().chain(events));
+            let message = format!("{limit_ms} ms after the faults ended, {message}");
+            verdict.reject(message, [healed.event].into_iter().chain(events));
         }
     };
-    let is_in_time = |at: Moment| at.ns <= deadline_ns;
+    let is_in_time = |at: EventTime| at.ns <= deadline_ns;
     for queue in &history.start.queues {
         let sends = history.sends.iter().filter(|send| send.queue == *queue && send.invoked > healed);
         let first_acked = sends.clone().find(|send| send.acked().is_some_and(is_in_time));
-        let Some(end) = first_acked.and_then(|send| send.place) else {
+        let Some(end) = first_acked.and_then(|send| send.position) else {
             let last = sends.rev().find(|send| is_in_time(send.invoked));
             let cause = last.and_then(|send| send.cause.as_ref());
             let cause = cause.map_or_else(String::new, |cause| format!(" (last error: {cause})"));
-            let what = format!("no send to {queue} had been acknowledged{cause}");
-            report(what, last.into_iter().flat_map(events_of_send).collect());
+            let message = format!("no send to {queue} had been acknowledged{cause}");
+            report(message, last.into_iter().flat_map(events_of_send).collect());
             continue;
         };
         for (process, Consumer { next, last_poll }) in consumers(history, queue, deadline_ns) {
             if next <= end.queue_offset {
-                let what = format!(
+                let message = format!(
                     "consumer {process} of {queue} was at offset {next} and had not read offset {} (last poll at {}: {})",
                     end.queue_offset,
-                    at_node(last_poll),
+                    node_of(last_poll),
                     last_poll.cause.as_deref().unwrap_or("no error")
                 );
-                report(what, events_of_read(last_poll).collect());
+                report(message, events_of_read(last_poll).collect());
             }
         }
     }

@@ -11,7 +11,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use super::verdict::{Verdict, at_node, events_of_read, events_of_send};
+use super::verdict::{Verdict, events_of_read, events_of_send, node_of};
 use crate::history::{History, Read, Send};
 
 /// What one node gave out of one queue.
@@ -30,36 +30,37 @@ struct Drain<'a> {
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C1", "lost");
     let drains = drains(history);
-    let complete = completeness(history, &drains, &mut verdict);
-    let there = messages_at(history);
-    for (send, acked, place) in history.acked_sends() {
+    let complete = complete_drains(history, &drains, &mut verdict);
+    let stored = attempts_by_offset(history);
+    for (send, acked, position) in history.acked_sends() {
         for node in &history.start.nodes {
             let Some(drain) = drains.get(&(node.clone(), send.queue.clone())) else { continue };
-            let whole = complete.contains(&(node.clone(), send.queue.clone()));
-            let passed = drain.highest.is_some_and(|highest| highest > place.queue_offset);
-            let is_retained = place.queue_offset >= drain.retained_from;
-            if (whole || passed) && is_retained && !drain.attempts.contains(&*send.attempt) {
-                let at = place.queue_offset;
-                let mut what = format!(
-                    "{} was acknowledged at {} offset {at}, and {node} does not have it",
+            let is_complete = complete.contains(&(node.clone(), send.queue.clone()));
+            let passed = drain.highest.is_some_and(|highest| highest > position.queue_offset);
+            let is_retained = position.queue_offset >= drain.retained_from;
+            if (is_complete || passed) && is_retained && !drain.attempts.contains(&*send.attempt) {
+                let offset = position.queue_offset;
+                let mut message = format!(
+                    "{} was acknowledged at {} offset {offset}, and {node} does not have it",
                     send.value, send.queue
                 );
-                let other = there.get(&place.commitlog_offset).copied();
+                let other = stored.get(&position.commitlog_offset).copied();
                 if let Some(other) = other.filter(|other| **other != *send.attempt) {
                     let other = history.sends.iter().find(|sent| *sent.attempt == *other);
-                    what.push_str(&other.map_or_else(String::new, |other| taken_for(send, other)));
+                    message
+                        .push_str(&other.map_or_else(String::new, |other| describe_collision(send, other)));
                 }
-                verdict.reject(what, [send.invoked.event, acked.event, drain.last.invoked.event]);
+                verdict.reject(message, [send.invoked.event, acked.event, drain.last.invoked.event]);
                 break; // one message counts once, however many nodes miss it
             }
         }
     }
-    seen_and_gone(history, &drains, &complete, &mut verdict);
+    check_polled_messages(history, &drains, &complete, &mut verdict);
     verdict
 }
 
 /// A value that a poll returned must be in every complete drain, acknowledged or not.
-fn seen_and_gone(
+fn check_polled_messages(
     history: &History,
     drains: &HashMap<(Arc<str>, Arc<str>), Drain<'_>>,
     complete: &HashSet<(Arc<str>, Arc<str>)>,
@@ -67,41 +68,41 @@ fn seen_and_gone(
 ) {
     let acked: HashSet<&str> = history.acked_sends().map(|(send, ..)| &*send.value).collect();
     let sent: HashMap<&str, _> = history.sends.iter().map(|send| (&*send.value, send)).collect();
-    let mut told = HashSet::new();
-    for read in history.answered_reads().filter(|read| !read.drain) {
+    let mut reported = HashSet::new();
+    for read in history.successful_reads().filter(|read| !read.drain) {
         for record in read.records.iter().filter(|record| record.damage.is_none()) {
             // What was acknowledged is judged above; what was never sent is a phantom.
             let Some(send) = sent.get(&*record.value).filter(|_| !acked.contains(&*record.value)) else {
                 continue;
             };
-            let gone = history.start.nodes.iter().find(|node| {
+            let missing_on = history.start.nodes.iter().find(|node| {
                 let key = ((*node).clone(), read.queue.clone());
                 complete.contains(&key)
                     && record.queue_offset >= drains[&key].retained_from
                     && !drains[&key].values.contains(&*record.value)
             });
-            let Some(node) = gone else { continue };
-            if told.insert(&*record.value) {
-                let what = format!(
+            let Some(node) = missing_on else { continue };
+            if reported.insert(&*record.value) {
+                let message = format!(
                     "{} was read from {} at {}, and {node} does not have it at the end",
                     record.value,
                     read.queue,
-                    at_node(read)
+                    node_of(read)
                 );
-                verdict.reject(what, events_of_send(send).chain(events_of_read(read)));
+                verdict.reject(message, events_of_send(send).chain(events_of_read(read)));
             }
         }
     }
 }
 
 /// The attempt that was read at each commitlog offset.
-fn messages_at(history: &History) -> HashMap<u64, &str> {
-    let records = history.answered_reads().flat_map(|read| &read.records);
+fn attempts_by_offset(history: &History) -> HashMap<u64, &str> {
+    let records = history.successful_reads().flat_map(|read| &read.records);
     records.map(|record| (record.commitlog_offset, &*record.attempt)).collect()
 }
 
 /// Says that a lost message was acknowledged with the place of another one.
-fn taken_for(send: &Send, other: &Send) -> String {
+fn describe_collision(send: &Send, other: &Send) -> String {
     let has_same_key = send.unique_key.is_some() && send.unique_key == other.unique_key;
     let key = if has_same_key { ", which has the same unique key" } else { "" };
     format!("; the place told is that of {} in {}{key}", other.value, other.queue)
@@ -109,7 +110,7 @@ fn taken_for(send: &Send, other: &Send) -> String {
 
 fn drains(history: &History) -> HashMap<(Arc<str>, Arc<str>), Drain<'_>> {
     let mut drains: HashMap<_, Drain<'_>> = HashMap::new();
-    for read in history.answered_reads().filter(|read| read.drain) {
+    for read in history.successful_reads().filter(|read| read.drain) {
         let Some(node) = &read.node else { continue };
         let drain = drains.entry((node.clone(), read.queue.clone())).or_insert_with(|| Drain {
             last: read,
@@ -134,7 +135,7 @@ fn drains(history: &History) -> HashMap<(Arc<str>, Arc<str>), Drain<'_>> {
 }
 
 /// Which (node, queue) pairs were read to the end. Notes the others.
-fn completeness(
+fn complete_drains(
     history: &History,
     drains: &HashMap<(Arc<str>, Arc<str>), Drain<'_>>,
     verdict: &mut Verdict,
@@ -147,15 +148,15 @@ fn completeness(
             .map(|(send, ..)| &*send.attempt)
             .collect();
         if sentinels.is_empty() {
-            verdict.doubt(format!("no sentinel was acknowledged in {queue} after healing"));
+            verdict.mark_unknown(format!("no sentinel was acknowledged in {queue} after healing"));
             continue;
         }
         for node in &history.start.nodes {
             let key = (node.clone(), queue.clone());
             match drains.get(&key) {
-                None => verdict.doubt(format!("{queue} was not drained at {node}")),
+                None => verdict.mark_unknown(format!("{queue} was not drained at {node}")),
                 Some(drain) if !drain.done => {
-                    verdict.doubt(format!("the drain of {queue} at {node} did not come to an end"));
+                    verdict.mark_unknown(format!("the drain of {queue} at {node} did not come to an end"));
                 }
                 // A drain that ended without the sentinel is complete all the same: the sentinel, an
                 // acknowledged message, is then what it has lost.
@@ -215,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_consumer_saw_once_and_is_gone_at_the_end_is_lost() {
+    fn a_polled_message_that_is_missing_at_the_end_is_lost() {
         let mut script = Script::new();
         script.acked(1, "a", 0).unknown(1, "b").poll(9, &[("a", 0), ("b", 1)]);
         script.drain_all(&["a"]);

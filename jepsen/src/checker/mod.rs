@@ -5,7 +5,7 @@
 //! that disagree are C3's, not C4's, and so on; each file says where its border lies.
 //!
 //! What a judge of a Raft group looks for, and where it is looked for here (figure 3 and sections of the paper, "In Search
-//! of an Understandable Consensus Algorithm"; the model of votes is `raft/tests/it/gone_model.rs`):
+//! of an Understandable Consensus Algorithm"; the model of votes is `raft/tests/it/dead_leader_model.rs`):
 //!
 //! | property | paper | checked by |
 //! |---|---|---|
@@ -15,9 +15,9 @@
 //! | State Machine Safety: one entry an index, everywhere | 5.4.3 | `inconsistent_offset`, `duplicate`; C18 |
 //! | Linearizable reads and writes | 8 | `register`, `stale_read`, `leader_read`, `order` |
 
-mod arrivals;
 pub mod crash;
 pub mod delay;
+mod deliveries;
 pub mod duplicate;
 pub mod holes;
 pub mod inconsistent_offset;
@@ -74,29 +74,29 @@ pub fn check_all(history: &History) -> Vec<Verdict> {
         unsigned::check(history),
     ]
     .into_iter()
-    .map(|verdict| judged(history, verdict))
+    .map(|verdict| skip_if_unexercised(history, verdict))
     .collect()
 }
 
 /// A property of which the history holds nothing that could break it is not judged. It is not *unknown* either: nobody
 /// asked for it.
-fn judged(history: &History, verdict: Verdict) -> Verdict {
-    let asked = |functions: &[Function]| history.ops.iter().any(|op| functions.contains(&op.function));
+fn skip_if_unexercised(history: &History, verdict: Verdict) -> Verdict {
+    let has_ops = |functions: &[Function]| history.ops.iter().any(|op| functions.contains(&op.function));
     let offsets = [Function::Commit, Function::Query, Function::Reset];
-    let missing = match verdict.id {
-        "C9" | "C11" if !asked(&offsets) => "the scenario has no load `offsets`",
-        "C10" if !asked(&[Function::Lock]) => "the scenario has no load `ordered`",
+    let reason = match verdict.id {
+        "C9" | "C11" if !has_ops(&offsets) => "the scenario has no load `offsets`",
+        "C10" if !has_ops(&[Function::Lock]) => "the scenario has no load `ordered`",
         "C12" if history.txn.sends.is_empty() => "the scenario has no load `txn`",
         "C13" if history.delayed.sends.is_empty() => "the scenario has no load `delay`",
         "C23" if history.popped.sends.is_empty() => "the scenario has no load `pop`",
-        "C25" if !asked(&[Function::Unsigned]) => "the scenario has no load `unsigned`",
-        "C15" if !asked(&[Function::Leader, Function::LocalLeader, Function::Route]) => {
+        "C25" if !has_ops(&[Function::Unsigned]) => "the scenario has no load `unsigned`",
+        "C15" if !has_ops(&[Function::Leader, Function::LocalLeader, Function::Route]) => {
             "the scenario has no load `leader`"
         }
         "C16" if !history.sends.iter().any(|send| send.term.is_some()) => "acknowledgements bear no term",
         _ => return verdict,
     };
-    verdict.unjudged(missing)
+    verdict.skip(reason)
 }
 
 /// A run is invalid if one property is, else unknown if one is, else valid.

@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
 use super::{Validity, check_all};
-use crate::history::{Event, Facts, Function, History, Kind, Named, Process, Record, Start};
+use crate::history::{Actor, Event, Fields, Function, History, Kind, Process, Record, Start};
 
 const CASES: u64 = 1_000;
 const NODES: [&str; 3] = ["n0", "n1", "n2"];
@@ -29,7 +29,7 @@ struct World {
     processes: u64,
     term: u64,
     /// The term that was begun last.
-    led: u64,
+    leader_term: u64,
     /// Committed consumer offsets by group and queue; each value once.
     offsets: [u64; QUEUES.len()],
     /// Delayed messages that wait: attempt, queue, and when they are due.
@@ -57,7 +57,7 @@ impl World {
             readers: [0; QUEUES.len()],
             processes: 100,
             term: 1,
-            led: 1,
+            leader_term: 1,
             offsets: [0; QUEUES.len()],
             delayed: Vec::new(),
             delivered: Vec::new(),
@@ -74,47 +74,47 @@ impl World {
             seed: 0,
         };
         let value = Some(serde_json::to_value(start).unwrap());
-        let process = Process::Named(Named::Harness);
-        world.push(process, Kind::Info, Function::Start, Facts { value, ..Facts::default() });
+        let process = Process::Named(Actor::Harness);
+        world.push(process, Kind::Info, Function::Start, Fields { value, ..Fields::default() });
         world.status();
         world
     }
 
-    fn push(&mut self, process: Process, kind: Kind, function: Function, facts: Facts) {
+    fn push(&mut self, process: Process, kind: Kind, function: Function, facts: Fields) {
         let index = self.events.len() as u64;
         self.now_ns += 1_000_000;
         self.events.push(Event { index, time_ns: self.now_ns, process, kind, function, facts });
     }
 
     /// An operation that is answered at once.
-    fn op(&mut self, process: u64, function: Function, asked: Facts, told: Facts) {
-        self.push(Process::Worker(process), Kind::Invoke, function, asked);
-        self.push(Process::Worker(process), Kind::Ok, function, told);
+    fn op(&mut self, process: u64, function: Function, request: Fields, response: Fields) {
+        self.push(Process::Worker(process), Kind::Invoke, function, request);
+        self.push(Process::Worker(process), Kind::Ok, function, response);
     }
 
-    fn ask(&mut self) {
+    fn query(&mut self) {
         let queue = self.rng.random_range(0..QUEUES.len());
-        let of_queue = Facts { queue: Some(QUEUES[queue].into()), ..Facts::default() };
-        let of_group = |number| Facts { group: Some("g".into()), number, ..of_queue.clone() };
-        let number = |number| Facts { number, ..Facts::default() };
+        let of_queue = Fields { queue: Some(QUEUES[queue].into()), ..Fields::default() };
+        let of_group = |number| Fields { group: Some("g".into()), number, ..of_queue.clone() };
+        let number = |number| Fields { number, ..Fields::default() };
         let end = self.queues[queue].len() as u64;
         match self.rng.random_range(0..5) {
             0 => self.op(70, Function::Max, of_queue, number(Some(end))),
             1 if self.offsets[queue] < end => {
                 self.offsets[queue] += 1;
-                self.op(71, Function::Commit, of_group(Some(self.offsets[queue])), Facts::default());
+                self.op(71, Function::Commit, of_group(Some(self.offsets[queue])), Fields::default());
             }
             2 => {
-                let told = Some(self.offsets[queue]).filter(|offset| *offset > 0);
-                self.op(72, Function::Query, of_group(None), number(told));
+                let response = Some(self.offsets[queue]).filter(|offset| *offset > 0);
+                self.op(72, Function::Query, of_group(None), number(response));
             }
             3 => {
-                let told = Facts {
-                    term: Some(self.led),
-                    leader: Some(NODES[(self.led % 3) as usize].to_owned()),
+                let response = Fields {
+                    term: Some(self.leader_term),
+                    leader: Some(NODES[(self.leader_term % 3) as usize].to_owned()),
                     ..number(Some(self.events.len() as u64))
                 };
-                self.op(73, Function::Leader, Facts::default(), told);
+                self.op(73, Function::Leader, Fields::default(), response);
             }
             _ => self.delay(),
         }
@@ -123,14 +123,14 @@ impl World {
     fn delay(&mut self) {
         let value = format!("d-{}", self.events.len());
         let attempt: Arc<str> = format!("{value}.0").into();
-        let asked = Facts {
+        let request = Fields {
             queue: Some("d/0".into()),
             value: Some(value.into()),
             attempt: Some(attempt.clone()),
             delay_ms: Some(1_000),
-            ..Facts::default()
+            ..Fields::default()
         };
-        self.op(74, Function::DelaySend, asked, Facts::default());
+        self.op(74, Function::DelaySend, request, Fields::default());
         self.delayed.push((attempt, self.now_ns + 1_000_000_000));
     }
 
@@ -147,23 +147,23 @@ impl World {
             attempt: attempt.clone(),
             damage: None,
         });
-        let told = Facts { records: Some(records.collect()), done, ..Facts::default() };
-        let asked = Facts { queue: Some("d/0".into()), from: Some(0), ..Facts::default() };
-        self.op(75, Function::DelayPoll, asked, told);
+        let response = Fields { records: Some(records.collect()), done, ..Fields::default() };
+        let request = Fields { queue: Some("d/0".into()), from: Some(0), ..Fields::default() };
+        self.op(75, Function::DelayPoll, request, response);
     }
 
     /// A leader of its own for every term; the others follow it.
     fn status(&mut self) {
-        self.led = self.term;
+        self.leader_term = self.term;
         let leader = (self.term % 3) as usize;
         for (at, node) in NODES.into_iter().enumerate() {
-            let facts = Facts {
+            let facts = Fields {
                 node: Some(node.into()),
                 term: Some(self.term),
                 role: Some(if at == leader { "leader" } else { "follower" }.to_owned()),
-                ..Facts::default()
+                ..Fields::default()
             };
-            self.push(Process::Named(Named::Watch), Kind::Info, Function::Status, facts);
+            self.push(Process::Named(Actor::Watch), Kind::Info, Function::Status, facts);
         }
         self.term += self.rng.random_range(1..3);
     }
@@ -176,24 +176,24 @@ impl World {
 
     fn invoke(&mut self, process: u64, queue: usize, value: &str) -> Arc<str> {
         let attempt: Arc<str> = format!("{value}.0").into();
-        let facts = Facts {
+        let facts = Fields {
             queue: Some(QUEUES[queue].into()),
             value: Some(value.into()),
             attempt: Some(attempt.clone()),
             sentinel: value.starts_with(SENTINEL),
-            ..Facts::default()
+            ..Fields::default()
         };
         self.push(Process::Worker(process), Kind::Invoke, Function::Send, facts);
         attempt
     }
 
     fn ack(&mut self, process: u64, queue: usize, at: usize) {
-        let facts = Facts {
+        let facts = Fields {
             queue_offset: Some(at as u64),
             commitlog_offset: Some(self.queues[queue][at].1),
-            term: Some(self.led),
+            term: Some(self.leader_term),
             log_index: Some(self.events.len() as u64),
-            ..Facts::default()
+            ..Fields::default()
         };
         self.push(Process::Worker(process), Kind::Ok, Function::Send, facts);
     }
@@ -202,7 +202,7 @@ impl World {
         match self.rng.random_range(0..100) {
             0..60 => self.step_sender(),
             60..77 => self.poll(),
-            77..90 => self.ask(),
+            77..90 => self.query(),
             90..94 => self.seek(),
             94..98 => self.orphan(),
             _ => self.status(),
@@ -220,10 +220,10 @@ impl World {
                 self.senders[at].pending = Some((queue, attempt, None));
             }
             Some((queue, attempt, None)) => match self.rng.random_range(0..10) {
-                0 => self.push(Process::Worker(process), Kind::Fail, Function::Send, Facts::default()),
+                0 => self.push(Process::Worker(process), Kind::Fail, Function::Send, Fields::default()),
                 1 => {
                     self.orphans.push((queue, attempt));
-                    self.give_up(at);
+                    self.time_out(at);
                 }
                 _ => {
                     let place = self.append(queue, attempt.clone());
@@ -231,15 +231,15 @@ impl World {
                 }
             },
             Some((queue, _, Some(place))) => match self.rng.random_range(0..10) {
-                0 => self.give_up(at),
+                0 => self.time_out(at),
                 _ => self.ack(process, queue, place),
             },
         }
     }
 
-    fn give_up(&mut self, at: usize) {
+    fn time_out(&mut self, at: usize) {
         let process = Process::Worker(self.senders[at].process);
-        self.push(process, Kind::Info, Function::Send, Facts::default());
+        self.push(process, Kind::Info, Function::Send, Fields::default());
         self.processes += 1;
         self.senders[at].process = self.processes;
     }
@@ -268,21 +268,21 @@ impl World {
 
     fn read(&mut self, function: Function, process: u64, node: &str, queue: usize, from: usize, to: usize) {
         let max = self.queues[queue].len();
-        let facts = Facts {
+        let facts = Fields {
             queue: Some(QUEUES[queue].into()),
             node: Some(node.into()),
             from: Some(from as u64),
-            ..Facts::default()
+            ..Fields::default()
         };
         self.push(Process::Worker(process), Kind::Invoke, function, facts);
-        let facts = Facts {
+        let facts = Fields {
             records: Some(self.records(queue, from, to)),
             next: Some(to as u64),
             min: Some(0),
             max: Some(max as u64),
-            term: (function == Function::Poll).then_some(self.led),
+            term: (function == Function::Poll).then_some(self.leader_term),
             done: function == Function::Drain && to == max,
-            ..Facts::default()
+            ..Fields::default()
         };
         self.push(Process::Worker(process), Kind::Ok, function, facts);
     }
@@ -299,7 +299,7 @@ impl World {
         let queue = self.rng.random_range(0..QUEUES.len());
         let to = self.rng.random_range(0..=self.readers[queue]);
         self.readers[queue] = to;
-        let facts = Facts { queue: Some(QUEUES[queue].into()), from: Some(to as u64), ..Facts::default() };
+        let facts = Fields { queue: Some(QUEUES[queue].into()), from: Some(to as u64), ..Fields::default() };
         self.push(Process::Worker(50 + queue as u64), Kind::Info, Function::Seek, facts);
     }
 
@@ -327,7 +327,7 @@ impl World {
     }
 }
 
-fn sound(seed: u64) -> (Vec<Event>, StdRng) {
+fn valid_history(seed: u64) -> (Vec<Event>, StdRng) {
     let source = SeededRng(seed);
     let mut world = World::new(source.rng("history"));
     for _ in 0..world.rng.random_range(40..160) {
@@ -336,26 +336,30 @@ fn sound(seed: u64) -> (Vec<Event>, StdRng) {
     (world.finish(), source.rng("mutation"))
 }
 
-fn alarms(events: &[Event]) -> Vec<&'static str> {
+fn violations(events: &[Event]) -> Vec<&'static str> {
     let history = History::new(events).unwrap();
     let verdicts = check_all(&history);
     verdicts.iter().filter(|verdict| verdict.validity > Validity::Valid).map(|verdict| verdict.id).collect()
 }
 
 /// Plants one anomaly in each of [`CASES`] histories. A history that offers no place for it is left out.
-fn plant(expected: &str, related: &[&str], mutate: impl Fn(&mut Vec<Event>, &mut StdRng) -> Option<()>) {
+fn assert_detected(
+    expected: &str,
+    related: &[&str],
+    mutate: impl Fn(&mut Vec<Event>, &mut StdRng) -> Option<()>,
+) {
     let first = harness::seed::from_env_or(1);
     println!("seeds from {first}");
-    let (mut planted, mut seed) = (0, first);
-    while planted < CASES {
+    let (mut injected, mut seed) = (0, first);
+    while injected < CASES {
         assert!(seed < first + 20 * CASES, "hardly any history offers a place for {expected}");
-        let (mut events, mut rng) = sound(seed);
+        let (mut events, mut rng) = valid_history(seed);
         if mutate(&mut events, &mut rng).is_some() {
-            planted += 1;
-            let alarms = alarms(&events);
-            assert!(alarms.contains(&expected), "seed {seed}: {expected} slept, {alarms:?} did not");
+            injected += 1;
+            let violations = violations(&events);
+            assert!(violations.contains(&expected), "seed {seed}: {expected} slept, {violations:?} did not");
             let unrelated: Vec<_> =
-                alarms.iter().filter(|id| **id != expected && !related.contains(id)).collect();
+                violations.iter().filter(|id| **id != expected && !related.contains(id)).collect();
             assert!(unrelated.is_empty(), "seed {seed}: {unrelated:?} cried for {expected}");
         }
         seed += 1;
@@ -378,27 +382,27 @@ fn attempt(events: &[Event], at: usize) -> Arc<str> {
 
 /// Records of all answers of `function`, with the answering event's index.
 fn records_of(events: &mut [Event], function: Function) -> impl Iterator<Item = (usize, &mut Vec<Record>)> {
-    let answers = events.iter_mut().enumerate().filter(move |(_, event)| event.function == function);
-    answers.filter_map(|(at, event)| Some((at, event.facts.records.as_mut()?)))
+    let responses = events.iter_mut().enumerate().filter(move |(_, event)| event.function == function);
+    responses.filter_map(|(at, event)| Some((at, event.facts.records.as_mut()?)))
 }
 
 fn is_read(events: &[Event], function: Function, attempt: &str) -> bool {
-    let answers = events.iter().filter(|event| event.function == function);
-    let mut records = answers.filter_map(|event| event.facts.records.as_ref()).flatten();
+    let responses = events.iter().filter(|event| event.function == function);
+    let mut records = responses.filter_map(|event| event.facts.records.as_ref()).flatten();
     records.any(|record| *record.attempt == *attempt)
 }
 
 #[test]
-fn sound_histories_raise_no_alarm() {
+fn valid_histories_pass_every_checker() {
     for seed in 0..CASES {
-        let (events, _) = sound(seed);
-        assert_eq!(alarms(&events), [""; 0], "seed {seed}");
+        let (events, _) = valid_history(seed);
+        assert_eq!(violations(&events), [""; 0], "seed {seed}");
     }
 }
 
 #[test]
 fn a_dropped_acknowledged_message_is_lost() {
-    plant("C1", &["C5"], |events, rng| {
+    assert_detected("C1", &["C5"], |events, rng| {
         let acked = completed(events, Kind::Ok);
         let attempt = attempt(events, acked.choose(rng)?.0);
         let node = *NODES.choose(rng)?;
@@ -416,7 +420,7 @@ fn a_dropped_acknowledged_message_is_lost() {
 
 #[test]
 fn an_aborted_read_is_flagged() {
-    plant("C2", &[], |events, rng| {
+    assert_detected("C2", &[], |events, rng| {
         let unknown = completed(events, Kind::Info);
         let read: Vec<_> = unknown
             .into_iter()
@@ -429,7 +433,7 @@ fn an_aborted_read_is_flagged() {
 
 #[test]
 fn a_damaged_message_is_flagged() {
-    plant("C2", &[], |events, rng| {
+    assert_detected("C2", &[], |events, rng| {
         let mut pages: Vec<_> = records_of(events, Function::Drain).collect();
         let page = rng.random_range(0..pages.len());
         let records = &mut *pages[page].1;
@@ -441,7 +445,7 @@ fn a_damaged_message_is_flagged() {
 
 #[test]
 fn nodes_that_swap_two_messages_are_flagged() {
-    plant("C3", &[], |events, rng| {
+    assert_detected("C3", &[], |events, rng| {
         let from = events.iter().position(|event| {
             event.function == Function::Drain && event.facts.node.as_deref() == Some("n1")
         })?;
@@ -460,7 +464,7 @@ fn nodes_that_swap_two_messages_are_flagged() {
 
 #[test]
 fn a_reply_with_another_commitlog_offset_is_flagged() {
-    plant("C3", &[], |events, rng| {
+    assert_detected("C3", &[], |events, rng| {
         let acked = completed(events, Kind::Ok);
         *events[acked.choose(rng)?.1].facts.commitlog_offset.as_mut()? += 1;
         Some(())
@@ -469,7 +473,7 @@ fn a_reply_with_another_commitlog_offset_is_flagged() {
 
 #[test]
 fn a_message_that_comes_again_is_a_duplicate() {
-    plant("C4", &[], |events, rng| {
+    assert_detected("C4", &[], |events, rng| {
         let victim =
             records_of(events, Function::Drain).find_map(|(_, records)| records.choose(rng).cloned())?;
         let last: Vec<usize> = (0..events.len()).filter(|&at| events[at].facts.done).collect();
@@ -488,7 +492,7 @@ fn a_message_that_comes_again_is_a_duplicate() {
 
 #[test]
 fn a_queue_offset_without_a_message_is_a_hole() {
-    plant("C5", &[], |events, rng| {
+    assert_detected("C5", &[], |events, rng| {
         let unknown = completed(events, Kind::Info);
         let unseen: Vec<_> = unknown
             .into_iter()
@@ -507,7 +511,7 @@ fn a_queue_offset_without_a_message_is_a_hole() {
 
 #[test]
 fn a_maximum_that_goes_back_is_flagged() {
-    plant("C5", &[], |events, rng| {
+    assert_detected("C5", &[], |events, rng| {
         let polls: Vec<usize> = (0..events.len())
             .filter(|&at| events[at].function == Function::Poll && events[at].facts.max > Some(0))
             .collect();
@@ -522,8 +526,8 @@ fn a_maximum_that_goes_back_is_flagged() {
 }
 
 #[test]
-fn two_messages_that_change_places_are_out_of_order() {
-    plant("C6", &["C2", "C8"], |events, rng| {
+fn two_swapped_messages_are_out_of_order() {
+    assert_detected("C6", &["C2", "C8"], |events, rng| {
         let acked = completed(events, Kind::Ok);
         let (first, later) = (*acked.choose(rng)?, *acked.choose(rng)?);
         let same_queue = events[first.0].facts.queue == events[later.0].facts.queue;
@@ -556,7 +560,7 @@ fn two_messages_that_change_places_are_out_of_order() {
 
 #[test]
 fn a_message_left_out_of_a_poll_is_a_skip() {
-    plant("C7", &[], |events, rng| {
+    assert_detected("C7", &[], |events, rng| {
         let mut polls: Vec<_> =
             records_of(events, Function::Poll).filter(|(_, records)| records.len() > 2).collect();
         let poll = (0..polls.len()).collect::<Vec<_>>().choose(rng).copied()?;
@@ -569,16 +573,16 @@ fn a_message_left_out_of_a_poll_is_a_skip() {
 
 #[test]
 fn a_consumer_that_is_sent_past_a_message_is_flagged() {
-    plant("C7", &[], |events, rng| {
-        let told = answered(events, Function::Poll);
-        *events[*told.choose(rng)?].facts.next.as_mut()? += 1;
+    assert_detected("C7", &[], |events, rng| {
+        let response = succeeded(events, Function::Poll);
+        *events[*response.choose(rng)?].facts.next.as_mut()? += 1;
         Some(())
     });
 }
 
 #[test]
 fn a_second_leader_of_a_term_is_flagged() {
-    plant("C14", &["C15"], |events, rng| {
+    assert_detected("C14", &["C15"], |events, rng| {
         let followers: Vec<usize> =
             (0..events.len()).filter(|&at| events[at].facts.role.as_deref() == Some("follower")).collect();
         events[*followers.choose(rng)?].facts.role = Some("leader".to_owned());
@@ -588,7 +592,7 @@ fn a_second_leader_of_a_term_is_flagged() {
 
 #[test]
 fn a_term_that_goes_back_is_flagged() {
-    plant("C14", &[], |events, rng| {
+    assert_detected("C14", &[], |events, rng| {
         let followers: Vec<usize> = (4..events.len())
             .filter(|&at| events[at].facts.role.as_deref() == Some("follower"))
             .filter(|&at| events[at].facts.term > Some(1))
@@ -599,17 +603,17 @@ fn a_term_that_goes_back_is_flagged() {
 }
 
 /// The answered operations of one function, by the index of their completion.
-fn answered(events: &[Event], function: Function) -> Vec<usize> {
-    let answers = events.iter().enumerate();
-    let answers = answers.filter(|(_, event)| event.function == function && event.kind == Kind::Ok);
-    answers.map(|(at, _)| at).collect()
+fn succeeded(events: &[Event], function: Function) -> Vec<usize> {
+    let responses = events.iter().enumerate();
+    let responses = responses.filter(|(_, event)| event.function == function && event.kind == Kind::Ok);
+    responses.map(|(at, _)| at).collect()
 }
 
 #[test]
-fn an_end_from_the_past_is_a_stale_read() {
-    plant("C8", &["C5", "C11"], |events, rng| {
-        let asked = answered(events, Function::Max);
-        let at = *asked.choose(rng)?;
+fn an_old_maximum_offset_is_a_stale_read() {
+    assert_detected("C8", &["C5", "C11"], |events, rng| {
+        let responses = succeeded(events, Function::Max);
+        let at = *responses.choose(rng)?;
         let queue = events[at - 1].facts.queue.clone();
         let acked = completed(&events[..at - 1], Kind::Ok);
         let known = acked.into_iter().filter(|(invoke, _)| events[*invoke].facts.queue == queue);
@@ -621,10 +625,13 @@ fn an_end_from_the_past_is_a_stale_read() {
 
 #[test]
 fn an_offset_from_the_past_breaks_the_register() {
-    plant("C9", &["C11"], |events, rng| {
-        let asked = answered(events, Function::Query);
-        let at =
-            *asked.iter().filter(|at| events[**at].facts.number > Some(1)).collect::<Vec<_>>().choose(rng)?;
+    assert_detected("C9", &["C11"], |events, rng| {
+        let responses = succeeded(events, Function::Query);
+        let at = *responses
+            .iter()
+            .filter(|at| events[**at].facts.number > Some(1))
+            .collect::<Vec<_>>()
+            .choose(rng)?;
         *events[*at].facts.number.as_mut()? -= 1;
         Some(())
     });
@@ -632,10 +639,10 @@ fn an_offset_from_the_past_breaks_the_register() {
 
 #[test]
 fn an_offset_beyond_the_end_is_flagged() {
-    plant("C11", &["C9"], |events, rng| {
-        let end = answered(events, Function::Max).last().copied()?;
-        let asked = answered(events, Function::Query);
-        let at = **asked
+    assert_detected("C11", &["C9"], |events, rng| {
+        let end = succeeded(events, Function::Max).last().copied()?;
+        let responses = succeeded(events, Function::Query);
+        let at = **responses
             .iter()
             .filter(|at| **at < end - 1 && events[**at - 1].facts.queue == events[end - 1].facts.queue)
             .collect::<Vec<_>>()
@@ -647,8 +654,8 @@ fn an_offset_beyond_the_end_is_flagged() {
 
 #[test]
 fn a_delayed_message_that_comes_early_is_flagged() {
-    plant("C13", &[], |events, _| {
-        let polls = answered(events, Function::DelayPoll);
+    assert_detected("C13", &[], |events, _| {
+        let polls = succeeded(events, Function::DelayPoll);
         let early = polls.first().map(|at| events[*at].time_ns)?;
         let sent =
             events.iter_mut().rfind(|event| event.facts.delay_ms.is_some() && event.time_ns < early)?;
@@ -659,7 +666,7 @@ fn a_delayed_message_that_comes_early_is_flagged() {
 
 #[test]
 fn a_delayed_message_that_never_comes_is_flagged() {
-    plant("C13", &[], |events, rng| {
+    assert_detected("C13", &[], |events, rng| {
         let sent = events.iter().filter(|event| event.facts.delay_ms.is_some());
         let attempt = sent.collect::<Vec<_>>().choose(rng)?.facts.attempt.clone()?;
         for (_, records) in records_of(events, Function::DelayPoll) {
@@ -671,8 +678,8 @@ fn a_delayed_message_that_never_comes_is_flagged() {
 
 #[test]
 fn a_confirmed_read_from_the_past_is_flagged() {
-    plant("C15", &[], |events, rng| {
-        let reads = answered(events, Function::Leader);
+    assert_detected("C15", &[], |events, rng| {
+        let reads = succeeded(events, Function::Leader);
         let at = *reads.get(1..)?.choose(rng)?;
         let before = reads[reads.iter().position(|read| *read == at)? - 1];
         events[at].facts.number = Some(events[before].facts.number? - 1);
@@ -682,10 +689,10 @@ fn a_confirmed_read_from_the_past_is_flagged() {
 
 #[test]
 fn an_acknowledgement_in_a_deposed_term_is_flagged() {
-    plant("C16", &[], |events, rng| {
+    assert_detected("C16", &[], |events, rng| {
         let acked = completed(events, Kind::Ok);
-        let (begun, ack) = *acked.choose(rng)?;
-        let before = acked.iter().find(|(_, before)| *before < begun)?.1;
+        let (invoked, ack) = *acked.choose(rng)?;
+        let before = acked.iter().find(|(_, before)| *before < invoked)?.1;
         events[ack].facts.term = Some(events[before].facts.term?.checked_sub(1)?);
         Some(())
     });

@@ -6,55 +6,56 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::verdict::{Verdict, events};
-use crate::history::{Function, History, Moment, Op};
+use crate::history::{EventTime, Function, History, Op};
 
 /// Checks every offset that was told.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C11", "offset-bounds");
-    let ends = ends(history);
+    let ends = max_offsets(history);
     let mut registers: BTreeMap<(&str, &str), Register<'_>> = BTreeMap::new();
     for op in &history.ops {
         let (Some(group), Some(queue)) = (&op.group, &op.queue) else { continue };
         let register = registers.entry((group, queue)).or_default();
         match op.function {
-            Function::Query => register.told.extend(op.answered().map(|at| (at, op))),
-            Function::Commit => register.stored.push(op),
+            Function::Query => register.reads.extend(op.succeeded_at().map(|at| (at, op))),
+            Function::Commit => register.commit_of.push(op),
             Function::Reset => register.is_reset = true,
             _ => {}
         }
     }
     for ((group, queue), register) in &registers {
-        for (told_at, op) in &register.told {
-            let Some(told) = op.number else { continue };
+        for (read_time, op) in &register.reads {
+            let Some(offset) = op.number else { continue };
             // What a later question was told as the end bounds everything before it.
-            let later = ends.get(queue).and_then(|ends| ends.iter().find(|(asked, ..)| asked > told_at));
+            let later =
+                ends.get(queue).and_then(|ends| ends.iter().find(|(invoked, ..)| invoked > read_time));
             if let Some((_, end, witness)) = later
-                && told > *end
+                && offset > *end
             {
-                let what = format!("{group} is at {told} in {queue}, which ends at {end}");
-                verdict.reject(what, events(op.invoked, op.completed).chain(*witness));
+                let message = format!("{group} is at {offset} in {queue}, which ends at {end}");
+                verdict.reject(message, events(op.invoked, op.completed).chain(*witness));
             }
         }
-        backwards(group, queue, register, &mut verdict);
+        check_monotonic(group, queue, register, &mut verdict);
     }
     verdict
 }
 
 #[derive(Default)]
 struct Register<'a> {
-    told: Vec<(Moment, &'a Op)>,
-    stored: Vec<&'a Op>,
+    reads: Vec<(EventTime, &'a Op)>,
+    commit_of: Vec<&'a Op>,
     is_reset: bool,
 }
 
 /// An end of a queue: when it was asked for, what was told, and the events that show it.
-type End = (Moment, u64, [u64; 2]);
+type MaxOffset = (EventTime, u64, [u64; 2]);
 
 /// Ends of queues, in order of the questions.
-fn ends(history: &History) -> HashMap<&str, Vec<End>> {
-    let mut ends: HashMap<&str, Vec<End>> = HashMap::new();
+fn max_offsets(history: &History) -> HashMap<&str, Vec<MaxOffset>> {
+    let mut ends: HashMap<&str, Vec<MaxOffset>> = HashMap::new();
     for op in history.ops.iter().filter(|op| op.function == Function::Max) {
-        if let (Some(queue), Some(end), Some(done)) = (&op.queue, op.number, op.answered()) {
+        if let (Some(queue), Some(end), Some(done)) = (&op.queue, op.number, op.succeeded_at()) {
             ends.entry(queue).or_default().push((op.invoked, end, [op.invoked.event, done.event]));
         }
     }
@@ -62,35 +63,35 @@ fn ends(history: &History) -> HashMap<&str, Vec<End>> {
 }
 
 /// An offset that is below one told before must have been stored, or be under way, after that one was stored.
-fn backwards(group: &str, queue: &str, register: &Register<'_>, verdict: &mut Verdict) {
+fn check_monotonic(group: &str, queue: &str, register: &Register<'_>, verdict: &mut Verdict) {
     if register.is_reset {
         return; // then only C9 can tell
     }
-    let stored = |value: u64| register.stored.iter().find(|op| op.number == Some(value));
-    let mut told = register.told.clone();
-    told.sort_by_key(|(at, _)| *at);
-    let mut done = told.iter().peekable();
+    let commit_of = |value: u64| register.commit_of.iter().find(|op| op.number == Some(value));
+    let mut reads = register.reads.clone();
+    reads.sort_by_key(|(at, _)| *at);
+    let mut done = reads.iter().peekable();
     let mut highest: Option<&Op> = None;
-    for op in register.told.iter().map(|(_, op)| *op) {
+    for op in register.reads.iter().map(|(_, op)| *op) {
         while let Some((_, before)) = done.next_if(|(at, _)| *at < op.invoked) {
             if highest.is_none_or(|best| best.number < before.number) {
                 highest = Some(before);
             }
         }
-        let Some((before, was)) = highest.and_then(|before| Some((before, before.number?))) else { continue };
-        let is_back = match op.number {
+        let Some((before, old)) = highest.and_then(|before| Some((before, before.number?))) else { continue };
+        let has_regressed = match op.number {
             None => true,
-            Some(is) if is < was => match (stored(is), stored(was)) {
-                (Some(low), Some(high)) => low.answered().is_some_and(|done| done < high.invoked),
+            Some(new) if new < old => match (commit_of(new), commit_of(old)) {
+                (Some(low), Some(high)) => low.succeeded_at().is_some_and(|done| done < high.invoked),
                 _ => false,
             },
             Some(_) => false,
         };
-        if is_back {
-            let is = op.number.map_or_else(|| "nothing".to_owned(), |is| is.to_string());
-            let what = format!("{group} in {queue} went back from {was} to {is} without a reset");
-            let shown = events(before.invoked, before.completed).chain(events(op.invoked, op.completed));
-            verdict.reject(what, shown);
+        if has_regressed {
+            let new = op.number.map_or_else(|| "nothing".to_owned(), |new| new.to_string());
+            let message = format!("{group} in {queue} went back from {old} to {new} without a reset");
+            let evidence = events(before.invoked, before.completed).chain(events(op.invoked, op.completed));
+            verdict.reject(message, evidence);
         }
     }
 }

@@ -4,55 +4,56 @@
 use std::collections::HashMap;
 
 use super::verdict::Verdict;
-use crate::history::{Function, History, Moment, Sighting};
+use crate::history::{EventTime, Function, History, StatusSample};
 
 /// Checks what the nodes said of themselves.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C14", "one-leader");
-    let mut leaders: HashMap<u64, &Sighting> = HashMap::new();
-    let mut last: HashMap<&str, &Sighting> = HashMap::new();
-    for sighting in &history.sightings {
-        if sighting.leads {
-            let first = *leaders.entry(sighting.term).or_insert(sighting);
-            if first.node != sighting.node {
-                let what = format!("{} and {} both led term {}", first.node, sighting.node, sighting.term);
-                verdict.reject(what, [first.at.event, sighting.at.event]);
+    let mut leaders: HashMap<u64, &StatusSample> = HashMap::new();
+    let mut last: HashMap<&str, &StatusSample> = HashMap::new();
+    for sample in &history.samples {
+        if sample.is_leader {
+            let first = *leaders.entry(sample.term).or_insert(sample);
+            if first.node != sample.node {
+                let message = format!("{} and {} both led term {}", first.node, sample.node, sample.term);
+                verdict.reject(message, [first.at.event, sample.at.event]);
             }
         }
-        if let Some(before) = last.insert(&sighting.node, sighting)
-            && before.term > sighting.term
-            && !lost_its_disk(history, &sighting.node, before.at, sighting.at)
+        if let Some(before) = last.insert(&sample.node, sample)
+            && before.term > sample.term
+            && !lost_its_disk(history, &sample.node, before.at, sample.at)
         {
-            let what =
-                format!("the term of {} went back from {} to {}", sighting.node, before.term, sighting.term);
-            verdict.reject(what, [before.at.event, sighting.at.event]);
+            let message =
+                format!("the term of {} went back from {} to {}", sample.node, before.term, sample.term);
+            verdict.reject(message, [before.at.event, sample.at.event]);
         }
     }
     for op in history.ops.iter().filter(|op| op.function == Function::LocalLeader) {
         let (Some(term), Some(named)) = (op.term, &op.leader) else { continue };
         if let Some(leader) = leaders.get(&term).filter(|leader| leader.node != *named) {
-            let by = op.node.as_deref().unwrap_or("a node");
-            let what = format!("{by} named {named} as the leader of term {term}, which {} led", leader.node);
-            verdict.reject(what, [leader.at.event, op.invoked.event]);
+            let reporter = op.node.as_deref().unwrap_or("a node");
+            let message =
+                format!("{reporter} named {named} as the leader of term {term}, which {} led", leader.node);
+            verdict.reject(message, [leader.at.event, op.invoked.event]);
         }
     }
     if leaders.is_empty() && !history.termless_leaders.is_empty() {
-        return verdict.unjudged("the nodes tell no terms");
+        return verdict.skip("the nodes tell no terms");
     }
     if leaders.is_empty() {
-        verdict.doubt("no node was ever seen to lead".to_owned());
+        verdict.mark_unknown("no node was ever seen to lead".to_owned());
     }
     verdict
 }
 
 /// A sighting is taken down at most this long after the node spoke.
-const SIGHT_NS: u64 = 2_000_000_000;
+const SAMPLE_DELAY_NS: u64 = 2_000_000_000;
 
-fn lost_its_disk(history: &History, node: &str, from: Moment, to: Moment) -> bool {
-    let takes_it = |function| matches!(function, Function::Wipe | Function::DiskRollback);
+fn lost_its_disk(history: &History, node: &str, from: EventTime, to: EventTime) -> bool {
+    let loses_data = |function| matches!(function, Function::Wipe | Function::DiskRollback);
     history.faults.iter().any(|fault| {
-        takes_it(fault.function)
-            && fault.at.ns + SIGHT_NS > from.ns
+        loses_data(fault.function)
+            && fault.at.ns + SAMPLE_DELAY_NS > from.ns
             && fault.at < to
             && fault.nodes.iter().any(|hit| **hit == *node)
     })
@@ -89,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_whose_disk_was_taken_may_begin_anew() {
+    fn a_wiped_node_may_restart_from_term_zero() {
         let mut script = Script::new();
         script
             .status("n0", 3, "follower")
@@ -117,10 +118,10 @@ mod tests {
     }
 
     #[test]
-    fn without_any_sighting_of_a_leader_it_is_unknown() {
+    fn a_history_without_a_leader_is_unknown() {
         let script = Script::new();
         let mut history = script.history();
-        history.sightings.clear();
+        history.samples.clear();
         assert_eq!(check(&history).validity, Validity::Unknown);
     }
 }

@@ -11,44 +11,44 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::verdict::{Verdict, events_of_send};
-use crate::history::{History, Place, Send};
+use crate::history::{History, Position, Send};
 
 /// Checks real-time order, and the order of each connection's sends to a queue.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C6", "order");
-    let placed = placed(history);
-    let mut told = HashSet::new();
+    let stored = stored_sends(history);
+    let mut reported = HashSet::new();
     if history.start.proxy {
-        by_proxied_connection(&placed, &mut verdict);
+        check_proxied_order(&stored, &mut verdict);
     } else {
-        by_connection(&placed, &mut verdict);
+        check_connection_order(&stored, &mut verdict);
     }
     let mut queues: BTreeMap<&str, Vec<(u64, &Send)>> = BTreeMap::new();
-    for &(send, place) in &placed {
-        queues.entry(&send.queue).or_default().push((place.queue_offset, send));
+    for &(send, position) in &stored {
+        queues.entry(&send.queue).or_default().push((position.queue_offset, send));
     }
     for (queue, sends) in queues {
-        sweep(sends, queue, &mut told, &mut verdict);
+        check_real_time_order(sends, queue, &mut reported, &mut verdict);
     }
-    let sends = placed.iter().map(|(send, place)| (place.commitlog_offset, *send)).collect();
-    sweep(sends, "the commitlog", &mut told, &mut verdict);
+    let sends = stored.iter().map(|(send, position)| (position.commitlog_offset, *send)).collect();
+    check_real_time_order(sends, "the commitlog", &mut reported, &mut verdict);
     verdict
 }
 
 /// Rejects each acknowledged send that lies behind one which the same connection sent to the same queue later.
-fn by_connection(placed: &[(&Send, Place)], verdict: &mut Verdict) {
-    let mut lines: BTreeMap<(u64, &str), Vec<(u64, &Send)>> = BTreeMap::new();
-    for &(send, place) in placed.iter().filter(|(send, _)| send.acked().is_some()) {
+fn check_connection_order(stored: &[(&Send, Position)], verdict: &mut Verdict) {
+    let mut streams: BTreeMap<(u64, &str), Vec<(u64, &Send)>> = BTreeMap::new();
+    for &(send, position) in stored.iter().filter(|(send, _)| send.acked().is_some()) {
         let Some(connection) = send.connection else { continue };
-        lines.entry((connection, &send.queue)).or_default().push((place.queue_offset, send));
+        streams.entry((connection, &send.queue)).or_default().push((position.queue_offset, send));
     }
-    for ((connection, queue), mut sends) in lines {
+    for ((connection, queue), mut sends) in streams {
         sends.sort_by_key(|(offset, send)| (*offset, send.invoked));
         let mut last: Option<(u64, &Send)> = None;
         for (offset, send) in sends {
             match last.filter(|(_, last)| last.invoked > send.invoked) {
                 Some((before, later)) => {
-                    let what = format!(
+                    let message = format!(
                         "connection {connection} sent {} at {} and {} at {} to {queue}, but {} lies at offset {offset}, \
                          behind {} at offset {before}",
                         send.value,
@@ -58,7 +58,7 @@ fn by_connection(placed: &[(&Send, Place)], verdict: &mut Verdict) {
                         send.value,
                         later.value
                     );
-                    verdict.reject(what, events_of_send(send).chain(events_of_send(later)));
+                    verdict.reject(message, events_of_send(send).chain(events_of_send(later)));
                 }
                 None => last = Some((offset, send)),
             }
@@ -67,11 +67,11 @@ fn by_connection(placed: &[(&Send, Place)], verdict: &mut Verdict) {
 }
 
 /// Rejects each stored send that follows, in the commitlog, one that the same connection sent later.
-fn by_proxied_connection(placed: &[(&Send, Place)], verdict: &mut Verdict) {
+fn check_proxied_order(stored: &[(&Send, Position)], verdict: &mut Verdict) {
     let mut connections: BTreeMap<u64, Vec<(u64, &Send)>> = BTreeMap::new();
-    for &(send, place) in placed {
+    for &(send, position) in stored {
         let Some(connection) = send.connection else { continue };
-        connections.entry(connection).or_default().push((place.commitlog_offset, send));
+        connections.entry(connection).or_default().push((position.commitlog_offset, send));
     }
     for (connection, mut sends) in connections {
         sends.sort_by_key(|(offset, send)| (*offset, send.invoked));
@@ -82,12 +82,12 @@ fn by_proxied_connection(placed: &[(&Send, Place)], verdict: &mut Verdict) {
                 newest = Some((offset, send));
                 continue;
             };
-            let what = format!(
+            let message = format!(
                 "connection {connection} sent {} before {} through the proxy, but they are stored at commitlog \
                  offsets {offset} and {later_offset}",
                 send.value, later.value
             );
-            verdict.reject(what, events_of_send(send).chain(events_of_send(later)));
+            verdict.reject(message, events_of_send(send).chain(events_of_send(later)));
         }
     }
 }
@@ -97,18 +97,18 @@ fn seconds(send: &Send) -> String {
     format!("{:.6} s", send.invoked.ns as f64 / 1e9)
 }
 
-/// Whether [`by_connection`] compares the two.
-fn is_of_one_line(a: &Send, b: &Send) -> bool {
-    let line = |send: &Send| send.connection.filter(|_| send.acked().is_some());
-    line(a).is_some() && line(a) == line(b) && a.queue == b.queue
+/// Whether [`check_connection_order`] compares the two.
+fn is_same_stream(a: &Send, b: &Send) -> bool {
+    let stream = |send: &Send| send.connection.filter(|_| send.acked().is_some());
+    stream(a).is_some() && stream(a) == stream(b) && a.queue == b.queue
 }
 
 /// Walks from the highest place down and keeps the earliest acknowledgement seen so far: a send that
 /// began after it lies below something that it must lie above.
-fn sweep<'a>(
+fn check_real_time_order<'a>(
     mut sends: Vec<(u64, &'a Send)>,
-    within: &str,
-    told: &mut HashSet<&'a str>,
+    scope: &str,
+    reported: &mut HashSet<&'a str>,
     verdict: &mut Verdict,
 ) {
     sends.sort_by_key(|(offset, _)| *offset);
@@ -119,12 +119,12 @@ fn sweep<'a>(
             else {
                 continue;
             };
-            if !is_of_one_line(first, send) && told.insert(&send.attempt) {
-                let what = format!(
-                    "{} was acknowledged before {} was sent, but lies behind it in {within}: {above} > {offset}",
+            if !is_same_stream(first, send) && reported.insert(&send.attempt) {
+                let message = format!(
+                    "{} was acknowledged before {} was sent, but lies behind it in {scope}: {above} > {offset}",
                     first.value, send.value
                 );
-                verdict.reject(what, events_of_send(first).chain(events_of_send(send)));
+                verdict.reject(message, events_of_send(first).chain(events_of_send(send)));
             }
         }
         for &(offset, send) in group.iter().filter(|(_, send)| send.acked().is_some()) {
@@ -137,18 +137,20 @@ fn sweep<'a>(
 
 /// Every send with a known place: where it was read first, or else where its reply has put it. A reply that names the place
 /// of another message says nothing of order.
-fn placed(history: &History) -> Vec<(&Send, Place)> {
-    let mut read: HashMap<(&str, &str), Place> = HashMap::new();
-    let mut taken: HashSet<u64> = HashSet::new();
-    for reads in history.answered_reads() {
+fn stored_sends(history: &History) -> Vec<(&Send, Position)> {
+    let mut read: HashMap<(&str, &str), Position> = HashMap::new();
+    let mut occupied: HashSet<u64> = HashSet::new();
+    for reads in history.successful_reads() {
         for record in reads.records.iter().filter(|record| record.damage.is_none()) {
-            read.entry((&reads.queue, &record.attempt)).or_insert(record.place());
-            taken.insert(record.commitlog_offset);
+            read.entry((&reads.queue, &record.attempt)).or_insert(record.position());
+            occupied.insert(record.commitlog_offset);
         }
     }
-    let told = |send: &Send| send.place.filter(|place| !taken.contains(&place.commitlog_offset));
-    let place_of = |send: &Send| read.get(&(&*send.queue, &*send.attempt)).copied().or_else(|| told(send));
-    history.sends.iter().filter_map(|send| Some((send, place_of(send)?))).collect()
+    let acked_position =
+        |send: &Send| send.position.filter(|position| !occupied.contains(&position.commitlog_offset));
+    let position_of =
+        |send: &Send| read.get(&(&*send.queue, &*send.attempt)).copied().or_else(|| acked_position(send));
+    history.sends.iter().filter_map(|send| Some((send, position_of(send)?))).collect()
 }
 
 #[cfg(test)]
@@ -177,16 +179,16 @@ mod tests {
             acks.push(message);
         }
         let mut left = sent.clone();
-        while let Some(line) =
-            left.iter_mut().filter(|line| !line.is_empty()).collect::<Vec<_>>().choose_mut(&mut rng)
+        while let Some(stream) =
+            left.iter_mut().filter(|stream| !stream.is_empty()).collect::<Vec<_>>().choose_mut(&mut rng)
         {
-            stored.push(line.remove(0));
+            stored.push(stream.remove(0));
         }
         if is_swapped {
-            let line = sent.iter().max_by_key(|line| line.len()).unwrap();
-            let first = rng.random_range(0..line.len() - 1);
+            let stream = sent.iter().max_by_key(|stream| stream.len()).unwrap();
+            let first = rng.random_range(0..stream.len() - 1);
             let at = |message: u64| stored.iter().position(|stored| *stored == message).unwrap();
-            let (first, later) = (at(line[first]), at(line[rng.random_range(first + 1..line.len())]));
+            let (first, later) = (at(stream[first]), at(stream[rng.random_range(first + 1..stream.len())]));
             stored.swap(first, later);
         }
         acks.shuffle(&mut rng);
@@ -200,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn random_bursts_are_valid_until_two_messages_of_a_connection_change_places() {
+    fn random_bursts_are_valid_unless_two_messages_are_swapped() {
         for seed in 0..CASES {
             assert_valid(&pipelined(seed, false));
             assert_only(&pipelined(seed, true), &["C6"]);
@@ -208,14 +210,14 @@ mod tests {
     }
 
     #[test]
-    fn concurrent_sends_may_lie_in_either_order() {
+    fn concurrent_sends_may_be_stored_in_either_order() {
         let mut script = Script::new();
         script.invoke(1, "a").invoke(2, "b").ack(1, "a", 1).ack(2, "b", 0).drain_all(&["b", "a"]);
         assert_valid(&script.history());
     }
 
     #[test]
-    fn a_process_whose_later_send_lies_earlier_is_caught() {
+    fn a_later_send_that_is_stored_earlier_is_caught() {
         let mut script = Script::new();
         script.acked(1, "a", 1).acked(1, "b", 0).drain_all(&["b", "a"]);
         let verdict = assert_only(&script.history(), &["C6"]);
@@ -227,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_send_of_unknown_outcome_must_lie_behind_what_was_acknowledged_before_it() {
+    fn a_send_of_unknown_outcome_must_follow_earlier_acks() {
         let mut script = Script::new();
         script.acked(1, "a", 1).unknown(2, "b").drain_all(&["b", "a"]);
         assert_only(&script.history(), &["C6"]);
@@ -241,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_does_not_wait_for_answers_keeps_its_order() {
+    fn a_pipelined_connection_keeps_its_order() {
         let mut script = Script::new();
         script.over(7).invoke(1, "a").invoke(2, "b").invoke(3, "c");
         script.ack(3, "c", 2).ack(1, "a", 0).ack(2, "b", 1);
@@ -251,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_behind_one_that_its_connection_sent_later_is_caught_once() {
+    fn a_reordering_within_a_connection_is_reported_once() {
         let mut script = Script::new();
         script.over(7).invoke(1, "a").invoke(2, "b").invoke(3, "c");
         script.ack(1, "a", 2).ack(2, "b", 0).ack(3, "c", 1).acked(1, "d", 3).drain_all(&["b", "c", "a", "d"]);
@@ -266,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_connection_sent_and_saw_acknowledged_before_is_still_compared() {
+    fn sequential_sends_of_a_connection_are_compared_too() {
         let mut script = Script::new();
         script.over(7).acked(1, "a", 1).acked(1, "b", 0).drain_all(&["b", "a"]);
         assert_eq!(assert_only(&script.history(), &["C6"]).anomalies, 1);
@@ -313,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_is_a_send_of_its_own_and_what_it_repeats_may_lie_anywhere() {
+    fn a_retry_is_ordered_independently_of_the_first_attempt() {
         let mut script = Script::new();
         script.over(7).unknown_attempt(1, "a", "a.0").invoke(2, "b").acked_attempt(3, "a", "a.1", 2);
         script.ack(2, "b", 0).drain_attempts(&[("b", "b.0"), ("a", "a.0"), ("a", "a.1")]);

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use super::verdict::{Verdict, events};
-use crate::history::{Function, History, Moment, Op, Outcome};
+use crate::history::{EventTime, Function, History, Op, Outcome};
 
 /// Times of brokers are cut to milliseconds.
 const ROUNDING_NS: u64 = 50_000_000;
@@ -16,15 +16,15 @@ const ROUNDING_NS: u64 = 50_000_000;
 const SETTLING_NS: u64 = 5_000_000_000;
 
 /// When a lock was certainly somebody's.
-struct Hold<'a> {
+struct Lease<'a> {
     owner: &'a str,
-    from: Moment,
+    from: EventTime,
     to_ns: u64,
     lock: &'a Op,
 }
 
-impl Hold<'_> {
-    fn covers(&self, op: &Op, completed: Moment) -> bool {
+impl Lease<'_> {
+    fn covers(&self, op: &Op, completed: EventTime) -> bool {
         self.from < op.invoked && completed.ns < self.to_ns
     }
 }
@@ -33,7 +33,7 @@ impl Hold<'_> {
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C10", "owner");
     if history.faults.iter().any(|fault| fault.function == Function::ClockJump) {
-        return verdict.unjudged("wall clocks were set, and locks go by them");
+        return verdict.skip("wall clocks were set, and locks go by them");
     }
     let mut queues: BTreeMap<&str, Vec<&Op>> = BTreeMap::new();
     for op in &history.ops {
@@ -55,9 +55,9 @@ pub fn check(history: &History) -> Verdict {
 }
 
 fn check_queue(queue: &str, ops: &[&Op], is_settling: impl Fn(u64) -> bool, verdict: &mut Verdict) {
-    let holds: Vec<Hold<'_>> = ops.iter().filter_map(|&op| hold(op, ops)).collect();
-    let other_hold = |op: &Op, completed: Moment| {
-        holds.iter().find(|hold| Some(hold.owner) != op.client.as_deref() && hold.covers(op, completed))
+    let leases: Vec<Lease<'_>> = ops.iter().filter_map(|&op| lease_of(op, ops)).collect();
+    let other_lease = |op: &Op, completed: EventTime| {
+        leases.iter().find(|lease| Some(lease.owner) != op.client.as_deref() && lease.covers(op, completed))
     };
     // The last offset that an owner told, unless somebody else's may have been taken since.
     let mut last: Option<&Op> = None;
@@ -65,38 +65,38 @@ fn check_queue(queue: &str, ops: &[&Op], is_settling: impl Fn(u64) -> bool, verd
     let mut completed: Vec<_> = ops.iter().filter_map(|op| Some((op.completed?, *op))).collect();
     completed.sort_unstable_by_key(|(completed, _)| *completed);
     for (at, op) in completed {
-        let who = op.client.as_deref().unwrap_or("somebody");
-        let holder = other_hold(op, at);
+        let client = op.client.as_deref().unwrap_or("somebody");
+        let holder = other_lease(op, at);
         match op.function {
             Function::Lock if op.outcome == Outcome::Acked => {
-                if let Some(hold) = holder {
-                    let what = format!("{queue} was given to {who} while {} had it", hold.owner);
-                    verdict.reject(what, [events_of(hold.lock), events_of(op)].concat());
+                if let Some(lease) = holder {
+                    let message = format!("{queue} was given to {client} while {} had it", lease.owner);
+                    verdict.reject(message, [events_of(lease.lock), events_of(op)].concat());
                 }
             }
-            Function::OwnerCommit if op.outcome == Outcome::Acked && is_owner(&holds, op, at) => {
+            Function::OwnerCommit if op.outcome == Outcome::Acked && is_owner(&leases, op, at) => {
                 last = (op.invoked.ns > disturbed_to_ns).then_some(op);
             }
             Function::OwnerCommit if op.outcome != Outcome::Failed => {
                 (last, disturbed_to_ns) = (None, at.ns + SETTLING_NS);
                 let is_certain = op.outcome == Outcome::Acked && !is_settling(op.invoked.ns);
-                if let Some(hold) = holder.filter(|_| is_certain) {
-                    let (offset, holder) = (op.number.unwrap_or(0), hold.owner);
-                    let what =
-                        format!("offset {offset} of {queue} was taken from {who} while {holder} had it");
-                    verdict.reject(what, [events_of(hold.lock), events_of(op)].concat());
+                if let Some(lease) = holder.filter(|_| is_certain) {
+                    let (offset, holder) = (op.number.unwrap_or(0), lease.owner);
+                    let message =
+                        format!("offset {offset} of {queue} was taken from {client} while {holder} had it");
+                    verdict.reject(message, [events_of(lease.lock), events_of(op)].concat());
                 }
             }
             Function::OwnerQuery if op.outcome == Outcome::Acked => {
-                let told = op.number.unwrap_or(0);
+                let returned = op.number.unwrap_or(0);
                 if let Some(last) =
-                    last.filter(|last| last.completed < Some(op.invoked) && last.number > Some(told))
+                    last.filter(|last| last.completed < Some(op.invoked) && last.number > Some(returned))
                 {
                     let offset = last.number.unwrap_or(0);
-                    let what = format!(
-                        "{who} was sent to offset {told} of {queue}, though the group was at {offset}"
+                    let message = format!(
+                        "{client} was sent to offset {returned} of {queue}, though the group was at {offset}"
                     );
-                    verdict.reject(what, [events_of(last), events_of(op)].concat());
+                    verdict.reject(message, [events_of(last), events_of(op)].concat());
                 }
             }
             _ => {}
@@ -108,17 +108,17 @@ fn events_of(op: &Op) -> Vec<u64> {
     events(op.invoked, op.completed).collect()
 }
 
-fn is_owner(holds: &[Hold<'_>], op: &Op, completed: Moment) -> bool {
-    holds.iter().any(|hold| Some(hold.owner) == op.client.as_deref() && hold.covers(op, completed))
+fn is_owner(leases: &[Lease<'_>], op: &Op, completed: EventTime) -> bool {
+    leases.iter().any(|lease| Some(lease.owner) == op.client.as_deref() && lease.covers(op, completed))
 }
 
 /// The time that a lock gives its owner for certain, if it was granted. A request of his to give it back that was never
 /// answered may still be on its way, and then nothing is certain.
-fn hold<'a>(lock: &'a Op, ops: &[&'a Op]) -> Option<Hold<'a>> {
+fn lease_of<'a>(lock: &'a Op, ops: &[&'a Op]) -> Option<Lease<'a>> {
     if lock.function != Function::Lock {
         return None;
     }
-    let (from, owner) = (lock.answered()?, lock.client.as_deref()?);
+    let (from, owner) = (lock.succeeded_at()?, lock.client.as_deref()?);
     let mut to_ns = (lock.invoked.ns + lock.number? * 1_000_000).saturating_sub(ROUNDING_NS);
     for unlock in
         ops.iter().filter(|op| op.function == Function::Unlock && op.client.as_deref() == Some(owner))
@@ -129,7 +129,7 @@ fn hold<'a>(lock: &'a Op, ops: &[&'a Op]) -> Option<Hold<'a>> {
             return None;
         }
     }
-    Some(Hold { owner, from, to_ns, lock })
+    Some(Lease { owner, from, to_ns, lock })
 }
 
 #[cfg(test)]
@@ -162,9 +162,9 @@ mod tests {
     }
 
     #[test]
-    fn each_way_to_break_the_promise_is_caught() {
-        type Story = fn(&mut Script) -> &mut Script;
-        let cases: [(Story, &str); 3] = [
+    fn each_kind_of_violation_is_caught() {
+        type Case = fn(&mut Script) -> &mut Script;
+        let cases: [(Case, &str); 3] = [
             (|s| s.member(3, "m2", Function::Lock, 5_000, true), "t/0 was given to m2 while m1 had it"),
             (
                 |s| s.member(3, "m2", Function::OwnerCommit, 9, true),
@@ -180,9 +180,9 @@ mod tests {
                 "m2 was sent to offset 4 of t/0, though the group was at 7",
             ),
         ];
-        for (story, expected) in cases {
+        for (case, expected) in cases {
             let mut script = script();
-            story(&mut script);
+            case(&mut script);
             let verdict = assert_only(&script.history(), &["C10"]);
             assert_eq!(verdict.witnesses[0].what, expected);
         }

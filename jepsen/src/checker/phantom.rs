@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::verdict::{Verdict, at_node, events_of_read, events_of_send};
+use super::verdict::{Verdict, events_of_read, events_of_send, node_of};
 use crate::history::{History, Outcome, Send};
 
 /// Checks that every message read was sent, to that queue, and is whole.
@@ -13,11 +13,12 @@ pub fn check(history: &History) -> Verdict {
     for send in &history.sends {
         sends.entry((&send.queue, &send.value)).or_default().push(send);
     }
-    let mut told = HashSet::new();
-    for read in history.answered_reads() {
+    let mut reported = HashSet::new();
+    for read in history.successful_reads() {
         for record in &read.records {
             let value = &*record.value;
-            let (what, attempts): (_, &[&Send]) = match (&record.damage, sends.get(&(&*read.queue, value))) {
+            let (problem, attempts): (_, &[&Send]) = match (&record.damage, sends.get(&(&*read.queue, value)))
+            {
                 (Some(damage), _) => (format!("the message is damaged: {damage}"), &[]),
                 (None, None) => (format!("{value} was never sent there"), &[]),
                 (None, Some(sends)) if sends.iter().all(|send| send.outcome == Outcome::Failed) => {
@@ -28,15 +29,15 @@ pub fn check(history: &History) -> Verdict {
                     None => (format!("{value} was sent only afterwards"), sends),
                 },
             };
-            if told.insert((&read.queue, record.queue_offset)) {
-                let what = format!(
-                    "read from {} offset {} at {}: {what}",
+            if reported.insert((&read.queue, record.queue_offset)) {
+                let message = format!(
+                    "read from {} offset {} at {}: {problem}",
                     read.queue,
                     record.queue_offset,
-                    at_node(read)
+                    node_of(read)
                 );
                 verdict.reject(
-                    what,
+                    message,
                     attempts.iter().flat_map(|send| events_of_send(send)).chain(events_of_read(read)),
                 );
             }
@@ -45,7 +46,7 @@ pub fn check(history: &History) -> Verdict {
     verdict
 }
 
-fn read_end(read: &crate::history::Read) -> crate::history::Moment {
+fn read_end(read: &crate::history::Read) -> crate::history::EventTime {
     read.completed.unwrap_or(read.invoked)
 }
 
@@ -69,14 +70,14 @@ mod tests {
     }
 
     #[test]
-    fn a_message_whose_send_certainly_failed_must_not_come_out() {
+    fn a_message_whose_send_failed_must_not_be_read() {
         let mut script = Script::new();
         script.acked(1, "a", 0).failed(2, "b").drain_all(&["a", "b"]);
         assert_only(&script.history(), &["C2"]);
     }
 
     #[test]
-    fn damaged_bytes_are_told_from_good_ones() {
+    fn a_corrupt_message_is_caught() {
         let mut script = Script::new();
         script.acked(1, "a", 0).acked(1, "b", 1).poll_damaged(9, "b", 1, "body checksum");
         script.drain_all(&["a", "b"]);

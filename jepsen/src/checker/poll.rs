@@ -4,24 +4,24 @@
 
 use std::collections::HashMap;
 
-use super::verdict::{Verdict, at_node, events_of_read};
+use super::verdict::{Verdict, events_of_read, node_of};
 use crate::history::{History, Read};
 
 /// Where a process stands in a queue, and by which read.
-struct Position<'a> {
+struct Cursor<'a> {
     next: u64,
-    by: Option<&'a Read>,
+    last_read: Option<&'a Read>,
 }
 
 /// Checks the polls of each process and queue in their order.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C7", "poll");
-    let mut positions: HashMap<(u64, &str), Position<'_>> = HashMap::new();
+    let mut cursors: HashMap<(u64, &str), Cursor<'_>> = HashMap::new();
     let mut seeks = history.seeks.iter().peekable();
     for read in history.reads.iter().filter(|read| !read.drain) {
         check_next(read, &mut verdict);
         while let Some(seek) = seeks.next_if(|seek| seek.at < read.invoked) {
-            positions.remove(&(seek.process, &*seek.queue));
+            cursors.remove(&(seek.process, &*seek.queue));
         }
         if read.completed.is_none() || read.records.is_empty() {
             continue;
@@ -29,49 +29,49 @@ pub fn check(history: &History) -> Verdict {
         let key = (read.process, &*read.queue);
         // The first poll goes where it was asked to go, or to the first offset still readable.
         let start = read.from.max(read.min.unwrap_or(0));
-        let position = positions.remove(&key).unwrap_or(Position { next: start, by: None });
-        let last = walk(read, &position, &mut verdict);
-        positions.insert(key, Position { next: last + 1, by: Some(read) });
+        let cursor = cursors.remove(&key).unwrap_or(Cursor { next: start, last_read: None });
+        let last = check_offsets(read, &cursor, &mut verdict);
+        cursors.insert(key, Cursor { next: last + 1, last_read: Some(read) });
     }
     verdict
 }
 
 /// What an answer tells its consumer to read next is what comes behind its messages or, without any, what was asked for.
 fn check_next(read: &Read, verdict: &mut Verdict) {
-    let (Some(told), Some(min), Some(max)) = (read.next, read.min, read.max) else { return };
-    let right = match read.records.last() {
+    let (Some(returned), Some(min), Some(max)) = (read.next, read.min, read.max) else { return };
+    let expected = match read.records.last() {
         Some(last) => last.queue_offset + 1,
         None if (min..=max).contains(&read.from) => read.from,
         // There is nothing at that place, and never was or is no more.
         None => return,
     };
-    if told != right {
-        let kind = if told > right { "past messages" } else { "back" };
-        let what = format!(
-            "a consumer of {} is sent {kind} by {}: to offset {told} where {right} is next",
+    if returned != expected {
+        let kind = if returned > expected { "past messages" } else { "back" };
+        let message = format!(
+            "a consumer of {} is sent {kind} by {}: to offset {returned} where {expected} is next",
             read.queue,
-            at_node(read)
+            node_of(read)
         );
-        verdict.reject(what, events_of_read(read));
+        verdict.reject(message, events_of_read(read));
     }
 }
 
 /// Compares the answer's offsets with what must come, and gives back the last of them.
-fn walk(read: &Read, position: &Position<'_>, verdict: &mut Verdict) -> u64 {
-    let mut expected = position.next;
+fn check_offsets(read: &Read, cursor: &Cursor<'_>, verdict: &mut Verdict) -> u64 {
+    let mut expected = cursor.next;
     for (at, record) in read.records.iter().enumerate() {
         let offset = record.queue_offset;
         if offset != expected {
             let kind = if offset > expected { "skips" } else { "goes back" };
             let between = if at == 0 { "between two polls" } else { "within one poll" };
-            let what = format!(
+            let message = format!(
                 "process {} in {} at {} {kind} {between}: offset {offset} where {expected} was next",
                 read.process,
                 read.queue,
-                at_node(read)
+                node_of(read)
             );
-            let before = position.by.filter(|_| at == 0).map(events_of_read).into_iter().flatten();
-            verdict.reject(what, before.chain(events_of_read(read)));
+            let before = cursor.last_read.filter(|_| at == 0).map(events_of_read).into_iter().flatten();
+            verdict.reject(message, before.chain(events_of_read(read)));
         }
         expected = offset + 1;
     }
@@ -91,7 +91,7 @@ mod tests {
     const ALL: &[&str] = &["a", "b", "c", "d"];
 
     #[test]
-    fn going_on_from_answer_to_answer_is_valid_and_so_is_a_seek() {
+    fn consecutive_polls_and_seeks_are_valid() {
         let mut script = four();
         script.poll(9, &[("a", 0), ("b", 1)]).poll(9, &[]).poll(9, &[("c", 2), ("d", 3)]);
         script.seek(9, 1).poll(9, &[("b", 1)]).drain_all(ALL);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_skip_within_one_answer_is_caught() {
+    fn a_skip_within_one_poll_is_caught() {
         let mut script = four();
         script.poll(9, &[("a", 0), ("c", 2)]).drain_all(ALL);
         let verdict = assert_only(&script.history(), &["C7"]);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_skip_between_two_answers_is_caught() {
+    fn a_skip_between_two_polls_is_caught() {
         let mut script = four();
         script.poll(9, &[("a", 0)]).poll(9, &[("d", 3)]).drain_all(ALL);
         let verdict = assert_only(&script.history(), &["C7"]);
@@ -125,27 +125,27 @@ mod tests {
     }
 
     #[test]
-    fn a_first_poll_must_begin_where_it_asked_to() {
+    fn a_first_poll_must_start_at_the_requested_offset() {
         let mut script = four();
         script.poll_from(9, 0, &[("b", 1)]).drain_all(ALL);
         assert_only(&script.history(), &["C7"]);
     }
 
     #[test]
-    fn a_consumer_that_is_told_to_read_on_elsewhere_is_caught() {
-        let told = |records: &[(&str, u64)], from, next| {
+    fn a_wrong_next_offset_is_caught() {
+        let history = |records: &[(&str, u64)], from, next| {
             let mut script = four();
-            script.poll_told(9, from, records, next).drain_all(ALL);
+            script.poll_with_next(9, from, records, next).drain_all(ALL);
             script.history()
         };
-        assert_valid(&told(&[("a", 0), ("b", 1)], 0, 2));
-        assert_valid(&told(&[], 1, 1));
-        let verdict = assert_only(&told(&[("a", 0), ("b", 1)], 0, 3), &["C7"]);
+        assert_valid(&history(&[("a", 0), ("b", 1)], 0, 2));
+        assert_valid(&history(&[], 1, 1));
+        let verdict = assert_only(&history(&[("a", 0), ("b", 1)], 0, 3), &["C7"]);
         assert_eq!(
             verdict.witnesses[0].what,
             "a consumer of t/0 is sent past messages by n0: to offset 3 where 2 is next"
         );
-        assert_only(&told(&[], 1, 4), &["C7"]);
-        assert_only(&told(&[], 3, 0), &["C7"]);
+        assert_only(&history(&[], 1, 4), &["C7"]);
+        assert_only(&history(&[], 3, 0), &["C7"]);
     }
 }

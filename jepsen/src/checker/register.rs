@@ -8,24 +8,24 @@
 use std::collections::BTreeMap;
 
 use super::verdict::{Verdict, events};
-use crate::history::{Function, History, Moment, Op, Outcome};
+use crate::history::{EventTime, Function, History, Op, Outcome};
 
 /// Before everything and after everything.
-const EVER: Moment = Moment { event: 0, ns: 0 };
-const NEVER: Moment = Moment { event: u64::MAX, ns: u64::MAX };
+const BEGINNING: EventTime = EventTime { event: 0, ns: 0 };
+const NEVER: EventTime = EventTime { event: u64::MAX, ns: u64::MAX };
 
 /// Checks each register by itself.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C9", "register");
     let mut registers: BTreeMap<(&str, &str), Vec<&Op>> = BTreeMap::new();
     for op in &history.ops {
-        let is_of_one = matches!(op.function, Function::Commit | Function::Reset | Function::Query);
-        if let (true, Some(group), Some(queue)) = (is_of_one, &op.group, &op.queue) {
+        let is_register_op = matches!(op.function, Function::Commit | Function::Reset | Function::Query);
+        if let (true, Some(group), Some(queue)) = (is_register_op, &op.group, &op.queue) {
             registers.entry((group, queue)).or_default().push(op);
         }
     }
     for ((group, queue), ops) in registers {
-        register(&format!("{group} in {queue}"), &ops, &mut verdict);
+        check_register(&format!("{group} in {queue}"), &ops, &mut verdict);
     }
     verdict
 }
@@ -39,8 +39,8 @@ struct Cluster<'a> {
 
 /// Where a value's operations lie in time.
 struct Zone<'a> {
-    finish: Moment,
-    start: Moment,
+    finish: EventTime,
+    start: EventTime,
     cluster: &'a Cluster<'a>,
 }
 
@@ -56,19 +56,19 @@ impl Cluster<'_> {
     }
 }
 
-fn register(name: &str, ops: &[&Op], verdict: &mut Verdict) {
+fn check_register(name: &str, ops: &[&Op], verdict: &mut Verdict) {
     let Some(clusters) = clusters(name, ops, verdict) else { return };
     let mut zones = Vec::new();
     for cluster in &clusters {
         match (cluster.value, cluster.write) {
             (Some(value), None) => {
-                let what = format!("{name} was told as {value}, which nobody had stored");
-                verdict.reject(what, cluster.events());
+                let message = format!("{name} was told as {value}, which nobody had stored");
+                verdict.reject(message, cluster.events());
                 continue;
             }
             (Some(value), Some(write)) if write.outcome == Outcome::Failed && !cluster.reads.is_empty() => {
-                let what = format!("{name} was told as {value}, and storing that had failed for certain");
-                verdict.reject(what, cluster.events());
+                let message = format!("{name} was told as {value}, and storing that had failed for certain");
+                verdict.reject(message, cluster.events());
                 continue;
             }
             (_, Some(write)) if write.outcome == Outcome::Failed => continue,
@@ -76,21 +76,21 @@ fn register(name: &str, ops: &[&Op], verdict: &mut Verdict) {
             (_, Some(write)) if write.outcome == Outcome::Unknown && cluster.reads.is_empty() => continue,
             _ => {}
         }
-        let begun = cluster.write.map_or(EVER, |write| write.invoked);
-        if let Some(early) = cluster.reads.iter().find(|read| read.completed < Some(begun)) {
-            let what = format!("{name} was told as {} before that was stored", cluster.name());
-            verdict.reject(what, cluster.events().chain(events(early.invoked, early.completed)));
+        let invoked = cluster.write.map_or(BEGINNING, |write| write.invoked);
+        if let Some(early) = cluster.reads.iter().find(|read| read.completed < Some(invoked)) {
+            let message = format!("{name} was told as {} before that was stored", cluster.name());
+            verdict.reject(message, cluster.events().chain(events(early.invoked, early.completed)));
             continue;
         }
         let written = match cluster.write {
-            None => EVER,
-            Some(write) => write.answered().unwrap_or(NEVER),
+            None => BEGINNING,
+            Some(write) => write.succeeded_at().unwrap_or(NEVER),
         };
-        let finish = cluster.reads.iter().filter_map(|read| read.completed).fold(written, Moment::min);
-        let start = cluster.reads.iter().map(|read| read.invoked).fold(begun, Moment::max);
+        let finish = cluster.reads.iter().filter_map(|read| read.completed).fold(written, EventTime::min);
+        let start = cluster.reads.iter().map(|read| read.invoked).fold(invoked, EventTime::max);
         zones.push(Zone { finish, start, cluster });
     }
-    judge(name, &zones, verdict);
+    check_zones(name, &zones, verdict);
 }
 
 /// The operations by value, the missing value among them. `None` if a value was written twice.
@@ -98,7 +98,7 @@ fn clusters<'a>(name: &str, ops: &[&'a Op], verdict: &mut Verdict) -> Option<Vec
     let mut clusters: BTreeMap<Option<u64>, Cluster<'a>> = BTreeMap::new();
     for op in ops.iter().copied() {
         let is_read = op.function == Function::Query;
-        if is_read && op.answered().is_none() {
+        if is_read && op.succeeded_at().is_none() {
             continue;
         }
         let cluster = clusters.entry(op.number).or_insert_with(|| Cluster {
@@ -109,22 +109,22 @@ fn clusters<'a>(name: &str, ops: &[&'a Op], verdict: &mut Verdict) -> Option<Vec
         if is_read {
             cluster.reads.push(op);
         } else if cluster.write.replace(op).is_some() {
-            verdict.doubt(format!("{name}: {} was stored twice, so it is not judged", cluster.name()));
+            verdict.mark_unknown(format!("{name}: {} was stored twice, so it is not judged", cluster.name()));
             return None;
         }
     }
     Some(clusters.into_values().collect())
 }
 
-fn judge(name: &str, zones: &[Zone<'_>], verdict: &mut Verdict) {
+fn check_zones(name: &str, zones: &[Zone<'_>], verdict: &mut Verdict) {
     let (mut forward, backward): (Vec<&Zone<'_>>, Vec<_>) =
         zones.iter().partition(|zone| zone.finish < zone.start);
     forward.sort_by_key(|zone| zone.finish);
     for pair in forward.windows(2) {
         if pair[1].finish < pair[0].start {
             let (old, new) = (pair[0].cluster, pair[1].cluster);
-            let what = format!("{name} was {} and {} in turns", old.name(), new.name());
-            verdict.reject(what, old.events().chain(new.events()));
+            let message = format!("{name} was {} and {} in turns", old.name(), new.name());
+            verdict.reject(message, old.events().chain(new.events()));
         }
     }
     for zone in backward {
@@ -132,8 +132,8 @@ fn judge(name: &str, zones: &[Zone<'_>], verdict: &mut Verdict) {
         let Some(around) = at.checked_sub(1).map(|at| forward[at]) else { continue };
         if zone.finish < around.start {
             let (lost, stayed) = (zone.cluster, around.cluster);
-            let what = format!("{name} stayed {} while {} was stored", stayed.name(), lost.name());
-            verdict.reject(what, stayed.events().chain(lost.events()));
+            let message = format!("{name} stayed {} while {} was stored", stayed.name(), lost.name());
+            verdict.reject(message, stayed.events().chain(lost.events()));
         }
     }
 }
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_stored_last_is_told_and_so_is_one_of_two_at_a_time() {
+    fn a_query_returns_the_last_or_a_concurrent_commit() {
         let mut script = script();
         script.query(7, None).commit(5, 3).query(7, Some(3));
         // Under way: either may be told, and then the older one no longer.
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_outcome_may_come_to_pass_late_or_never() {
+    fn an_unknown_commit_may_take_effect_late_or_never() {
         let mut script = script();
         script.commit(5, 3).unknown_commit(6, 4).query(7, Some(3)).commit(5, 5).query(7, Some(5));
         script.query(7, Some(4)).unknown_commit(9, 6).query(7, Some(4));
@@ -169,9 +169,9 @@ mod tests {
     }
 
     #[test]
-    fn each_way_not_to_be_a_register_is_caught() {
-        type Story = fn(&mut Script) -> &mut Script;
-        let cases: [(Story, &str); 6] = [
+    fn each_kind_of_violation_is_caught() {
+        type Case = fn(&mut Script) -> &mut Script;
+        let cases: [(Case, &str); 6] = [
             (|s| s.commit(5, 3).query(7, Some(9)), "told as 9, which nobody had stored"),
             (|s| s.query(7, Some(3)).commit(5, 3), "told as 3 before that was stored"),
             (|s| s.commit(5, 3).query(7, None), "stayed \"none stored\" while 3 was stored"),
@@ -179,9 +179,9 @@ mod tests {
             (|s| s.commit(5, 3).commit(5, 4).query(7, Some(4)).query(7, Some(3)), "was 3 and 4 in turns"),
             (|s| s.failed_commit(5, 3).query(7, Some(3)), "storing that had failed for certain"),
         ];
-        for (story, expected) in cases {
+        for (case, expected) in cases {
             let mut script = script();
-            story(&mut script);
+            case(&mut script);
             let verdict = check(&script.history());
             assert_eq!(verdict.validity, Validity::Invalid, "{expected}");
             assert!(verdict.witnesses[0].what.contains(expected), "{expected}: {verdict:#?}");
@@ -189,14 +189,14 @@ mod tests {
     }
 
     #[test]
-    fn an_uncommitted_offset_that_was_told_and_then_vanished_is_caught() {
+    fn an_offset_that_was_read_and_then_vanished_is_caught() {
         let mut script = script();
         script.commit(5, 3).unknown_commit(6, 4).query(7, Some(4)).query(7, Some(3));
         assert_only(&script.history(), &["C9", "C11"]);
     }
 
     #[test]
-    fn a_value_stored_twice_is_not_judged() {
+    fn a_value_written_twice_is_unknown() {
         let mut script = script();
         script.commit(5, 3).commit(5, 3);
         assert_eq!(check(&script.history()).validity, Validity::Unknown);
@@ -227,13 +227,13 @@ mod tests {
                     let (process, read) = pending.swap_remove(rng.random_range(0..pending.len()));
                     let _ = match read {
                         None => script.end_commit(process),
-                        Some(told) => script.end_query(process, Some(told).filter(|told| *told > 0)),
+                        Some(result) => script.end_query(process, Some(result).filter(|result| *result > 0)),
                     };
                 }
             }
             let history = script.history();
             let ops: Vec<&Op> = history.ops.iter().collect();
-            let expected = exists(&ops, None);
+            let expected = is_linearizable(&ops, None);
             let found = check(&history).validity == Validity::Valid;
             assert_eq!(found, expected, "seed {seed}: {ops:#?}");
             if expected { good += 1 } else { bad += 1 }
@@ -242,7 +242,7 @@ mod tests {
     }
 
     /// Whether the operations fit into some order, from a register that holds `value`.
-    fn exists(ops: &[&Op], value: Option<u64>) -> bool {
+    fn is_linearizable(ops: &[&Op], value: Option<u64>) -> bool {
         let needed = |op: &&Op| op.completed.is_some();
         if !ops.iter().any(needed) {
             return true; // what is not answered may never have been
@@ -258,7 +258,7 @@ mod tests {
             }
             is_first
                 && (!is_read || op.number == value)
-                && exists(&rest, if is_read { value } else { op.number })
+                && is_linearizable(&rest, if is_read { value } else { op.number })
         })
     }
 }

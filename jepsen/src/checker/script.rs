@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::{Validity, Verdict, check_all};
-use crate::history::{Event, Facts, Function, History, Kind, Named, Process, Record, Start};
+use crate::history::{Actor, Event, Fields, Function, History, Kind, Process, Record, Start};
 
 pub(crate) const QUEUE: &str = "t/0";
 const NODES: [&str; 3] = ["n0", "n1", "n2"];
@@ -50,8 +50,8 @@ impl Script {
             connection: None,
             unique_key: None,
         };
-        let process = Process::Named(Named::Harness);
-        script.push(process, Kind::Info, Function::Start, Facts { value, ..Facts::default() });
+        let process = Process::Named(Actor::Harness);
+        script.push(process, Kind::Info, Function::Start, Fields { value, ..Fields::default() });
         script.status("n0", 1, "leader");
         script
     }
@@ -60,7 +60,7 @@ impl Script {
         History::new(&self.events).unwrap()
     }
 
-    fn push(&mut self, process: Process, kind: Kind, function: Function, facts: Facts) -> &mut Self {
+    fn push(&mut self, process: Process, kind: Kind, function: Function, facts: Fields) -> &mut Self {
         let index = self.events.len() as u64;
         let time_ns = index * 1_000_000 + self.waited_ns;
         self.events.push(Event { index, time_ns, process, kind, function, facts });
@@ -97,33 +97,33 @@ impl Script {
     }
 
     pub(crate) fn fault(&mut self, function: Function, node: &str, state: &str) -> &mut Self {
-        let facts = Facts {
+        let facts = Fields {
             value: Some(serde_json::json!({ "nodes": [node] })),
             state: Some(serde_json::from_value(state.into()).unwrap()),
-            ..Facts::default()
+            ..Fields::default()
         };
-        self.push(Process::Named(Named::Nemesis), Kind::Info, function, facts)
+        self.push(Process::Named(Actor::Nemesis), Kind::Info, function, facts)
     }
 
-    fn op(&mut self, process: u64, function: Function, asked: Facts, told: Facts) -> &mut Self {
-        self.worker(process, Kind::Invoke, function, asked).worker(process, Kind::Ok, function, told)
+    fn op(&mut self, process: u64, function: Function, request: Fields, response: Fields) -> &mut Self {
+        self.worker(process, Kind::Invoke, function, request).worker(process, Kind::Ok, function, response)
     }
 
     pub(crate) fn max(&mut self, process: u64, node: &str, end: u64) -> &mut Self {
-        let asked = Facts { queue: Some(QUEUE.into()), node: Some(node.into()), ..Facts::default() };
-        self.op(process, Function::Max, asked, number(Some(end)))
+        let request = Fields { queue: Some(QUEUE.into()), node: Some(node.into()), ..Fields::default() };
+        self.op(process, Function::Max, request, number(Some(end)))
     }
 
     pub(crate) fn commit(&mut self, process: u64, offset: u64) -> &mut Self {
-        self.op(process, Function::Commit, of_group(Some(offset)), Facts::default())
+        self.op(process, Function::Commit, of_group(Some(offset)), Fields::default())
     }
 
     pub(crate) fn reset(&mut self, process: u64, offset: u64) -> &mut Self {
-        self.op(process, Function::Reset, of_group(Some(offset)), Facts::default())
+        self.op(process, Function::Reset, of_group(Some(offset)), Fields::default())
     }
 
-    pub(crate) fn query(&mut self, process: u64, told: Option<u64>) -> &mut Self {
-        self.op(process, Function::Query, of_group(None), number(told))
+    pub(crate) fn query(&mut self, process: u64, response: Option<u64>) -> &mut Self {
+        self.op(process, Function::Query, of_group(None), number(response))
     }
 
     pub(crate) fn invoke_commit(&mut self, process: u64, offset: u64) -> &mut Self {
@@ -131,89 +131,90 @@ impl Script {
     }
 
     pub(crate) fn end_commit(&mut self, process: u64) -> &mut Self {
-        self.worker(process, Kind::Ok, Function::Commit, Facts::default())
+        self.worker(process, Kind::Ok, Function::Commit, Fields::default())
     }
 
     pub(crate) fn invoke_query(&mut self, process: u64) -> &mut Self {
         self.worker(process, Kind::Invoke, Function::Query, of_group(None))
     }
 
-    pub(crate) fn end_query(&mut self, process: u64, told: Option<u64>) -> &mut Self {
-        self.worker(process, Kind::Ok, Function::Query, number(told))
+    pub(crate) fn end_query(&mut self, process: u64, response: Option<u64>) -> &mut Self {
+        self.worker(process, Kind::Ok, Function::Query, number(response))
     }
 
     pub(crate) fn failed_commit(&mut self, process: u64, offset: u64) -> &mut Self {
-        self.invoke_commit(process, offset).worker(process, Kind::Fail, Function::Commit, Facts::default())
+        self.invoke_commit(process, offset).worker(process, Kind::Fail, Function::Commit, Fields::default())
     }
 
     pub(crate) fn unknown_commit(&mut self, process: u64, offset: u64) -> &mut Self {
-        self.invoke_commit(process, offset).worker(process, Kind::Info, Function::Commit, Facts::default())
+        self.invoke_commit(process, offset).worker(process, Kind::Info, Function::Commit, Fields::default())
     }
 
     pub(crate) fn leader(&mut self, process: u64, term: u64, leader: &str, read_index: u64) -> &mut Self {
-        let told = Facts { term: Some(term), leader: Some(leader.to_owned()), ..number(Some(read_index)) };
-        self.op(process, Function::Leader, Facts::default(), told)
+        let response =
+            Fields { term: Some(term), leader: Some(leader.to_owned()), ..number(Some(read_index)) };
+        self.op(process, Function::Leader, Fields::default(), response)
     }
 
     /// What n2 says of the leader without asking anybody.
     pub(crate) fn local_leader(&mut self, process: u64, term: u64, leader: &str) -> &mut Self {
-        let asked = Facts { node: Some("n2".into()), ..Facts::default() };
-        let told = Facts { term: Some(term), leader: Some(leader.to_owned()), ..Facts::default() };
-        self.op(process, Function::LocalLeader, asked, told)
+        let request = Fields { node: Some("n2".into()), ..Fields::default() };
+        let response = Fields { term: Some(term), leader: Some(leader.to_owned()), ..Fields::default() };
+        self.op(process, Function::LocalLeader, request, response)
     }
 
     /// The name server's word at rest.
     pub(crate) fn route(&mut self, process: u64, leader: Option<&str>) -> &mut Self {
-        let asked = Facts { done: true, ..Facts::default() };
-        let told = Facts { leader: leader.map(str::to_owned), ..Facts::default() };
-        self.op(process, Function::Route, asked, told)
+        let request = Fields { done: true, ..Fields::default() };
+        let response = Fields { leader: leader.map(str::to_owned), ..Fields::default() };
+        self.op(process, Function::Route, request, response)
     }
 
     /// A message acknowledged at once that is to be delivered to `d/0` later.
     pub(crate) fn delayed(&mut self, process: u64, value: &str, delay_ms: u64) -> &mut Self {
-        let asked = Facts {
+        let request = Fields {
             queue: Some(DELAY_QUEUE.into()),
             value: Some(value.into()),
             attempt: Some(format!("{value}.0").into()),
             delay_ms: Some(delay_ms),
-            ..Facts::default()
+            ..Fields::default()
         };
-        self.op(process, Function::DelaySend, asked, Facts::default())
+        self.op(process, Function::DelaySend, request, Fields::default())
     }
 
     pub(crate) fn delay_poll(&mut self, process: u64, records: &[(&str, u64)], done: bool) -> &mut Self {
-        let asked = Facts { queue: Some(DELAY_QUEUE.into()), from: Some(0), ..Facts::default() };
-        let told = Facts { records: Some(records_at(records)), done, ..Facts::default() };
-        self.op(process, Function::DelayPoll, asked, told)
+        let request = Fields { queue: Some(DELAY_QUEUE.into()), from: Some(0), ..Fields::default() };
+        let response = Fields { records: Some(records_at(records)), done, ..Fields::default() };
+        self.op(process, Function::DelayPoll, request, response)
     }
 
     /// A half message acknowledged at once, for `x/0`.
     pub(crate) fn half(&mut self, process: u64, value: &str, commits: bool) -> &mut Self {
-        let asked = Facts {
+        let request = Fields {
             queue: Some(TXN_QUEUE.into()),
             value: Some(value.into()),
             commit: Some(commits),
             ..attempt_of(value)
         };
-        self.op(process, Function::TxnHalf, asked, Facts::default())
+        self.op(process, Function::TxnHalf, request, Fields::default())
     }
 
     /// The sender tells how the transaction ended, by itself or when it is asked.
     pub(crate) fn txn_end(&mut self, process: u64, value: &str, function: Function) -> &mut Self {
-        self.op(process, function, attempt_of(value), Facts::default())
+        self.op(process, function, attempt_of(value), Fields::default())
     }
 
     pub(crate) fn txn_poll(&mut self, process: u64, records: &[(&str, u64)], done: bool) -> &mut Self {
-        let asked = Facts { queue: Some(TXN_QUEUE.into()), from: Some(0), ..Facts::default() };
-        let told = Facts { records: Some(records_at(records)), done, ..Facts::default() };
-        self.op(process, Function::TxnPoll, asked, told)
+        let request = Fields { queue: Some(TXN_QUEUE.into()), from: Some(0), ..Fields::default() };
+        let response = Fields { records: Some(records_at(records)), done, ..Fields::default() };
+        self.op(process, Function::TxnPoll, request, response)
     }
 
     /// A message acknowledged at once that is to be popped.
     pub(crate) fn send_to_pop(&mut self, process: u64, value: &str) -> &mut Self {
         let queue = Some(format!("{POP_TOPIC}/0").into());
-        let asked = Facts { queue, value: Some(value.into()), ..attempt_of(value) };
-        self.op(process, Function::PopSend, asked, Facts::default())
+        let request = Fields { queue, value: Some(value.into()), ..attempt_of(value) };
+        self.op(process, Function::PopSend, request, Fields::default())
     }
 
     /// A pop for a second.
@@ -227,44 +228,44 @@ impl Script {
     }
 
     fn pop_until(&mut self, process: u64, values: &[&str], done: bool) -> &mut Self {
-        let asked = Facts { queue: Some(POP_TOPIC.into()), from: Some(0), ..number(Some(POP_LEASE_MS)) };
+        let request = Fields { queue: Some(POP_TOPIC.into()), from: Some(0), ..number(Some(POP_LEASE_MS)) };
         let records: Vec<_> = values.iter().copied().zip(0..).collect();
-        let told = Facts { records: Some(records_at(&records)), done, ..Facts::default() };
-        self.op(process, Function::Pop, asked, told)
+        let response = Fields { records: Some(records_at(&records)), done, ..Fields::default() };
+        self.op(process, Function::Pop, request, response)
     }
 
     /// What the consumer says of a popped message.
-    pub(crate) fn of_popped(&mut self, process: u64, value: &str, function: Function, ms: u64) -> &mut Self {
-        self.op(process, function, Facts { number: Some(ms), ..attempt_of(value) }, Facts::default())
+    pub(crate) fn pop_op(&mut self, process: u64, value: &str, function: Function, ms: u64) -> &mut Self {
+        self.op(process, function, Fields { number: Some(ms), ..attempt_of(value) }, Fields::default())
     }
 
     /// What a member of a group that consumes in order does with `t/0`, and whether it may.
     pub(crate) fn member(
         &mut self,
         process: u64,
-        who: &str,
+        client: &str,
         function: Function,
         number: u64,
-        may: bool,
+        succeeds: bool,
     ) -> &mut Self {
-        let asked = Facts { value: Some(who.into()), number: Some(number), ..of_group(None) };
-        self.worker(process, Kind::Invoke, function, asked);
-        self.worker(process, if may { Kind::Ok } else { Kind::Fail }, function, Facts::default())
+        let request = Fields { value: Some(client.into()), number: Some(number), ..of_group(None) };
+        self.worker(process, Kind::Invoke, function, request);
+        self.worker(process, if succeeds { Kind::Ok } else { Kind::Fail }, function, Fields::default())
     }
 
-    fn worker(&mut self, process: u64, kind: Kind, function: Function, facts: Facts) -> &mut Self {
+    fn worker(&mut self, process: u64, kind: Kind, function: Function, facts: Fields) -> &mut Self {
         self.push(Process::Worker(process), kind, function, facts)
     }
 
     fn invoke_attempt(&mut self, process: u64, value: &str, attempt: &str) -> &mut Self {
-        let facts = Facts {
+        let facts = Fields {
             queue: Some(self.queue.clone()),
             value: Some(value.into()),
             attempt: Some(attempt.into()),
             connection: self.connection,
             unique_key: self.unique_key.clone(),
             sentinel: value == SENTINEL,
-            ..Facts::default()
+            ..Fields::default()
         };
         self.worker(process, Kind::Invoke, Function::Send, facts)
     }
@@ -274,22 +275,22 @@ impl Script {
     }
 
     pub(crate) fn ack(&mut self, process: u64, _value: &str, at: u64) -> &mut Self {
-        let facts = Facts {
+        let facts = Fields {
             queue_offset: Some(at),
             commitlog_offset: Some(commitlog_offset(at)),
-            ..Facts::default()
+            ..Fields::default()
         };
         self.worker(process, Kind::Ok, Function::Send, facts)
     }
 
     /// An acknowledgement that bears the term and the log index.
     pub(crate) fn ack_in(&mut self, process: u64, at: u64, term: u64, log_index: u64) -> &mut Self {
-        let facts = Facts {
+        let facts = Fields {
             queue_offset: Some(at),
             commitlog_offset: Some(commitlog_offset(at)),
             term: Some(term),
             log_index: Some(log_index),
-            ..Facts::default()
+            ..Fields::default()
         };
         self.worker(process, Kind::Ok, Function::Send, facts)
     }
@@ -310,12 +311,12 @@ impl Script {
     pub(crate) fn unknown_attempt(&mut self, process: u64, value: &str, attempt: &str) -> &mut Self {
         let own = process * 100 + self.events.len() as u64 + 10_000;
         self.invoke_attempt(own, value, attempt);
-        let facts = Facts { error: Some("timeout".to_owned()), ..Facts::default() };
+        let facts = Fields { error: Some("timeout".to_owned()), ..Fields::default() };
         self.worker(own, Kind::Info, Function::Send, facts)
     }
 
     pub(crate) fn failed(&mut self, process: u64, value: &str) -> &mut Self {
-        let facts = Facts { error: Some("refused".to_owned()), ..Facts::default() };
+        let facts = Fields { error: Some("refused".to_owned()), ..Fields::default() };
         self.invoke(process, value).worker(process, Kind::Fail, Function::Send, facts)
     }
 
@@ -325,28 +326,28 @@ impl Script {
     }
 
     pub(crate) fn seek(&mut self, process: u64, to: u64) -> &mut Self {
-        let facts = Facts { queue: Some(QUEUE.into()), from: Some(to), ..Facts::default() };
+        let facts = Fields { queue: Some(QUEUE.into()), from: Some(to), ..Fields::default() };
         self.worker(process, Kind::Info, Function::Seek, facts)
     }
 
     pub(crate) fn status(&mut self, node: &str, term: u64, role: &str) -> &mut Self {
-        let facts = Facts {
+        let facts = Fields {
             node: Some(node.into()),
             term: Some(term),
             role: Some(role.to_owned()),
-            ..Facts::default()
+            ..Fields::default()
         };
-        self.push(Process::Named(Named::Watch), Kind::Info, Function::Status, facts)
+        self.push(Process::Named(Actor::Watch), Kind::Info, Function::Status, facts)
     }
 
     /// All faults have ended, and the group has `limit_ms` to recover.
     pub(crate) fn liveness(&mut self, limit_ms: u64) -> &mut Self {
-        self.push(Process::Named(Named::Harness), Kind::Info, Function::Liveness, number(Some(limit_ms)))
+        self.push(Process::Named(Actor::Harness), Kind::Info, Function::Liveness, number(Some(limit_ms)))
     }
 
     /// An unsigned send, and its response code if there was a response.
     pub(crate) fn unsigned(&mut self, node: &str, code: Option<u64>) -> &mut Self {
-        let request = Facts { node: Some(node.into()), value: Some("send".into()), ..Facts::default() };
+        let request = Fields { node: Some(node.into()), value: Some("send".into()), ..Fields::default() };
         let kind = if code == Some(0) { Kind::Ok } else { Kind::Fail };
         self.worker(800, Kind::Invoke, Function::Unsigned, request).worker(
             800,
@@ -356,9 +357,9 @@ impl Script {
         )
     }
 
-    pub(crate) fn exit(&mut self, node: &str, how: &str) -> &mut Self {
-        let facts = Facts { node: Some(node.into()), error: Some(how.to_owned()), ..Facts::default() };
-        self.push(Process::Named(Named::Harness), Kind::Info, Function::Exit, facts)
+    pub(crate) fn exit(&mut self, node: &str, status: &str) -> &mut Self {
+        let facts = Fields { node: Some(node.into()), error: Some(status.to_owned()), ..Fields::default() };
+        self.push(Process::Named(Actor::Harness), Kind::Info, Function::Exit, facts)
     }
 
     pub(crate) fn poll(&mut self, process: u64, records: &[(&str, u64)]) -> &mut Self {
@@ -367,30 +368,30 @@ impl Script {
     }
 
     pub(crate) fn poll_from(&mut self, process: u64, from: u64, records: &[(&str, u64)]) -> &mut Self {
-        self.read(Function::Poll, process, "n0", from, records_at(records), Facts::default())
+        self.read(Function::Poll, process, "n0", from, records_at(records), Fields::default())
     }
 
     pub(crate) fn poll_at(&mut self, process: u64, value: &str, at: u64, commitlog: u64) -> &mut Self {
         let mut records = records_at(&[(value, at)]);
         records[0].commitlog_offset = commitlog;
-        self.read(Function::Poll, process, "n0", at, records, Facts::default())
+        self.read(Function::Poll, process, "n0", at, records, Fields::default())
     }
 
     pub(crate) fn poll_damaged(&mut self, process: u64, value: &str, at: u64, damage: &str) -> &mut Self {
         let mut records = records_at(&[(value, at)]);
         records[0].damage = Some(damage.to_owned());
-        self.read(Function::Poll, process, "n0", at, records, Facts::default())
+        self.read(Function::Poll, process, "n0", at, records, Fields::default())
     }
 
     /// A poll of a queue of four, with where its answer says to read on.
-    pub(crate) fn poll_told(
+    pub(crate) fn poll_with_next(
         &mut self,
         process: u64,
         from: u64,
         records: &[(&str, u64)],
         next: u64,
     ) -> &mut Self {
-        let facts = Facts { next: Some(next), min: Some(0), max: Some(4), ..Facts::default() };
+        let facts = Fields { next: Some(next), min: Some(0), max: Some(4), ..Fields::default() };
         self.read(Function::Poll, process, "n0", from, records_at(records), facts)
     }
 
@@ -402,7 +403,7 @@ impl Script {
         records: &[(&str, u64)],
         max: u64,
     ) -> &mut Self {
-        let facts = Facts { term: Some(term), min: Some(0), max: Some(max), ..Facts::default() };
+        let facts = Fields { term: Some(term), min: Some(0), max: Some(max), ..Fields::default() };
         let from = records.first().map_or(0, |record| record.1);
         self.read(Function::Poll, process, node, from, records_at(records), facts)
     }
@@ -441,7 +442,7 @@ impl Script {
         }
         let max = records.len() as u64;
         self.readers += 1;
-        let facts = Facts { min: Some(0), max: Some(max), done: true, ..Facts::default() };
+        let facts = Fields { min: Some(0), max: Some(max), done: true, ..Fields::default() };
         self.read(Function::Drain, self.readers, node, 0, records, facts)
     }
 
@@ -449,7 +450,7 @@ impl Script {
     pub(crate) fn drain_page(&mut self, node: &str, records: &[(&str, u64)], done: bool) -> &mut Self {
         self.readers += 1;
         let max = records.last().map(|record| record.1 + 1);
-        let facts = Facts { min: Some(0), max, done, ..Facts::default() };
+        let facts = Fields { min: Some(0), max, done, ..Fields::default() };
         self.read(Function::Drain, self.readers, node, 0, records_at(records), facts)
     }
 
@@ -460,29 +461,29 @@ impl Script {
         node: &str,
         from: u64,
         records: Vec<Record>,
-        answer: Facts,
+        response: Fields,
     ) -> &mut Self {
-        let facts = Facts {
+        let facts = Fields {
             queue: Some(self.queue.clone()),
             node: Some(node.into()),
             from: Some(from),
-            ..Facts::default()
+            ..Fields::default()
         };
         self.worker(process, Kind::Invoke, function, facts);
-        self.worker(process, Kind::Ok, function, Facts { records: Some(records), ..answer })
+        self.worker(process, Kind::Ok, function, Fields { records: Some(records), ..response })
     }
 }
 
-fn number(number: Option<u64>) -> Facts {
-    Facts { number, ..Facts::default() }
+fn number(number: Option<u64>) -> Fields {
+    Fields { number, ..Fields::default() }
 }
 
-fn attempt_of(value: &str) -> Facts {
-    Facts { attempt: Some(format!("{value}.0").into()), ..Facts::default() }
+fn attempt_of(value: &str) -> Fields {
+    Fields { attempt: Some(format!("{value}.0").into()), ..Fields::default() }
 }
 
-fn of_group(offset: Option<u64>) -> Facts {
-    Facts { queue: Some(QUEUE.into()), group: Some("g".into()), ..number(offset) }
+fn of_group(offset: Option<u64>) -> Fields {
+    Fields { queue: Some(QUEUE.into()), group: Some("g".into()), ..number(offset) }
 }
 
 fn commitlog_offset(queue_offset: u64) -> u64 {
@@ -506,9 +507,9 @@ fn records_at(records: &[(&str, u64)]) -> Vec<Record> {
 /// No checker has anything against the history.
 #[track_caller]
 pub(crate) fn assert_valid(history: &History) {
-    let wrong: Vec<_> =
+    let failed: Vec<_> =
         check_all(history).into_iter().filter(|verdict| verdict.validity > Validity::Valid).collect();
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(failed.is_empty(), "{failed:#?}");
 }
 
 /// Exactly the checkers `ids` reject the history; gives back the first one's verdict.

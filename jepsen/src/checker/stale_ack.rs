@@ -16,11 +16,11 @@ pub fn check(history: &History) -> Verdict {
         let Some(index) = send.log_index else { continue };
         let (first, other) = *indexes.entry(index).or_insert((send, *term));
         if other != *term {
-            let what = format!(
+            let message = format!(
                 "log index {index} was acknowledged in term {other} for {} and in term {term} for {}",
                 first.value, send.value
             );
-            verdict.reject(what, events_of_send(first).chain(events_of_send(send)));
+            verdict.reject(message, events_of_send(first).chain(events_of_send(send)));
         }
     }
     let mut by_ack = acked.clone();
@@ -34,11 +34,11 @@ pub fn check(history: &History) -> Verdict {
             }
         }
         if let Some((before, newer)) = newest.filter(|(_, newer)| *newer > term) {
-            let what = format!(
+            let message = format!(
                 "{} was acknowledged in term {term}, though term {newer} had acknowledged {} before it was sent",
                 send.value, before.value
             );
-            verdict.reject(what, events_of_send(before).chain(events_of_send(send)));
+            verdict.reject(message, events_of_send(before).chain(events_of_send(send)));
         }
     }
     verdict

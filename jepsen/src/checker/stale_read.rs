@@ -6,8 +6,8 @@
 
 use std::collections::HashMap;
 
-use super::verdict::{Verdict, at_node, events, events_of_read, events_of_send};
-use crate::history::{Function, History, Moment, Send};
+use super::verdict::{Verdict, events, events_of_read, events_of_send, node_of};
+use crate::history::{EventTime, Function, History, Send};
 
 /// How long a leader that was cut off may go on answering pulls: one maximal election timeout, and a little for the
 /// clocks of a busy machine.
@@ -18,47 +18,49 @@ pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C8", "stale-read");
     let acks = Acks::new(history);
     for op in history.ops.iter().filter(|op| op.function == Function::Max) {
-        let (Some(queue), Some(told), Some(_)) = (&op.queue, op.number, op.answered()) else { continue };
+        let (Some(queue), Some(max_offset), Some(_)) = (&op.queue, op.number, op.succeeded_at()) else {
+            continue;
+        };
         if let Some((send, highest)) = acks.before(queue, op.invoked)
-            && told <= highest
+            && max_offset <= highest
         {
             let node = op.node.as_deref().unwrap_or("a node");
-            let what = format!(
-                "{} was acknowledged at {queue} offset {highest}, and {node}, asked later, told {told} as the end",
+            let message = format!(
+                "{} was acknowledged at {queue} offset {highest}, and {node}, asked later, told {max_offset} as the end",
                 send.value
             );
-            verdict.reject(what, events_of_send(send).chain(events(op.invoked, op.completed)));
+            verdict.reject(message, events_of_send(send).chain(events(op.invoked, op.completed)));
         }
     }
-    for read in history.answered_reads().filter(|read| read.term.is_some()) {
-        let Some(told) = read.max else { continue };
-        let known = Moment { event: 0, ns: read.invoked.ns.saturating_sub(LEASE_NS) };
-        if let Some((send, highest)) = acks.before(&read.queue, known)
-            && told <= highest
+    for read in history.successful_reads().filter(|read| read.term.is_some()) {
+        let Some(max_offset) = read.max else { continue };
+        let cutoff = EventTime { event: 0, ns: read.invoked.ns.saturating_sub(LEASE_NS) };
+        if let Some((send, highest)) = acks.before(&read.queue, cutoff)
+            && max_offset <= highest
         {
-            let what = format!(
+            let message = format!(
                 "{} was acknowledged at {} offset {highest}, and {}, leading term {}, answered a pull more than {} ms \
-                 later as if the queue ended at {told}",
+                 later as if the queue ended at {max_offset}",
                 send.value,
                 read.queue,
-                at_node(read),
+                node_of(read),
                 read.term.unwrap_or(0),
                 LEASE_NS / 1_000_000
             );
-            verdict.reject(what, events_of_send(send).chain(events_of_read(read)));
+            verdict.reject(message, events_of_send(send).chain(events_of_read(read)));
         }
     }
     verdict
 }
 
 /// By queue and in order of acknowledgement: the send with the highest offset acknowledged so far.
-struct Acks<'a>(HashMap<&'a str, Vec<(Moment, &'a Send, u64)>>);
+struct Acks<'a>(HashMap<&'a str, Vec<(EventTime, &'a Send, u64)>>);
 
 impl<'a> Acks<'a> {
     fn new(history: &'a History) -> Self {
         let mut queues: HashMap<&str, Vec<_>> = HashMap::new();
-        for (send, acked, place) in history.acked_sends() {
-            queues.entry(&send.queue).or_default().push((acked, send, place.queue_offset));
+        for (send, acked, position) in history.acked_sends() {
+            queues.entry(&send.queue).or_default().push((acked, send, position.queue_offset));
         }
         for acks in queues.values_mut() {
             acks.sort_by_key(|(acked, ..)| *acked);
@@ -73,7 +75,7 @@ impl<'a> Acks<'a> {
     }
 
     /// The highest offset acknowledged before `at`, with its send.
-    fn before(&self, queue: &str, at: Moment) -> Option<(&'a Send, u64)> {
+    fn before(&self, queue: &str, at: EventTime) -> Option<(&'a Send, u64)> {
         let acks = self.0.get(queue)?;
         let count = acks.partition_point(|(acked, ..)| acked.ns < at.ns);
         acks[..count].last().map(|(_, send, highest)| (*send, *highest))
@@ -85,7 +87,7 @@ mod tests {
     use crate::checker::script::{Script, assert_only, assert_valid};
 
     #[test]
-    fn an_end_above_what_was_acknowledged_is_valid() {
+    fn a_maximum_above_all_acks_is_valid() {
         let mut script = Script::new();
         script.max(7, "n0", 0).acked(1, "a", 0).max(7, "n0", 1).acked(1, "b", 1).max(7, "n0", 2);
         script.later(600).poll_of_leader(9, "n0", 1, &[("a", 0), ("b", 1)], 2).drain_all(&["a", "b"]);
@@ -93,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_that_an_acknowledged_message_lies_behind_is_caught() {
+    fn a_maximum_below_an_ack_is_caught() {
         let mut script = Script::new();
         script.acked(1, "a", 0).acked(1, "b", 1).max(7, "n0", 1).drain_all(&["a", "b"]);
         let verdict = assert_only(&script.history(), &["C8"]);
@@ -104,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_pulls_from_the_past_is_caught_once_its_lease_is_over() {
+    fn a_stale_pull_is_caught_once_the_lease_has_expired() {
         let stale = |wait_ms| {
             let mut script = Script::new();
             script.acked(1, "a", 0).acked(1, "b", 1).later(wait_ms);

@@ -4,30 +4,30 @@
 //! the brokers' questions; both are noted before they go out. So whatever happens to the nodes in between, each decision is
 //! known, and so is the first moment at which the group could know it.
 
-use super::arrivals::{arrivals, read_until};
+use super::deliveries::{deliveries, drained_at};
 use super::verdict::{Verdict, events_of_read, events_of_send};
 use crate::history::{FaultSpan, History, Outcome, Send};
 
 /// How long a group may take to ask about a half message, when nothing is wrong with it: RocketMQ's defaults are 6 s until
 /// the first question and 30 s until the next.
-pub const ASKED_WITHIN_NS: u64 = 45_000_000_000;
+pub const CHECK_BACK_TIMEOUT_NS: u64 = 45_000_000_000;
 
 /// Checks every half message.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C12", "transactions");
-    let seen = arrivals(&history.txn, &mut verdict);
-    let read_until = read_until(&history.txn.reads);
+    let seen = deliveries(&history.txn, &mut verdict);
+    let drained = drained_at(&history.txn.reads);
     let spans = history.fault_spans();
     for send in &history.txn.sends {
         let value = &send.value;
         let Some(seen) = seen.get(&*send.attempt) else {
             if send.commits && send.acked().is_some() {
-                missing(send, &spans, read_until.get(&*send.queue), &mut verdict);
+                check_missing(send, &spans, drained.get(&*send.queue), &mut verdict);
             }
             continue;
         };
-        let mut reject = |what: String| {
-            verdict.reject(what, events_of_send(send).chain(events_of_read(seen.by)));
+        let mut reject = |message: String| {
+            verdict.reject(message, events_of_send(send).chain(events_of_read(seen.first_read)));
         };
         if send.outcome == Outcome::Failed {
             reject(format!("{value} was delivered, though its half message had failed for certain"));
@@ -37,23 +37,23 @@ pub fn check(history: &History) -> Verdict {
         } else if history.txn_ended.get(&*send.attempt).is_none_or(|ended| seen.first < *ended) {
             reject(format!("{value} was delivered before its transaction was committed"));
         }
-        seen.reject_doubles(send, &mut verdict);
+        seen.reject_duplicates(send, &mut verdict);
     }
     verdict
 }
 
 /// A committed message that did not come: lost, if the group had had the time to ask and it was looked for after that.
-fn missing(send: &Send, spans: &[FaultSpan<'_>], read_until: Option<&u64>, verdict: &mut Verdict) {
+fn check_missing(send: &Send, spans: &[FaultSpan<'_>], drained: Option<&u64>, verdict: &mut Verdict) {
     let Some(acked) = send.acked() else { return };
     let healed = spans.iter().map(|span| span.to).max().unwrap_or(0);
-    let latest = acked.ns.max(healed).saturating_add(ASKED_WITHIN_NS);
-    match read_until {
-        Some(until) if *until > latest => {
-            let what = format!("{} was committed, and never delivered to {}", send.value, send.queue);
-            verdict.reject(what, events_of_send(send));
+    let deadline = acked.ns.max(healed).saturating_add(CHECK_BACK_TIMEOUT_NS);
+    match drained {
+        Some(until) if *until > deadline => {
+            let message = format!("{} was committed, and never delivered to {}", send.value, send.queue);
+            verdict.reject(message, events_of_send(send));
         }
-        Some(_) => verdict.doubt(format!("{} was not waited for long enough", send.value)),
-        None => verdict.doubt(format!("{} was not read to its end", send.queue)),
+        Some(_) => verdict.mark_unknown(format!("{} was not waited for long enough", send.value)),
+        None => verdict.mark_unknown(format!("{} was not read to its end", send.queue)),
     }
 }
 
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_committed_comes_once_and_nothing_else_does() {
+    fn only_committed_messages_are_delivered() {
         let mut script = script();
         script.txn_poll(9, &[], false).txn_end(5, "x", Function::TxnEnd).txn_end(6, "y", Function::TxnCheck);
         script.txn_poll(9, &[("x", 0)], false).txn_poll(9, &[("x", 0)], true);
@@ -80,9 +80,9 @@ mod tests {
     }
 
     #[test]
-    fn each_way_to_break_the_promise_is_caught() {
-        type Story = fn(&mut Script) -> &mut Script;
-        let cases: [(Story, &str); 5] = [
+    fn each_kind_of_violation_is_caught() {
+        type Case = fn(&mut Script) -> &mut Script;
+        let cases: [(Case, &str); 5] = [
             (
                 |s| s.txn_poll(9, &[("x", 0)], true).txn_end(5, "x", Function::TxnEnd),
                 "x was delivered before its transaction was committed",
@@ -104,16 +104,16 @@ mod tests {
                 "z was delivered, and never sent",
             ),
         ];
-        for (story, expected) in cases {
+        for (case, expected) in cases {
             let mut script = script();
-            story(&mut script);
+            case(&mut script);
             let verdict = assert_only(&script.history(), &["C12"]);
             assert_eq!(verdict.witnesses[0].what, expected);
         }
     }
 
     #[test]
-    fn what_was_not_waited_for_is_unknown() {
+    fn a_run_that_ends_too_early_is_unknown() {
         let mut script = script();
         script.txn_end(5, "x", Function::TxnEnd).later(1_000).txn_poll(9, &[], true);
         assert_eq!(check(&script.history()).validity, Validity::Unknown);

@@ -18,7 +18,7 @@ pub fn check(history: &History) -> Verdict {
     }
     for node in &history.start.nodes {
         if !probes.iter().any(|probe| probe.node.as_ref() == Some(node) && probe.number.is_some()) {
-            verdict.doubt(format!("{node} did not respond to any unsigned request"));
+            verdict.mark_unknown(format!("{node} did not respond to any unsigned request"));
         }
     }
     verdict

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::history::{Moment, Read, Send};
+use crate::history::{EventTime, Read, Send};
 
 /// How a property came out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -67,34 +67,34 @@ impl Verdict {
     }
 
     /// Adds an anomaly.
-    pub fn reject(&mut self, what: String, events: impl IntoIterator<Item = u64>) {
+    pub fn reject(&mut self, message: String, events: impl IntoIterator<Item = u64>) {
         self.validity = Validity::Invalid;
         self.anomalies += 1;
         if self.witnesses.len() < WITNESSES_MAX {
-            self.witnesses.push(Witness { what, events: events.into_iter().collect() });
+            self.witnesses.push(Witness { what: message, events: events.into_iter().collect() });
         }
     }
 
     /// Says that the group cannot be asked, and why. What was found nevertheless stands.
     #[must_use]
-    pub fn unjudged(mut self, why: &str) -> Self {
+    pub fn skip(mut self, reason: &str) -> Self {
         if self.validity == Validity::Valid {
             self.validity = Validity::Unjudged;
         }
-        self.notes.push(why.to_owned());
+        self.notes.push(reason.to_owned());
         self
     }
 
     /// Says that too little was seen. An anomaly found weighs more.
-    pub fn doubt(&mut self, why: String) {
+    pub fn mark_unknown(&mut self, reason: String) {
         self.validity = self.validity.max(Validity::Unknown);
-        self.notes.push(why);
+        self.notes.push(reason);
     }
 }
 
 /// The events of an operation, for a witness.
-pub(super) fn events(invoked: Moment, completed: Option<Moment>) -> impl Iterator<Item = u64> {
-    std::iter::once(invoked.event).chain(completed.map(|moment| moment.event))
+pub(super) fn events(invoked: EventTime, completed: Option<EventTime>) -> impl Iterator<Item = u64> {
+    std::iter::once(invoked.event).chain(completed.map(|time| time.event))
 }
 
 pub(super) fn events_of_send(send: &Send) -> impl Iterator<Item = u64> {
@@ -106,6 +106,6 @@ pub(super) fn events_of_read(read: &Read) -> impl Iterator<Item = u64> {
 }
 
 /// How a node is called in a witness.
-pub(super) fn at_node(read: &Read) -> &str {
+pub(super) fn node_of(read: &Read) -> &str {
     read.node.as_deref().unwrap_or("a node")
 }

@@ -7,22 +7,22 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use clap::Args;
 
-use super::play::{self, Play};
 use super::scenarios;
+use super::session::{self, Session};
 use crate::checker::Validity;
-use crate::group::Attached;
-use crate::runner::{self, On};
+use crate::group::AttachedGroup;
+use crate::runner::{self, GroupSource};
 use crate::scenario::{AttachSpec, ClientPath, Connect, FaultKind, Scenario, Target, WorkloadKind};
 
 /// What is run where no scenario is named.
-const DEFAULT: &str = "attach-kill-leader";
+const DEFAULT_SCENARIO: &str = "attach-kill-leader";
 /// How long a second Ctrl-C waits until no node is held or down.
-const UNDO_WITHIN: Duration = Duration::from_secs(60);
+const UNDO_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub(super) struct AttachArgs {
     /// A file, or the name of a shipped scenario with process faults only
-    #[arg(default_value = DEFAULT)]
+    #[arg(default_value = DEFAULT_SCENARIO)]
     scenario: String,
     #[command(flatten)]
     commands: AttachSpec,
@@ -51,50 +51,50 @@ pub(super) fn attach(args: AttachArgs) -> Result<Validity> {
         log.rate = rate.max(1);
     }
     let commands = args.commands.or(scenario.attach.clone().unwrap_or_default());
-    let runtime = play::runtime()?;
-    let group = Arc::new(runtime.block_on(Attached::find(commands))?);
-    refuse(&scenario, &group)?;
-    show(&scenario, &group);
+    let runtime = session::runtime()?;
+    let group = Arc::new(runtime.block_on(AttachedGroup::discover(commands))?);
+    check_supported(&scenario, &group)?;
+    print_plan(&scenario, &group);
     if args.dry_run {
         say!("nothing was done");
         return Ok(Validity::Valid);
     }
-    let undo = Some(undo_by_hand(&group));
-    let play = Play { scenario, text, seed: args.seed, dir: args.dir, keep: true, again: None, undo };
+    let undo = Some(undo_script(&group));
+    let session = Session { scenario, text, seed: args.seed, dir: args.dir, keep: true, replay: None, undo };
     let healing = group.clone();
     // Whoever is impatient gets the verdict of nobody, but his nodes back.
-    let give_up = async move {
-        match tokio::time::timeout(UNDO_WITHIN, healing.heal()).await {
+    let on_abort = async move {
+        match tokio::time::timeout(UNDO_TIMEOUT, healing.heal()).await {
             Ok(Ok(())) => say!("no node is held or down by us"),
             Ok(Err(error)) => say!("{error:#}"),
             Err(_) => say!(
-                "not all nodes could be reached in {UNDO_WITHIN:?}; run {} in the run's directory",
-                runner::UNDO
+                "not all nodes could be reached in {UNDO_TIMEOUT:?}; run {} in the run's directory",
+                runner::UNDO_FILE
             ),
         }
     };
-    let on = On::Attached { group, clean: args.clean };
-    play.run(&runtime, on, give_up)
+    let target = GroupSource::Attached { group, clean: args.clean };
+    session.run(&runtime, target, on_abort)
 }
 
 /// Everything that this scenario would need and cannot have.
-fn refuse(scenario: &Scenario, group: &Attached) -> Result<()> {
+fn check_supported(scenario: &Scenario, group: &AttachedGroup) -> Result<()> {
     let commands = group.commands();
     let mut problems = Vec::new();
     if scenario.cluster.clients == ClientPath::Proxy {
         problems.push("`clients = \"proxy\"` is for groups that the run starts itself".into());
     }
     for spec in scenario.workload.iter().filter(|spec| spec.kind != WorkloadKind::Log) {
-        problems.push(format!("load `{}` is for groups that the run starts itself", spec.kind.word()));
+        problems.push(format!("load `{}` is for groups that the run starts itself", spec.kind.name()));
     }
-    if !group.is_ours() && scenario.workload.iter().any(|spec| spec.connect == Connect::Followers) {
+    if !group.is_trireme() && scenario.workload.iter().any(|spec| spec.connect == Connect::Followers) {
         problems.push(
             "`connect = \"followers\"` is for Trireme's brokers: followers of RocketMQ's take no messages"
                 .into(),
         );
     }
     for fault in scenario.faults() {
-        let word = fault.kind.word();
+        let name = fault.kind.as_str();
         let missing = match fault.kind {
             FaultKind::Kill | FaultKind::KillAll if commands.kill.is_none() => "--kill",
             FaultKind::RollingRestart if commands.stop.is_none() && commands.kill.is_none() => {
@@ -103,24 +103,24 @@ fn refuse(scenario: &Scenario, group: &Attached) -> Result<()> {
             FaultKind::Pause if commands.pause.is_none() || commands.resume.is_none() => {
                 "--pause and --resume"
             }
-            FaultKind::TransferStorm if !group.is_ours() => {
-                problems.push(format!("fault `{word}` is for Trireme's brokers"));
+            FaultKind::TransferStorm if !group.is_trireme() => {
+                problems.push(format!("fault `{name}` is for Trireme's brokers"));
                 continue;
             }
-            kind if !kind.is_for_all() => {
-                problems.push(format!("fault `{word}` is for groups that the run starts itself"));
+            kind if !kind.supports_attach() => {
+                problems.push(format!("fault `{name}` is for groups that the run starts itself"));
                 continue;
             }
             _ => "",
         };
         if !missing.is_empty() {
-            problems.push(format!("fault `{word}` needs a command: {missing}"));
+            problems.push(format!("fault `{name}` needs a command: {missing}"));
         }
         if let Some(Target::Node(node)) = fault.target
             && node >= group.nodes().size()
         {
             problems
-                .push(format!("fault `{word}` is for node {node}, and there are {}", group.nodes().size()));
+                .push(format!("fault `{name}` is for node {node}, and there are {}", group.nodes().size()));
         }
     }
     problems.dedup();
@@ -131,21 +131,21 @@ fn refuse(scenario: &Scenario, group: &Attached) -> Result<()> {
     }
 }
 
-fn show(scenario: &Scenario, group: &Attached) {
-    let whose = if group.is_ours() { "Trireme" } else { "RocketMQ" };
+fn print_plan(scenario: &Scenario, group: &AttachedGroup) {
+    let product = if group.is_trireme() { "Trireme" } else { "RocketMQ" };
     say!(
-        "group {} at {}: {} nodes of {whose}",
+        "group {} at {}: {} nodes of {product}",
         group.name(),
         group.namesrv().join(";"),
         group.nodes().size()
     );
     let commands = group.commands();
     let used = |kinds: &[FaultKind]| scenario.faults().any(|fault| kinds.contains(&fault.kind));
-    let ends = used(&[FaultKind::Kill, FaultKind::KillAll, FaultKind::RollingRestart]);
+    let stops_nodes = used(&[FaultKind::Kill, FaultKind::KillAll, FaultKind::RollingRestart]);
     let all = [
-        ("kill", &commands.kill, ends),
+        ("kill", &commands.kill, stops_nodes),
         ("stop", &commands.stop, used(&[FaultKind::RollingRestart])),
-        ("start", &commands.start, ends),
+        ("start", &commands.start, stops_nodes),
         ("pause", &commands.pause, used(&[FaultKind::Pause])),
         ("resume", &commands.resume, used(&[FaultKind::Pause])),
     ];
@@ -153,23 +153,23 @@ fn show(scenario: &Scenario, group: &Attached) {
         say!("  {} at {}", group.nodes().name(node), group.nodes().addr(node));
         for (name, template, is_used) in &all {
             if let Some(template) = template.as_ref().filter(|_| *is_used) {
-                say!("    {name:<7} {}", group.filled(node, template));
+                say!("    {name:<7} {}", group.expand_command(node, template));
             }
         }
     }
-    if ends && commands.start.is_none() {
+    if stops_nodes && commands.start.is_none() {
         say!("  no --start: nodes are expected to come back by themselves");
     }
 }
 
 /// The commands that bring everything back, for the day on which nobody is left to run them.
-fn undo_by_hand(group: &Attached) -> String {
+fn undo_script(group: &AttachedGroup) -> String {
     let commands = group.commands();
     let templates = [&commands.resume, &commands.start];
     let mut script = "# Lets go on and starts every node of the group.\n".to_owned();
     for node in 0..group.nodes().size() {
         for template in templates.into_iter().flatten() {
-            script.push_str(&group.filled(node, template));
+            script.push_str(&group.expand_command(node, template));
             script.push('\n');
         }
     }

@@ -9,14 +9,14 @@ use platform::{Disk, OsDisk};
 use serde_json::Value;
 
 use crate::checker::Validity;
-use crate::diary;
 use crate::history::{Event, Function, from_jsonl};
+use crate::node_events;
 use crate::report::render;
-use crate::runner::{Case, Replicas};
+use crate::runner::{Evaluation, Replicas};
 use crate::scenario::Scenario;
 
 /// What stands in for the scenario of a history without one: nothing is required, and nothing limited.
-const NO_SCENARIO: &str =
+const FALLBACK_SCENARIO: &str =
     "name = \"history\"\nworkload = [{ use = \"log\", rate = 1 }]\nphase = [{ name = \"all\", secs = 1 }]\n";
 
 #[derive(Debug, Args)]
@@ -37,30 +37,30 @@ pub(super) fn check(args: &CheckArgs) -> Result<Validity> {
     };
     let text = files::read(&history).with_context(|| format!("cannot read {}", history.display()))?;
     let events = from_jsonl(&text)?;
-    let beside = |name: &str| files::read(&dir.join(name)).ok();
-    let scenario_text = beside("scenario.toml").unwrap_or_else(|| NO_SCENARIO.to_owned());
+    let read_sibling = |name: &str| files::read(&dir.join(name)).ok();
+    let scenario_text = read_sibling("scenario.toml").unwrap_or_else(|| FALLBACK_SCENARIO.to_owned());
     let scenario = Scenario::parse(&scenario_text, "scenario.toml")?;
     let json = |name: &str| {
-        beside(name).and_then(|text| serde_json::from_str::<Value>(&text).ok()).unwrap_or_default()
+        read_sibling(name).and_then(|text| serde_json::from_str::<Value>(&text).ok()).unwrap_or_default()
     };
     let results = json("results.json");
-    let told = |name: &str| results[name].as_str().map(str::to_owned);
-    let case = Case {
+    let field = |name: &str| results[name].as_str().map(str::to_owned);
+    let evaluation = Evaluation {
         scenario: &scenario,
         scenario_text: &scenario_text,
-        subject: told("subject").unwrap_or_else(|| format!("judged again from {}", history.display())),
+        subject: field("subject").unwrap_or_else(|| format!("judged again from {}", history.display())),
         nodes: nodes(&events),
-        again: told("again").unwrap_or_else(|| "run …".to_owned()),
+        command: field("again").unwrap_or_else(|| "run …".to_owned()),
         events: &events,
-        notes: &diary::read(&dir),
+        node_events: &node_events::read(&dir),
         replicas: &match json("digests.json") {
             Value::Array(digests) => Replicas::Digests(digests),
-            _ => Replicas::Untold("there is no digests.json beside the history"),
+            _ => Replicas::Unavailable("there is no digests.json beside the history"),
         },
         logs: None,
-        harness_failure: told("harness_failure"),
+        harness_failure: field("harness_failure"),
     };
-    let (results, page) = case.judge()?;
+    let (results, page) = evaluation.run()?;
     say!("{}", render(&results).trim_end());
     if let Some(html) = &args.html {
         files::write(html, &page).with_context(|| format!("cannot write {}", html.display()))?;

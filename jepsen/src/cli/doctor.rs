@@ -1,19 +1,19 @@
 //! `trireme chaos doctor`: which scenarios this machine can run.
 
 use anyhow::Result;
-use harness::Need;
+use harness::Capability;
 use platform::{Disk, OsDisk, OsRng, RngSource};
 use rand::Rng;
 
-use super::play;
-use crate::scenario::{SHIPPED, Scenario};
+use super::session;
+use crate::scenario::{BUILTIN_SCENARIOS, Scenario};
 
 pub(super) fn doctor() -> Result<()> {
     let number: u32 = OsRng.rng("doctor").random();
     let dir = std::env::temp_dir().join(format!("trireme-doctor-{number:08x}"));
-    let runtime = play::runtime()?;
+    let runtime = session::runtime()?;
     let mut missing = Vec::new();
-    for need in Need::ALL {
+    for need in Capability::ALL {
         let dir = dir.join(format!("{need:?}"));
         OsDisk.create_dir_all(&dir)?;
         match runtime.block_on(need.probe(&dir)) {
@@ -26,13 +26,13 @@ pub(super) fn doctor() -> Result<()> {
     }
     OsDisk.remove_dir_all(&dir)?;
     say!();
-    for shipped in SHIPPED {
-        let lacks: Vec<_> = Scenario::parse(shipped.text, shipped.name)?
+    for shipped in BUILTIN_SCENARIOS {
+        let unmet: Vec<_> = Scenario::parse(shipped.text, shipped.name)?
             .needs()
             .into_iter()
             .filter(|need| missing.contains(need))
             .collect();
-        match lacks.first() {
+        match unmet.first() {
             None => say!("can run     {}", shipped.name),
             Some(need) => say!("cannot run  {}: it needs {need}", shipped.name),
         }

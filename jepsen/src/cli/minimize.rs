@@ -9,12 +9,12 @@ use harness::files;
 use platform::{Disk, OsDisk};
 use tokio::sync::watch;
 
-use super::play;
-use super::replay::{Earlier, beside};
+use super::replay::{SavedRun, unused_sibling};
+use super::session;
 use crate::checker::Validity;
 use crate::history::{Event, FaultState, Function, to_jsonl};
-use crate::live::Screen;
-use crate::runner::{self, On, RunOptions};
+use crate::progress::Console;
+use crate::runner::{self, GroupSource, RunOptions};
 use crate::scenario::Scenario;
 use crate::scenario::plan::recorded;
 
@@ -28,77 +28,80 @@ pub(super) struct MinimizeArgs {
 }
 
 /// Parts of `items` that still show it, cut down as far as single ones: halves are tried first, then quarters and so on.
-async fn fewest<T: Clone>(items: Vec<T>, mut shows: impl AsyncFnMut(&[T]) -> Result<bool>) -> Result<Vec<T>> {
-    let mut left = items;
-    let mut piece = left.len().div_ceil(2);
-    while piece > 0 && !left.is_empty() {
+async fn shrink<T: Clone>(
+    items: Vec<T>,
+    mut reproduces: impl AsyncFnMut(&[T]) -> Result<bool>,
+) -> Result<Vec<T>> {
+    let mut remaining = items;
+    let mut chunk_len = remaining.len().div_ceil(2);
+    while chunk_len > 0 && !remaining.is_empty() {
         let (mut at, mut has_shrunk) = (0, false);
-        while at < left.len() {
-            let end = (at + piece).min(left.len());
-            let without = [&left[..at], &left[end..]].concat();
-            if shows(&without).await? {
-                (left, has_shrunk) = (without, true);
+        while at < remaining.len() {
+            let end = (at + chunk_len).min(remaining.len());
+            let without = [&remaining[..at], &remaining[end..]].concat();
+            if reproduces(&without).await? {
+                (remaining, has_shrunk) = (without, true);
             } else {
                 at = end;
             }
         }
         // What was needed with the others may not be needed without them.
-        if !has_shrunk || piece > 1 {
-            piece = if piece == 1 { 0 } else { piece.div_ceil(2) };
+        if !has_shrunk || chunk_len > 1 {
+            chunk_len = if chunk_len == 1 { 0 } else { chunk_len.div_ceil(2) };
         }
     }
-    Ok(left)
+    Ok(remaining)
 }
 
 pub(super) fn minimize(args: &MinimizeArgs) -> Result<Validity> {
-    let earlier = Earlier::read(&args.run)?;
-    let broken = broken(&args.run)?;
-    ensure!(!broken.is_empty(), "{} broke no promise: there is nothing to look for", args.run.display());
+    let previous = SavedRun::read(&args.run)?;
+    let failed = failed(&args.run)?;
+    ensure!(!failed.is_empty(), "{} broke no promise: there is nothing to look for", args.run.display());
     let is_fault = |event: &&Event| event.facts.state == Some(FaultState::Installed);
-    let faults: Vec<Event> = earlier.events.iter().filter(is_fault).cloned().collect();
+    let faults: Vec<Event> = previous.events.iter().filter(is_fault).cloned().collect();
     let phases: Vec<Event> =
-        earlier.events.iter().filter(|event| event.function == Function::Phase).cloned().collect();
-    say!("{} faults; looked for: {}", faults.len(), broken.iter().cloned().collect::<Vec<_>>().join(", "));
-    let runtime = play::runtime()?;
+        previous.events.iter().filter(|event| event.function == Function::Phase).cloned().collect();
+    say!("{} faults; looked for: {}", faults.len(), failed.iter().cloned().collect::<Vec<_>>().join(", "));
+    let runtime = session::runtime()?;
     let schedule = |faults: &[Event]| {
         let mut events = [&phases[..], faults].concat();
         events.sort_by_key(|event| event.index);
         events
     };
-    let shows = async |faults: &[Event]| {
+    let reproduces = async |faults: &[Event]| {
         let (mut seen, mut tried) = (0, 0);
         // As soon as the rest cannot change it, it is known.
         while 2 * seen <= args.tries && 2 * (tried - seen) < args.tries {
             tried += 1;
-            seen += usize::from(try_once(args, &earlier, &schedule(faults), &broken).await?);
+            seen += usize::from(try_once(args, &previous, &schedule(faults), &failed).await?);
         }
         say!("{} faults: seen in {seen} of {tried} runs", faults.len());
         Ok(2 * seen > args.tries)
     };
-    let least = runtime.block_on(async {
+    let minimal = runtime.block_on(async {
         ensure!(
-            shows(&faults).await?,
+            reproduces(&faults).await?,
             "the run itself does not break it again often enough; try with more --tries"
         );
-        fewest(faults.clone(), shows).await
+        shrink(faults.clone(), reproduces).await
     })?;
-    let dir = beside(&args.run, "minimal")?;
+    let dir = unused_sibling(&args.run, "minimal")?;
     OsDisk.create_dir_all(&dir)?;
-    files::write(&dir.join("schedule.jsonl"), &to_jsonl(&schedule(&least))?)?;
+    files::write(&dir.join("schedule.jsonl"), &to_jsonl(&schedule(&minimal))?)?;
     for name in ["scenario.toml", "seed", "results.json"] {
         files::write(&dir.join(name), &files::read(&args.run.join(name))?)?;
     }
-    say!("\n{} of {} faults are enough:", least.len(), faults.len());
-    for fault in &least {
+    say!("\n{} of {} faults are enough:", minimal.len(), faults.len());
+    for fault in &minimal {
         let value = fault.facts.value.clone().unwrap_or_default();
-        say!("  {:7.1} s  {} {value}", fault.time_ns as f64 / 1e9, fault.function.word());
+        say!("  {:7.1} s  {} {value}", fault.time_ns as f64 / 1e9, fault.function.as_str());
     }
     say!("do them again: trireme chaos replay {}", dir.display());
     Ok(Validity::Invalid)
 }
 
 /// The checkers that found something.
-fn broken(run: &Path) -> Result<BTreeSet<String>> {
+fn failed(run: &Path) -> Result<BTreeSet<String>> {
     let results: serde_json::Value = serde_json::from_str(&files::read(&run.join("results.json"))?)?;
     let verdicts = results["verdicts"].as_array().cloned().unwrap_or_default();
     let invalid = verdicts.iter().filter(|verdict| verdict["validity"] == "invalid");
@@ -107,26 +110,26 @@ fn broken(run: &Path) -> Result<BTreeSet<String>> {
 
 async fn try_once(
     args: &MinimizeArgs,
-    earlier: &Earlier,
+    previous: &SavedRun,
     schedule: &[Event],
-    broken: &BTreeSet<String>,
+    failed: &BTreeSet<String>,
 ) -> Result<bool> {
-    let dir = beside(&args.run, "try")?;
+    let dir = unused_sibling(&args.run, "try")?;
     let options = RunOptions {
-        scenario: Scenario::parse(&earlier.text, "scenario.toml")?,
-        scenario_text: earlier.text.clone(),
-        seed: earlier.seed,
+        scenario: Scenario::parse(&previous.text, "scenario.toml")?,
+        scenario_text: previous.text.clone(),
+        seed: previous.seed,
         dir: dir.clone(),
-        on: On::Own { binary: std::env::current_exe()? },
+        source: GroupSource::Spawn { binary: std::env::current_exe()? },
         keep: false,
-        again: Some(recorded(schedule)),
+        replay: Some(recorded(schedule)),
         undo: None,
-        screen: Screen::silent(),
+        console: Console::silent(),
         stop: watch::channel(false).1,
     };
     let results = runner::run(options).await?;
-    let again = results.verdicts.iter().filter(|verdict| verdict.validity == Validity::Invalid);
-    let is_same = again.into_iter().any(|verdict| broken.contains(verdict.id));
+    let violations = results.verdicts.iter().filter(|verdict| verdict.validity == Validity::Invalid);
+    let is_same = violations.into_iter().any(|verdict| failed.contains(verdict.id));
     OsDisk.remove_dir_all(&dir)?;
     Ok(is_same)
 }
@@ -136,10 +139,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_needed_stays_and_nothing_else() {
+    async fn only_the_necessary_items_remain() {
         for needed in [&[3][..], &[0, 9], &[4, 5, 6], &[]] {
-            let shows = async |items: &[u32]| Ok(needed.iter().all(|needed| items.contains(needed)));
-            assert_eq!(fewest((0..10).collect(), shows).await.unwrap(), needed);
+            let reproduces = async |items: &[u32]| Ok(needed.iter().all(|needed| items.contains(needed)));
+            assert_eq!(shrink((0..10).collect(), reproduces).await.unwrap(), needed);
         }
     }
 }

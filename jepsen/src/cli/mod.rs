@@ -4,9 +4,9 @@ mod attach;
 mod check;
 mod doctor;
 mod minimize;
-mod play;
 mod replay;
 mod scenarios;
+mod session;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -18,12 +18,12 @@ use harness::files;
 
 use crate::checker::Validity;
 use crate::history::{from_jsonl, to_edn};
-use crate::runner::On;
+use crate::runner::GroupSource;
 use crate::scenario::{Backend, ClientPath, Flush};
 use attach::AttachArgs;
 use check::CheckArgs;
 use minimize::MinimizeArgs;
-use play::Play;
+use session::Session;
 
 /// Break a group of nodes on purpose, and judge whether it kept its promises.
 #[derive(Debug, Parser)]
@@ -135,10 +135,10 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
         Err(error) => {
             // Help goes to the standard output, mistakes to the standard error. Neither can fail usefully.
             let _ = error.print();
-            return if error.use_stderr() { exit(Validity::Unknown) } else { ExitCode::SUCCESS };
+            return if error.use_stderr() { exit_code(Validity::Unknown) } else { ExitCode::SUCCESS };
         }
     };
-    let done = match cli.command {
+    let result = match cli.command {
         Command::Run(args) => run_scenario(args),
         Command::Attach(args) => attach::attach(args),
         Command::List => {
@@ -153,16 +153,16 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
         Command::ExportEdn { history } => export_edn(&history).map(|()| Validity::Valid),
         Command::Doctor => doctor::doctor().map(|()| Validity::Valid),
     };
-    match done {
-        Ok(validity) => exit(validity),
+    match result {
+        Ok(validity) => exit_code(validity),
         Err(error) => {
             eprintln!("trireme chaos: {error:#}");
-            exit(Validity::Unknown)
+            exit_code(Validity::Unknown)
         }
     }
 }
 
-fn exit(validity: Validity) -> ExitCode {
+fn exit_code(validity: Validity) -> ExitCode {
     match validity {
         Validity::Valid | Validity::Unjudged => ExitCode::SUCCESS,
         Validity::Invalid => ExitCode::from(1),
@@ -173,12 +173,13 @@ fn exit(validity: Validity) -> ExitCode {
 fn run_scenario(args: RunArgs) -> Result<Validity> {
     let (mut scenario, mut text) = scenarios::read(&args.scenario)?;
     if args.backend.is_some() || args.flush.is_some() || args.clients.is_some() {
-        (scenario, text) = scenarios::changed(&text, &args.scenario, args.backend, args.flush, args.clients)?;
+        (scenario, text) =
+            scenarios::with_overrides(&text, &args.scenario, args.backend, args.flush, args.clients)?;
     }
-    let play =
-        Play { scenario, text, seed: args.seed, dir: args.dir, keep: args.keep, again: None, undo: None };
-    let on = On::Own { binary: std::env::current_exe()? };
-    play.run(&play::runtime()?, on, std::future::ready(()))
+    let session =
+        Session { scenario, text, seed: args.seed, dir: args.dir, keep: args.keep, replay: None, undo: None };
+    let target = GroupSource::Spawn { binary: std::env::current_exe()? };
+    session.run(&session::runtime()?, target, std::future::ready(()))
 }
 
 /// Writes `history.edn` beside it.
@@ -196,7 +197,7 @@ mod tests {
     use clap::CommandFactory;
 
     #[test]
-    fn the_command_line_is_sound() {
+    fn the_command_line_definition_is_valid() {
         Cli::command().debug_assert();
     }
 }

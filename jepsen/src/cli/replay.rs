@@ -6,32 +6,32 @@ use anyhow::{Context, Result, bail, ensure};
 use harness::files;
 use platform::{Disk, OsDisk};
 
-use super::play::{self, Play};
+use super::session::{self, Session};
 use crate::checker::Validity;
 use crate::history::{Event, from_jsonl};
-use crate::runner::On;
+use crate::runner::GroupSource;
 use crate::scenario::Scenario;
 use crate::scenario::plan::recorded;
 
 /// What a run's directory tells of how it was made.
-pub(super) struct Earlier {
+pub(super) struct SavedRun {
     pub text: String,
     pub seed: u64,
     /// Its phases and faults.
     pub events: Vec<Event>,
 }
 
-impl Earlier {
+impl SavedRun {
     pub(super) fn read(run: &Path) -> Result<Self> {
         let read = |name: &str| {
             files::read(&run.join(name))
                 .with_context(|| format!("{} is not the directory of a run", run.display()))
         };
         let results: serde_json::Value = serde_json::from_str(&read("results.json")?)?;
-        let again = results["again"].as_str().unwrap_or_default();
+        let command = results["again"].as_str().unwrap_or_default();
         ensure!(
-            again.starts_with("run "),
-            "its group was not started for it; use the command of its report: trireme chaos {again}"
+            command.starts_with("run "),
+            "its group was not started for it; use the command of its report: trireme chaos {command}"
         );
         let seed = read("seed")?.trim().parse().context("the seed")?;
         Ok(Self { text: read("scenario.toml")?, seed, events: from_jsonl(&read("schedule.jsonl")?)? })
@@ -39,7 +39,7 @@ impl Earlier {
 }
 
 /// The first of `RUN-NAME-1`, `RUN-NAME-2` … that is not there.
-pub(super) fn beside(run: &Path, name: &str) -> Result<PathBuf> {
+pub(super) fn unused_sibling(run: &Path, name: &str) -> Result<PathBuf> {
     let stem = run.file_name().and_then(|stem| stem.to_str()).context("the directory has no name")?;
     for number in 1..10_000 {
         let dir = run.with_file_name(format!("{stem}-{name}-{number}"));
@@ -51,19 +51,23 @@ pub(super) fn beside(run: &Path, name: &str) -> Result<PathBuf> {
 }
 
 pub(super) fn replay(run: &Path, dir: Option<PathBuf>) -> Result<Validity> {
-    let Earlier { text, seed, events } = Earlier::read(run)?;
+    let SavedRun { text, seed, events } = SavedRun::read(run)?;
     let dir = match dir {
         Some(dir) => dir,
-        None => beside(run, "replay")?,
+        None => unused_sibling(run, "replay")?,
     };
-    let play = Play {
+    let session = Session {
         scenario: Scenario::parse(&text, "scenario.toml")?,
         text,
         seed: Some(seed),
         dir: Some(dir),
         keep: false,
-        again: Some(recorded(&events)),
+        replay: Some(recorded(&events)),
         undo: None,
     };
-    play.run(&play::runtime()?, On::Own { binary: std::env::current_exe()? }, std::future::ready(()))
+    session.run(
+        &session::runtime()?,
+        GroupSource::Spawn { binary: std::env::current_exe()? },
+        std::future::ready(()),
+    )
 }

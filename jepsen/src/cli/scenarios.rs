@@ -8,18 +8,18 @@ use harness::files;
 use platform::{Disk, OsDisk};
 
 use crate::runner;
-use crate::scenario::{Backend, ClientPath, Flush, SHIPPED, Scenario, TEMPLATE};
+use crate::scenario::{BUILTIN_SCENARIOS, Backend, ClientPath, Flush, Scenario, TEMPLATE};
 
 pub(super) fn list() {
     let mut group = "";
-    for shipped in SHIPPED {
-        if shipped.group != group {
-            group = shipped.group;
+    for shipped in BUILTIN_SCENARIOS {
+        if shipped.category != group {
+            group = shipped.category;
             say!("{group}");
         }
         match Scenario::parse(shipped.text, shipped.name) {
             Ok(scenario) => {
-                say!("  {} (about {} s)", shipped.name, runner::about_secs(&scenario));
+                say!("  {} (about {} s)", shipped.name, runner::estimated_secs(&scenario));
                 say!("      {}", scenario.about);
                 for need in scenario.needs() {
                     say!("      needs {need}");
@@ -34,7 +34,7 @@ pub(super) fn list() {
 }
 
 pub(super) fn show(name: &str) -> Result<()> {
-    say!("{}", shipped(name).with_context(|| unknown(name))?.trim_end());
+    say!("{}", builtin_text(name).with_context(|| unknown_name(name))?.trim_end());
     Ok(())
 }
 
@@ -50,16 +50,16 @@ pub(super) fn new(name: &str) -> Result<()> {
 
 /// A shipped scenario or a file, with its text.
 pub(super) fn read(name: &str) -> Result<(Scenario, String)> {
-    let text = match shipped(name) {
+    let text = match builtin_text(name) {
         Some(text) => text.to_owned(),
         None => files::read(name.as_ref())
-            .with_context(|| format!("cannot read {name}, and {}", unknown(name)))?,
+            .with_context(|| format!("cannot read {name}, and {}", unknown_name(name)))?,
     };
     Ok((Scenario::parse(&text, name)?, text))
 }
 
 /// A scenario whose nodes run elsewhere or otherwise than it says, with its text for whoever runs it again.
-pub(super) fn changed(
+pub(super) fn with_overrides(
     text: &str,
     name: &str,
     backend: Option<Backend>,
@@ -83,12 +83,12 @@ pub(super) fn changed(
     Ok((Scenario::parse(&text, name)?, text))
 }
 
-fn shipped(name: &str) -> Option<&'static str> {
-    SHIPPED.iter().find(|shipped| shipped.name == name).map(|shipped| shipped.text)
+fn builtin_text(name: &str) -> Option<&'static str> {
+    BUILTIN_SCENARIOS.iter().find(|shipped| shipped.name == name).map(|shipped| shipped.text)
 }
 
-fn unknown(name: &str) -> String {
-    let names: Vec<_> = SHIPPED.iter().map(|shipped| shipped.name).collect();
+fn unknown_name(name: &str) -> String {
+    let names: Vec<_> = BUILTIN_SCENARIOS.iter().map(|shipped| shipped.name).collect();
     format!("no scenario ships by the name {name}; there are {}", names.join(", "))
 }
 
@@ -97,17 +97,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unknown_name_is_answered_with_the_known_ones() {
+    fn the_error_for_an_unknown_name_lists_the_known_ones() {
         let error = show("kill-everybody").unwrap_err().to_string();
         assert!(error.contains("kill-everybody") && error.contains("kill-leader-every-15s"), "{error}");
     }
 
     #[test]
-    fn every_scenario_can_be_run_elsewhere_and_in_the_other_mode_and_says_so_in_its_text() {
-        for shipped in SHIPPED {
+    fn overrides_are_written_into_the_scenario_text() {
+        for shipped in BUILTIN_SCENARIOS {
             let (backend, flush) = (Some(Backend::Netns), Some(Flush::Async));
-            let (scenario, text) = changed(shipped.text, shipped.name, backend, flush, None).unwrap();
-            assert!(scenario.needs().contains(&harness::Need::Hosts), "{text}");
+            let (scenario, text) = with_overrides(shipped.text, shipped.name, backend, flush, None).unwrap();
+            assert!(scenario.needs().contains(&harness::Capability::Hosts), "{text}");
             let cluster = Scenario::parse(&text, "again").unwrap().cluster;
             assert_eq!((cluster.backend, cluster.flush), (Backend::Netns, Flush::Async));
         }
@@ -115,13 +115,13 @@ mod tests {
 
     #[test]
     fn the_client_path_can_be_overridden() {
-        let text = shipped("pause-leader").unwrap();
-        let (_, text) = changed(text, "pause-leader", None, None, Some(ClientPath::Proxy)).unwrap();
+        let text = builtin_text("pause-leader").unwrap();
+        let (_, text) = with_overrides(text, "pause-leader", None, None, Some(ClientPath::Proxy)).unwrap();
         assert_eq!(Scenario::parse(&text, "again").unwrap().cluster.clients, ClientPath::Proxy);
     }
 
     #[test]
-    fn the_scenario_to_begin_with_can_be_run() {
+    fn the_template_is_a_valid_scenario() {
         Scenario::parse(TEMPLATE, "my-scenario.toml").unwrap();
     }
 }

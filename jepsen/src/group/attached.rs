@@ -9,51 +9,51 @@ use admin::Tools;
 use anyhow::{Context, Result, bail, ensure};
 use harness::raw_client::RawClient;
 use harness::views::{Role, Status};
-use harness::{NodeView, Run, Silence, View, node_name};
+use harness::{ClusterView, NodeView, ProcessState, StatusError, node_name};
 use platform::{Net, OsDisk, TokioNet};
 use tokio::io::AsyncReadExt;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::ask::{self, Found};
-use super::command::{self, Victim};
+use super::command::{self, Placeholders};
+use super::discovery::{self, DiscoveredGroup};
 use super::nodes::Nodes;
 use crate::scenario::AttachSpec;
 
 /// How long a node may take to answer before it counts as silent.
-const ANSWER_WITHIN: Duration = Duration::from_millis(700);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(700);
 /// How long a node may take to be gone, or to stand still, once the command has ended.
-const SEEN_WITHIN: Duration = Duration::from_secs(15);
+const EFFECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How often that is looked for.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often is asked whether a silent node has come back somewhere else.
-const LOOK_FOR_EVERY: Duration = Duration::from_secs(2);
+const REDISCOVERY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The group.
-pub struct Attached {
+pub struct AttachedGroup {
     name: String,
     namesrv: Vec<String>,
-    is_ours: bool,
+    is_trireme: bool,
     nodes: Arc<Nodes>,
     commands: AttachSpec,
     client: RawClient,
     members: Vec<Member>,
-    looked_for: StdMutex<Option<Instant>>,
+    last_rediscovery: StdMutex<Option<Instant>>,
 }
 
 struct Member {
     /// What was done to it last.
-    run: StdMutex<Run>,
+    state: StdMutex<ProcessState>,
     /// Held while a command for it runs.
-    turn: Arc<Mutex<()>>,
+    command_lock: Arc<Mutex<()>>,
 }
 
-impl Attached {
+impl AttachedGroup {
     /// Finds the group, with the user and the TLS settings of the operator's `tools.yml`.
     ///
     /// # Errors
     /// If it cannot be found, or not all of it.
-    pub async fn find(commands: AttachSpec) -> Result<Self> {
+    pub async fn discover(commands: AttachSpec) -> Result<Self> {
         let namesrv = commands.namesrv.as_deref().context("say where a name server is, with --namesrv")?;
         let namesrv: Vec<String> = namesrv
             .split([';', ','])
@@ -61,12 +61,13 @@ impl Attached {
             .filter(|addr| !addr.is_empty())
             .collect();
         let tools = Tools::find(&OsDisk)?;
-        let client = RawClient::over(tools.platform()?, "trireme-chaos").signed_by(tools.user);
-        let Found { group, nodes, is_ours } = ask::find(&client, &namesrv, commands.group.as_deref()).await?;
-        let member = |_| Member { run: StdMutex::new(Run::Up), turn: Arc::default() };
+        let client = RawClient::with_platform(tools.platform()?, "trireme-chaos").signed_by(tools.user);
+        let DiscoveredGroup { group, nodes, is_trireme } =
+            discovery::discover(&client, &namesrv, commands.group.as_deref()).await?;
+        let member = |_| Member { state: StdMutex::new(ProcessState::Up), command_lock: Arc::default() };
         let members = (0..nodes.size()).map(member).collect();
-        let (nodes, looked_for) = (Arc::new(nodes), StdMutex::default());
-        Ok(Self { name: group, namesrv, is_ours, nodes, commands, client, members, looked_for })
+        let (nodes, last_rediscovery) = (Arc::new(nodes), StdMutex::default());
+        Ok(Self { name: group, namesrv, is_trireme, nodes, commands, client, members, last_rediscovery })
     }
 
     /// Its name.
@@ -75,8 +76,8 @@ impl Attached {
     }
 
     /// Whether its nodes are Trireme's.
-    pub fn is_ours(&self) -> bool {
-        self.is_ours
+    pub fn is_trireme(&self) -> bool {
+        self.is_trireme
     }
 
     /// Its nodes.
@@ -100,29 +101,29 @@ impl Attached {
     }
 
     /// A command as it would be run for a node.
-    pub fn filled(&self, node: usize, template: &str) -> String {
-        let victim =
-            Victim { name: self.nodes.name(node).to_string(), addr: self.nodes.addr(node).to_string() };
-        victim.fill(template)
+    pub fn expand_command(&self, node: usize, template: &str) -> String {
+        let placeholders =
+            Placeholders { name: self.nodes.name(node).to_string(), addr: self.nodes.addr(node).to_string() };
+        placeholders.expand(template)
     }
 
-    fn run(&self, node: usize) -> Run {
-        *self.members[node].run.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self, node: usize) -> ProcessState {
+        *self.members[node].state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn set_run(&self, node: usize, run: Run) {
-        *self.members[node].run.lock().unwrap_or_else(PoisonError::into_inner) = run;
+    fn set_state(&self, node: usize, state: ProcessState) {
+        *self.members[node].state.lock().unwrap_or_else(PoisonError::into_inner) = state;
     }
 
     /// Runs a command for a node. It counts as `during` from now on, since a command of which nobody knows how it ended
     /// may have done its work.
-    async fn carry_out(&self, node: usize, template: &str, during: Run) -> Result<()> {
-        let turn = self.members[node].turn.clone().lock_owned().await;
-        self.set_run(node, during);
-        let command = self.filled(node, template);
+    async fn run_command(&self, node: usize, template: &str, during: ProcessState) -> Result<()> {
+        let command_lock = self.members[node].command_lock.clone().lock_owned().await;
+        self.set_state(node, during);
+        let command = self.expand_command(node, template);
         // In a task of its own: it goes on where nobody waits for it any more, and the next one waits for its end.
         let running = tokio::spawn(async move {
-            let _turn = turn;
+            let _guard = command_lock;
             command::run(&command).await
         });
         running.await?
@@ -134,35 +135,37 @@ impl Attached {
     /// If there is no command, it fails, or a node does not go.
     pub async fn kill_together(&self, nodes: &[usize]) -> Result<()> {
         let kill = self.commands.kill.as_deref().context("there is no command to kill a node (--kill)")?;
-        self.end(nodes, kill).await
+        self.terminate(nodes, kill).await
     }
 
     /// Ends a node in order.
     ///
     /// # Errors
-    /// As [`Attached::kill_together`].
+    /// As [`AttachedGroup::kill_together`].
     pub async fn stop(&self, node: usize) -> Result<()> {
         let stop = self.commands.stop.as_deref().or(self.commands.kill.as_deref());
-        self.end(&[node], stop.context("there is no command to stop a node (--stop or --kill)")?).await
+        self.terminate(&[node], stop.context("there is no command to stop a node (--stop or --kill)")?).await
     }
 
-    async fn end(&self, nodes: &[usize], template: &str) -> Result<()> {
-        let ended =
-            futures_util::future::join_all(nodes.iter().map(|node| self.end_one(*node, template))).await;
-        ended.into_iter().collect()
+    async fn terminate(&self, nodes: &[usize], template: &str) -> Result<()> {
+        let result =
+            futures_util::future::join_all(nodes.iter().map(|node| self.terminate_one(*node, template)))
+                .await;
+        result.into_iter().collect()
     }
 
-    async fn end_one(&self, node: usize, template: &str) -> Result<()> {
+    async fn terminate_one(&self, node: usize, template: &str) -> Result<()> {
         let (name, addr) = (self.nodes.name(node), self.nodes.addr(node));
-        let connected = timeout(SEEN_WITHIN, self.client.platform().net.connect(&addr)).await;
-        let mut line = connected.map_err(anyhow::Error::from).and_then(|line| Ok(line?));
-        let line = line.as_mut().map_err(|error| anyhow::anyhow!("{name} was not there before: {error}"))?;
+        let connected = timeout(EFFECT_TIMEOUT, self.client.platform().net.connect(&addr)).await;
+        let mut connection = connected.map_err(anyhow::Error::from).and_then(|connection| Ok(connection?));
+        let connection =
+            connection.as_mut().map_err(|error| anyhow::anyhow!("{name} was not there before: {error}"))?;
         let mut byte = [0];
         let gone = async {
             tokio::select! {
                 // Whatever comes: a broker says nothing by itself, so this is the end of the connection.
-                _ = line.reader.read(&mut byte) => {}
-                () = unreachable_at(&addr) => {}
+                _ = connection.reader.read(&mut byte) => {}
+                () = wait_until_unreachable(&addr) => {}
             }
         };
         tokio::pin!(gone);
@@ -170,10 +173,11 @@ impl Attached {
         tokio::select! {
             biased;
             () = &mut gone => return Ok(()),
-            ended = self.carry_out(node, template, Run::Down) => ended?,
+            result = self.run_command(node, template, ProcessState::Down) => result?,
         }
-        let seen = timeout(SEEN_WITHIN, gone).await;
-        seen.with_context(|| format!("{name} is still there {SEEN_WITHIN:?} after the command to end it"))
+        let result = timeout(EFFECT_TIMEOUT, gone).await;
+        result
+            .with_context(|| format!("{name} is still there {EFFECT_TIMEOUT:?} after the command to end it"))
     }
 
     /// Starts a node that was ended. Without a command for it, it has to come back by itself.
@@ -182,9 +186,9 @@ impl Attached {
     /// If the command fails.
     pub async fn start_node(&self, node: usize) -> Result<()> {
         if let Some(start) = &self.commands.start {
-            self.carry_out(node, start, Run::Down).await?;
+            self.run_command(node, start, ProcessState::Down).await?;
         }
-        self.set_run(node, Run::Up);
+        self.set_state(node, ProcessState::Up);
         Ok(())
     }
 
@@ -196,16 +200,16 @@ impl Attached {
         let (Some(pause), Some(_)) = (&self.commands.pause, &self.commands.resume) else {
             bail!("there are no commands to hold a node and to let it go on (--pause, --resume)");
         };
-        self.carry_out(node, pause, Run::Paused).await?;
+        self.run_command(node, pause, ProcessState::Paused).await?;
         let addr = self.nodes.addr(node);
         let silent = async {
-            while ask::answers(&self.client, &addr, ANSWER_WITHIN).await {
-                sleep(LOOK_EVERY).await;
+            while discovery::is_responsive(&self.client, &addr, RESPONSE_TIMEOUT).await {
+                sleep(POLL_INTERVAL).await;
             }
         };
-        let seen = timeout(SEEN_WITHIN, silent).await;
-        seen.with_context(|| {
-            format!("{} answers {SEEN_WITHIN:?} after the command to hold it", self.nodes.name(node))
+        let result = timeout(EFFECT_TIMEOUT, silent).await;
+        result.with_context(|| {
+            format!("{} answers {EFFECT_TIMEOUT:?} after the command to hold it", self.nodes.name(node))
         })
     }
 
@@ -216,8 +220,8 @@ impl Attached {
     pub async fn resume(&self, node: usize) -> Result<()> {
         let resume =
             self.commands.resume.as_deref().context("there is no command to let a node go on (--resume)")?;
-        self.carry_out(node, resume, Run::Paused).await?;
-        self.set_run(node, Run::Up);
+        self.run_command(node, resume, ProcessState::Paused).await?;
+        self.set_state(node, ProcessState::Up);
         Ok(())
     }
 
@@ -226,112 +230,116 @@ impl Attached {
     /// # Errors
     /// What did not work, with the commands to be run by hand.
     pub async fn heal(&self) -> Result<()> {
-        self.heal_these(&(0..self.nodes.size()).collect::<Vec<_>>()).await
+        self.heal_nodes(&(0..self.nodes.size()).collect::<Vec<_>>()).await
     }
 
     /// The same for some nodes.
     ///
     /// # Errors
-    /// As [`Attached::heal`].
-    pub async fn heal_these(&self, nodes: &[usize]) -> Result<()> {
-        let mut troubles = Vec::new();
+    /// As [`AttachedGroup::heal`].
+    pub async fn heal_nodes(&self, nodes: &[usize]) -> Result<()> {
+        let mut errors = Vec::new();
         for node in nodes.iter().copied() {
-            let (healed, template) = match self.run(node) {
-                Run::Up | Run::Ended => continue,
-                Run::Paused => (self.resume(node).await, &self.commands.resume),
-                Run::Down => (self.start_node(node).await, &self.commands.start),
+            let (healed, template) = match self.state(node) {
+                ProcessState::Up | ProcessState::Crashed => continue,
+                ProcessState::Paused => (self.resume(node).await, &self.commands.resume),
+                ProcessState::Down => (self.start_node(node).await, &self.commands.start),
             };
             if let Err(error) = healed {
-                let command =
-                    template.as_ref().map_or_else(String::new, |template| self.filled(node, template));
-                troubles.push(format!(
+                let command = template
+                    .as_ref()
+                    .map_or_else(String::new, |template| self.expand_command(node, template));
+                errors.push(format!(
                     "{} is not as it was: {error:#}; run by hand: {command}",
                     self.nodes.name(node)
                 ));
             }
         }
-        ensure!(troubles.is_empty(), "{}", troubles.join("\n"));
+        ensure!(errors.is_empty(), "{}", errors.join("\n"));
         Ok(())
     }
 
     /// What the nodes say, or, of brokers without views, what can be seen of them.
-    pub async fn view(&self) -> View {
-        let view = if self.is_ours { self.own_views().await } else { self.seen_from_outside().await };
-        let silent = |node: &&NodeView| node.run == Run::Up && node.status.is_err();
+    pub async fn view(&self) -> ClusterView {
+        let view =
+            if self.is_trireme { self.view_over_http().await } else { self.view_over_remoting().await };
+        let silent = |node: &&NodeView| node.state == ProcessState::Up && node.status.is_err();
         if view.nodes.iter().any(|node| silent(&node)) {
-            self.look_for_moved().await;
+            self.rediscover().await;
         }
         view
     }
 
-    async fn own_views(&self) -> View {
+    async fn view_over_http(&self) -> ClusterView {
         let nodes = (0..self.nodes.size()).map(|node| {
-            let http = self.nodes.place(node).http;
-            (node, self.run(node), http.map_or_else(String::new, |http| http.to_string()))
+            let http = self.nodes.addrs(node).http;
+            (node, self.state(node), http.map_or_else(String::new, |http| http.to_string()))
         });
-        let mut view = View::take(&*self.client.platform().net, nodes).await;
+        let mut view = ClusterView::fetch(&*self.client.platform().net, nodes).await;
         // A view knows its nodes by number.
         for node in &mut view.nodes {
             if let Ok(status) = &mut node.status {
                 status.leader =
-                    status.leader.as_deref().and_then(|name| self.nodes.named(name)).map(node_name);
+                    status.leader.as_deref().and_then(|name| self.nodes.find_by_name(name)).map(node_name);
                 status.node = node_name(node.id);
             }
         }
         view
     }
 
-    async fn seen_from_outside(&self) -> View {
-        let registered = ask::registered(&self.client, &self.namesrv, &self.name);
-        let asked = (0..self.nodes.size()).map(|node| async move {
-            self.run(node) == Run::Up
-                && ask::answers(&self.client, &self.nodes.addr(node), ANSWER_WITHIN).await
+    async fn view_over_remoting(&self) -> ClusterView {
+        let registered = discovery::registered(&self.client, &self.namesrv, &self.name);
+        let probes = (0..self.nodes.size()).map(|node| async move {
+            self.state(node) == ProcessState::Up
+                && discovery::is_responsive(&self.client, &self.nodes.addr(node), RESPONSE_TIMEOUT).await
         });
-        let (registered, answers) = tokio::join!(registered, futures_util::future::join_all(asked));
+        let (registered, responds) = tokio::join!(registered, futures_util::future::join_all(probes));
         let registered = registered.unwrap_or_default();
-        let leader = registered.get(&0).and_then(|addr| self.nodes.at(addr));
-        let nodes = answers.into_iter().enumerate().map(|(id, answers)| {
-            let run = self.run(id);
-            let status = match run {
-                Run::Up if answers => Ok(seen(id, leader)),
-                Run::Paused => Err(Silence::Paused),
-                Run::Up => Err(Silence::Mute),
-                Run::Down | Run::Ended => Err(Silence::NotRunning),
+        let leader = registered.get(&0).and_then(|addr| self.nodes.find_by_addr(addr));
+        let nodes = responds.into_iter().enumerate().map(|(id, responds)| {
+            let state = self.state(id);
+            let status = match state {
+                ProcessState::Up if responds => Ok(inferred_status(id, leader)),
+                ProcessState::Paused => Err(StatusError::Paused),
+                ProcessState::Up => Err(StatusError::Unresponsive),
+                ProcessState::Down | ProcessState::Crashed => Err(StatusError::NotRunning),
             };
-            NodeView { id, run, status }
+            NodeView { id, state, status }
         });
-        View { nodes: nodes.collect() }
+        ClusterView { nodes: nodes.collect() }
     }
 
     /// A node that was started again may have another address: the name server knows it, and the node its name.
-    async fn look_for_moved(&self) {
+    async fn rediscover(&self) {
         {
-            let mut looked_for = self.looked_for.lock().unwrap_or_else(PoisonError::into_inner);
-            if looked_for.is_some_and(|at| at.elapsed() < LOOK_FOR_EVERY) {
+            let mut last_rediscovery = self.last_rediscovery.lock().unwrap_or_else(PoisonError::into_inner);
+            if last_rediscovery.is_some_and(|at| at.elapsed() < REDISCOVERY_INTERVAL) {
                 return;
             }
-            *looked_for = Some(Instant::now());
+            *last_rediscovery = Some(Instant::now());
         }
-        let Ok(registered) = ask::registered(&self.client, &self.namesrv, &self.name).await else { return };
-        for addr in registered.values().filter(|addr| self.nodes.at(addr).is_none()) {
-            if let Ok((name, place)) = ask::identify(&self.client, addr).await
-                && let Some(node) = self.nodes.named(&name)
+        let Ok(registered) = discovery::registered(&self.client, &self.namesrv, &self.name).await else {
+            return;
+        };
+        for addr in registered.values().filter(|addr| self.nodes.find_by_addr(addr).is_none()) {
+            if let Ok((name, addrs)) = discovery::identify(&self.client, addr).await
+                && let Some(node) = self.nodes.find_by_name(&name)
             {
-                self.nodes.moved(node, place);
+                self.nodes.set_addrs(node, addrs);
             }
         }
     }
 }
 
 /// A broker without views, as far as the name server and its answers tell.
-fn seen(id: usize, leader: Option<usize>) -> Status {
+fn inferred_status(id: usize, leader: Option<usize>) -> Status {
     let role = if leader == Some(id) { Role::Leader } else { Role::Follower };
     Status { node: node_name(id), role, leader: leader.map(node_name), ready: true, ..Status::default() }
 }
 
 /// Returns when nobody can be reached there.
-async fn unreachable_at(addr: &str) {
-    while matches!(timeout(ANSWER_WITHIN, TokioNet.connect(addr)).await, Ok(Ok(_))) {
-        sleep(LOOK_EVERY).await;
+async fn wait_until_unreachable(addr: &str) {
+    while matches!(timeout(RESPONSE_TIMEOUT, TokioNet.connect(addr)).await, Ok(Ok(_))) {
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -8,22 +8,22 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 /// How long a command may take.
-const WITHIN: Duration = Duration::from_secs(60);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// Of what a failing command says, this much is told.
-const SAID_LINES: usize = 3;
+const ERROR_LINES: usize = 3;
 
 /// What a command's text may name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Victim {
+pub struct Placeholders {
     /// `{node}`: what the group calls it, such as `n1`.
     pub name: String,
     /// `{addr}`: where clients reach it.
     pub addr: String,
 }
 
-impl Victim {
+impl Placeholders {
     /// The command for this node. Other braces are the shell's, and stay.
-    pub fn fill(&self, template: &str) -> String {
+    pub fn expand(&self, template: &str) -> String {
         let (host, port) = self.addr.rsplit_once(':').unwrap_or((&self.addr, ""));
         let digits = self.name.trim_start_matches(|c: char| !c.is_ascii_digit());
         template
@@ -50,13 +50,13 @@ pub async fn run(command: &str) -> Result<()> {
         .kill_on_drop(true)
         .spawn()
         .context("start `sh`")?;
-    let ended = timeout(WITHIN, child.wait_with_output()).await;
-    let output = ended.with_context(|| format!("`{command}` still runs after {WITHIN:?}"))??;
+    let result = timeout(COMMAND_TIMEOUT, child.wait_with_output()).await;
+    let output = result.with_context(|| format!("`{command}` still runs after {COMMAND_TIMEOUT:?}"))??;
     if !output.status.success() {
-        let said = [output.stdout, output.stderr].concat();
-        let said = String::from_utf8_lossy(&said);
-        let lines: Vec<&str> = said.lines().filter(|line| !line.trim().is_empty()).collect();
-        let last = lines[lines.len().saturating_sub(SAID_LINES)..].join("; ");
+        let text = [output.stdout, output.stderr].concat();
+        let text = String::from_utf8_lossy(&text);
+        let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
+        let last = lines[lines.len().saturating_sub(ERROR_LINES)..].join("; ");
         bail!("`{command}` ended with {}: {last}", output.status);
     }
     Ok(())
@@ -68,9 +68,9 @@ mod tests {
 
     #[test]
     fn a_command_names_its_node_and_keeps_other_braces() {
-        let victim = Victim { name: "n1".to_owned(), addr: "10.0.0.7:10911".to_owned() };
-        let filled = victim
-            .fill("ssh {host} 'kill $(pgrep {node})'; echo {addr} {port} broker-{number} ${HOME} '{.x}'");
+        let placeholders = Placeholders { name: "n1".to_owned(), addr: "10.0.0.7:10911".to_owned() };
+        let filled = placeholders
+            .expand("ssh {host} 'kill $(pgrep {node})'; echo {addr} {port} broker-{number} ${HOME} '{.x}'");
         assert_eq!(
             filled,
             "ssh 10.0.0.7 'kill $(pgrep n1)'; echo 10.0.0.7:10911 10911 broker-1 ${HOME} '{.x}'"
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_command_that_fails_is_told_with_its_last_words() {
+    async fn a_failed_command_is_reported_with_its_last_lines() {
         run("true").await.unwrap();
         let error = run("echo one; echo two; echo three; echo no such pod >&2; exit 3").await.unwrap_err();
         let error = error.to_string();

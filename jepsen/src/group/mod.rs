@@ -1,8 +1,8 @@
 //! The group under test: one that this run has started, or one that runs anyway.
 
-mod ask;
 pub mod attached;
 pub mod command;
+mod discovery;
 pub mod nodes;
 
 use std::path::PathBuf;
@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use harness::{Cluster, View, WaitError};
+use harness::{Cluster, ClusterView, WaitError};
 
-pub use attached::Attached;
-pub use nodes::{Nodes, Place};
+pub use attached::AttachedGroup;
+pub use nodes::{NodeAddrs, Nodes};
 
 /// A handle to the group.
 #[derive(Clone)]
@@ -21,7 +21,7 @@ pub enum Group {
     /// Child processes of this one.
     Started(Arc<Cluster>),
     /// Somebody else's, by his commands.
-    Attached(Arc<Attached>),
+    Attached(Arc<AttachedGroup>),
 }
 
 impl Group {
@@ -45,29 +45,29 @@ impl Group {
     }
 
     /// What the nodes say now.
-    pub async fn view(&self) -> View {
+    pub async fn view(&self) -> ClusterView {
         match self {
             Self::Started(cluster) => cluster.view().await,
             Self::Attached(group) => group.view().await,
         }
     }
 
-    /// Looks again and again until `condition` has an answer, for at most `within`.
+    /// Looks again and again until `condition` has an answer, for at most `timeout`.
     ///
     /// # Errors
     /// The deadline.
     pub async fn try_wait_for<T>(
         &self,
         what: &str,
-        within: Duration,
-        condition: impl FnMut(&View) -> Option<T>,
+        timeout: Duration,
+        condition: impl FnMut(&ClusterView) -> Option<T>,
     ) -> Result<T, WaitError> {
         match self {
-            Self::Started(cluster) => cluster.try_wait_for(what, within, condition).await,
+            Self::Started(cluster) => cluster.try_wait_for(what, timeout, condition).await,
             Self::Attached(group) => {
-                harness::until(
+                harness::poll_until(
                     what,
-                    within,
+                    timeout,
                     PathBuf::from("with the group's owner"),
                     || group.view(),
                     condition,
@@ -140,7 +140,7 @@ impl Group {
     pub async fn undo(&self, nodes: &[usize]) -> Result<()> {
         match self {
             Self::Started(_) => Ok(()),
-            Self::Attached(group) => group.heal_these(nodes).await,
+            Self::Attached(group) => group.heal_nodes(nodes).await,
         }
     }
 
@@ -153,8 +153,8 @@ impl Group {
             Self::Started(cluster) => cluster.transfer_leader(from, to).await,
             Self::Attached(group) => {
                 let nodes = group.nodes();
-                let http = nodes.place(from).http.context("such brokers hand over no lead")?;
-                harness::hand_over(group.client(), &http, &nodes.name(to)).await
+                let http = nodes.addrs(from).http.context("such brokers hand over no lead")?;
+                harness::transfer_leadership(group.client(), &http, &nodes.name(to)).await
             }
         }
     }

@@ -4,7 +4,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 /// Where a node is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct NodeAddrs {
     /// `host:port` for clients.
     pub client: Arc<str>,
     /// `host:port` of its HTTP views, if it has any.
@@ -15,14 +15,14 @@ pub struct Place {
 #[derive(Debug)]
 pub struct Nodes {
     names: Vec<Arc<str>>,
-    places: Vec<RwLock<Place>>,
+    addresses: Vec<RwLock<NodeAddrs>>,
 }
 
 impl Nodes {
     /// Nodes in this order.
-    pub fn new(nodes: impl IntoIterator<Item = (Arc<str>, Place)>) -> Self {
-        let (names, places) = nodes.into_iter().map(|(name, place)| (name, RwLock::new(place))).unzip();
-        Self { names, places }
+    pub fn new(nodes: impl IntoIterator<Item = (Arc<str>, NodeAddrs)>) -> Self {
+        let (names, addresses) = nodes.into_iter().map(|(name, addrs)| (name, RwLock::new(addrs))).unzip();
+        Self { names, addresses }
     }
 
     /// How many there are.
@@ -41,27 +41,27 @@ impl Nodes {
     }
 
     /// Which node is called that.
-    pub fn named(&self, name: &str) -> Option<usize> {
+    pub fn find_by_name(&self, name: &str) -> Option<usize> {
         self.names.iter().position(|known| **known == *name)
     }
 
     /// Where a node is now.
-    pub fn place(&self, node: usize) -> Place {
-        self.places[node].read().unwrap_or_else(PoisonError::into_inner).clone()
+    pub fn addrs(&self, node: usize) -> NodeAddrs {
+        self.addresses[node].read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Where clients reach a node now.
     pub fn addr(&self, node: usize) -> Arc<str> {
-        self.place(node).client
+        self.addrs(node).client
     }
 
     /// Which node clients reach there.
-    pub fn at(&self, addr: &str) -> Option<usize> {
+    pub fn find_by_addr(&self, addr: &str) -> Option<usize> {
         (0..self.size()).find(|node| *self.addr(*node) == *addr)
     }
 
     /// A node has come back somewhere else.
-    pub fn moved(&self, node: usize, to: Place) {
-        *self.places[node].write().unwrap_or_else(PoisonError::into_inner) = to;
+    pub fn set_addrs(&self, node: usize, to: NodeAddrs) {
+        *self.addresses[node].write().unwrap_or_else(PoisonError::into_inner) = to;
     }
 }

@@ -14,7 +14,7 @@ pub fn to_edn(events: &[Event]) -> String {
     // A completion says again what its invocation asked.
     let mut pending: BTreeMap<u64, &Event> = BTreeMap::new();
     for event in events {
-        let asked = match event.process {
+        let invocation = match event.process {
             Process::Worker(process) if event.kind == Kind::Invoke => {
                 pending.insert(process, event);
                 event
@@ -22,7 +22,7 @@ pub fn to_edn(events: &[Event]) -> String {
             Process::Worker(process) => pending.remove(&process).unwrap_or(event),
             Process::Named(_) => event,
         };
-        if let Some((function, value)) = operation(event, asked) {
+        if let Some((function, value)) = operation(event, invocation) {
             let process = match event.process {
                 Process::Worker(process) => process.to_string(),
                 Process::Named(_) => ":nemesis".to_owned(),
@@ -43,12 +43,12 @@ pub fn to_edn(events: &[Event]) -> String {
     text
 }
 
-fn operation(event: &Event, asked: &Event) -> Option<(String, String)> {
-    let key = || asked.facts.queue.as_deref().map(quoted);
+fn operation(event: &Event, invocation: &Event) -> Option<(String, String)> {
+    let key = || invocation.facts.queue.as_deref().map(quoted);
     let is_ok = event.kind == Kind::Ok;
     Some(match event.function {
         Function::Send => {
-            let value = quoted(asked.facts.value.as_ref()?.as_str()?);
+            let value = quoted(invocation.facts.value.as_ref()?.as_str()?);
             let sent = match event.facts.queue_offset.filter(|_| is_ok) {
                 Some(offset) => format!("[{offset} {value}]"),
                 None => value,
@@ -69,8 +69,9 @@ fn operation(event: &Event, asked: &Event) -> Option<(String, String)> {
             (":f :poll".to_owned(), read)
         }
         Function::Commit | Function::Reset | Function::Query => {
-            let register = format!("{} {}", asked.facts.group.as_deref()?, asked.facts.queue.as_deref()?);
-            let number = asked.facts.number.or(event.facts.number);
+            let register =
+                format!("{} {}", invocation.facts.group.as_deref()?, invocation.facts.queue.as_deref()?);
+            let number = invocation.facts.number.or(event.facts.number);
             let function = if event.function == Function::Query { "read" } else { "write" };
             let value = number.map_or_else(|| "nil".to_owned(), |number| number.to_string());
             (format!(":f :{function}, :key {}", quoted(&register)), value)
@@ -80,7 +81,7 @@ fn operation(event: &Event, asked: &Event) -> Option<(String, String)> {
                 let nodes = value["nodes"].as_array().cloned().unwrap_or_default();
                 nodes.iter().filter_map(|node| node.as_str()).map(quoted).collect()
             });
-            (format!(":f :{}", function.word()), format!("[{}]", nodes.join(" ")))
+            (format!(":f :{}", function.as_str()), format!("[{}]", nodes.join(" ")))
         }
         _ => return None,
     })
@@ -96,7 +97,7 @@ mod tests {
     use crate::checker::script::Script;
 
     #[test]
-    fn operations_are_written_as_other_judges_read_them() {
+    fn operations_are_written_in_jepsens_format() {
         let mut script = Script::new();
         script.acked(1, "a", 0).poll(9, &[("a", 0)]).fault(Function::Kill, "n1", "installed").unknown(1, "b");
         let text = to_edn(script.events());

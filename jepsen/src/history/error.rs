@@ -17,12 +17,12 @@ pub enum HistoryError {
     #[error("the history does not begin with a `start` event")]
     NoStart,
     /// An event of the operation's function lacks a member.
-    #[error("event {event} lacks `{member}`")]
+    #[error("event {event} lacks `{field}`")]
     Missing {
         /// Its index.
         event: u64,
         /// Name of the member in the line.
-        member: &'static str,
+        field: &'static str,
     },
     /// An invocation by a process that still waits for another.
     #[error("event {event}: process {process} invokes while its event {pending} is pending")]

@@ -16,13 +16,13 @@ pub enum Process {
     /// A logical client process.
     Worker(u64),
     /// Something of the run itself.
-    Named(Named),
+    Named(Actor),
 }
 
 /// The processes of the run itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Named {
+pub enum Actor {
     /// Whoever installs and heals faults.
     Nemesis,
     /// Whoever asks the nodes for their status.
@@ -156,7 +156,7 @@ pub enum Function {
 
 /// What a fault is done to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Victim {
+pub enum FaultCategory {
     /// Processes, and who leads.
     Process,
     /// Links between the nodes.
@@ -164,27 +164,27 @@ pub enum Victim {
     /// Disks and what lies on them.
     Disk,
     /// Clocks, logs and whatever else is around.
-    Surroundings,
+    Environment,
 }
 
 impl Function {
     /// What this fault is done to.
-    pub fn victim(self) -> Victim {
+    pub fn category(self) -> FaultCategory {
         match self {
-            Self::Partition | Self::Flap | Self::Swizzle | Self::SlowLink => Victim::Network,
+            Self::Partition | Self::Flap | Self::Swizzle | Self::SlowLink => FaultCategory::Network,
             Self::Wipe
             | Self::DiskRollback
             | Self::BitFlip
             | Self::FullDisk
             | Self::SlowRead
-            | Self::PowerCut => Victim::Disk,
-            Self::ClockJump | Self::StuckLog => Victim::Surroundings,
-            _ => Victim::Process,
+            | Self::PowerCut => FaultCategory::Disk,
+            Self::ClockJump | Self::StuckLog => FaultCategory::Environment,
+            _ => FaultCategory::Process,
         }
     }
 
     /// Whether the node's process ends when this fault begins.
-    pub fn ends_process(self) -> bool {
+    pub fn kills_process(self) -> bool {
         matches!(
             self,
             Self::Kill
@@ -198,7 +198,7 @@ impl Function {
     }
 
     /// Its word, as the history writes it.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Start => "start",
             Self::Send => "send",
@@ -357,13 +357,13 @@ pub struct Event {
     pub function: Function,
     /// Everything else.
     #[serde(flatten)]
-    pub facts: Facts,
+    pub facts: Fields,
 }
 
 /// The optional members of a line.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Facts {
+pub struct Fields {
     /// The queue, as `topic/queueId`.
     #[serde(rename = "k", skip_serializing_if = "Option::is_none")]
     pub queue: Option<Arc<str>>,
@@ -484,10 +484,10 @@ mod tests {
     );
 
     #[test]
-    fn lines_come_back_as_they_were_written() {
+    fn lines_round_trip() {
         let events = from_jsonl(LINES).unwrap();
         assert_eq!(events[0].process, Process::Worker(3));
-        assert_eq!(events[2].process, Process::Named(Named::Nemesis));
+        assert_eq!(events[2].process, Process::Named(Actor::Nemesis));
         assert_eq!(events[2].facts.state, Some(FaultState::Installed));
         let records = events[3].facts.records.as_ref().unwrap();
         assert_eq!(records[0].damage, None);
@@ -496,9 +496,9 @@ mod tests {
     }
 
     #[test]
-    fn a_function_is_written_as_its_word() {
+    fn a_function_is_serialized_as_its_name() {
         for function in [Function::Start, Function::LocalLeader, Function::TxnHalf, Function::PowerCut] {
-            assert_eq!(serde_json::to_value(function).unwrap(), function.word());
+            assert_eq!(serde_json::to_value(function).unwrap(), function.as_str());
         }
     }
 

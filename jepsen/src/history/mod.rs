@@ -14,12 +14,13 @@ use std::sync::Arc;
 pub use edn::to_edn;
 pub use error::HistoryError;
 pub use event::{
-    Event, Facts, FaultState, Function, Kind, Named, Process, Record, Start, Victim, from_jsonl, to_jsonl,
+    Actor, Event, FaultCategory, FaultState, Fields, Function, Kind, Process, Record, Start, from_jsonl,
+    to_jsonl,
 };
 
 /// When something happened: by number and by clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Moment {
+pub struct EventTime {
     /// Index of the event.
     pub event: u64,
     /// Nanoseconds of the run.
@@ -39,7 +40,7 @@ pub enum Outcome {
 
 /// Where a message lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Place {
+pub struct Position {
     /// In its queue.
     pub queue_offset: u64,
     /// In the commitlog.
@@ -48,8 +49,8 @@ pub struct Place {
 
 impl Record {
     /// Where it lies.
-    pub fn place(&self) -> Place {
-        Place { queue_offset: self.queue_offset, commitlog_offset: self.commitlog_offset }
+    pub fn position(&self) -> Position {
+        Position { queue_offset: self.queue_offset, commitlog_offset: self.commitlog_offset }
     }
 }
 
@@ -57,9 +58,9 @@ impl Record {
 #[derive(Clone, Debug)]
 pub struct Send {
     /// When it began.
-    pub invoked: Moment,
+    pub invoked: EventTime,
     /// When its outcome was known; `None` if it never was.
-    pub completed: Option<Moment>,
+    pub completed: Option<EventTime>,
     /// Who.
     pub process: u64,
     /// To where.
@@ -79,7 +80,7 @@ pub struct Send {
     /// Why it failed or is unknown.
     pub cause: Option<String>,
     /// Where it was put, as the acknowledgement says. Not told of one that is held back first.
-    pub place: Option<Place>,
+    pub position: Option<Position>,
     /// The acknowledging leader's term, if it said so.
     pub term: Option<u64>,
     /// The log index of its entry, if the leader said so.
@@ -94,7 +95,7 @@ pub struct Send {
 
 impl Send {
     /// When it was acknowledged, if it was.
-    pub fn acked(&self) -> Option<Moment> {
+    pub fn acked(&self) -> Option<EventTime> {
         self.completed.filter(|_| self.outcome == Outcome::Acked)
     }
 }
@@ -103,9 +104,9 @@ impl Send {
 #[derive(Clone, Debug)]
 pub struct Read {
     /// When it began.
-    pub invoked: Moment,
+    pub invoked: EventTime,
     /// When its outcome was known; `None` if it never was.
-    pub completed: Option<Moment>,
+    pub completed: Option<EventTime>,
     /// Who.
     pub process: u64,
     /// From where.
@@ -140,9 +141,9 @@ pub struct Read {
 #[derive(Clone, Debug)]
 pub struct Op {
     /// When it began.
-    pub invoked: Moment,
+    pub invoked: EventTime,
     /// When its outcome was known; `None` if it never was.
-    pub completed: Option<Moment>,
+    pub completed: Option<EventTime>,
     /// Who.
     pub process: u64,
     /// Which operation.
@@ -171,7 +172,7 @@ pub struct Op {
 
 impl Op {
     /// When it was known to have taken effect, if it was.
-    pub fn answered(&self) -> Option<Moment> {
+    pub fn succeeded_at(&self) -> Option<EventTime> {
         self.completed.filter(|_| self.outcome == Outcome::Acked)
     }
 }
@@ -191,7 +192,7 @@ pub struct FaultSpan<'a> {
 #[derive(Clone, Debug)]
 pub struct Seek {
     /// When.
-    pub at: Moment,
+    pub at: EventTime,
     /// Who.
     pub process: u64,
     /// In which queue.
@@ -200,22 +201,22 @@ pub struct Seek {
 
 /// What a node said of itself.
 #[derive(Clone, Debug)]
-pub struct Sighting {
+pub struct StatusSample {
     /// When the answer was there.
-    pub at: Moment,
+    pub at: EventTime,
     /// Who said it.
     pub node: Arc<str>,
     /// In which term it was.
     pub term: u64,
     /// Whether it called itself the leader.
-    pub leads: bool,
+    pub is_leader: bool,
 }
 
 /// Something the nemesis did.
 #[derive(Clone, Debug)]
 pub struct Fault {
     /// When.
-    pub at: Moment,
+    pub at: EventTime,
     /// Which fault.
     pub function: Function,
     /// How far it got.
@@ -223,12 +224,12 @@ pub struct Fault {
     /// The nodes hit.
     pub nodes: Vec<Arc<str>>,
     /// Why it was skipped, or is indeterminate.
-    pub why: Option<String>,
+    pub reason: Option<String>,
 }
 
 /// Messages of a load that has topics of its own, which are judged by themselves.
 #[derive(Clone, Debug, Default)]
-pub struct Apart {
+pub struct MessageOps {
     /// Every send, in order of invocation.
     pub sends: Vec<Send>,
     /// Every pull or pop, in order of invocation.
@@ -245,43 +246,43 @@ pub struct History {
     /// Every poll and drain, in order of invocation.
     pub reads: Vec<Read>,
     /// What is to be delivered later.
-    pub delayed: Apart,
+    pub delayed: MessageOps,
     /// Half messages, and what their transactions brought.
-    pub txn: Apart,
+    pub txn: MessageOps,
     /// What a group pops.
-    pub popped: Apart,
+    pub popped: MessageOps,
     /// When the end of each attempt's transaction was told first.
-    pub txn_ended: HashMap<Arc<str>, Moment>,
+    pub txn_ended: HashMap<Arc<str>, EventTime>,
     /// Everything else that clients asked, in order of invocation.
     pub ops: Vec<Op>,
     /// Every seek.
     pub seeks: Vec<Seek>,
     /// Every sighting of a node that tells its term.
-    pub sightings: Vec<Sighting>,
+    pub samples: Vec<StatusSample>,
     /// Leaders of a group whose nodes tell no terms, each when it was first seen to lead.
-    pub termless_leaders: Vec<(Moment, Arc<str>)>,
+    pub termless_leaders: Vec<(EventTime, Arc<str>)>,
     /// Every fault.
     pub faults: Vec<Fault>,
     /// Exits that nobody ordered, with who and how.
-    pub exits: Vec<(Moment, String)>,
+    pub exits: Vec<(EventTime, String)>,
     /// Beginnings of phases, with their names.
-    pub phases: Vec<(Moment, String)>,
+    pub phases: Vec<(EventTime, String)>,
     /// When all faults had ended, and the time limit for sends and consumers to recover, in milliseconds.
-    pub liveness: Option<(Moment, u64)>,
+    pub liveness: Option<(EventTime, u64)>,
     /// Time of the last event.
     pub end_ns: u64,
 }
 
 /// Where an invocation was put, to complete it later.
 enum Slot {
-    Send(Load, usize),
-    Read(Load, usize),
+    Send(Workload, usize),
+    Read(Workload, usize),
     Op(usize),
 }
 
 /// Whose messages.
 #[derive(Clone, Copy)]
-enum Load {
+enum Workload {
     Log,
     Delay,
     Txn,
@@ -307,13 +308,13 @@ impl History {
             start,
             sends: Vec::new(),
             reads: Vec::new(),
-            delayed: Apart::default(),
-            txn: Apart::default(),
-            popped: Apart::default(),
+            delayed: MessageOps::default(),
+            txn: MessageOps::default(),
+            popped: MessageOps::default(),
             txn_ended: HashMap::new(),
             ops: Vec::new(),
             seeks: Vec::new(),
-            sightings: Vec::new(),
+            samples: Vec::new(),
             termless_leaders: Vec::new(),
             faults: Vec::new(),
             exits: Vec::new(),
@@ -329,8 +330,8 @@ impl History {
         }
         for event in events {
             match event.process {
-                Process::Worker(process) => history.take_worker(event, process, &mut pairing)?,
-                Process::Named(_) => history.take_named(event)?,
+                Process::Worker(process) => history.add_worker_event(event, process, &mut pairing)?,
+                Process::Named(_) => history.add_actor_event(event)?,
             }
         }
         Ok(history)
@@ -345,13 +346,13 @@ impl History {
     }
 
     /// The reads that succeeded.
-    pub fn answered_reads(&self) -> impl Iterator<Item = &Read> {
+    pub fn successful_reads(&self) -> impl Iterator<Item = &Read> {
         self.reads.iter().filter(|read| read.outcome == Outcome::Acked)
     }
 
     /// The sends that were acknowledged, with where they were put.
-    pub fn acked_sends(&self) -> impl Iterator<Item = (&Send, Moment, Place)> {
-        self.sends.iter().filter_map(|send| Some((send, send.acked()?, send.place?)))
+    pub fn acked_sends(&self) -> impl Iterator<Item = (&Send, EventTime, Position)> {
+        self.sends.iter().filter_map(|send| Some((send, send.acked()?, send.position?)))
     }
 
     /// The faults that were carried out, each with its time, in order of their beginnings.
@@ -359,8 +360,8 @@ impl History {
         let installed =
             self.faults.iter().enumerate().filter(|(_, fault)| fault.state == FaultState::Installed);
         installed
-            .map(|(at, fault)| {
-                let healed = self.faults[at..].iter().find(|later| {
+            .map(|(index, fault)| {
+                let healed = self.faults[index..].iter().find(|later| {
                     later.state == FaultState::Healed
                         && later.function == fault.function
                         && later.nodes == fault.nodes
@@ -370,7 +371,7 @@ impl History {
             .collect()
     }
 
-    fn take_worker(
+    fn add_worker_event(
         &mut self,
         event: &Event,
         process: u64,
@@ -378,23 +379,23 @@ impl History {
     ) -> Result<(), HistoryError> {
         if event.function == Function::Seek {
             let queue = required(event, event.facts.queue.as_ref(), "k")?.clone();
-            self.seeks.push(Seek { at: moment(event), process, queue });
+            self.seeks.push(Seek { at: time_of(event), process, queue });
             return Ok(());
         }
         if event.kind == Kind::Invoke {
-            pairing.may_invoke(event, process)?;
+            pairing.check_invocation(event, process)?;
             let slot = match event.function {
-                Function::Send => self.invoke_send(Load::Log, event, process)?,
-                Function::DelaySend => self.invoke_send(Load::Delay, event, process)?,
-                Function::TxnHalf => self.invoke_send(Load::Txn, event, process)?,
-                Function::PopSend => self.invoke_send(Load::Pop, event, process)?,
-                Function::Poll | Function::Drain => self.invoke_read(Load::Log, event, process)?,
-                Function::DelayPoll => self.invoke_read(Load::Delay, event, process)?,
-                Function::TxnPoll => self.invoke_read(Load::Txn, event, process)?,
-                Function::Pop => self.invoke_read(Load::Pop, event, process)?,
+                Function::Send => self.invoke_send(Workload::Log, event, process)?,
+                Function::DelaySend => self.invoke_send(Workload::Delay, event, process)?,
+                Function::TxnHalf => self.invoke_send(Workload::Txn, event, process)?,
+                Function::PopSend => self.invoke_send(Workload::Pop, event, process)?,
+                Function::Poll | Function::Drain => self.invoke_read(Workload::Log, event, process)?,
+                Function::DelayPoll => self.invoke_read(Workload::Delay, event, process)?,
+                Function::TxnPoll => self.invoke_read(Workload::Txn, event, process)?,
+                Function::Pop => self.invoke_read(Workload::Pop, event, process)?,
                 Function::TxnEnd | Function::TxnCheck => {
                     let attempt = required(event, event.facts.attempt.as_ref(), "a")?.clone();
-                    self.txn_ended.entry(attempt).or_insert_with(|| moment(event));
+                    self.txn_ended.entry(attempt).or_insert_with(|| time_of(event));
                     self.ops.push(invoked_op(event, process));
                     Slot::Op(self.ops.len() - 1)
                 }
@@ -428,47 +429,49 @@ impl History {
             pairing.retired.insert(process, event.index);
         }
         match pending.slot {
-            Slot::Send(load, at) => complete_send(&mut self.messages(load).0[at], event),
-            Slot::Read(load, at) => complete_read(&mut self.messages(load).1[at], event),
-            Slot::Op(at) => {
-                complete_op(&mut self.ops[at], event);
+            Slot::Send(workload, index) => complete_send(&mut self.messages(workload).0[index], event),
+            Slot::Read(workload, index) => complete_read(&mut self.messages(workload).1[index], event),
+            Slot::Op(index) => {
+                complete_op(&mut self.ops[index], event);
                 Ok(())
             }
         }
     }
 
     /// Sends and reads of a load.
-    fn messages(&mut self, load: Load) -> (&mut Vec<Send>, &mut Vec<Read>) {
-        let apart = match load {
-            Load::Log => return (&mut self.sends, &mut self.reads),
-            Load::Delay => &mut self.delayed,
-            Load::Txn => &mut self.txn,
-            Load::Pop => &mut self.popped,
+    fn messages(&mut self, workload: Workload) -> (&mut Vec<Send>, &mut Vec<Read>) {
+        let ops = match workload {
+            Workload::Log => return (&mut self.sends, &mut self.reads),
+            Workload::Delay => &mut self.delayed,
+            Workload::Txn => &mut self.txn,
+            Workload::Pop => &mut self.popped,
         };
-        (&mut apart.sends, &mut apart.reads)
+        (&mut ops.sends, &mut ops.reads)
     }
 
-    fn invoke_send(&mut self, load: Load, event: &Event, process: u64) -> Result<Slot, HistoryError> {
-        let sends = self.messages(load).0;
+    fn invoke_send(&mut self, workload: Workload, event: &Event, process: u64) -> Result<Slot, HistoryError> {
+        let sends = self.messages(workload).0;
         sends.push(invoked_send(event, process)?);
-        Ok(Slot::Send(load, sends.len() - 1))
+        Ok(Slot::Send(workload, sends.len() - 1))
     }
 
-    fn invoke_read(&mut self, load: Load, event: &Event, process: u64) -> Result<Slot, HistoryError> {
-        let reads = self.messages(load).1;
+    fn invoke_read(&mut self, workload: Workload, event: &Event, process: u64) -> Result<Slot, HistoryError> {
+        let reads = self.messages(workload).1;
         reads.push(invoked_read(event, process)?);
-        Ok(Slot::Read(load, reads.len() - 1))
+        Ok(Slot::Read(workload, reads.len() - 1))
     }
 
-    fn take_named(&mut self, event: &Event) -> Result<(), HistoryError> {
-        let facts = &event.facts;
+    fn add_actor_event(&mut self, event: &Event) -> Result<(), HistoryError> {
+        let fields = &event.facts;
         match event.function {
             Function::Status => {
-                let node = required(event, facts.node.as_ref(), "node")?.clone();
-                let leads = facts.role.as_deref() == Some("leader");
-                match facts.term {
-                    Some(term) => self.sightings.push(Sighting { at: moment(event), node, term, leads }),
-                    None if leads => self.termless_leaders.push((moment(event), node)),
+                let node = required(event, fields.node.as_ref(), "node")?.clone();
+                let is_leader = fields.role.as_deref() == Some("leader");
+                match fields.term {
+                    Some(term) => {
+                        self.samples.push(StatusSample { at: time_of(event), node, term, is_leader })
+                    }
+                    None if is_leader => self.termless_leaders.push((time_of(event), node)),
                     None => {}
                 }
             }
@@ -492,28 +495,28 @@ impl History {
             | Function::KillNamesrv
             | Function::KillProxy
             | Function::StopProxy => {
-                let state = *required(event, facts.state.as_ref(), "st")?;
-                let nodes = facts.value.as_ref().and_then(|value| value.get("nodes"));
+                let state = *required(event, fields.state.as_ref(), "st")?;
+                let nodes = fields.value.as_ref().and_then(|value| value.get("nodes"));
                 let nodes = nodes.and_then(|nodes| serde_json::from_value(nodes.clone()).ok());
                 self.faults.push(Fault {
-                    at: moment(event),
+                    at: time_of(event),
                     function: event.function,
                     state,
                     nodes: nodes.unwrap_or_default(),
-                    why: facts.error.clone(),
+                    reason: fields.error.clone(),
                 });
             }
             Function::Exit => {
-                let node = facts.node.as_deref().unwrap_or("a node");
-                let how = facts.error.as_deref().unwrap_or("ended");
-                self.exits.push((moment(event), format!("{node}: {how}")));
+                let node = fields.node.as_deref().unwrap_or("a node");
+                let status = fields.error.as_deref().unwrap_or("ended");
+                self.exits.push((time_of(event), format!("{node}: {status}")));
             }
             Function::Phase => {
-                let name = facts.value.as_ref().and_then(|value| value.as_str()).unwrap_or_default();
-                self.phases.push((moment(event), name.to_owned()));
+                let name = fields.value.as_ref().and_then(|value| value.as_str()).unwrap_or_default();
+                self.phases.push((time_of(event), name.to_owned()));
             }
             Function::Liveness => {
-                self.liveness = Some((moment(event), *required(event, facts.number.as_ref(), "n")?));
+                self.liveness = Some((time_of(event), *required(event, fields.number.as_ref(), "n")?));
             }
             // Workers' functions, which nobody else has.
             _ => {}
@@ -529,7 +532,7 @@ struct Pairing {
 }
 
 impl Pairing {
-    fn may_invoke(&self, event: &Event, process: u64) -> Result<(), HistoryError> {
+    fn check_invocation(&self, event: &Event, process: u64) -> Result<(), HistoryError> {
         if let Some(pending) = self.pending.get(&process) {
             return Err(HistoryError::Busy { event: event.index, process, pending: pending.event });
         }
@@ -540,112 +543,112 @@ impl Pairing {
     }
 }
 
-fn moment(event: &Event) -> Moment {
-    Moment { event: event.index, ns: event.time_ns }
+fn time_of(event: &Event) -> EventTime {
+    EventTime { event: event.index, ns: event.time_ns }
 }
 
-fn required<'a, T>(event: &Event, fact: Option<&'a T>, member: &'static str) -> Result<&'a T, HistoryError> {
-    fact.ok_or(HistoryError::Missing { event: event.index, member })
+fn required<'a, T>(event: &Event, value: Option<&'a T>, field: &'static str) -> Result<&'a T, HistoryError> {
+    value.ok_or(HistoryError::Missing { event: event.index, field })
 }
 
 fn invoked_send(event: &Event, process: u64) -> Result<Send, HistoryError> {
-    let facts = &event.facts;
-    let value = facts.value.as_ref().and_then(|value| value.as_str());
+    let fields = &event.facts;
+    let value = fields.value.as_ref().and_then(|value| value.as_str());
     Ok(Send {
-        invoked: moment(event),
+        invoked: time_of(event),
         completed: None,
         process,
-        queue: required(event, facts.queue.as_ref(), "k")?.clone(),
-        value: value.ok_or(HistoryError::Missing { event: event.index, member: "v" })?.into(),
-        attempt: required(event, facts.attempt.as_ref(), "a")?.clone(),
-        node: facts.node.clone(),
-        connection: facts.connection,
-        unique_key: facts.unique_key.clone(),
+        queue: required(event, fields.queue.as_ref(), "k")?.clone(),
+        value: value.ok_or(HistoryError::Missing { event: event.index, field: "v" })?.into(),
+        attempt: required(event, fields.attempt.as_ref(), "a")?.clone(),
+        node: fields.node.clone(),
+        connection: fields.connection,
+        unique_key: fields.unique_key.clone(),
         outcome: Outcome::Unknown,
         cause: None,
-        place: None,
+        position: None,
         term: None,
         log_index: None,
-        delay_ms: facts.delay_ms.unwrap_or(0),
-        commits: facts.commit.unwrap_or(false),
-        sentinel: facts.sentinel,
+        delay_ms: fields.delay_ms.unwrap_or(0),
+        commits: fields.commit.unwrap_or(false),
+        sentinel: fields.sentinel,
     })
 }
 
 fn complete_send(send: &mut Send, event: &Event) -> Result<(), HistoryError> {
-    send.completed = Some(moment(event));
+    send.completed = Some(time_of(event));
     send.outcome = outcome(event.kind);
     send.cause.clone_from(&event.facts.error);
     (send.term, send.log_index) = (event.facts.term, event.facts.log_index);
     if send.outcome == Outcome::Acked && event.function == Function::Send {
         let queue_offset = *required(event, event.facts.queue_offset.as_ref(), "Q")?;
         let commitlog_offset = *required(event, event.facts.commitlog_offset.as_ref(), "P")?;
-        send.place = Some(Place { queue_offset, commitlog_offset });
+        send.position = Some(Position { queue_offset, commitlog_offset });
     }
     Ok(())
 }
 
 fn invoked_read(event: &Event, process: u64) -> Result<Read, HistoryError> {
-    let facts = &event.facts;
+    let fields = &event.facts;
     Ok(Read {
-        invoked: moment(event),
+        invoked: time_of(event),
         completed: None,
         process,
-        queue: required(event, facts.queue.as_ref(), "k")?.clone(),
-        node: facts.node.clone(),
+        queue: required(event, fields.queue.as_ref(), "k")?.clone(),
+        node: fields.node.clone(),
         outcome: Outcome::Unknown,
         cause: None,
-        from: *required(event, facts.from.as_ref(), "from")?,
+        from: *required(event, fields.from.as_ref(), "from")?,
         records: Vec::new(),
         next: None,
         min: None,
         max: None,
         term: None,
-        lease_ms: facts.number.unwrap_or(0),
+        lease_ms: fields.number.unwrap_or(0),
         drain: event.function == Function::Drain,
         done: false,
     })
 }
 
 fn invoked_op(event: &Event, process: u64) -> Op {
-    let facts = &event.facts;
+    let fields = &event.facts;
     Op {
-        invoked: moment(event),
+        invoked: time_of(event),
         completed: None,
         process,
         function: event.function,
-        queue: facts.queue.clone(),
-        group: facts.group.clone(),
-        client: facts.value.as_ref().and_then(|value| value.as_str()).map(Into::into),
-        attempt: facts.attempt.clone(),
-        node: facts.node.clone(),
+        queue: fields.queue.clone(),
+        group: fields.group.clone(),
+        client: fields.value.as_ref().and_then(|value| value.as_str()).map(Into::into),
+        attempt: fields.attempt.clone(),
+        node: fields.node.clone(),
         outcome: Outcome::Unknown,
-        number: facts.number,
+        number: fields.number,
         term: None,
         leader: None,
-        done: facts.done,
+        done: fields.done,
     }
 }
 
 /// What is told replaces nothing that was asked: a number stands in the invocation or in the completion.
 fn complete_op(op: &mut Op, event: &Event) {
-    let facts = &event.facts;
-    op.completed = Some(moment(event));
+    let fields = &event.facts;
+    op.completed = Some(time_of(event));
     op.outcome = outcome(event.kind);
-    op.number = op.number.or(facts.number);
-    op.term = facts.term;
-    op.leader = facts.leader.as_deref().map(Into::into);
+    op.number = op.number.or(fields.number);
+    op.term = fields.term;
+    op.leader = fields.leader.as_deref().map(Into::into);
 }
 
 fn complete_read(read: &mut Read, event: &Event) -> Result<(), HistoryError> {
-    let facts = &event.facts;
-    read.completed = Some(moment(event));
+    let fields = &event.facts;
+    read.completed = Some(time_of(event));
     read.outcome = outcome(event.kind);
-    read.cause.clone_from(&facts.error);
+    read.cause.clone_from(&fields.error);
     if read.outcome == Outcome::Acked {
-        read.records.clone_from(required(event, facts.records.as_ref(), "r")?);
-        (read.next, read.min, read.max) = (facts.next, facts.min, facts.max);
-        (read.term, read.done) = (facts.term, facts.done);
+        read.records.clone_from(required(event, fields.records.as_ref(), "r")?);
+        (read.next, read.min, read.max) = (fields.next, fields.min, fields.max);
+        (read.term, read.done) = (fields.term, fields.done);
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ fn history(lines: &[&str]) -> Result<History, HistoryError> {
 }
 
 #[test]
-fn an_unanswered_call_stays_unknown_and_is_not_failed() {
+fn an_operation_without_a_completion_is_unknown() {
     let history =
         history(&[r#"{"i":1,"t":1,"p":3,"type":"invoke","f":"send","k":"t/0","v":"3-0","a":"3-0.0"}"#])
             .unwrap();
@@ -31,8 +31,8 @@ fn a_completion_belongs_to_the_invocation_of_its_process() {
         r#"{"i":4,"t":4,"p":3,"type":"ok","f":"send","Q":7,"P":70}"#,
     ])
     .unwrap();
-    assert_eq!(history.sends[0].place, Some(Place { queue_offset: 7, commitlog_offset: 70 }));
-    assert_eq!(history.sends[0].acked(), Some(Moment { event: 4, ns: 4 }));
+    assert_eq!(history.sends[0].position, Some(Position { queue_offset: 7, commitlog_offset: 70 }));
+    assert_eq!(history.sends[0].acked(), Some(EventTime { event: 4, ns: 4 }));
     assert_eq!(history.sends[1].outcome, Outcome::Failed);
 }
 

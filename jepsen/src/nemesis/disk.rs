@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use harness::{Run, View, node_name};
+use harness::{ClusterView, ProcessState, node_name};
 use rand::Rng;
 use rand::rngs::StdRng;
 use serde_json::Value;
@@ -18,48 +18,48 @@ use crate::history::{FaultState, Function};
 /// What a disk with slow reads gives a second: a segment of a test takes 17 s.
 const SLOW_BYTES_PER_SECOND: u64 = 1 << 20;
 /// How long a node may take until it holds again what the others hold.
-const EQUAL_WITHIN: Duration = Duration::from_secs(60);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Nemesis {
     pub(super) async fn wipe(&self, nodes: &[usize], down: Duration) -> Result<()> {
-        let _turn = self.disk_turn.lock().await;
+        let _guard = self.disk_lock.lock().await;
         for node in nodes {
-            self.everybody_equal().await?;
+            self.wait_for_convergence().await?;
             self.group.started()?.kill(*node).await?;
             self.group.started()?.wipe(*node).await?;
             self.record(Function::Wipe, nodes, FaultState::Installed, None);
             sleep(down).await;
             self.group.started()?.start_node(*node).await?;
-            self.everybody_equal().await?;
+            self.wait_for_convergence().await?;
         }
         self.record(Function::Wipe, nodes, FaultState::Healed, None);
         Ok(())
     }
 
     pub(super) async fn roll_back(&self, nodes: &[usize], age: Duration) -> Result<()> {
-        let _turn = self.disk_turn.lock().await;
+        let _guard = self.disk_lock.lock().await;
         for node in nodes {
-            self.everybody_equal().await?;
+            self.wait_for_convergence().await?;
             self.group.started()?.kill(*node).await?;
             let copy = self.group.started()?.copy_store(*node).await;
             self.group.started()?.start_node(*node).await?;
             let copy = copy?;
-            self.everybody_equal().await?;
+            self.wait_for_convergence().await?;
             sleep(age).await;
             self.group.started()?.kill(*node).await?;
-            self.group.started()?.put_back(*node, &copy).await?;
+            self.group.started()?.restore_store(*node, &copy).await?;
             self.record(Function::DiskRollback, nodes, FaultState::Installed, None);
             self.group.started()?.start_node(*node).await?;
-            self.everybody_equal().await?;
+            self.wait_for_convergence().await?;
         }
         self.record(Function::DiskRollback, nodes, FaultState::Healed, None);
         Ok(())
     }
 
     pub(super) async fn flip_bit(&self, nodes: &[usize], down: Duration, mut rng: StdRng) -> Result<()> {
-        let _turn = self.disk_turn.lock().await;
+        let _guard = self.disk_lock.lock().await;
         for node in nodes {
-            self.everybody_equal().await?;
+            self.wait_for_convergence().await?;
             self.group.started()?.kill(*node).await?;
             let (cluster, node, choice) = (self.group.started()?.clone(), *node, rng.random());
             let flipped = tokio::task::spawn_blocking(move || cluster.flip_bit(node, choice)).await?;
@@ -68,11 +68,11 @@ impl Nemesis {
                 Function::BitFlip,
                 nodes,
                 state,
-                Some(flipped.unwrap_or_else(|why| format!("{why:#}"))),
+                Some(flipped.unwrap_or_else(|error| format!("{error:#}"))),
             );
             sleep(down).await;
             self.group.started()?.start_node(node).await?;
-            self.everybody_equal().await?;
+            self.wait_for_convergence().await?;
         }
         self.record(Function::BitFlip, nodes, FaultState::Healed, None);
         Ok(())
@@ -91,19 +91,19 @@ impl Nemesis {
 
     /// Nodes that start with nothing in the page cache, on a disk that reads slowly. Only a node that starts can have that:
     /// what a running one has mapped stays in memory.
-    pub(super) async fn slow_reads(&self, nodes: &[usize], lasts: Duration) -> Result<()> {
+    pub(super) async fn slow_reads(&self, nodes: &[usize], duration: Duration) -> Result<()> {
         for node in nodes {
             self.group.started()?.kill(*node).await?;
             let (cluster, node) = (self.group.started()?.clone(), *node);
             tokio::task::spawn_blocking(move || cluster.evict_store(node)).await??;
             self.group.started()?.start_node(node).await?;
-            if let Err(why) = self.group.started()?.slow_reads(node, SLOW_BYTES_PER_SECOND) {
-                self.record(Function::SlowRead, nodes, FaultState::Skipped, Some(format!("{why:#}")));
+            if let Err(error) = self.group.started()?.slow_reads(node, SLOW_BYTES_PER_SECOND) {
+                self.record(Function::SlowRead, nodes, FaultState::Skipped, Some(format!("{error:#}")));
                 return Ok(());
             }
         }
         self.record(Function::SlowRead, nodes, FaultState::Installed, None);
-        sleep(lasts).await;
+        sleep(duration).await;
         for node in nodes {
             self.group.started()?.end_slow_reads(*node);
         }
@@ -112,12 +112,12 @@ impl Nemesis {
     }
 
     /// Waits until every node holds what all the others hold, and may vote.
-    async fn everybody_equal(&self) -> Result<()> {
-        let deadline = Instant::now() + EQUAL_WITHIN;
+    async fn wait_for_convergence(&self) -> Result<()> {
+        let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
         loop {
-            let (from, upto) = self.everybody_there(deadline).await?;
+            let (from, upto) = self.wait_for_catch_up(deadline).await?;
             match self.digests(from, upto).await {
-                Ok(digests) => return agree(&digests, from, upto),
+                Ok(digests) => return check_digests(&digests, from, upto),
                 // Another fault may have hit one of them meanwhile.
                 Err(error) if Instant::now() > deadline => return Err(error),
                 Err(_) => {}
@@ -127,21 +127,26 @@ impl Nemesis {
 
     /// Waits until all nodes run, follow one leader, are unfenced and have applied what was committed when they first did.
     /// Returns a range of log indexes that all of them hold.
-    async fn everybody_there(&self, deadline: Instant) -> Result<(u64, u64)> {
-        let mut goal = None;
+    async fn wait_for_catch_up(&self, deadline: Instant) -> Result<(u64, u64)> {
+        let mut target_index = None;
         let what = "every node to hold what the others hold, and to be unfenced";
-        let within = deadline.saturating_duration_since(Instant::now());
+        let timeout = deadline.saturating_duration_since(Instant::now());
         let cluster = self.group.started()?;
         cluster
-            .try_wait_for(what, within, |view| {
+            .try_wait_for(what, timeout, |view| {
                 // It comes back when everything is healed, and not before.
-                if let Some(gone) = view.nodes.iter().find(|node| node.run == Run::Ended) {
-                    return Some(Err(anyhow!("{} has ended by itself", node_name(gone.id))));
+                if let Some(exited) = view.nodes.iter().find(|node| node.state == ProcessState::Crashed) {
+                    return Some(Err(anyhow!("{} has ended by itself", node_name(exited.id))));
                 }
-                let leader = view.whole()?;
-                let goal = *goal.get_or_insert(view.status(leader)?.commit_index);
-                let there = |status: &harness::views::Status| !status.fenced && status.applied_index >= goal;
-                view.statuses().all(|(_, status)| there(status)).then(|| range(view)).flatten().map(Ok)
+                let leader = view.converged()?;
+                let target_index = *target_index.get_or_insert(view.status(leader)?.commit_index);
+                let has_caught_up =
+                    |status: &harness::views::Status| !status.fenced && status.applied_index >= target_index;
+                view.statuses()
+                    .all(|(_, status)| has_caught_up(status))
+                    .then(|| common_range(view))
+                    .flatten()
+                    .map(Ok)
             })
             .await?
     }
@@ -156,7 +161,7 @@ impl Nemesis {
     }
 }
 
-fn agree(digests: &[Value], from: u64, upto: u64) -> Result<()> {
+fn check_digests(digests: &[Value], from: u64, upto: u64) -> Result<()> {
     let differs = digests.iter().position(|digest| *digest != digests[0]);
     ensure!(
         differs.is_none(),
@@ -168,24 +173,24 @@ fn agree(digests: &[Value], from: u64, upto: u64) -> Result<()> {
 }
 
 /// The log indexes that every node holds and has applied, both inclusive.
-fn range(view: &View) -> Option<(u64, u64)> {
+fn common_range(view: &ClusterView) -> Option<(u64, u64)> {
     let from = view.statuses().map(|(_, status)| status.purged_index + 1).max()?;
     let upto = view.statuses().map(|(_, status)| status.applied_index).min()?;
     (from <= upto).then_some((from, upto))
 }
 
 impl Nemesis {
-    pub(super) async fn fill_disk(&self, nodes: &[usize], lasts: Duration) -> Result<()> {
+    pub(super) async fn fill_disk(&self, nodes: &[usize], duration: Duration) -> Result<()> {
         for node in nodes {
             let (cluster, node) = (self.group.started()?.clone(), *node);
             let filled = tokio::task::spawn_blocking(move || cluster.fill_disk(node)).await?;
-            if let Err(why) = filled {
-                self.record(Function::FullDisk, nodes, FaultState::Skipped, Some(format!("{why:#}")));
+            if let Err(error) = filled {
+                self.record(Function::FullDisk, nodes, FaultState::Skipped, Some(format!("{error:#}")));
                 return Ok(());
             }
         }
         self.record(Function::FullDisk, nodes, FaultState::Installed, None);
-        sleep(lasts).await;
+        sleep(duration).await;
         for node in nodes {
             self.group
                 .started()?

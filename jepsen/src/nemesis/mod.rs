@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use harness::{ClientProxy, Run, View};
+use harness::{ClientProxy, ClusterView, ProcessState};
 use platform::RngSource;
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -18,18 +18,18 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::group::{Group, Nodes};
-use crate::history::{Facts, FaultState, Function, Kind, Named, Process};
-use crate::live::Live;
+use crate::history::{Actor, FaultState, Fields, Function, Kind, Process};
+use crate::progress::Progress;
 use crate::recorder::Recorder;
-use crate::scenario::plan::{Particulars, Planned};
+use crate::scenario::plan::{FaultParams, PlannedFault};
 use crate::scenario::{FaultKind, Target};
 
 /// How long a fault waits for somebody to lead whom it needs.
-const LEADER_WITHIN: Duration = Duration::from_secs(5);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How soon the next transfer of a storm comes, at the latest.
-const TRANSFER_EVERY: Duration = Duration::from_millis(300);
+const TRANSFER_INTERVAL: Duration = Duration::from_millis(300);
 /// How long the group may take between two nodes of a rolling restart.
-const WHOLE_WITHIN: Duration = Duration::from_secs(30);
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whoever installs and heals faults. Cloning gives another handle.
 #[derive(Clone)]
@@ -43,32 +43,32 @@ pub struct Nemesis {
     /// Takes down what it does.
     pub recorder: Recorder,
     /// What is known of the nodes.
-    pub views: watch::Receiver<Option<View>>,
+    pub views: watch::Receiver<Option<ClusterView>>,
     /// Seeds its choices.
     pub rng: Arc<dyn RngSource>,
     /// Whoever takes or changes data on a disk holds it.
-    pub disk_turn: Arc<Mutex<()>>,
+    pub disk_lock: Arc<Mutex<()>>,
     /// Tells whoever watches.
-    pub live: Live,
+    pub progress: Progress,
     /// Of the fault under way.
-    pub particulars: Particulars,
+    pub params: FaultParams,
     /// Who led when it came.
     pub leader: Option<usize>,
 }
 
 impl Nemesis {
     /// Carries out the faults of a phase that begins now, and returns when the last of them is healed.
-    pub async fn run(&self, phase: &str, faults: &[Planned]) {
+    pub async fn run(&self, phase: &str, faults: &[PlannedFault]) {
         let start = Instant::now();
         let mut running = JoinSet::new();
         for (number, fault) in faults.iter().cloned().enumerate() {
-            let particulars = Particulars {
+            let params = FaultParams {
                 nodes: Vec::new(),
-                lasts_ms: fault.lasts.as_millis() as u64,
+                lasts_ms: fault.duration.as_millis() as u64,
                 by_ms: fault.by_ms,
                 shape: fault.shape,
             };
-            let nemesis = Self { particulars, ..self.clone() };
+            let nemesis = Self { params, ..self.clone() };
             let name = format!("target {phase} {number}");
             running.spawn(async move {
                 sleep_until(start + fault.at).await;
@@ -79,12 +79,12 @@ impl Nemesis {
         while running.join_next().await.is_some() {}
     }
 
-    async fn fault(&self, fault: Planned, rng: StdRng) {
+    async fn fault(&self, fault: PlannedFault, rng: StdRng) {
         let function = fault.kind.function();
         let nodes = match self.resolve(&fault, rng.clone()).await {
             Ok(nodes) => nodes,
-            Err(why) => {
-                self.record(function, &[], FaultState::Skipped, Some(format!("{why:#}")));
+            Err(error) => {
+                self.record(function, &[], FaultState::Skipped, Some(format!("{error:#}")));
                 return;
             }
         };
@@ -92,30 +92,30 @@ impl Nemesis {
         Self { leader, ..self.clone() }.install(fault, nodes, rng).await;
     }
 
-    async fn install(&self, fault: Planned, nodes: Vec<usize>, rng: StdRng) {
+    async fn install(&self, fault: PlannedFault, nodes: Vec<usize>, rng: StdRng) {
         let function = fault.kind.function();
-        let done = match fault.kind {
-            FaultKind::Kill | FaultKind::KillAll => self.kill(function, &nodes, fault.lasts).await,
-            FaultKind::Pause => self.pause(&nodes, fault.lasts).await,
-            FaultKind::RollingRestart => self.rolling_restart(&nodes, fault.lasts).await,
-            FaultKind::TransferStorm => self.transfer_storm(&nodes, fault.lasts, rng).await,
-            FaultKind::Wipe => self.wipe(&nodes, fault.lasts).await,
-            FaultKind::DiskRollback => self.roll_back(&nodes, fault.lasts).await,
-            FaultKind::BitFlip => self.flip_bit(&nodes, fault.lasts, rng).await,
-            FaultKind::ClockJump => self.jump(&nodes, fault.lasts, fault.by_ms).await,
-            FaultKind::StuckLog => self.stick_log(&nodes, fault.lasts).await,
-            FaultKind::FullDisk => self.fill_disk(&nodes, fault.lasts).await,
-            FaultKind::PowerCut => self.cut_power(&nodes, fault.lasts).await,
-            FaultKind::SlowRead => self.slow_reads(&nodes, fault.lasts).await,
-            FaultKind::Partition => self.partition(&nodes, fault.shape, fault.lasts).await,
-            FaultKind::Flap => self.flap(&nodes, fault.lasts, rng).await,
-            FaultKind::Swizzle => self.swizzle(&nodes, fault.lasts, rng).await,
-            FaultKind::SlowLink => self.slow_links(&nodes, fault.lasts, fault.by_ms).await,
-            FaultKind::KillNamesrv => self.kill_namesrv(fault.lasts).await,
-            FaultKind::KillProxy | FaultKind::StopProxy => self.restart_proxy(function, fault.lasts).await,
+        let result = match fault.kind {
+            FaultKind::Kill | FaultKind::KillAll => self.kill(function, &nodes, fault.duration).await,
+            FaultKind::Pause => self.pause(&nodes, fault.duration).await,
+            FaultKind::RollingRestart => self.rolling_restart(&nodes, fault.duration).await,
+            FaultKind::TransferStorm => self.transfer_storm(&nodes, fault.duration, rng).await,
+            FaultKind::Wipe => self.wipe(&nodes, fault.duration).await,
+            FaultKind::DiskRollback => self.roll_back(&nodes, fault.duration).await,
+            FaultKind::BitFlip => self.flip_bit(&nodes, fault.duration, rng).await,
+            FaultKind::ClockJump => self.jump_clock(&nodes, fault.duration, fault.by_ms).await,
+            FaultKind::StuckLog => self.block_log(&nodes, fault.duration).await,
+            FaultKind::FullDisk => self.fill_disk(&nodes, fault.duration).await,
+            FaultKind::PowerCut => self.cut_power(&nodes, fault.duration).await,
+            FaultKind::SlowRead => self.slow_reads(&nodes, fault.duration).await,
+            FaultKind::Partition => self.partition(&nodes, fault.shape, fault.duration).await,
+            FaultKind::Flap => self.flap(&nodes, fault.duration, rng).await,
+            FaultKind::Swizzle => self.swizzle(&nodes, fault.duration, rng).await,
+            FaultKind::SlowLink => self.slow_links(&nodes, fault.duration, fault.by_ms).await,
+            FaultKind::KillNamesrv => self.kill_namesrv(fault.duration).await,
+            FaultKind::KillProxy | FaultKind::StopProxy => self.restart_proxy(function, fault.duration).await,
         };
-        if let Err(why) = done {
-            self.record(function, &nodes, FaultState::Indeterminate, Some(format!("{why:#}")));
+        if let Err(error) = result {
+            self.record(function, &nodes, FaultState::Indeterminate, Some(format!("{error:#}")));
         }
     }
 
@@ -133,7 +133,7 @@ impl Nemesis {
         Ok(())
     }
 
-    async fn pause(&self, nodes: &[usize], lasts: Duration) -> Result<()> {
+    async fn pause(&self, nodes: &[usize], duration: Duration) -> Result<()> {
         for node in nodes {
             if let Err(error) = self.group.pause(*node).await {
                 self.group.undo(nodes).await?;
@@ -141,7 +141,7 @@ impl Nemesis {
             }
         }
         self.record(Function::Pause, nodes, FaultState::Installed, None);
-        sleep(lasts).await;
+        sleep(duration).await;
         for node in nodes {
             self.group.resume(*node).await?;
         }
@@ -149,10 +149,10 @@ impl Nemesis {
         Ok(())
     }
 
-    async fn transfer_storm(&self, nodes: &[usize], lasts: Duration, mut rng: StdRng) -> Result<()> {
-        let end = Instant::now() + lasts;
+    async fn transfer_storm(&self, nodes: &[usize], duration: Duration, mut rng: StdRng) -> Result<()> {
+        let end = Instant::now() + duration;
         let mut views = self.views.clone();
-        let mut handed = 0_u32;
+        let mut transfers = 0_u32;
         self.record(Function::TransferStorm, nodes, FaultState::Installed, None);
         while Instant::now() < end {
             let leader = views.borrow_and_update().as_ref().and_then(running_leader);
@@ -161,25 +161,25 @@ impl Nemesis {
             if let Some(from) = leader.filter(|from| *from != to)
                 && self.group.transfer_leader(from, to).await.is_ok()
             {
-                handed += 1;
+                transfers += 1;
             }
-            let _ = timeout(TRANSFER_EVERY, views.changed()).await; // nothing may have changed
+            let _ = timeout(TRANSFER_INTERVAL, views.changed()).await; // nothing may have changed
         }
-        let told = Some(format!("{handed} times"));
-        self.record(Function::TransferStorm, nodes, FaultState::Healed, told);
+        let detail = Some(format!("{transfers} times"));
+        self.record(Function::TransferStorm, nodes, FaultState::Healed, detail);
         Ok(())
     }
 
-    async fn jump(&self, nodes: &[usize], lasts: Duration, by_ms: i64) -> Result<()> {
+    async fn jump_clock(&self, nodes: &[usize], duration: Duration, by_ms: i64) -> Result<()> {
         for node in nodes {
-            if let Err(why) = self.group.started()?.shift_clock(*node, by_ms) {
-                self.record(Function::ClockJump, nodes, FaultState::Skipped, Some(format!("{why:#}")));
+            if let Err(error) = self.group.started()?.shift_clock(*node, by_ms) {
+                self.record(Function::ClockJump, nodes, FaultState::Skipped, Some(format!("{error:#}")));
                 return Ok(());
             }
         }
         self.record(Function::ClockJump, nodes, FaultState::Installed, Some(format!("by {by_ms} ms")));
         // Time goes on from there, so that this excuses nothing for longer than the jump itself.
-        sleep(lasts).await;
+        sleep(duration).await;
         for node in nodes {
             self.group.started()?.shift_clock(*node, 0)?;
         }
@@ -187,17 +187,17 @@ impl Nemesis {
         Ok(())
     }
 
-    async fn stick_log(&self, nodes: &[usize], lasts: Duration) -> Result<()> {
+    async fn block_log(&self, nodes: &[usize], duration: Duration) -> Result<()> {
         for node in nodes {
-            if let Err(why) = self.group.started()?.hold_log(*node).await {
-                self.record(Function::StuckLog, nodes, FaultState::Skipped, Some(format!("{why:#}")));
+            if let Err(error) = self.group.started()?.block_log(*node).await {
+                self.record(Function::StuckLog, nodes, FaultState::Skipped, Some(format!("{error:#}")));
                 return Ok(());
             }
         }
         self.record(Function::StuckLog, nodes, FaultState::Installed, None);
-        sleep(lasts).await;
+        sleep(duration).await;
         for node in nodes {
-            self.group.started()?.release_log(*node).await?;
+            self.group.started()?.unblock_log(*node).await?;
         }
         self.record(Function::StuckLog, nodes, FaultState::Healed, None);
         Ok(())
@@ -210,19 +210,19 @@ impl Nemesis {
             sleep(down).await;
             self.group.start_node(*node).await?;
             let what = format!("the group to be whole after {} came back", self.nodes.name(*node));
-            self.group.try_wait_for(&what, WHOLE_WITHIN, View::whole).await?;
+            self.group.try_wait_for(&what, REJOIN_TIMEOUT, ClusterView::converged).await?;
         }
         self.record(Function::RollingRestart, nodes, FaultState::Healed, None);
         Ok(())
     }
 
     /// Whom the fault hits, as the nodes stand at this moment.
-    async fn resolve(&self, fault: &Planned, mut rng: StdRng) -> Result<Vec<usize>> {
+    async fn resolve(&self, fault: &PlannedFault, mut rng: StdRng) -> Result<Vec<usize>> {
         if !fault.nodes.is_empty() {
             let named = fault
                 .nodes
                 .iter()
-                .map(|name| self.nodes.named(name).with_context(|| format!("no node {name}")));
+                .map(|name| self.nodes.find_by_name(name).with_context(|| format!("no node {name}")));
             return named.collect();
         }
         let target = fault.target.unwrap_or(Target::All);
@@ -231,11 +231,11 @@ impl Nemesis {
             let leader = view.as_ref().and_then(running_leader);
             view.is_some() && (leader.is_some() || !target.needs_leader())
         });
-        let view = match timeout(LEADER_WITHIN, seen).await {
+        let view = match timeout(LEADER_TIMEOUT, seen).await {
             Ok(view) => view.context("nobody watches any more")?.clone().context("nothing seen")?,
-            Err(_) => bail!("nobody led for {LEADER_WITHIN:?}"),
+            Err(_) => bail!("nobody led for {LEADER_TIMEOUT:?}"),
         };
-        let up: Vec<bool> = view.nodes.iter().map(|node| node.run == Run::Up).collect();
+        let up: Vec<bool> = view.nodes.iter().map(|node| node.state == ProcessState::Up).collect();
         let mut nodes = target.resolve(&up, running_leader(&view), &mut rng)?;
         if fault.kind == FaultKind::RollingRestart {
             nodes.sort_unstable();
@@ -245,40 +245,45 @@ impl Nemesis {
 
     fn record(&self, function: Function, nodes: &[usize], state: FaultState, error: Option<String>) {
         let names: Vec<_> = nodes.iter().map(|node| self.nodes.name(*node)).collect();
-        self.tell(&format!("{} {}", function.word(), names.join(", ")), nodes, state, error.as_deref());
+        self.show_progress(
+            &format!("{} {}", function.as_str(), names.join(", ")),
+            nodes,
+            state,
+            error.as_deref(),
+        );
         let value = match state {
-            FaultState::Installed => json!(Particulars { nodes: names, ..self.particulars.clone() }),
+            FaultState::Installed => json!(FaultParams { nodes: names, ..self.params.clone() }),
             _ => json!({ "nodes": names }),
         };
-        let facts = Facts { value: Some(value), state: Some(state), error, ..Facts::default() };
-        self.recorder.record(Process::Named(Named::Nemesis), Kind::Info, function, facts);
+        let facts = Fields { value: Some(value), state: Some(state), error, ..Fields::default() };
+        self.recorder.record(Process::Named(Actor::Nemesis), Kind::Info, function, facts);
     }
 
-    fn tell(&self, what: &str, nodes: &[usize], state: FaultState, error: Option<&str>) {
-        let what = what.trim_end();
-        let more = error.map_or_else(String::new, |error| format!(": {error}"));
+    fn show_progress(&self, label: &str, nodes: &[usize], state: FaultState, error: Option<&str>) {
+        let label = label.trim_end();
+        let detail = error.map_or_else(String::new, |error| format!(": {error}"));
         match state {
             FaultState::Installed => {
-                let leads =
+                let role =
                     self.leader.filter(|leader| nodes.contains(leader) && nodes.len() < self.nodes.size());
-                let leads = if leads.is_some() { ", the leader" } else { "" };
-                self.live.fault(what);
-                self.live.tell(&format!("{what}{leads}{more}"));
+                let role = if role.is_some() { ", the leader" } else { "" };
+                self.progress.fault(label);
+                self.progress.log(&format!("{label}{role}{detail}"));
             }
             FaultState::Healed => {
-                self.live.healed(what);
-                self.live.tell(&format!("{what}: over{more}"));
+                self.progress.healed(label);
+                self.progress.log(&format!("{label}: over{detail}"));
             }
-            FaultState::Skipped => self.live.tell(&format!("{what}: SKIPPED{more}")),
+            FaultState::Skipped => self.progress.log(&format!("{label}: SKIPPED{detail}")),
             FaultState::Indeterminate => {
-                self.live.healed(what);
-                self.live.tell(&format!("{what}: nobody knows whether it is in force{more}"));
+                self.progress.healed(label);
+                self.progress.log(&format!("{label}: nobody knows whether it is in force{detail}"));
             }
         }
     }
 }
 
 /// The leader, unless it is a view's memory of a process that we hold or killed.
-fn running_leader(view: &View) -> Option<usize> {
-    view.leader().filter(|leader| view.nodes[*leader].run == Run::Up)
+fn running_leader(view: &ClusterView) -> Option<usize> {
+    view.leader().filter(|leader| view.nodes[*leader].state == ProcessState::Up)
 }

@@ -24,12 +24,12 @@ fn cuts(shape: Shape, targets: &[usize], size: usize) -> Vec<(usize, usize)> {
     let pairs =
         (0..size).flat_map(|from| (0..size).map(move |to| (from, to))).filter(|(from, to)| from != to);
     let is_cut = |&(from, to): &(usize, usize)| {
-        let (of, at) = (targets.contains(&from), targets.contains(&to));
+        let (from_target, to_target) = (targets.contains(&from), targets.contains(&to));
         match shape {
-            Shape::Isolate => of != at,
-            Shape::OneWayIn => at && !of,
-            Shape::OneWayOut => of && !at,
-            Shape::Bridge => !of && !at,
+            Shape::Isolate => from_target != to_target,
+            Shape::OneWayIn => to_target && !from_target,
+            Shape::OneWayOut => from_target && !to_target,
+            Shape::Bridge => !from_target && !to_target,
             Shape::Ring => !matches!(from.abs_diff(to), 1) && from.abs_diff(to) != size - 1,
         }
     };
@@ -37,30 +37,30 @@ fn cuts(shape: Shape, targets: &[usize], size: usize) -> Vec<(usize, usize)> {
 }
 
 impl Nemesis {
-    pub(super) async fn partition(&self, nodes: &[usize], shape: Shape, lasts: Duration) -> Result<()> {
+    pub(super) async fn partition(&self, nodes: &[usize], shape: Shape, duration: Duration) -> Result<()> {
         let cluster = self.group.started()?;
         let cuts = cuts(shape, nodes, self.nodes.size());
         cluster.cut_links(&cuts).await?;
-        let what =
+        let links =
             cuts.iter().map(|(from, to)| format!("{}→{}", self.nodes.name(*from), self.nodes.name(*to)));
-        let what = what.collect::<Vec<_>>().join(" ");
-        self.record(Function::Partition, nodes, FaultState::Installed, Some(format!("cut {what}")));
-        sleep(lasts).await;
-        cluster.join_links(&cuts).await?;
+        let links = links.collect::<Vec<_>>().join(" ");
+        self.record(Function::Partition, nodes, FaultState::Installed, Some(format!("cut {links}")));
+        sleep(duration).await;
+        cluster.restore_links(&cuts).await?;
         self.record(Function::Partition, nodes, FaultState::Healed, None);
         Ok(())
     }
 
-    pub(super) async fn flap(&self, nodes: &[usize], lasts: Duration, mut rng: StdRng) -> Result<()> {
+    pub(super) async fn flap(&self, nodes: &[usize], duration: Duration, mut rng: StdRng) -> Result<()> {
         let cluster = self.group.started()?;
         let cuts = cuts(Shape::Isolate, nodes, self.nodes.size());
         self.record(Function::Flap, nodes, FaultState::Installed, None);
-        let end = Instant::now() + lasts;
+        let end = Instant::now() + duration;
         let mut times = 0;
         while Instant::now() < end {
             cluster.cut_links(&cuts).await?;
             sleep(Duration::from_millis(rng.random_range(FLAP_MS))).await;
-            cluster.join_links(&cuts).await?;
+            cluster.restore_links(&cuts).await?;
             times += 1;
             sleep(Duration::from_millis(rng.random_range(FLAP_MS))).await;
         }
@@ -68,12 +68,12 @@ impl Nemesis {
         Ok(())
     }
 
-    pub(super) async fn swizzle(&self, nodes: &[usize], lasts: Duration, mut rng: StdRng) -> Result<()> {
+    pub(super) async fn swizzle(&self, nodes: &[usize], duration: Duration, mut rng: StdRng) -> Result<()> {
         let cluster = self.group.started()?;
         let size = self.nodes.size();
         let mut pairs: Vec<_> =
             (0..size).flat_map(|one| (one + 1..size).map(move |other| (one, other))).collect();
-        let step = lasts / (2 * pairs.len() as u32).max(1);
+        let step = duration / (2 * pairs.len() as u32).max(1);
         self.record(Function::Swizzle, nodes, FaultState::Installed, None);
         pairs.shuffle(&mut rng);
         for (one, other) in &pairs {
@@ -82,20 +82,20 @@ impl Nemesis {
         }
         pairs.shuffle(&mut rng);
         for (one, other) in &pairs {
-            cluster.join_links(&[(*one, *other), (*other, *one)]).await?;
+            cluster.restore_links(&[(*one, *other), (*other, *one)]).await?;
             sleep(step).await;
         }
         self.record(Function::Swizzle, nodes, FaultState::Healed, None);
         Ok(())
     }
 
-    pub(super) async fn slow_links(&self, nodes: &[usize], lasts: Duration, by_ms: i64) -> Result<()> {
+    pub(super) async fn slow_links(&self, nodes: &[usize], duration: Duration, by_ms: i64) -> Result<()> {
         let cluster = self.group.started()?;
         let slow = cuts(Shape::Isolate, nodes, self.nodes.size());
         let delay = Duration::from_millis(by_ms.max(0) as u64);
         cluster.delay_links(&slow, delay)?;
         self.record(Function::SlowLink, nodes, FaultState::Installed, Some(format!("by {by_ms} ms")));
-        sleep(lasts).await;
+        sleep(duration).await;
         cluster.delay_links(&slow, Duration::ZERO)?;
         self.record(Function::SlowLink, nodes, FaultState::Healed, None);
         Ok(())
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_shape_cuts_the_links_that_it_is_called_after() {
+    fn each_shape_cuts_the_expected_links() {
         assert_eq!(cuts(Shape::Isolate, &[0], 3), [(0, 1), (0, 2), (1, 0), (2, 0)]);
         assert_eq!(cuts(Shape::OneWayIn, &[0], 3), [(1, 0), (2, 0)]);
         assert_eq!(cuts(Shape::OneWayOut, &[0], 3), [(0, 1), (0, 2)]);

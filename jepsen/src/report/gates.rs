@@ -13,20 +13,20 @@ const TERM_ONE_IN: u64 = 10;
 /// C21, coverage: too little seen means *unknown*.
 pub fn coverage(scenario: &Scenario, history: &History, stats: &Stats) -> Verdict {
     let mut verdict = Verdict::new("C21", "coverage");
-    demand(&mut verdict, "messages acknowledged", scenario.require.acked, stats.acked);
-    demand(&mut verdict, "leaders seen", scenario.require.leaders_seen, stats.leaders_seen);
-    demand(&mut verdict, "messages deleted by retention", scenario.require.expired, expired(history));
-    for (op, wanted) in &scenario.require.ops {
-        demand(
+    require(&mut verdict, "messages acknowledged", scenario.require.acked, stats.acked);
+    require(&mut verdict, "leaders seen", scenario.require.leaders_seen, stats.leaders_seen);
+    require(&mut verdict, "messages deleted by retention", scenario.require.expired, expired(history));
+    for (op, required) in &scenario.require.ops {
+        require(
             &mut verdict,
             &format!("`{op}` with success"),
-            *wanted,
+            *required,
             stats.ops.get(op.as_str()).map_or(0, |op| op.ok),
         );
     }
     // Bounds and staleness are judged by these alone; pollers ask any node, so that a part of them bears none.
     if history.sends.iter().any(|send| send.term.is_some()) {
-        demand(
+        require(
             &mut verdict,
             "polls that bear their leader's term",
             stats.polls_answered / TERM_ONE_IN,
@@ -37,21 +37,21 @@ pub fn coverage(scenario: &Scenario, history: &History, stats: &Stats) -> Verdic
             .notes
             .push("no answer bears a term: what different leaders told was not compared (C5)".to_owned());
     }
-    for (kind, wanted) in &scenario.require.faults {
-        let installed = stats.faults.get(kind.word()).map_or(0, |fault| fault.installed);
-        demand(&mut verdict, &format!("fault `{}` installed", kind.word()), *wanted, installed);
-        if installed < *wanted {
+    for (kind, required) in &scenario.require.faults {
+        let installed = stats.faults.get(kind.as_str()).map_or(0, |fault| fault.installed);
+        require(&mut verdict, &format!("fault `{}` installed", kind.as_str()), *required, installed);
+        if installed < *required {
             let skipped = history.faults.iter().filter(|fault| fault.function == kind.function());
-            let mut reasons: Vec<_> = skipped.filter_map(|fault| fault.why.as_deref()).collect();
+            let mut reasons: Vec<_> = skipped.filter_map(|fault| fault.reason.as_deref()).collect();
             reasons.sort_unstable();
             reasons.dedup();
             for reason in reasons {
-                verdict.notes.push(format!("fault `{}`: {reason}", kind.word()));
+                verdict.notes.push(format!("fault `{}`: {reason}", kind.as_str()));
             }
         }
     }
     if history.sends.is_empty() {
-        verdict.doubt("nothing was sent".to_owned());
+        verdict.mark_unknown("nothing was sent".to_owned());
     }
     verdict
 }
@@ -59,14 +59,14 @@ pub fn coverage(scenario: &Scenario, history: &History, stats: &Stats) -> Verdic
 /// The number of messages that retention has deleted: the sum of the queues' first offsets.
 fn expired(history: &History) -> u64 {
     let first_offset = |queue: &Arc<str>| {
-        history.answered_reads().filter(|read| read.queue == *queue).filter_map(|read| read.min).max()
+        history.successful_reads().filter(|read| read.queue == *queue).filter_map(|read| read.min).max()
     };
     history.start.queues.iter().filter_map(first_offset).sum()
 }
 
-fn demand(verdict: &mut Verdict, what: &str, wanted: u64, seen: u64) {
-    if seen < wanted {
-        verdict.doubt(format!("{what}: {seen} of the {wanted} required"));
+fn require(verdict: &mut Verdict, what: &str, required: u64, seen: u64) {
+    if seen < required {
+        verdict.mark_unknown(format!("{what}: {seen} of the {required} required"));
     }
 }
 
@@ -76,27 +76,35 @@ pub fn limits(scenario: &Scenario, verdicts: &[Verdict], stats: &Stats) -> Verdi
     let anomalies =
         |id| verdicts.iter().find(|verdict| verdict.id == id).map_or(0, |verdict| verdict.anomalies);
     let limits = &scenario.limits;
-    for (what, found, limit) in
+    for (what, actual, limit) in
         [("lost", anomalies("C1"), limits.lost), ("duplicated", anomalies("C4"), limits.duplicated)]
     {
-        if found > limit {
-            verdict.reject(format!("{found} messages {what}, the limit is {limit}"), []);
+        if actual > limit {
+            verdict.reject(format!("{actual} messages {what}, the limit is {limit}"), []);
         }
     }
     let unacked = stats.ops.get("send").map_or(0, |sends| sends.invoked - sends.ok);
     if let Some(limit) = limits.unacked.filter(|limit| unacked > *limit) {
         verdict.reject(format!("{unacked} sends were not acknowledged, the limit is {limit}"), []);
     }
-    let mut bound = |what: &str, found: f64, limit: Option<Span>| {
+    let mut check_limit = |what: &str, actual: f64, limit: Option<Span>| {
         let Some(limit) = limit else { return };
         let limit = limit.mean.as_secs_f64() * 1_000.0;
-        if found > limit {
-            verdict.reject(format!("{what}: {found:.0} ms, the limit is {limit:.0} ms"), []);
+        if actual > limit {
+            verdict.reject(format!("{what}: {actual:.0} ms, the limit is {limit:.0} ms"), []);
         }
     };
-    bound("longest time without an acknowledgement", stats.unavailable_longest_ms, limits.unavailable_max);
+    check_limit(
+        "longest time without an acknowledgement",
+        stats.unavailable_longest_ms,
+        limits.unavailable_max,
+    );
     for (kind, fault) in &stats.faults {
-        bound(&format!("{kind} to the next acknowledgement"), fault.next_ack_ms.max, limits.recovery_max);
+        check_limit(
+            &format!("{kind} to the next acknowledgement"),
+            fault.next_ack_ms.max,
+            limits.recovery_max,
+        );
     }
     verdict
 }
@@ -124,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn too_little_seen_is_unknown_and_not_a_pass() {
+    fn too_little_coverage_is_unknown() {
         assert_eq!(gates("require = { acked = 2 }").0.validity, Validity::Valid);
         let (coverage, _) = gates("require = { acked = 3, leaders_seen = 1, faults = { kill-all = 1 } }");
         assert_eq!(coverage.validity, Validity::Unknown);

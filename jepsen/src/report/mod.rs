@@ -8,7 +8,7 @@ mod text;
 use serde::Serialize;
 
 pub use gates::{coverage, limits};
-pub use html::{Material, render_html};
+pub use html::{ReportInput, render_html};
 pub use stats::{FaultStats, Quantiles, Stats, Window, stats};
 pub use text::render;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use crate::history::{Fault, FaultSpan, FaultState, Function, History, Moment, Outcome, Send};
+use crate::history::{EventTime, Fault, FaultSpan, FaultState, Function, History, Outcome, Send};
 
 /// A shorter gap between acknowledgements is an outage only if sends fail in it during a failover.
 const WINDOW_NS_MIN: u64 = 250_000_000;
@@ -43,8 +43,8 @@ impl Quantiles {
     /// Of durations in nanoseconds, in any order.
     pub fn of(mut ns: Vec<u64>) -> Self {
         ns.sort_unstable();
-        let at = |share: f64| {
-            let rank = ((ns.len() as f64 * share).ceil() as usize).clamp(1, ns.len().max(1));
+        let at = |quantile: f64| {
+            let rank = ((ns.len() as f64 * quantile).ceil() as usize).clamp(1, ns.len().max(1));
             ns.get(rank - 1).map_or(0.0, |ns| ms(*ns))
         };
         Self { count: ns.len(), p50: at(0.5), p99: at(0.99), p999: at(0.999), max: at(1.0) }
@@ -134,10 +134,11 @@ pub(super) fn percent(value: f64) -> String {
 /// Computes the figures.
 pub fn stats(history: &History) -> Stats {
     let read: BTreeSet<&str> =
-        history.answered_reads().flat_map(|read| &read.records).map(|record| &*record.value).collect();
+        history.successful_reads().flat_map(|read| &read.records).map(|record| &*record.value).collect();
     let spans = spans(history);
-    let faulty =
-        |send: &Send, end: Moment| spans.iter().any(|span| span.from <= end.ns && send.invoked.ns <= span.to);
+    let faulty = |send: &Send, end: EventTime| {
+        spans.iter().any(|span| span.from <= end.ns && send.invoked.ns <= span.to)
+    };
     let (mut quiet_ns, mut faulty_ns) = (Vec::new(), Vec::new());
     for (send, acked, _) in history.acked_sends() {
         let latency = acked.ns - send.invoked.ns;
@@ -146,16 +147,15 @@ pub fn stats(history: &History) -> Stats {
     let Gaps { outages: unavailable, longest_ns, sending_ns } = gaps(history, &spans);
     let unavailable_total_ms = unavailable.iter().fold(0.0, |sum, window| sum + window.ms);
     let availability = if sending_ns == 0 { 0.0 } else { 1.0 - unavailable_total_ms / ms(sending_ns) };
-    let polls = || history.answered_reads().filter(|read| !read.drain);
+    let polls = || history.successful_reads().filter(|read| !read.drain);
     let unknown = history.sends.iter().filter(|send| send.outcome == Outcome::Unknown);
-    let leaders: Vec<_> = history.sightings.iter().filter(|sighting| sighting.leads).collect();
-    let mut changes: Vec<(u64, &str)> =
-        leaders.iter().map(|sighting| (sighting.term, &*sighting.node)).collect();
+    let leaders: Vec<_> = history.samples.iter().filter(|sample| sample.is_leader).collect();
+    let mut changes: Vec<(u64, &str)> = leaders.iter().map(|sample| (sample.term, &*sample.node)).collect();
     changes.sort_unstable();
     changes.dedup_by_key(|(_, node)| *node);
     let mut termless: Vec<&str> = history.termless_leaders.iter().map(|(_, node)| &**node).collect();
     termless.dedup();
-    let terms: BTreeSet<u64> = leaders.iter().map(|sighting| sighting.term).collect();
+    let terms: BTreeSet<u64> = leaders.iter().map(|sample| sample.term).collect();
     Stats {
         seconds: ms(history.end_ns) / 1_000.0,
         ops: ops(history),
@@ -174,7 +174,7 @@ pub fn stats(history: &History) -> Stats {
         faults: faults(history),
         leaders_seen: (changes.len() + termless.len()) as u64,
         terms_led: terms.len() as u64,
-        term_max: history.sightings.iter().map(|sighting| sighting.term).max().unwrap_or(0),
+        term_max: history.samples.iter().map(|sample| sample.term).max().unwrap_or(0),
     }
 }
 
@@ -185,18 +185,18 @@ fn ms(ns: u64) -> f64 {
 fn ops(history: &History) -> BTreeMap<&'static str, Counts> {
     let sends = history.sends.iter().map(|send| ("send", send.outcome));
     let reads = history.reads.iter().map(|read| (if read.drain { "drain" } else { "poll" }, read.outcome));
-    let apart = [
+    let other_workloads = [
         (&history.delayed, Function::DelaySend, Function::DelayPoll),
         (&history.txn, Function::TxnHalf, Function::TxnPoll),
         (&history.popped, Function::PopSend, Function::Pop),
     ];
-    let apart = apart.into_iter().flat_map(|(of, send, read)| {
-        let sends = of.sends.iter().map(move |of| (send.word(), of.outcome));
-        sends.chain(of.reads.iter().map(move |of| (read.word(), of.outcome)))
+    let other_workloads = other_workloads.into_iter().flat_map(|(of, send, read)| {
+        let sends = of.sends.iter().map(move |of| (send.as_str(), of.outcome));
+        sends.chain(of.reads.iter().map(move |of| (read.as_str(), of.outcome)))
     });
-    let others = history.ops.iter().map(|op| (op.function.word(), op.outcome));
+    let others = history.ops.iter().map(|op| (op.function.as_str(), op.outcome));
     let mut ops: BTreeMap<_, Counts> = BTreeMap::new();
-    for (name, outcome) in sends.chain(reads).chain(apart).chain(others) {
+    for (name, outcome) in sends.chain(reads).chain(other_workloads).chain(others) {
         let counts = ops.entry(name).or_default();
         counts.invoked += 1;
         match outcome {
@@ -249,13 +249,13 @@ fn gaps(history: &History, spans: &[FaultSpan<'_>]) -> Gaps {
         spans.iter().map(|span| (span.from, next_acks.after(span.from).unwrap_or(u64::MAX))).collect();
     let mut acks: Vec<u64> = history.acked_sends().map(|(_, acked, _)| acked.ns).collect();
     acks.sort_unstable();
-    let mut begun = history.sends.iter().peekable();
+    let mut invoked = history.sends.iter().peekable();
     let mut windows = Vec::new();
     let (mut sending_ns, mut longest_ns, mut last_ack) = (0, 0, 0);
-    let last_begun = history.sends.last().map(|send| send.invoked.ns);
-    for ack in acks.into_iter().chain(last_begun) {
+    let last_invoked = history.sends.last().map(|send| send.invoked.ns);
+    for ack in acks.into_iter().chain(last_invoked) {
         let (mut first, mut has_failure) = (None, false);
-        while let Some(send) = begun.next_if(|send| send.invoked.ns < ack) {
+        while let Some(send) = invoked.next_if(|send| send.invoked.ns < ack) {
             first = first.or(Some(send.invoked.ns).filter(|at| *at >= last_ack));
             has_failure |= send.outcome != Outcome::Acked;
         }
@@ -275,7 +275,7 @@ fn gaps(history: &History, spans: &[FaultSpan<'_>]) -> Gaps {
 }
 
 fn describe(fault: &Fault) -> String {
-    format!("{} {}", fault.function.word(), fault.nodes.join(" "))
+    format!("{} {}", fault.function.as_str(), fault.nodes.join(" "))
 }
 
 /// For each acknowledged send, in order: when it began, and the earliest acknowledgement of it or of any later send.
@@ -296,7 +296,7 @@ impl NextAcks {
 
     /// The time of the first acknowledgement of a send that began at `ns` or later.
     fn after(&self, ns: u64) -> Option<u64> {
-        self.0.get(self.0.partition_point(|(begun, _)| *begun < ns)).map(|(_, acked)| *acked)
+        self.0.get(self.0.partition_point(|(invoked, _)| *invoked < ns)).map(|(_, acked)| *acked)
     }
 }
 
@@ -304,7 +304,7 @@ fn faults(history: &History) -> BTreeMap<&'static str, FaultStats> {
     let next_acks = NextAcks::new(history);
     let mut faults: BTreeMap<_, (FaultStats, Vec<u64>)> = BTreeMap::new();
     for fault in &history.faults {
-        let (stats, recoveries) = faults.entry(fault.function.word()).or_default();
+        let (stats, recoveries) = faults.entry(fault.function.as_str()).or_default();
         match fault.state {
             FaultState::Installed => {
                 stats.installed += 1;
@@ -317,10 +317,10 @@ fn faults(history: &History) -> BTreeMap<&'static str, FaultStats> {
     }
     faults
         .into_iter()
-        .map(|(word, (mut stats, recoveries))| {
+        .map(|(name, (mut stats, recoveries))| {
             stats.next_ack_ms_each = recoveries.iter().map(|ns| ms(*ns)).collect();
             stats.next_ack_ms = Quantiles::of(recoveries);
-            (word, stats)
+            (name, stats)
         })
         .collect()
 }

@@ -9,27 +9,27 @@ use crate::checker::{Validity, Verdict};
 /// The whole report, the verdict in its last line.
 pub fn render(results: &Results) -> String {
     let mut text = String::new();
-    figures(&mut text, &results.stats);
+    statistics(&mut text, &results.stats);
     text.push('\n');
     for verdict in &results.verdicts {
-        tell(&mut text, verdict);
+        write_verdict(&mut text, verdict);
     }
     if let Some(failure) = &results.harness_failure {
         let _ = writeln!(text, "\nthe run could not be finished: {failure}");
     }
-    let word = match results.validity {
+    let summary = match results.validity {
         Validity::Unjudged => "not judged",
         Validity::Valid => "valid: every promise checked was kept",
         Validity::Unknown => "unknown: nothing was found broken, but too little was seen",
         Validity::Invalid => "INVALID: a promise was broken",
     };
-    let _ = writeln!(text, "\n{} (seed {}): {word}", results.scenario, results.seed);
+    let _ = writeln!(text, "\n{} (seed {}): {summary}", results.scenario, results.seed);
     text
 }
 
-fn figures(text: &mut String, stats: &Stats) {
-    let mut line = |what: &str, value: String| {
-        let _ = writeln!(text, "{what:<24} {value}");
+fn statistics(text: &mut String, stats: &Stats) {
+    let mut line = |label: &str, value: String| {
+        let _ = writeln!(text, "{label:<24} {value}");
     };
     let sends = stats.ops.get("send").copied().unwrap_or_default();
     line(
@@ -78,7 +78,7 @@ fn quantiles(quantiles: &Quantiles) -> String {
     format!("p50 {p50:.1} ms, p99 {p99:.1} ms, p99.9 {p999:.1} ms, max {max:.1} ms of {count}")
 }
 
-fn tell(text: &mut String, verdict: &Verdict) {
+fn write_verdict(text: &mut String, verdict: &Verdict) {
     let Verdict { id, name, validity, anomalies, witnesses, notes } = verdict;
     let _ = write!(text, "{id:<4} {name:<20} {validity}");
     let _ = if *anomalies > 0 { writeln!(text, ", {anomalies} found") } else { writeln!(text) };

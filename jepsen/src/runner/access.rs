@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use harness::raw_client::RawClient;
-use harness::{Cluster, View, WAIT};
+use harness::{Cluster, ClusterView, WAIT_TIMEOUT};
 use platform::{OsRng, RngSource};
 use protocol::signature::Credentials;
 use protocol::{Command, RequestCode, ResponseCode};
@@ -22,10 +22,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The mode is set at run time and not in the nodes' files, so a node that loses its store can learn it only from the log.
 ///
 /// # Errors
-/// If a step does not succeed within [`WAIT`].
+/// If a step does not succeed within [`WAIT_TIMEOUT`].
 pub(super) async fn enforce(cluster: &Cluster) -> Result<Credentials> {
-    cluster.try_wait_for("the newest feature level", WAIT, View::risen).await?;
-    let leader = cluster.broker_addr(cluster.try_wait_for("a leader", WAIT, View::leader).await?);
+    cluster.try_wait_for("the newest feature level", WAIT_TIMEOUT, ClusterView::at_newest_level).await?;
+    let leader =
+        cluster.broker_addr(cluster.try_wait_for("a leader", WAIT_TIMEOUT, ClusterView::leader).await?);
     let password = format!("{:032x}", OsRng.rng("password").random::<u128>());
     let user = Credentials::new(USER, &password);
     let unsigned = RawClient::new(USER);
@@ -49,7 +50,7 @@ pub(super) async fn enforce(cluster: &Cluster) -> Result<Credentials> {
 
 /// Repeats `request` until the response has the code `expected`.
 async fn retry(client: &RawClient, addr: &str, request: &Command, expected: i32) -> Result<()> {
-    let (mut ticks, deadline) = (interval(POLL_INTERVAL), Instant::now() + WAIT);
+    let (mut ticks, deadline) = (interval(POLL_INTERVAL), Instant::now() + WAIT_TIMEOUT);
     loop {
         ticks.tick().await;
         let error = match client.call(addr, request.clone(), CALL_TIMEOUT).await {

@@ -4,8 +4,8 @@
 //! *unknown* unless what was seen before is already invalid.
 
 mod access;
-mod ground;
-mod judge;
+mod evaluate;
+mod testbed;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,44 +13,44 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
-use harness::{Cluster, View, files};
+use harness::{Cluster, ClusterView, files};
 use platform::{Disk, OsDisk, RngSource, SeededRng};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use crate::checker::Validity;
-use crate::diary::Diary;
 use crate::group::Group;
-use crate::history::{Facts, Function, Kind, Named, Process, Start};
-use crate::live::{Live, Screen};
+use crate::history::{Actor, Fields, Function, Kind, Process, Start};
+use crate::monitor::StatusMonitor;
 use crate::nemesis::Nemesis;
+use crate::node_events::EventCollector;
+use crate::progress::{Console, Progress};
 use crate::recorder::Recorder;
 use crate::report::Results;
-use crate::scenario::plan::{Particulars, Schedule, plan};
+use crate::scenario::plan::{FaultParams, Schedule, plan};
 use crate::scenario::{DELAY_LEVELS_MS, Phase, Scenario, Span, WorkloadKind};
-use crate::watch::Watch;
 use crate::workload::{
-    self, Awaited, Clients, Load, drain, finish_delayed, finish_leader, finish_pops, finish_transactions,
-    read_all_offsets, send_sentinels, wait_for_delayed,
+    self, Clients, Outstanding, Workloads, drain, finish_delayed, finish_leader, finish_pops,
+    finish_transactions, read_all_offsets, send_sentinels, wait_for_delayed,
 };
-use ground::Ground;
-pub use ground::On;
-pub use judge::{Case, Replicas};
+pub use evaluate::{Evaluation, Replicas};
+pub use testbed::GroupSource;
+use testbed::Testbed;
 
 /// Name of the script in the run's directory that brings somebody else's group back.
-pub const UNDO: &str = "undo.sh";
+pub const UNDO_FILE: &str = "undo.sh";
 /// Name of the page about the run in its directory.
-pub const REPORT: &str = "report.html";
+pub const REPORT_FILE: &str = "report.html";
 /// How long healing may take where the scenario does not say.
-const RECOVER_WITHIN: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The default of `limits.liveness_max`.
 const LIVENESS_MAX: Duration = Duration::from_secs(60);
 /// How long the drain may take where the scenario does not say.
-const DRAIN_WITHIN: Duration = Duration::from_secs(120);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long the drain may take where somebody waits for the end.
-const LAST_DRAIN_WITHIN: Duration = Duration::from_secs(20);
+const INTERRUPTED_DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the sentinels may take.
-const SENTINELS_WITHIN: Duration = Duration::from_secs(30);
+const SENTINEL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What to run, and where.
 pub struct RunOptions {
@@ -63,15 +63,15 @@ pub struct RunOptions {
     /// Where everything of this run goes; must not exist.
     pub dir: PathBuf,
     /// The group under test.
-    pub on: On,
+    pub source: GroupSource,
     /// Whether the nodes' stores and logs stay although all went well.
     pub keep: bool,
     /// Faults of an earlier run, to be done again instead of drawing new ones.
-    pub again: Option<Schedule>,
+    pub replay: Option<Schedule>,
     /// A script that brings somebody else's group back should this program be killed.
     pub undo: Option<String>,
     /// Told what happens.
-    pub screen: Screen,
+    pub console: Console,
     /// Becomes true when somebody has seen enough: no more faults then, and the verdict on what there was.
     pub stop: watch::Receiver<bool>,
 }
@@ -81,74 +81,79 @@ pub struct RunOptions {
 /// # Errors
 /// If the directory cannot be written, or the group not even started.
 pub async fn run(options: RunOptions) -> Result<Results> {
-    let RunOptions { scenario, scenario_text, seed, dir, on, keep, again, undo, screen, stop } = options;
+    let RunOptions { scenario, scenario_text, seed, dir, source, keep, replay, undo, console, stop } =
+        options;
     ensure!(!OsDisk.exists(&dir), "{} exists already", dir.display());
     OsDisk.create_dir_all(&dir)?;
     files::write(&dir.join("scenario.toml"), &scenario_text)?;
     files::write(&dir.join("seed"), &format!("{seed}\n"))?;
     if let Some(undo) = undo {
-        files::write(&dir.join(UNDO), &undo)?;
+        files::write(&dir.join(UNDO_FILE), &undo)?;
     }
     let recorder = Recorder::create(&dir.join("history.jsonl"))?;
     let rng: Arc<dyn RngSource> = Arc::new(SeededRng(seed));
-    let live = Live::new(screen, recorder.clone());
-    if matches!(on, On::Own { .. }) {
-        live.tell(&format!("starting {} nodes in {}", scenario.cluster.nodes, dir.display()));
+    let progress = Progress::new(console, recorder.clone());
+    if matches!(source, GroupSource::Spawn { .. }) {
+        progress.log(&format!("starting {} nodes in {}", scenario.cluster.nodes, dir.display()));
     }
-    let ground = Ground::prepare(on, &scenario, &dir).await?;
+    let testbed = Testbed::prepare(source, &scenario, &dir).await?;
     let spec = scenario.workload_of(WorkloadKind::Log).context("no `log` workload")?.clone();
     let clients = Clients {
         recorder: recorder.clone(),
-        client: ground.client.clone(),
-        nodes: ground.nodes.clone(),
-        proxy: ground.proxy.as_ref().map(|proxy| proxy.broker_addr().into()),
-        namesrv: ground.namesrv.first().context("no name server")?.as_str().into(),
+        client: testbed.client.clone(),
+        nodes: testbed.nodes.clone(),
+        proxy: testbed.proxy.as_ref().map(|proxy| proxy.broker_addr().into()),
+        namesrv: testbed.namesrv.first().context("no name server")?.as_str().into(),
         delayed_until: Arc::default(),
-        awaited: Awaited::default(),
-        queues: Clients::queues(&ground.tag, &spec).into(),
-        only_leader_reads: ground.only_leader_reads,
+        outstanding: Outstanding::default(),
+        queues: Clients::queues(&testbed.prefix, &spec).into(),
+        only_leader_reads: testbed.only_leader_reads,
         retention: scenario.cluster.has_forced_retention(),
-        tag: ground.tag.clone(),
+        prefix: testbed.prefix.clone(),
         rng: rng.clone(),
         spec,
     };
     record_start(&recorder, &scenario, seed, &clients)?;
-    let diary =
-        Diary::start(&dir, ground.client.platform().net.clone(), ground.nodes.clone(), recorder.clone())?;
-    let run = Run { scenario, again, ground, clients, recorder, rng, dir, live, stop };
+    let collector = EventCollector::start(
+        &dir,
+        testbed.client.platform().net.clone(),
+        testbed.nodes.clone(),
+        recorder.clone(),
+    )?;
+    let run = Run { scenario, replay, testbed, clients, recorder, rng, dir, progress, stop };
     let (replicas, mut failure) = match run.drive().await {
         Ok(replicas) if run.is_stopped() => {
             (replicas, Some("interrupted: judged by what had happened until then".to_owned()))
         }
         Ok(replicas) => (replicas, None),
-        Err(error) => (Replicas::Restless, Some(format!("{error:#}"))),
+        Err(error) => (Replicas::NotIdle, Some(format!("{error:#}"))),
     };
-    let notes = diary.finish().await;
-    if let Err(left) = run.ground.leave(&run.clients.client, &run.scenario.workload).await {
-        let left = format!("{left:#}");
-        failure = Some(failure.map_or_else(|| left.clone(), |failure| format!("{failure}; {left}")));
+    let node_events = collector.finish().await;
+    if let Err(error) = run.testbed.restore(&run.clients.client, &run.scenario.workload).await {
+        let error = format!("{error:#}");
+        failure = Some(failure.map_or_else(|| error.clone(), |failure| format!("{failure}; {error}")));
     }
     let events = run.recorder.finish().context("write the history")?;
-    let (subject, command) = run.ground.describe(&run.scenario, seed);
-    let case = Case {
+    let (subject, command) = run.testbed.describe(&run.scenario, seed);
+    let evaluation = Evaluation {
         scenario: &run.scenario,
         scenario_text: &scenario_text,
         subject,
-        nodes: run.ground.nodes.names().iter().map(ToString::to_string).collect(),
-        again: command,
+        nodes: run.testbed.nodes.names().iter().map(ToString::to_string).collect(),
+        command,
         events: &events,
-        notes: &notes,
+        node_events: &node_events,
         replicas: &replicas,
-        logs: run.ground.logs(),
+        logs: run.testbed.logs(),
         harness_failure: failure,
     };
-    let (results, page) = case.judge()?;
+    let (results, page) = evaluation.run()?;
     let text = serde_json::to_string_pretty(&results)?;
     files::write(&run.dir.join("results.json"), &format!("{text}\n"))?;
-    files::write(&run.dir.join("schedule.jsonl"), &judge::schedule(&events)?)?;
-    files::write(&run.dir.join(REPORT), &page)?;
-    let is_of_use = keep || results.validity == Validity::Invalid;
-    if results.validity <= Validity::Valid && !keep || run.is_stopped() && !is_of_use {
+    files::write(&run.dir.join("schedule.jsonl"), &evaluate::schedule(&events)?)?;
+    files::write(&run.dir.join(REPORT_FILE), &page)?;
+    let keeps_stores = keep || results.validity == Validity::Invalid;
+    if results.validity <= Validity::Valid && !keep || run.is_stopped() && !keeps_stores {
         run.remove_stores().await?;
     }
     Ok(results)
@@ -156,13 +161,13 @@ pub async fn run(options: RunOptions) -> Result<Results> {
 
 struct Run {
     scenario: Scenario,
-    again: Option<Schedule>,
-    ground: Ground,
+    replay: Option<Schedule>,
+    testbed: Testbed,
     clients: Clients,
     recorder: Recorder,
     rng: Arc<dyn RngSource>,
     dir: PathBuf,
-    live: Live,
+    progress: Progress,
     stop: watch::Receiver<bool>,
 }
 
@@ -173,28 +178,29 @@ impl Run {
 
     /// Through all phases. Gives back what the nodes hold at rest.
     async fn drive(&self) -> Result<Replicas> {
-        let Ground { group, proxy, nodes, .. } = &self.ground;
-        let watch = Watch::start(group.clone(), proxy.clone(), nodes.clone(), self.recorder.clone());
-        let _watching = self.live.watch(self.ground.nodes.clone(), watch.views());
+        let Testbed { group, proxy, nodes, .. } = &self.testbed;
+        let monitor =
+            StatusMonitor::start(group.clone(), proxy.clone(), nodes.clone(), self.recorder.clone());
+        let _progress_task = self.progress.watch(self.testbed.nodes.clone(), monitor.views());
         let nemesis = Nemesis {
             group: group.clone(),
             proxy: proxy.clone(),
             nodes: nodes.clone(),
             recorder: self.recorder.clone(),
-            views: watch.views(),
+            views: monitor.views(),
             rng: self.rng.clone(),
-            disk_turn: Arc::default(),
-            live: self.live.clone(),
-            particulars: Particulars::default(),
+            disk_lock: Arc::default(),
+            progress: self.progress.clone(),
+            params: FaultParams::default(),
             leader: None,
         };
-        self.ground.make(&self.clients.client, &self.scenario.workload).await?;
-        let load = Load::start(&self.clients, &self.scenario.workload, &watch.views());
-        let (mut healed, mut drain_within) = (false, DRAIN_WITHIN);
+        self.testbed.create_resources(&self.clients.client, &self.scenario.workload).await?;
+        let workloads = Workloads::start(&self.clients, &self.scenario.workload, &monitor.views());
+        let (mut healed, mut drain_timeout) = (false, DRAIN_TIMEOUT);
         let mut recovery = Ok(());
         for phase in &self.scenario.phase {
             if phase.is_drain() {
-                drain_within = phase.secs.map_or(DRAIN_WITHIN, Duration::from_secs);
+                drain_timeout = phase.secs.map_or(DRAIN_TIMEOUT, Duration::from_secs);
                 break;
             }
             if self.is_stopped() {
@@ -202,46 +208,47 @@ impl Run {
                 break;
             }
             let sends = phase.sends && phase.recover_within.is_none();
-            self.begin(&phase.name, sends);
-            load.send(sends);
-            if let Some(within) = phase.recover_within {
+            self.start_phase(&phase.name, sends);
+            workloads.set_sending(sends);
+            if let Some(timeout) = phase.recover_within {
                 self.end_faults().await?;
-                recovery = self.wait_for_recovery(within.mean).await;
+                recovery = self.wait_for_recovery(timeout.mean).await;
             } else {
-                self.pass(phase, &nemesis).await;
+                self.run_phase(phase, &nemesis).await;
             }
             healed = phase.recover_within.is_some();
             if recovery.is_err() {
                 break;
             }
         }
-        load.send(false);
+        workloads.set_sending(false);
         if !healed {
-            self.begin("heal", false);
+            self.start_phase("heal", false);
             self.end_faults().await?;
-            recovery = self.wait_for_recovery(RECOVER_WITHIN).await;
+            recovery = self.wait_for_recovery(RECOVERY_TIMEOUT).await;
         }
         // A group that has not recovered is probed too: if it is stuck, the verdict is invalid and not just unknown.
-        self.probe_liveness(&load).await;
+        self.probe_liveness(&workloads).await;
         recovery?;
-        let delay = self.scenario.workload_of(WorkloadKind::Delay).map(|spec| self.clients.with(spec));
+        let delay = self.scenario.workload_of(WorkloadKind::Delay).map(|spec| self.clients.with_spec(spec));
         if let Some(clients) = &delay {
-            self.begin("wait for delayed messages", false);
+            self.start_phase("wait for delayed messages", false);
             wait_for_delayed(clients).await;
         }
-        let transactions = self.scenario.workload_of(WorkloadKind::Txn).map(|spec| self.clients.with(spec));
-        let pops = self.scenario.workload_of(WorkloadKind::Pop).map(|spec| self.clients.with(spec));
+        let transactions =
+            self.scenario.workload_of(WorkloadKind::Txn).map(|spec| self.clients.with_spec(spec));
+        let pops = self.scenario.workload_of(WorkloadKind::Pop).map(|spec| self.clients.with_spec(spec));
         if transactions.is_some() || pops.is_some() {
-            self.begin("wait for messages", false);
-            self.clients.awaited.nothing().await;
+            self.start_phase("wait for messages", false);
+            self.clients.outstanding.wait_until_empty().await;
         }
-        load.stop().await;
-        self.begin("drain", false);
+        workloads.stop().await;
+        self.start_phase("drain", false);
         if self.is_stopped() {
-            drain_within = drain_within.min(LAST_DRAIN_WITHIN);
+            drain_timeout = drain_timeout.min(INTERRUPTED_DRAIN_TIMEOUT);
         }
-        let sentinels = send_sentinels(&self.clients, SENTINELS_WITHIN).await;
-        drain(&self.clients, &sentinels, drain_within).await;
+        let sentinels = send_sentinels(&self.clients, SENTINEL_TIMEOUT).await;
+        drain(&self.clients, &sentinels, drain_timeout).await;
         if let Some(clients) = &delay {
             finish_delayed(clients).await;
         }
@@ -252,60 +259,60 @@ impl Run {
             finish_pops(clients).await;
         }
         if let Some(spec) = self.scenario.workload_of(WorkloadKind::Offsets) {
-            self.finish_offsets(&self.clients.with(spec).direct()).await?;
+            self.finish_offsets(&self.clients.with_spec(spec).direct()).await?;
         }
         if self.scenario.workload_of(WorkloadKind::Leader).is_some() {
             finish_leader(&self.clients).await;
         }
-        watch.stop().await;
-        judge::digests(&self.ground.group, &self.dir).await
+        monitor.stop().await;
+        evaluate::digests(&self.testbed.group, &self.dir).await
     }
 
-    fn begin(&self, name: &str, sends: bool) {
-        self.live.phase(name, sends);
-        let facts = Facts { value: Some(name.into()), ..Facts::default() };
-        self.recorder.record(Process::Named(Named::Harness), Kind::Info, Function::Phase, facts);
+    fn start_phase(&self, name: &str, sends: bool) {
+        self.progress.phase(name, sends);
+        let fields = Fields { value: Some(name.into()), ..Fields::default() };
+        self.recorder.record(Process::Named(Actor::Harness), Kind::Info, Function::Phase, fields);
     }
 
     /// A phase that lasts its time, or until its last fault is healed.
-    async fn pass(&self, phase: &Phase, nemesis: &Nemesis) {
+    async fn run_phase(&self, phase: &Phase, nemesis: &Nemesis) {
         let end = Instant::now() + Duration::from_secs(phase.secs.unwrap_or(0));
-        let faults = match &self.again {
+        let faults = match &self.replay {
             Some(schedule) => schedule.get(&phase.name).cloned().unwrap_or_default(),
             None => plan(phase, &phase.name, &*self.rng),
         };
-        let passed = async {
+        let finished = async {
             nemesis.run(&phase.name, &faults).await;
             sleep_until(end).await;
         };
         let mut stop = self.stop.clone();
         // What it had broken is healed next.
         tokio::select! {
-            () = passed => {}
+            () = finished => {}
             Ok(_) = stop.wait_for(|stop| *stop) => {}
         }
     }
 
-    async fn heal(&self, within: Duration) -> Result<()> {
+    async fn heal(&self, timeout: Duration) -> Result<()> {
         self.end_faults().await?;
-        self.wait_for_recovery(within).await
+        self.wait_for_recovery(timeout).await
     }
 
     async fn end_faults(&self) -> Result<()> {
-        self.ground.group.heal().await?;
-        if let Some(proxy) = self.ground.proxy.as_ref().filter(|proxy| !proxy.is_running()) {
+        self.testbed.group.heal().await?;
+        if let Some(proxy) = self.testbed.proxy.as_ref().filter(|proxy| !proxy.is_running()) {
             proxy.start().await?;
         }
-        self.live.all_healed();
+        self.progress.all_healed();
         Ok(())
     }
 
-    async fn wait_for_recovery(&self, within: Duration) -> Result<()> {
-        self.ground
+    async fn wait_for_recovery(&self, timeout: Duration) -> Result<()> {
+        self.testbed
             .group
-            .try_wait_for("the healed group to serve with all nodes", within, View::whole)
+            .try_wait_for("the healed group to serve with all nodes", timeout, ClusterView::converged)
             .await?;
-        if let Some(proxy) = &self.ground.proxy {
+        if let Some(proxy) = &self.testbed.proxy {
             proxy.wait_until_ready().await?;
         }
         Ok(())
@@ -313,20 +320,20 @@ impl Run {
 
     /// Records the evidence for [`crate::checker::liveness`]: sends a message to every queue, and waits until every
     /// consumer has read it or the scenario's limit has passed.
-    async fn probe_liveness(&self, load: &Load) {
+    async fn probe_liveness(&self, workloads: &Workloads) {
         if self.is_stopped() {
             return;
         }
-        self.begin("liveness", false);
+        self.start_phase("liveness", false);
         let limit = self.scenario.limits.liveness_max.map_or(LIVENESS_MAX, |span| span.mean);
-        let facts = Facts { number: Some(limit.as_millis() as u64), ..Facts::default() };
-        self.recorder.record(Process::Named(Named::Harness), Kind::Info, Function::Liveness, facts);
+        let fields = Fields { number: Some(limit.as_millis() as u64), ..Fields::default() };
+        self.recorder.record(Process::Named(Actor::Harness), Kind::Info, Function::Liveness, fields);
         let deadline = Instant::now() + limit;
-        load.catch_up();
+        workloads.catch_up();
         let ends = send_sentinels(&self.clients, limit).await;
         let mut stop = self.stop.clone();
         tokio::select! {
-            () = load.wait_for_consumers(&ends, deadline) => {}
+            () = workloads.wait_for_consumers(&ends, deadline) => {}
             Ok(_) = stop.wait_for(|stop| *stop) => {}
         }
     }
@@ -334,35 +341,35 @@ impl Run {
     /// Reads all consumer offsets, and again when all nodes have ended and begun.
     async fn finish_offsets(&self, clients: &Clients) -> Result<()> {
         read_all_offsets(clients).await;
-        let (group, all) = (&self.ground.group, (0..self.ground.nodes.size()).collect::<Vec<_>>());
+        let (group, all) = (&self.testbed.group, (0..self.testbed.nodes.size()).collect::<Vec<_>>());
         // What nodes know again that were killed, they have from their logs.
-        self.begin("kill and restart all", false);
+        self.start_phase("kill and restart all", false);
         group.kill_together(&all).await?;
-        self.heal(RECOVER_WITHIN).await?;
+        self.heal(RECOVERY_TIMEOUT).await?;
         read_all_offsets(clients).await;
         // And what they know that were stopped, from the checkpoints that they write then.
-        self.begin("stop and restart all", false);
+        self.start_phase("stop and restart all", false);
         try_join_all(all.iter().map(|node| group.stop(*node))).await?;
-        self.heal(RECOVER_WITHIN).await?;
+        self.heal(RECOVERY_TIMEOUT).await?;
         read_all_offsets(clients).await;
         Ok(())
     }
 
     /// Ends the nodes and removes their stores and logs, if they are this run's own.
     async fn remove_stores(self) -> Result<()> {
-        if let Some(proxy) = self.ground.proxy.as_ref().filter(|proxy| proxy.is_running()) {
+        if let Some(proxy) = self.testbed.proxy.as_ref().filter(|proxy| proxy.is_running()) {
             proxy.kill().await?;
         }
-        if let Group::Started(cluster) = self.ground.group {
-            alone(cluster).await.context("the group is still in use")?.finish().await?;
+        if let Group::Started(cluster) = self.testbed.group {
+            into_sole_owner(cluster).await.context("the group is still in use")?.finish().await?;
         }
         Ok(())
     }
 }
 
 /// The group, once tasks that were just given up have let go of it.
-async fn alone(mut cluster: Arc<Cluster>) -> Option<Cluster> {
-    let deadline = Instant::now() + RECOVER_WITHIN;
+async fn into_sole_owner(mut cluster: Arc<Cluster>) -> Option<Cluster> {
+    let deadline = Instant::now() + RECOVERY_TIMEOUT;
     while Instant::now() < deadline {
         match Arc::try_unwrap(cluster) {
             Ok(cluster) => return Some(cluster),
@@ -385,14 +392,14 @@ fn record_start(recorder: &Recorder, scenario: &Scenario, seed: u64, clients: &C
         seed,
         started_ms: recorder.started_ms(),
     };
-    let facts = Facts { value: Some(serde_json::to_value(start)?), ..Facts::default() };
-    recorder.record(Process::Named(Named::Harness), Kind::Info, Function::Start, facts);
+    let fields = Fields { value: Some(serde_json::to_value(start)?), ..Fields::default() };
+    recorder.record(Process::Named(Actor::Harness), Kind::Info, Function::Start, fields);
     Ok(())
 }
 
 /// The seed of a run: the one asked for, else the scenario's, else a fresh one.
-pub fn pick_seed(asked: Option<u64>, scenario: &Scenario) -> u64 {
-    asked.or(Some(scenario.seed)).filter(|seed| *seed != 0).unwrap_or_else(fresh_seed)
+pub fn pick_seed(requested: Option<u64>, scenario: &Scenario) -> u64 {
+    requested.or(Some(scenario.seed)).filter(|seed| *seed != 0).unwrap_or_else(fresh_seed)
 }
 
 fn fresh_seed() -> u64 {
@@ -407,7 +414,7 @@ pub fn default_dir(scenario: &Scenario, seed: u64) -> PathBuf {
 }
 
 /// How long the run will take, roughly, for whoever waits.
-pub fn about_secs(scenario: &Scenario) -> u64 {
+pub fn estimated_secs(scenario: &Scenario) -> u64 {
     let recovering = scenario.phase.iter().filter_map(|phase| phase.recover_within);
     let recovering: Duration = recovering.map(|span: Span| span.mean / 4).sum();
     let delays = scenario.workload_of(WorkloadKind::Delay).into_iter().flat_map(|spec| &spec.levels);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use harness::Need;
+use harness::Capability;
 use serde::{Deserialize, Serialize};
 
 use super::{Jump, Span, Target};
@@ -123,17 +123,17 @@ impl FaultKind {
     }
 
     /// Its word in scenario files.
-    pub fn word(self) -> &'static str {
-        self.function().word()
+    pub fn as_str(self) -> &'static str {
+        self.function().as_str()
     }
 
     /// Whether it can be done to a group that was not started for it.
-    pub fn is_for_all(self) -> bool {
+    pub fn supports_attach(self) -> bool {
         matches!(self, Self::Kill | Self::KillAll | Self::Pause | Self::RollingRestart | Self::TransferStorm)
     }
 
     /// Whether it is done to the links between the nodes, which lead through proxies then.
-    pub fn is_of_links(self) -> bool {
+    pub fn is_network_fault(self) -> bool {
         matches!(self, Self::Partition | Self::Flap | Self::Swizzle | Self::SlowLink)
     }
 
@@ -143,18 +143,18 @@ impl FaultKind {
     }
 
     /// What the machine must offer.
-    pub(super) fn needs(self) -> Option<Need> {
+    pub(super) fn needs(self) -> Option<Capability> {
         match self {
-            Self::ClockJump => Some(Need::Clock),
-            Self::FullDisk => Some(Need::SmallDisk),
-            Self::PowerCut => Some(Need::PowerCut),
-            Self::SlowRead => Some(Need::SlowReads),
+            Self::ClockJump => Some(Capability::Clock),
+            Self::FullDisk => Some(Capability::SmallDisk),
+            Self::PowerCut => Some(Capability::PowerCut),
+            Self::SlowRead => Some(Capability::SlowReads),
             _ => None,
         }
     }
 
     /// Which of `target`, `down`, `for` and `by` mean something for it.
-    fn members(self) -> [bool; 4] {
+    fn keys(self) -> [bool; 4] {
         match self {
             Self::Kill | Self::Wipe | Self::BitFlip | Self::PowerCut => [true, true, false, false],
             Self::KillAll | Self::RollingRestart | Self::KillNamesrv | Self::KillProxy | Self::StopProxy => {
@@ -193,20 +193,20 @@ impl FaultSpec {
         {
             return Some("`every` may come within less than 100ms".to_owned());
         }
-        let [target, down, lasts, by] = self.kind.members();
-        let members = [
+        let [target, down, lasts, by] = self.kind.keys();
+        let keys = [
             ("target", target, self.target.is_some()),
             ("down", down, self.down.is_some()),
             ("for", lasts, self.lasts.is_some()),
             ("by", by, self.by.is_some()),
         ];
-        for (member, wanted, given) in members {
+        for (key, applies, given) in keys {
             // A node comes back at once where nothing else is said.
-            if wanted && !given && member != "down" {
-                return Some(format!("`{member}` is missing"));
+            if applies && !given && key != "down" {
+                return Some(format!("`{key}` is missing"));
             }
-            if !wanted && given {
-                return Some(format!("`{member}` means nothing here"));
+            if !applies && given {
+                return Some(format!("`{key}` means nothing here"));
             }
         }
         if self.shape.is_some() && self.kind != FaultKind::Partition {

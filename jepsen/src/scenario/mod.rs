@@ -5,22 +5,22 @@
 //! not happen is a pass that means nothing.
 
 mod attach;
+mod builtin;
 mod fault;
 pub mod plan;
-mod shipped;
 mod spans;
 mod target;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use harness::Need;
+use harness::Capability;
 use serde::Deserialize;
 use thiserror::Error;
 
 pub use attach::AttachSpec;
+pub use builtin::{BUILTIN_SCENARIOS, BuiltinScenario, TEMPLATE};
 pub use fault::{FaultKind, FaultSpec, Shape};
-pub use shipped::{SHIPPED, Shipped, TEMPLATE};
 pub use spans::{Jump, Span};
 pub use target::Target;
 
@@ -37,7 +37,7 @@ pub enum ScenarioError {
     },
     /// Everything that is well-formed and still impossible.
     #[error("{file} cannot be run:\n  {}", .problems.join("\n  "))]
-    Impossible {
+    Invalid {
         /// Where it came from.
         file: String,
         /// One sentence each.
@@ -278,7 +278,7 @@ impl WorkloadKind {
     }
 
     /// Its word in scenario files.
-    pub fn word(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Log => "log",
             Self::Offsets => "offsets",
@@ -418,7 +418,7 @@ impl Scenario {
         if problems.is_empty() {
             Ok(scenario)
         } else {
-            Err(ScenarioError::Impossible { file: file.to_owned(), problems })
+            Err(ScenarioError::Invalid { file: file.to_owned(), problems })
         }
     }
 
@@ -433,10 +433,10 @@ impl Scenario {
     }
 
     /// What the machine must offer beside two cores and some room.
-    pub fn needs(&self) -> Vec<Need> {
+    pub fn needs(&self) -> Vec<Capability> {
         let mut needs: Vec<_> = self.faults().filter_map(|fault| fault.kind.needs()).collect();
-        needs.extend((self.cluster.backend == Backend::Netns).then_some(Need::Hosts));
-        needs.extend((self.cluster.disk == DiskKind::Tmpfs).then_some(Need::SmallDisk));
+        needs.extend((self.cluster.backend == Backend::Netns).then_some(Capability::Hosts));
+        needs.extend((self.cluster.disk == DiskKind::Tmpfs).then_some(Capability::SmallDisk));
         needs.sort_unstable();
         needs.dedup();
         needs
@@ -468,7 +468,7 @@ impl Scenario {
             let count = self.workload.iter().filter(|workload| workload.kind == kind).count();
             // Without ordinary messages nothing tells whether the group served at all.
             if count > 1 || (kind == WorkloadKind::Log && count == 0) {
-                problems.push(format!("workload `{}` stands there {count} times", kind.word()));
+                problems.push(format!("workload `{}` stands there {count} times", kind.name()));
             }
         }
         if self.workload_of(WorkloadKind::Unsigned).is_some() && self.cluster.access != AccessMode::Enforce {
@@ -491,7 +491,7 @@ impl Scenario {
         for kind in self.require.faults.keys() {
             let planned = self.faults().any(|fault| fault.kind == *kind);
             if !planned {
-                problems.push(format!("require.faults wants `{}`, which no phase does", kind.word()));
+                problems.push(format!("require.faults wants `{}`, which no phase does", kind.as_str()));
             }
         }
         problems
@@ -501,7 +501,8 @@ impl Scenario {
         match self.cluster.clients {
             ClientPath::Direct => {
                 if let Some(fault) = self.faults().find(|fault| fault.kind.targets_proxy()) {
-                    problems.push(format!("fault `{}` needs cluster.clients = \"proxy\"", fault.kind.word()));
+                    problems
+                        .push(format!("fault `{}` needs cluster.clients = \"proxy\"", fault.kind.as_str()));
                 }
             }
             ClientPath::Proxy => {
@@ -523,8 +524,8 @@ impl Workload {
 
     fn problems(&self, problems: &mut Vec<String>) {
         if self.is_pipelined() && self.kind != WorkloadKind::Log {
-            let word = self.kind.word();
-            problems.push(format!("workload `{word}`: `in_flight` and `connect` are for `log`"));
+            let name = self.kind.name();
+            problems.push(format!("workload `{name}`: `in_flight` and `connect` are for `log`"));
         }
         let bounds = [
             ("topics", self.topics as u64, 1, 100),
@@ -574,8 +575,9 @@ impl Phase {
         }
         for fault in &self.fault {
             let problem = fault.problem(nodes).or_else(|| fault.schedule_problem(self.secs?));
-            problems
-                .extend(problem.map(|problem| format!("phase `{name}`, `{}`: {problem}", fault.kind.word())));
+            problems.extend(
+                problem.map(|problem| format!("phase `{name}`, `{}`: {problem}", fault.kind.as_str())),
+            );
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::history::{Event, FaultState, Function};
 
 /// One fault to come.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Planned {
+pub struct PlannedFault {
     /// When, from the beginning of the phase.
     pub at: Duration,
     /// What.
@@ -25,7 +25,7 @@ pub struct Planned {
     /// Whom.
     pub target: Option<Target>,
     /// How long a node stays down or paused.
-    pub lasts: Duration,
+    pub duration: Duration,
     /// How far a clock jumps, or how much longer a link takes, in milliseconds.
     pub by_ms: i64,
     /// Which links are cut.
@@ -35,11 +35,11 @@ pub struct Planned {
 }
 
 /// The faults of a phase in order of time. None begins after the phase has ended.
-pub fn plan(phase: &Phase, name: &str, rng: &dyn RngSource) -> Vec<Planned> {
+pub fn plan(phase: &Phase, name: &str, rng: &dyn RngSource) -> Vec<PlannedFault> {
     let end = Duration::from_secs(phase.secs.unwrap_or(0));
     let mut planned = Vec::new();
     for (number, fault) in phase.fault.iter().enumerate() {
-        let mut rng = rng.rng(&format!("plan {name} {number} {}", fault.kind.word()));
+        let mut rng = rng.rng(&format!("plan {name} {number} {}", fault.kind.as_str()));
         let mut at = Duration::ZERO;
         let times: Vec<Duration> = match (fault.every, fault.at) {
             (Some(every), _) => std::iter::from_fn(|| {
@@ -50,16 +50,16 @@ pub fn plan(phase: &Phase, name: &str, rng: &dyn RngSource) -> Vec<Planned> {
             (None, Some(at)) => Some(at.draw(&mut rng)).filter(|at| *at < end).into_iter().collect(),
             (None, None) => Vec::new(),
         };
-        let is_there = stretches(phase, &mut rng);
-        for at in times.into_iter().filter(|at| is_there(*at)) {
-            let lasts = fault.down.or(fault.lasts).map_or(Duration::ZERO, |span| span.draw(&mut rng));
+        let is_active = active_intervals(phase, &mut rng);
+        for at in times.into_iter().filter(|at| is_active(*at)) {
+            let duration = fault.down.or(fault.lasts).map_or(Duration::ZERO, |span| span.draw(&mut rng));
             let by_ms = fault.by.map_or(0, |jump| jump.ms);
             let shape = fault.shape.unwrap_or_default();
-            planned.push(Planned {
+            planned.push(PlannedFault {
                 at,
                 kind: fault.kind,
                 target: fault.target,
-                lasts,
+                duration,
                 by_ms,
                 shape,
                 nodes: Vec::new(),
@@ -71,7 +71,7 @@ pub fn plan(phase: &Phase, name: &str, rng: &dyn RngSource) -> Vec<Planned> {
 }
 
 /// In which stretches of a mixed phase a fault takes part: in half of them, by the seed.
-fn stretches(phase: &Phase, rng: &mut StdRng) -> impl Fn(Duration) -> bool + use<> {
+fn active_intervals(phase: &Phase, rng: &mut StdRng) -> impl Fn(Duration) -> bool + use<> {
     let length = phase.mix.map(|mix| mix.mean);
     let all = length.map_or(0, |length| phase.secs.unwrap_or(0) / length.as_secs() + 1);
     let drawn: Vec<bool> = (0..all).map(|_| rng.random()).collect();
@@ -79,12 +79,12 @@ fn stretches(phase: &Phase, rng: &mut StdRng) -> impl Fn(Duration) -> bool + use
 }
 
 /// The faults of each phase, by its name.
-pub type Schedule = BTreeMap<String, Vec<Planned>>;
+pub type Schedule = BTreeMap<String, Vec<PlannedFault>>;
 
 /// What the history of a fault must tell so that it can be done again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Particulars {
+pub struct FaultParams {
     /// The nodes hit.
     pub nodes: Vec<Arc<str>>,
     /// How long it was to last, in milliseconds.
@@ -116,18 +116,18 @@ pub fn recorded(events: &[Event]) -> Schedule {
             let name = event.facts.value.as_ref().and_then(|value| value.as_str());
             phase = (name.unwrap_or_default().to_owned(), event.time_ns);
         }
-        let kind = serde_json::from_value::<FaultKind>(event.function.word().into());
+        let kind = serde_json::from_value::<FaultKind>(event.function.as_str().into());
         let (Ok(kind), Some(FaultState::Installed)) = (kind, event.facts.state) else { continue };
-        let told = event.facts.value.clone().and_then(|value| serde_json::from_value(value).ok());
-        let told: Particulars = told.unwrap_or_default();
-        schedule.entry(phase.0.clone()).or_default().push(Planned {
+        let params = event.facts.value.clone().and_then(|value| serde_json::from_value(value).ok());
+        let params: FaultParams = params.unwrap_or_default();
+        schedule.entry(phase.0.clone()).or_default().push(PlannedFault {
             at: Duration::from_nanos(event.time_ns - phase.1),
             kind,
             target: None,
-            lasts: Duration::from_millis(told.lasts_ms),
-            by_ms: told.by_ms,
-            shape: told.shape,
-            nodes: told.nodes,
+            duration: Duration::from_millis(params.lasts_ms),
+            by_ms: params.by_ms,
+            shape: params.shape,
+            nodes: params.nodes,
         });
     }
     schedule
@@ -152,7 +152,7 @@ mod tests {
     "#;
 
     #[test]
-    fn what_was_done_can_be_done_again() {
+    fn a_recorded_fault_can_be_replayed() {
         let lines = concat!(
             r#"{"i":1,"t":5000000000,"p":"harness","type":"info","f":"phase","v":"chaos"}"#,
             "\n",
@@ -164,29 +164,29 @@ mod tests {
             "\n",
         );
         let schedule = recorded(&crate::history::from_jsonl(lines).unwrap());
-        let again = Planned {
+        let expected = PlannedFault {
             at: Duration::from_secs(2),
             kind: FaultKind::Partition,
             target: None,
-            lasts: Duration::from_millis(900),
+            duration: Duration::from_millis(900),
             by_ms: 0,
             shape: Shape::Bridge,
             nodes: vec!["n1".into()],
         };
-        assert_eq!(schedule, Schedule::from([("chaos".to_owned(), vec![again])]));
+        assert_eq!(schedule, Schedule::from([("chaos".to_owned(), vec![expected])]));
     }
 
     #[test]
-    fn a_mixed_phase_has_other_faults_in_each_stretch() {
+    fn a_mixed_phase_has_different_faults_in_each_interval() {
         let text = TEXT.replace("secs = 60", "secs = 600, mix = \"60s\"");
         let scenario = Scenario::parse(&text, "x.toml").unwrap();
         let faults = plan(&scenario.phase[0], "chaos", &SeededRng(7));
-        let stretch = |fault: &Planned| fault.at.as_secs() / 60;
+        let interval = |fault: &PlannedFault| fault.at.as_secs() / 60;
         let with_kills: BTreeSet<u64> =
-            faults.iter().filter(|fault| fault.kind == FaultKind::Kill).map(stretch).collect();
+            faults.iter().filter(|fault| fault.kind == FaultKind::Kill).map(interval).collect();
         assert!((1..10).contains(&with_kills.len()), "{with_kills:?}");
-        for stretch_with in with_kills {
-            let kills = faults.iter().filter(|fault| stretch(fault) == stretch_with).count();
+        for interval_with_kills in with_kills {
+            let kills = faults.iter().filter(|fault| interval(fault) == interval_with_kills).count();
             assert!(kills >= 4, "a stretch has a fault in full, or not at all: {faults:?}");
         }
     }
@@ -201,9 +201,9 @@ mod tests {
         assert!(faults.is_sorted_by_key(|fault| fault.at));
         let kills: Vec<_> = faults.iter().filter(|fault| fault.kind == FaultKind::Kill).collect();
         assert!((4..=7).contains(&kills.len()), "{kills:?}");
-        assert!(kills.iter().all(|kill| (1_000..=3_000).contains(&kill.lasts.as_millis())));
+        assert!(kills.iter().all(|kill| (1_000..=3_000).contains(&kill.duration.as_millis())));
         let all: Vec<_> = faults.iter().filter(|fault| fault.kind == FaultKind::KillAll).collect();
-        assert_eq!((all.len(), all[0].at.as_secs(), all[0].lasts), (1, 30, Duration::ZERO));
+        assert_eq!((all.len(), all[0].at.as_secs(), all[0].duration), (1, 30, Duration::ZERO));
         assert!(faults.iter().all(|fault| fault.at.as_secs() < 60), "{faults:?}");
     }
 }

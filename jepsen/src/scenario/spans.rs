@@ -72,26 +72,26 @@ pub struct Jump {
 impl<'de> Deserialize<'de> for Jump {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        let (back, length) = match text.strip_prefix('-') {
+        let (is_negative, length) = match text.strip_prefix('-') {
             Some(length) => (true, length),
             None => (false, text.as_str()),
         };
         let ms = parse(length).map_err(serde::de::Error::custom)?.as_millis() as i64;
-        Ok(Self { ms: if back { -ms } else { ms } })
+        Ok(Self { ms: if is_negative { -ms } else { ms } })
     }
 }
 
 fn parse(text: &str) -> Result<Duration, SpanError> {
     let text = text.trim();
-    let refused = || SpanError::Duration { text: text.to_owned() };
-    let unit_at = text.find(|c: char| !c.is_ascii_digit()).ok_or_else(refused)?;
+    let invalid = || SpanError::Duration { text: text.to_owned() };
+    let unit_at = text.find(|c: char| !c.is_ascii_digit()).ok_or_else(invalid)?;
     let (number, unit) = text.split_at(unit_at);
-    let number: u32 = number.parse().map_err(|_| refused())?;
+    let number: u32 = number.parse().map_err(|_| invalid())?;
     match unit {
         "ms" => Ok(Duration::from_millis(number.into())),
         "s" => Ok(Duration::from_secs(number.into())),
         "m" => Ok(Duration::from_secs(60 * u64::from(number))),
-        _ => Err(refused()),
+        _ => Err(invalid()),
     }
 }
 

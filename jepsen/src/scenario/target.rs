@@ -25,14 +25,14 @@ pub enum Target {
     AllButLeader,
 }
 
-const WORDS: &str = "leader, follower, random, node:nK, majority, minority, all, all-but-leader";
+const TARGET_NAMES: &str = "leader, follower, random, node:nK, majority, minority, all, all-but-leader";
 
 /// Why a target cannot be had.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TargetError {
     /// The word is none of ours.
-    #[error("`{text}` is not a target; there are {WORDS}")]
-    Word {
+    #[error("`{text}` is not a target; there are {TARGET_NAMES}")]
+    Unknown {
         /// The word.
         text: String,
     },
@@ -41,7 +41,7 @@ pub enum TargetError {
     NoLeader,
     /// There is nobody to hit.
     #[error("none of those nodes runs")]
-    NoneRuns,
+    NotRunning,
 }
 
 impl Target {
@@ -56,7 +56,7 @@ impl Target {
             "all-but-leader" => Self::AllButLeader,
             _ => {
                 let number = text.strip_prefix("node:n").and_then(|number| number.parse().ok());
-                Self::Node(number.ok_or_else(|| TargetError::Word { text: text.to_owned() })?)
+                Self::Node(number.ok_or_else(|| TargetError::Unknown { text: text.to_owned() })?)
             }
         })
     }
@@ -103,7 +103,7 @@ impl Target {
             Self::All => running,
             Self::AllButLeader => others(leader?).collect(),
         };
-        if nodes.is_empty() { Err(TargetError::NoneRuns) } else { Ok(nodes) }
+        if nodes.is_empty() { Err(TargetError::NotRunning) } else { Ok(nodes) }
     }
 }
 
@@ -141,10 +141,10 @@ mod tests {
     }
 
     #[test]
-    fn nobody_to_hit_is_said() {
+    fn an_unresolvable_target_is_an_error() {
         assert_eq!(resolve("leader", &[true; 3], None), Err(TargetError::NoLeader));
-        assert_eq!(resolve("node:n1", &[true, false, true], None), Err(TargetError::NoneRuns));
+        assert_eq!(resolve("node:n1", &[true, false, true], None), Err(TargetError::NotRunning));
         let error = Target::parse("leeder").unwrap_err().to_string();
-        assert_eq!(error, format!("`leeder` is not a target; there are {WORDS}"));
+        assert_eq!(error, format!("`leeder` is not a target; there are {TARGET_NAMES}"));
     }
 }

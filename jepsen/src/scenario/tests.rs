@@ -3,8 +3,8 @@
 use super::*;
 
 #[test]
-fn the_shipped_scenarios_are_sound_and_bear_their_files_names() {
-    for shipped in SHIPPED {
+fn builtin_scenarios_are_valid_and_named_after_their_files() {
+    for shipped in BUILTIN_SCENARIOS {
         let scenario = Scenario::parse(shipped.text, shipped.name).unwrap();
         assert_eq!(scenario.name, shipped.name);
         assert!(!scenario.about.is_empty(), "{} says nothing about itself", shipped.name);
@@ -13,16 +13,16 @@ fn the_shipped_scenarios_are_sound_and_bear_their_files_names() {
     }
 }
 
-fn refused(text: &str) -> String {
+fn parse_error(text: &str) -> String {
     Scenario::parse(text, "mine.toml").unwrap_err().to_string()
 }
 
 #[test]
 fn an_unknown_key_is_refused_with_its_line_and_the_known_ones() {
-    let message = refused("name = \"x\"\nworklod = []\nphase = []\n");
+    let message = parse_error("name = \"x\"\nworklod = []\nphase = []\n");
     assert!(message.starts_with("mine.toml is not a scenario: TOML parse error at line 2"), "{message}");
     assert!(message.contains("unknown field `worklod`, expected one of `name`"), "{message}");
-    let message = refused(
+    let message = parse_error(
         "name = \"x\"\nworkload = [{ use = \"log\", rate = 1 }]\n\
          phase = [{ name = \"a\", secs = 1, fault = [{ do = \"kill\", tagret = \"leader\", at = \"0s\" }] }]\n",
     );
@@ -30,9 +30,9 @@ fn an_unknown_key_is_refused_with_its_line_and_the_known_ones() {
 }
 
 #[test]
-fn what_this_version_cannot_do_is_refused_by_name() {
+fn invalid_faults_are_rejected_with_a_reason() {
     let fault = |fault: &str| {
-        refused(&format!(
+        parse_error(&format!(
             "name = \"x\"\nworkload = [{{ use = \"log\", rate = 1 }}]\n\
              phase = [{{ name = \"a\", secs = 1, fault = [{fault}] }}]\n"
         ))
@@ -71,7 +71,7 @@ fn a_fault_that_can_fall_after_the_end_of_its_phase_is_refused() {
         )
     };
     for time in ["at = \"90s\"", "at = \"10s\"", "at = \"8s+-3s\"", "every = \"15s\"", "every = \"8s+-3s\""] {
-        let message = refused(&scenario(time));
+        let message = parse_error(&scenario(time));
         assert!(message.contains("but the phase ends after 10s"), "{time}: {message}");
     }
     Scenario::parse(&scenario("at = \"8s+-1s\""), "mine.toml").unwrap();
@@ -80,7 +80,7 @@ fn a_fault_that_can_fall_after_the_end_of_its_phase_is_refused() {
 
 #[test]
 fn a_check_that_the_cluster_is_not_set_up_for_is_refused() {
-    let message = refused(
+    let message = parse_error(
         "name = \"x\"\nworkload = [{ use = \"log\", rate = 1 }, { use = \"unsigned\", rate = 1 }]\n\
          phase = [{ name = \"a\", secs = 1 }]\nrequire = { expired = 1 }\n",
     );
@@ -89,7 +89,7 @@ fn a_check_that_the_cluster_is_not_set_up_for_is_refused() {
 }
 
 #[test]
-fn senders_of_log_only_may_be_told_where_to_connect() {
+fn only_the_log_workload_may_set_connect() {
     let scenario = |nodes: usize, more: &str| {
         format!(
             "name = \"x\"\ncluster = {{ nodes = {nodes} }}\nworkload = [{{ use = \"log\", rate = 1 {more}\n\
@@ -99,10 +99,10 @@ fn senders_of_log_only_may_be_told_where_to_connect() {
     let followers = ", connect = \"followers\", in_flight = 8 }]";
     let parsed = Scenario::parse(&scenario(3, followers), "mine.toml").unwrap();
     assert_eq!((parsed.workload[0].connect, parsed.workload[0].in_flight), (Connect::Followers, 8));
-    assert!(refused(&scenario(1, followers)).contains("wants followers; one node has none"));
-    let message = refused(&scenario(3, "}, { use = \"pop\", rate = 1, in_flight = 8 }]"));
+    assert!(parse_error(&scenario(1, followers)).contains("wants followers; one node has none"));
+    let message = parse_error(&scenario(3, "}, { use = \"pop\", rate = 1, in_flight = 8 }]"));
     assert!(message.contains("workload `pop`: `in_flight` and `connect` are for `log`"), "{message}");
-    assert!(refused(&scenario(3, ", in_flight = 0 }]")).contains("workload.in_flight is 0"));
+    assert!(parse_error(&scenario(3, ", in_flight = 0 }]")).contains("workload.in_flight is 0"));
 }
 
 #[test]
@@ -115,15 +115,15 @@ fn faults_and_workloads_must_fit_the_client_path() {
         )
     };
     Scenario::parse(&scenario("proxy", "any"), "mine.toml").unwrap();
-    let message = refused(&scenario("direct", "any"));
+    let message = parse_error(&scenario("direct", "any"));
     assert!(message.contains("fault `stop-proxy` needs cluster.clients = \"proxy\""), "{message}");
-    let message = refused(&scenario("proxy", "followers"));
+    let message = parse_error(&scenario("proxy", "followers"));
     assert!(message.contains("needs cluster.clients = \"direct\""), "{message}");
 }
 
 #[test]
-fn everything_impossible_is_told_at_once() {
-    let message = refused(
+fn all_problems_are_reported_at_once() {
+    let message = parse_error(
         "name = \"x\"\ncluster = { nodes = 0 }\nworkload = [{ use = \"log\", rate = 0 }]\n\
          phase = [{ name = \"drain\", secs = 1 }, { name = \"b\" }]\nrequire = { faults = { pause = 1 } }\n",
     );

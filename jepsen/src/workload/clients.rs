@@ -8,9 +8,9 @@ use harness::outcome::Outcome;
 use harness::raw_client::{Queue, RawClient};
 use platform::RngSource;
 
-use super::awaited::Awaited;
+use super::outstanding::Outstanding;
 use crate::group::Nodes;
-use crate::history::{Facts, Function, Kind, Process};
+use crate::history::{Fields, Function, Kind, Process};
 use crate::recorder::Recorder;
 use crate::scenario::{Workload, WorkloadKind};
 
@@ -33,7 +33,7 @@ pub struct Clients {
     /// Whether the group may delete messages during the run. Consumers then skip to the first message that is left.
     pub retention: bool,
     /// Before the name of everything that is made in the group.
-    pub tag: Arc<str>,
+    pub prefix: Arc<str>,
     /// The name server.
     pub namesrv: Arc<str>,
     /// The queues of `log`.
@@ -41,7 +41,7 @@ pub struct Clients {
     /// When the last delayed message is due, in nanoseconds of the run; 0 without any.
     pub delayed_until: Arc<AtomicU64>,
     /// Messages that must still come, or be done.
-    pub awaited: Awaited,
+    pub outstanding: Outstanding,
     /// Seeds every choice.
     pub rng: Arc<dyn RngSource>,
     /// What the scenario asks of this load.
@@ -49,35 +49,35 @@ pub struct Clients {
 }
 
 /// Takes down an operation and what came of it.
-pub(super) async fn operate(
+pub(super) async fn record_op(
     clients: &Clients,
     process: u64,
     function: Function,
-    asked: Facts,
-    work: impl Future<Output = (Kind, Facts)>,
+    request: Fields,
+    operation: impl Future<Output = (Kind, Fields)>,
 ) -> Kind {
-    clients.recorder.record(Process::Worker(process), Kind::Invoke, function, asked);
-    let (kind, told) = work.await;
-    clients.recorder.record(Process::Worker(process), kind, function, told);
+    clients.recorder.record(Process::Worker(process), Kind::Invoke, function, request);
+    let (kind, response) = operation.await;
+    clients.recorder.record(Process::Worker(process), kind, function, response);
     kind
 }
 
 /// What a history says of an operation that did not take effect, or may not have.
-pub(super) fn failed(cause: &str) -> Facts {
-    Facts { error: Some(cause.to_owned()), ..Facts::default() }
+pub(super) fn error_fields(cause: &str) -> Fields {
+    Fields { error: Some(cause.to_owned()), ..Fields::default() }
 }
 
 /// What a history says of the outcome of a mutation.
-pub(super) fn told_of(outcome: Outcome) -> (Kind, Facts) {
+pub(super) fn completion_of(outcome: Outcome) -> (Kind, Fields) {
     match outcome {
-        Outcome::Acked => (Kind::Ok, Facts::default()),
-        Outcome::Failed(why) => (Kind::Fail, failed(&why)),
-        Outcome::Unknown(why) => (Kind::Info, failed(&why)),
+        Outcome::Acked => (Kind::Ok, Fields::default()),
+        Outcome::Failed(cause) => (Kind::Fail, error_fields(&cause)),
+        Outcome::Unknown(cause) => (Kind::Info, error_fields(&cause)),
     }
 }
 
 /// Time between two operations of each of `workers`, so that all of them together make `rate` a second.
-pub(super) fn every(rate: u32, workers: usize) -> Duration {
+pub(super) fn worker_interval(rate: u32, workers: usize) -> Duration {
     (Duration::from_secs(1) * workers as u32 / rate).max(Duration::from_micros(100))
 }
 
@@ -104,8 +104,8 @@ impl Clients {
     }
 
     /// The queues of a load's topics: `t0` and on of `log`, `d0` and on of `delay`, `x0` of `txn`, `p0` of `pop`.
-    pub fn queues(tag: &str, spec: &Workload) -> Vec<Queue> {
-        let topics = (0..spec.topics).map(|topic| Arc::<str>::from(topic_name(tag, spec.kind, topic)));
+    pub fn queues(prefix: &str, spec: &Workload) -> Vec<Queue> {
+        let topics = (0..spec.topics).map(|topic| Arc::<str>::from(topic_name(prefix, spec.kind, topic)));
         let queue_ids = 0..spec.queues as u32;
         topics
             .flat_map(|topic| queue_ids.clone().map(move |queue_id| Queue { topic: topic.clone(), queue_id }))
@@ -116,28 +116,28 @@ impl Clients {
 impl Clients {
     /// The name of a load's topic.
     pub fn topic(&self, kind: WorkloadKind, number: usize) -> String {
-        topic_name(&self.tag, kind, number)
+        topic_name(&self.prefix, kind, number)
     }
 
     /// The name of a consumer group of `offsets`.
     pub fn group(&self, number: usize) -> String {
-        group_name(&self.tag, number)
+        group_name(&self.prefix, number)
     }
 
     /// The consumer group of `ordered`.
     pub fn ordered_group(&self) -> String {
-        ordered_group_name(&self.tag)
+        ordered_group_name(&self.prefix)
     }
 
     /// The same clients with another load.
     #[must_use]
-    pub fn with(&self, spec: &Workload) -> Self {
+    pub fn with_spec(&self, spec: &Workload) -> Self {
         Self { spec: spec.clone(), ..self.clone() }
     }
 }
 
 /// The name of a load's topic.
-pub fn topic_name(tag: &str, kind: WorkloadKind, number: usize) -> String {
+pub fn topic_name(prefix: &str, kind: WorkloadKind, number: usize) -> String {
     let letter = match kind {
         WorkloadKind::Delay => 'd',
         WorkloadKind::Txn => 'x',
@@ -148,22 +148,22 @@ pub fn topic_name(tag: &str, kind: WorkloadKind, number: usize) -> String {
         | WorkloadKind::Ordered
         | WorkloadKind::Unsigned => 't',
     };
-    format!("{tag}{letter}{number}")
+    format!("{prefix}{letter}{number}")
 }
 
 /// The name of a consumer group of `offsets`.
-pub fn group_name(tag: &str, number: usize) -> String {
-    format!("{tag}og{number}")
+pub fn group_name(prefix: &str, number: usize) -> String {
+    format!("{prefix}og{number}")
 }
 
 /// The name of the consumer group of `ordered`.
-pub fn ordered_group_name(tag: &str) -> String {
-    format!("{tag}ordered")
+pub fn ordered_group_name(prefix: &str) -> String {
+    format!("{prefix}ordered")
 }
 
 /// The name of the consumer group of `pop`.
-pub fn pop_group_name(tag: &str) -> String {
-    format!("{tag}pop")
+pub fn pop_group_name(prefix: &str) -> String {
+    format!("{prefix}pop")
 }
 
 /// Switches of a running load.
@@ -176,11 +176,11 @@ pub struct Switches {
 
 impl Switches {
     /// Lets the senders send, or holds them.
-    pub fn send(&self, on: bool) {
+    pub fn set_sending(&self, on: bool) {
         self.sending.store(on, Ordering::Relaxed);
     }
 
-    pub(super) fn may_send(&self) -> bool {
+    pub(super) fn is_sending(&self) -> bool {
         self.sending.load(Ordering::Relaxed)
     }
 
@@ -198,7 +198,7 @@ impl Switches {
         self.stopped.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn stopped(&self) -> bool {
+    pub(super) fn is_stopped(&self) -> bool {
         self.stopped.load(Ordering::Relaxed)
     }
 }

@@ -7,18 +7,18 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::apart;
-use super::awaited::LOOK;
 use super::clients::{Clients, Switches};
+use super::outstanding::POLL_INTERVAL;
 use super::reader;
+use super::topic_sender;
 use crate::checker::delay::{LATE_NS, RECOVERY_NS};
 use crate::history::Function;
 
 pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut JoinSet<()>) {
     for number in 0..clients.spec.concurrency {
-        tasks.spawn(apart::send(clients.clone(), switches.clone(), number, Function::DelaySend));
+        tasks.spawn(topic_sender::send(clients.clone(), switches.clone(), number, Function::DelaySend));
     }
-    for queue in Clients::queues(&clients.tag, &clients.spec) {
+    for queue in Clients::queues(&clients.prefix, &clients.spec) {
         tasks.spawn(reader::follow(clients.clone(), switches.clone(), queue, Function::DelayPoll));
     }
 }
@@ -29,7 +29,7 @@ pub async fn wait_for_all(clients: &Clients) {
     let due = clients.delayed_until.load(Ordering::Relaxed) + LATE_NS;
     // A fault that was healed just now excuses being late for this long.
     let excused = now + RECOVERY_NS + LATE_NS;
-    sleep(Duration::from_nanos(due.max(excused) - now) + LOOK).await;
+    sleep(Duration::from_nanos(due.max(excused) - now) + POLL_INTERVAL).await;
 }
 
 /// Reads every queue at every node to its end.

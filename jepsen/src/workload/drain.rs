@@ -8,26 +8,26 @@ use harness::raw_client::Queue;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::clients::{Clients, failed};
-use super::poller::facts_of;
-use super::sender::attempt;
-use crate::history::{Facts, Function, Kind, Process};
+use super::clients::{Clients, error_fields};
+use super::poller::page_fields;
+use super::sender::send_once;
+use crate::history::{Fields, Function, Kind, Process};
 
 /// What the history calls the node that is read from where only the leader gives out messages.
 pub const LEADER: &str = "leader";
 /// Pause before what did not work is tried again.
-const AGAIN_AFTER: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Messages a page.
 const PAGE_MESSAGES: u32 = 32;
 /// How long a page may take.
-const PAGE_WITHIN: Duration = Duration::from_secs(5);
+const PULL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Sends a message to every queue until each has acknowledged one, for at most `within`. Gives back the
+/// Sends a message to every queue until each has acknowledged one, for at most `timeout`. Gives back the
 /// sentinel's offset of each queue that did.
-pub async fn send_sentinels(clients: &Clients, within: Duration) -> BTreeMap<Queue, u64> {
-    let deadline = Instant::now() + within;
+pub async fn send_sentinels(clients: &Clients, timeout: Duration) -> BTreeMap<Queue, u64> {
+    let deadline = Instant::now() + timeout;
     let mut offsets = BTreeMap::new();
-    let mut ticks = interval(AGAIN_AFTER);
+    let mut ticks = interval(RETRY_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for queue in clients.queues.iter() {
         let mut to = 0;
@@ -35,7 +35,7 @@ pub async fn send_sentinels(clients: &Clients, within: Duration) -> BTreeMap<Que
             // Each try is another message of another process: the one before may still come to pass.
             let process = clients.recorder.new_process();
             let value = format!("{process}-sentinel");
-            match attempt(clients, process, queue, &value, to, true).await {
+            match send_once(clients, process, queue, &value, to, true).await {
                 (Outcome::Acked, Some(sent)) => {
                     offsets.insert(queue.clone(), sent.queue_offset);
                     break;
@@ -50,28 +50,28 @@ pub async fn send_sentinels(clients: &Clients, within: Duration) -> BTreeMap<Que
 
 /// Who is read from at the end.
 #[derive(Clone, Copy)]
-enum Reader {
+enum Source {
     /// Each node by itself.
     Node(usize),
     /// Whoever leads: the others of such a group give out nothing.
     Leader,
 }
 
-/// Reads every queue at every node that serves readers, from its start past its sentinel to its end, for at most `within`.
-pub async fn drain(clients: &Clients, sentinels: &BTreeMap<Queue, u64>, within: Duration) {
-    let deadline = Instant::now() + within;
+/// Reads every queue at every node that serves readers, from its start past its sentinel to its end, for at most `timeout`.
+pub async fn drain(clients: &Clients, sentinels: &BTreeMap<Queue, u64>, timeout: Duration) {
+    let deadline = Instant::now() + timeout;
     let mut nodes = JoinSet::new();
     let readers = if clients.only_leader_reads {
-        vec![Reader::Leader]
+        vec![Source::Leader]
     } else {
-        (0..clients.size()).map(Reader::Node).collect()
+        (0..clients.size()).map(Source::Node).collect()
     };
-    for reader in readers {
+    for source in readers {
         let (clients, sentinels) = (clients.direct(), sentinels.clone());
         nodes.spawn(async move {
             for queue in clients.queues.iter() {
                 if let Some(&sentinel) = sentinels.get(queue) {
-                    drain_queue(&clients, reader, queue, sentinel, deadline).await;
+                    drain_queue(&clients, source, queue, sentinel, deadline).await;
                 }
             }
         });
@@ -79,45 +79,45 @@ pub async fn drain(clients: &Clients, sentinels: &BTreeMap<Queue, u64>, within: 
     while nodes.join_next().await.is_some() {}
 }
 
-async fn drain_queue(clients: &Clients, reader: Reader, queue: &Queue, sentinel: u64, deadline: Instant) {
-    let (mut node, name) = match reader {
-        Reader::Node(node) => (node, clients.name(node)),
-        Reader::Leader => (0, LEADER.into()),
+async fn drain_queue(clients: &Clients, source: Source, queue: &Queue, sentinel: u64, deadline: Instant) {
+    let (mut node, name) = match source {
+        Source::Node(node) => (node, clients.name(node)),
+        Source::Leader => (0, LEADER.into()),
     };
-    let another = |node| match reader {
-        Reader::Node(node) => node,
-        Reader::Leader => (node + 1) % clients.size(),
+    let next_node = |node| match source {
+        Source::Node(node) => node,
+        Source::Leader => (node + 1) % clients.size(),
     };
     let process = clients.recorder.new_process();
-    let who = Process::Worker(process);
-    let mut ticks = interval(AGAIN_AFTER);
+    let worker = Process::Worker(process);
+    let mut ticks = interval(RETRY_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut from = 0;
     while Instant::now() < deadline {
-        let facts = Facts {
+        let fields = Fields {
             queue: Some(queue.to_string().into()),
             node: Some(name.clone()),
             from: Some(from),
-            ..Facts::default()
+            ..Fields::default()
         };
-        clients.recorder.record(who, Kind::Invoke, Function::Drain, facts);
+        clients.recorder.record(worker, Kind::Invoke, Function::Drain, fields);
         let addr = &clients.addr(node);
-        match clients.client.pull(addr, queue, from, PAGE_MESSAGES, PAGE_WITHIN).await {
-            Ok(page) if page.elsewhere && clients.only_leader_reads => {
+        match clients.client.pull(addr, queue, from, PAGE_MESSAGES, PULL_TIMEOUT).await {
+            Ok(page) if page.is_redirect && clients.only_leader_reads => {
                 clients.recorder.record(
-                    who,
+                    worker,
                     Kind::Fail,
                     Function::Drain,
-                    failed("it would have another one asked"),
+                    error_fields("it would have another one asked"),
                 );
-                node = another(node);
+                node = next_node(node);
             }
             Ok(page) => {
                 let progress = page.messages.last().map(|last| last.queue_offset + 1);
                 from = progress.unwrap_or(from);
                 // A node that is behind has an end too, but no sentinel before it.
                 let done = from > sentinel && from >= page.max;
-                clients.recorder.record(who, Kind::Ok, Function::Drain, facts_of(&page, done));
+                clients.recorder.record(worker, Kind::Ok, Function::Drain, page_fields(&page, done));
                 if done {
                     return;
                 }
@@ -131,9 +131,9 @@ async fn drain_queue(clients: &Clients, reader: Reader, queue: &Queue, sentinel:
                 }
             }
             Err(error) => {
-                let facts = failed(&format!("{error:#}"));
-                clients.recorder.record(who, Kind::Fail, Function::Drain, facts);
-                node = another(node);
+                let fields = error_fields(&format!("{error:#}"));
+                clients.recorder.record(worker, Kind::Fail, Function::Drain, fields);
+                node = next_node(node);
             }
         }
         ticks.tick().await;

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use harness::views::{Ask, Leader};
+use harness::views::{Consistency, Leader};
 use platform::TokioNet;
 use rand::Rng;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::clients::{Clients, Switches, every, failed, operate};
-use crate::history::{Facts, Function, Kind};
+use super::clients::{Clients, Switches, error_fields, record_op, worker_interval};
+use crate::history::{Fields, Function, Kind};
 
 /// How long a question at rest may take.
-const AT_REST_WITHIN: Duration = Duration::from_secs(5);
+const FINAL_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut JoinSet<()>) {
     for number in 0..clients.spec.concurrency {
@@ -24,51 +24,59 @@ pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut Joi
 async fn run(clients: Clients, switches: Arc<Switches>, number: usize) {
     let mut rng = clients.rng.rng(&format!("leader reader {number}"));
     let process = clients.recorder.new_process();
-    let mut ticks = interval(every(clients.spec.rate, clients.spec.concurrency));
+    let mut ticks = interval(worker_interval(clients.spec.rate, clients.spec.concurrency));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while !switches.stopped() {
+    while !switches.is_stopped() {
         ticks.tick().await;
         let node = rng.random_range(0..clients.size());
-        let within = clients.spec.timeout.mean;
+        let timeout = clients.spec.timeout.mean;
         match rng.random_range(0..10) {
-            0..6 => leader(&clients, process, node, Function::Leader, within).await,
-            6..9 => leader(&clients, process, node, Function::LocalLeader, within).await,
-            _ => route(&clients, process, within, false).await,
+            0..6 => query_leader(&clients, process, node, Function::Leader, timeout).await,
+            6..9 => query_leader(&clients, process, node, Function::LocalLeader, timeout).await,
+            _ => query_route(&clients, process, timeout, false).await,
         }
     }
 }
 
-async fn leader(clients: &Clients, process: u64, node: usize, function: Function, within: Duration) {
-    let ask = if function == Function::LocalLeader { Ask::Local } else { Ask::Majority };
-    let asked = Facts { node: Some(clients.name(node)), ..Facts::default() };
-    let work = async {
-        match Leader::ask(&TokioNet, &clients.nodes.place(node).http.unwrap_or_default(), ask, within).await {
+async fn query_leader(clients: &Clients, process: u64, node: usize, function: Function, timeout: Duration) {
+    let consistency =
+        if function == Function::LocalLeader { Consistency::Local } else { Consistency::Quorum };
+    let request = Fields { node: Some(clients.name(node)), ..Fields::default() };
+    let operation = async {
+        match Leader::fetch(
+            &TokioNet,
+            &clients.nodes.addrs(node).http.unwrap_or_default(),
+            consistency,
+            timeout,
+        )
+        .await
+        {
             Ok(Leader { term, leader, read_index, .. }) => {
-                (Kind::Ok, Facts { term: Some(term), leader, number: read_index, ..Facts::default() })
+                (Kind::Ok, Fields { term: Some(term), leader, number: read_index, ..Fields::default() })
             }
-            Err(error) => (Kind::Fail, failed(&error.to_string())),
+            Err(error) => (Kind::Fail, error_fields(&error.to_string())),
         }
     };
-    operate(clients, process, function, asked, work).await;
+    record_op(clients, process, function, request, operation).await;
 }
 
-async fn route(clients: &Clients, process: u64, within: Duration, done: bool) {
-    let asked = Facts { done, ..Facts::default() };
+async fn query_route(clients: &Clients, process: u64, timeout: Duration, done: bool) {
+    let request = Fields { done, ..Fields::default() };
     let topic = &clients.queues[0].topic;
-    let work = async {
-        match clients.client.route(&clients.namesrv, topic, within).await {
+    let operation = async {
+        match clients.client.route(&clients.namesrv, topic, timeout).await {
             Ok(route) => {
                 let addr = route["brokerDatas"][0]["brokerAddrs"]["0"].as_str();
-                let node = addr.and_then(|addr| clients.nodes.at(addr));
+                let node = addr.and_then(|addr| clients.nodes.find_by_addr(addr));
                 (
                     Kind::Ok,
-                    Facts { leader: node.map(|node| clients.name(node).to_string()), ..Facts::default() },
+                    Fields { leader: node.map(|node| clients.name(node).to_string()), ..Fields::default() },
                 )
             }
-            Err(error) => (Kind::Fail, failed(&format!("{error:#}"))),
+            Err(error) => (Kind::Fail, error_fields(&format!("{error:#}"))),
         }
     };
-    operate(clients, process, Function::Route, asked, work).await;
+    record_op(clients, process, Function::Route, request, operation).await;
 }
 
 /// One question a node and one to the name server, when the group is at rest.
@@ -76,7 +84,7 @@ pub async fn finish(clients: &Clients) {
     let clients = &clients.direct();
     let process = clients.recorder.new_process();
     for node in 0..clients.size() {
-        leader(clients, process, node, Function::Leader, AT_REST_WITHIN).await;
+        query_leader(clients, process, node, Function::Leader, FINAL_QUERY_TIMEOUT).await;
     }
-    route(clients, process, AT_REST_WITHIN, true).await;
+    query_route(clients, process, FINAL_QUERY_TIMEOUT, true).await;
 }

@@ -3,26 +3,26 @@
 //! transaction is committed. `pop`: messages that consumers have for a time. `ordered`: consumers that lock the queues of
 //! `log`. `leader`: questions for the leader. `unsigned`: requests without a signature, which must be refused.
 
-mod apart;
-mod awaited;
 mod clients;
 mod delay;
 mod drain;
 mod leader;
 mod offsets;
 mod ordered;
+mod outstanding;
 mod pipeline;
 mod poller;
 mod pop;
 mod reader;
 mod sender;
+mod topic_sender;
 mod txn;
 mod unsigned;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use harness::View;
+use harness::ClusterView;
 use harness::raw_client::Queue;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -30,34 +30,38 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::scenario::{Workload, WorkloadKind};
 
-pub use awaited::Awaited;
 pub use clients::{Clients, PROXY, Switches, group_name, ordered_group_name, pop_group_name, topic_name};
 pub use delay::{finish as finish_delayed, wait_for_all as wait_for_delayed};
 pub use drain::{LEADER, drain, send_sentinels};
 pub use leader::finish as finish_leader;
 pub use offsets::read_all as read_all_offsets;
+pub use outstanding::Outstanding;
 pub use pop::finish as finish_pops;
 pub use txn::finish as finish_transactions;
 
 /// The running senders and consumers.
-pub struct Load {
+pub struct Workloads {
     switches: Arc<Switches>,
     /// For each consumer of `log`, its queue and the offset after the last message that it has read.
     consumers: Vec<(Queue, watch::Receiver<u64>)>,
     tasks: JoinSet<()>,
 }
 
-impl Load {
+impl Workloads {
     /// Starts the loads; whoever changes something is held until told to send. `views` say who leads.
-    pub fn start(clients: &Clients, loads: &[Workload], views: &watch::Receiver<Option<View>>) -> Self {
+    pub fn start(
+        clients: &Clients,
+        specs: &[Workload],
+        views: &watch::Receiver<Option<ClusterView>>,
+    ) -> Self {
         let switches = Arc::new(Switches::default());
         let mut tasks = JoinSet::new();
         let mut consumers = Vec::new();
-        for spec in loads {
-            let clients = clients.with(spec);
+        for spec in specs {
+            let clients = clients.with_spec(spec);
             match spec.kind {
                 WorkloadKind::Log => {
-                    let message = Arc::new(pipeline::Message::new(&*clients.rng));
+                    let message = Arc::new(pipeline::SharedMessage::new(&*clients.rng));
                     for number in 0..spec.concurrency {
                         let (clients, switches) = (clients.clone(), switches.clone());
                         if spec.is_pipelined() {
@@ -94,8 +98,8 @@ impl Load {
     }
 
     /// Lets the senders send, or holds them.
-    pub fn send(&self, on: bool) {
-        self.switches.send(on);
+    pub fn set_sending(&self, on: bool) {
+        self.switches.set_sending(on);
     }
 
     /// Makes the consumers read as fast as they can, so that a backlog is not their own fault.

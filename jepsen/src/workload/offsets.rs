@@ -10,15 +10,15 @@ use rand::rngs::StdRng;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::clients::{Clients, Switches, every, failed, operate, told_of};
-use crate::history::{Facts, Function, Kind};
+use super::clients::{Clients, Switches, completion_of, error_fields, record_op, worker_interval};
+use crate::history::{Fields, Function, Kind};
 
 /// One of this many stores is the operator's.
 const RESET_ONE_IN: u32 = 30;
 /// One of this many operations of a writer asks for the end of the queue.
 const MAX_ONE_IN: u32 = 4;
 /// How long the last reading of one register at one node may take.
-const READ_WITHIN: Duration = Duration::from_secs(5);
+const FINAL_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One register, and a client of its group.
 #[derive(Clone)]
@@ -45,13 +45,13 @@ fn registers(clients: &Clients) -> Vec<Register> {
 pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut JoinSet<()>) {
     let registers = registers(clients);
     let workers = registers.len() + clients.spec.concurrency;
-    let every = every(clients.spec.rate, workers);
+    let period = worker_interval(clients.spec.rate, workers);
     for register in &registers {
-        tasks.spawn(write(clients.clone(), switches.clone(), register.clone(), every));
+        tasks.spawn(write(clients.clone(), switches.clone(), register.clone(), period));
     }
     let registers: Arc<[Register]> = registers.into();
     for number in 0..clients.spec.concurrency {
-        tasks.spawn(read(clients.clone(), switches.clone(), registers.clone(), number, every));
+        tasks.spawn(read(clients.clone(), switches.clone(), registers.clone(), number, period));
     }
 }
 
@@ -66,24 +66,24 @@ struct Writer {
     end: u64,
 }
 
-async fn write(clients: Clients, switches: Arc<Switches>, register: Register, every: Duration) {
+async fn write(clients: Clients, switches: Arc<Switches>, register: Register, period: Duration) {
     let mut rng = clients.rng.rng(&format!("offsets {} {}", register.group, register.queue));
     let mut writer =
         Writer { process: clients.recorder.new_process(), highest: 0, unused: Vec::new(), end: 0 };
     let mut node = 0;
-    let mut ticks = interval(every);
+    let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while !switches.stopped() {
+    while !switches.is_stopped() {
         ticks.tick().await;
-        if !switches.may_send() {
+        if !switches.is_sending() {
             continue;
         }
         let step = rng.random_range(1..=3);
         if writer.highest + step > writer.end || rng.random_range(0..MAX_ONE_IN) == 0 {
             writer.end = max(&clients, &register, writer.process, node).await.unwrap_or(writer.end);
         }
-        let back = rng.random_range(0..RESET_ONE_IN) == 0 && !writer.unused.is_empty();
-        let (function, value) = if back {
+        let resets = rng.random_range(0..RESET_ONE_IN) == 0 && !writer.unused.is_empty();
+        let (function, value) = if resets {
             let at = rng.random_range(0..writer.unused.len());
             (Function::Reset, writer.unused.swap_remove(at))
         } else if writer.highest + step <= writer.end {
@@ -95,8 +95,10 @@ async fn write(clients: Clients, switches: Arc<Switches>, register: Register, ev
             continue;
         };
         let outcome = store(&clients, &register, writer.process, node, function, value).await;
-        if function == Function::Reset || matches!(&outcome, Outcome::Failed(why) if why.contains("reset")) {
-            take_reset(&clients, &register, node).await;
+        if function == Function::Reset
+            || matches!(&outcome, Outcome::Failed(cause) if cause.contains("reset"))
+        {
+            consume_reset(&clients, &register, node).await;
         }
         if outcome != Outcome::Acked {
             node = (node + 1) % clients.size();
@@ -115,42 +117,42 @@ async fn store(
     function: Function,
     value: u64,
 ) -> Outcome {
-    let (addr, within) = (&clients.addr(node), clients.spec.timeout.mean);
-    let asked = Facts { number: Some(value), ..of(clients, register, node) };
+    let (addr, timeout) = (&clients.addr(node), clients.spec.timeout.mean);
+    let request = Fields { number: Some(value), ..register_fields(clients, register, node) };
     let mut outcome = Outcome::Acked;
-    let work = async {
+    let operation = async {
         outcome = match function {
-            Function::Reset => register.client.reset_offset(addr, &register.queue, value, within).await,
-            _ => register.client.commit_offset(addr, &register.queue, value, within).await,
+            Function::Reset => register.client.reset_offset(addr, &register.queue, value, timeout).await,
+            _ => register.client.commit_offset(addr, &register.queue, value, timeout).await,
         };
-        told_of(outcome.clone())
+        completion_of(outcome.clone())
     };
-    operate(clients, process, function, asked, work).await;
+    record_op(clients, process, function, request, operation).await;
     outcome
 }
 
 /// A reset stands against every consumer until one has been told of it. Whether this one was matters to nobody: the
 /// next store is refused if not, and it is tried again.
-async fn take_reset(clients: &Clients, register: &Register, node: usize) {
-    let (addr, within) = (&clients.addr(node), clients.spec.timeout.mean);
-    let _ = register.client.pull(addr, &register.queue, 0, 1, within).await;
+async fn consume_reset(clients: &Clients, register: &Register, node: usize) {
+    let (addr, timeout) = (&clients.addr(node), clients.spec.timeout.mean);
+    let _ = register.client.pull(addr, &register.queue, 0, 1, timeout).await;
 }
 
 async fn max(clients: &Clients, register: &Register, process: u64, node: usize) -> Option<u64> {
-    let asked = Facts { group: None, ..of(clients, register, node) };
+    let request = Fields { group: None, ..register_fields(clients, register, node) };
     let mut end = None;
-    let work = async {
+    let operation = async {
         let addr = clients.addr(node);
-        let told = register.client.max_offset(&addr, &register.queue, clients.spec.timeout.mean);
-        match told.await {
-            Ok(told) => {
-                end = Some(told);
-                (Kind::Ok, Facts { number: end, ..Facts::default() })
+        let response = register.client.max_offset(&addr, &register.queue, clients.spec.timeout.mean);
+        match response.await {
+            Ok(response) => {
+                end = Some(response);
+                (Kind::Ok, Fields { number: end, ..Fields::default() })
             }
-            Err(error) => (Kind::Fail, failed(&format!("{error:#}"))),
+            Err(error) => (Kind::Fail, error_fields(&format!("{error:#}"))),
         }
     };
-    operate(clients, process, Function::Max, asked, work).await;
+    record_op(clients, process, Function::Max, request, operation).await;
     end
 }
 
@@ -159,13 +161,13 @@ async fn read(
     switches: Arc<Switches>,
     registers: Arc<[Register]>,
     number: usize,
-    every: Duration,
+    period: Duration,
 ) {
     let mut rng: StdRng = clients.rng.rng(&format!("offset reader {number}"));
     let process = clients.recorder.new_process();
-    let mut ticks = interval(every);
+    let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while !switches.stopped() {
+    while !switches.is_stopped() {
         ticks.tick().await;
         let register = &registers[rng.random_range(0..registers.len())];
         let node = rng.random_range(0..clients.size());
@@ -173,22 +175,22 @@ async fn read(
     }
 }
 
-async fn query(clients: &Clients, register: &Register, process: u64, node: usize, within: Duration) -> Kind {
-    let work = async {
-        match register.client.stored_offset(&clients.addr(node), &register.queue, within).await {
-            Ok(number) => (Kind::Ok, Facts { number, ..Facts::default() }),
-            Err(error) => (Kind::Fail, failed(&format!("{error:#}"))),
+async fn query(clients: &Clients, register: &Register, process: u64, node: usize, timeout: Duration) -> Kind {
+    let operation = async {
+        match register.client.stored_offset(&clients.addr(node), &register.queue, timeout).await {
+            Ok(number) => (Kind::Ok, Fields { number, ..Fields::default() }),
+            Err(error) => (Kind::Fail, error_fields(&format!("{error:#}"))),
         }
     };
-    operate(clients, process, Function::Query, of(clients, register, node), work).await
+    record_op(clients, process, Function::Query, register_fields(clients, register, node), operation).await
 }
 
-fn of(clients: &Clients, register: &Register, node: usize) -> Facts {
-    Facts {
+fn register_fields(clients: &Clients, register: &Register, node: usize) -> Fields {
+    Fields {
         queue: Some(register.queue.to_string().into()),
         group: Some(register.group.clone()),
         node: Some(clients.name(node)),
-        ..Facts::default()
+        ..Fields::default()
     }
 }
 
@@ -197,7 +199,7 @@ pub async fn read_all(clients: &Clients) {
     let process = clients.recorder.new_process();
     for register in registers(clients) {
         for node in 0..clients.size() {
-            query(clients, &register, process, node, READ_WITHIN).await;
+            query(clients, &register, process, node, FINAL_QUERY_TIMEOUT).await;
         }
         max(clients, &register, process, 0).await;
     }

@@ -10,8 +10,8 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt as _, future::BoxFuture};
 use harness::body;
 use harness::outcome::Outcome;
-use harness::raw_client::{Line, Queue};
-use harness::{Run, View};
+use harness::raw_client::{Pipeline, Queue};
+use harness::{ClusterView, ProcessState};
 use platform::RngSource;
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -19,39 +19,39 @@ use rand::seq::IndexedRandom;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
-use super::clients::{Clients, Switches, every};
-use super::sender::told_of_send;
-use crate::history::{Facts, Function, Kind, Process};
+use super::clients::{Clients, Switches, worker_interval};
+use super::sender::send_completion;
+use crate::history::{Fields, Function, Kind, Process};
 use crate::scenario::Connect;
 
 /// Number of sends that share a unique key, over all senders.
-const SENDS_A_KEY: u32 = 64;
+const SENDS_PER_KEY: u32 = 64;
 /// One of this many bursts begins with a new connection. After a kill all senders are connected to the one follower that is
 /// left; this spreads them again.
-const BURSTS_A_CONNECTION: u32 = 24;
+const BURSTS_PER_CONNECTION: u32 = 24;
 
 /// The message object of an application. Every send of it has its unique key.
-pub(super) struct Message(Mutex<Keys>);
+pub(super) struct SharedMessage(Mutex<Keys>);
 
 struct Keys {
     rng: StdRng,
     key: Arc<str>,
-    left: u32,
+    remaining: u32,
 }
 
-impl Message {
+impl SharedMessage {
     pub(super) fn new(rng: &dyn RngSource) -> Self {
-        Self(Mutex::new(Keys { rng: rng.rng("unique keys"), key: "".into(), left: 0 }))
+        Self(Mutex::new(Keys { rng: rng.rng("unique keys"), key: "".into(), remaining: 0 }))
     }
 
-    /// The key of the next send. After [`SENDS_A_KEY`] sends the application makes a new object.
+    /// The key of the next send. After [`SENDS_PER_KEY`] sends the application makes a new object.
     fn key(&self) -> Arc<str> {
         let mut keys = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if keys.left == 0 {
+        if keys.remaining == 0 {
             let number: u128 = keys.rng.random();
-            (keys.key, keys.left) = (format!("{number:032X}").into(), SENDS_A_KEY);
+            (keys.key, keys.remaining) = (format!("{number:032X}").into(), SENDS_PER_KEY);
         }
-        keys.left -= 1;
+        keys.remaining -= 1;
         keys.key.clone()
     }
 }
@@ -63,8 +63,8 @@ struct Worker {
 }
 
 /// A send that has ended.
-struct Ended {
-    by: Worker,
+struct Completion {
+    worker: Worker,
     connection: u64,
     is_acked: bool,
 }
@@ -72,93 +72,93 @@ struct Ended {
 /// A sender and its connection.
 struct Sender {
     clients: Clients,
-    message: Arc<Message>,
-    views: watch::Receiver<Option<View>>,
+    message: Arc<SharedMessage>,
+    views: watch::Receiver<Option<ClusterView>>,
     rng: StdRng,
-    line: Option<(usize, Line)>,
+    connection: Option<(usize, Pipeline)>,
     idle: Vec<Worker>,
-    under_way: FuturesUnordered<BoxFuture<'static, Ended>>,
+    in_flight: FuturesUnordered<BoxFuture<'static, Completion>>,
 }
 
 pub(super) async fn run(
     clients: Clients,
     switches: Arc<Switches>,
-    views: watch::Receiver<Option<View>>,
-    message: Arc<Message>,
+    views: watch::Receiver<Option<ClusterView>>,
+    message: Arc<SharedMessage>,
     number: usize,
 ) {
     let spec = &clients.spec;
     let queues: Vec<Queue> =
         clients.queues.iter().skip(number % spec.queues).step_by(spec.queues).cloned().collect();
     let burst = spec.in_flight;
-    let period = every(spec.rate, spec.concurrency) * burst as u32;
+    let period = worker_interval(spec.rate, spec.concurrency) * burst as u32;
     // One sender after the other, so that there is always somebody's burst under way.
     let mut ticks = interval_at(Instant::now() + period * number as u32 / spec.concurrency as u32, period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let rng = clients.rng.rng(&format!("pipelined sender {number}"));
-    let (idle, under_way) = (Vec::new(), FuturesUnordered::new());
-    let mut sender = Sender { clients, message, views, rng, line: None, idle, under_way };
-    let mut turns = queues.iter().cycle();
-    while !switches.stopped() {
+    let (idle, in_flight) = (Vec::new(), FuturesUnordered::new());
+    let mut sender = Sender { clients, message, views, rng, connection: None, idle, in_flight };
+    let mut queue_cycle = queues.iter().cycle();
+    while !switches.is_stopped() {
         tokio::select! {
-            Some(ended) = sender.under_way.next() => sender.end(ended),
+            Some(completion) = sender.in_flight.next() => sender.complete(completion),
             _ = ticks.tick() => {
-                if !switches.may_send() || !sender.connect().await {
+                if !switches.is_sending() || !sender.connect().await {
                     continue;
                 }
-                while sender.under_way.len() < burst && let Some(queue) = turns.next() {
-                    sender.begin(queue).await;
+                while sender.in_flight.len() < burst && let Some(queue) = queue_cycle.next() {
+                    sender.start_send(queue).await;
                 }
             }
         }
     }
-    while sender.under_way.next().await.is_some() {}
+    while sender.in_flight.next().await.is_some() {}
 }
 
 impl Sender {
     /// Keeps the connection, or makes one to another node. What is under way on the one before is still waited for.
     async fn connect(&mut self) -> bool {
-        if let Some((node, line)) = &self.line
-            && self.rng.random_range(0..BURSTS_A_CONNECTION) > 0
+        if let Some((node, line)) = &self.connection
+            && self.rng.random_range(0..BURSTS_PER_CONNECTION) > 0
             && line.is_open()
-            && self.may_be_at(*node)
+            && self.may_stay_at(*node)
         {
             return true;
         }
-        self.line = None;
-        let nodes: Vec<usize> =
-            (0..self.clients.size()).filter(|node| self.is_to_connect_to(*node)).collect();
+        self.connection = None;
+        let nodes: Vec<usize> = (0..self.clients.size()).filter(|node| self.may_connect_to(*node)).collect();
         let Some(&node) = nodes.choose(&mut self.rng) else { return false };
         let (client, addr) = (self.clients.client.clone(), self.clients.addr(node));
-        let line = Line::open(&client, &addr).await;
-        self.line = line.ok().map(|line| (node, line));
-        self.line.is_some()
+        let line = Pipeline::open(&client, &addr).await;
+        self.connection = line.ok().map(|line| (node, line));
+        self.connection.is_some()
     }
 
     /// Whether a sender that is connected to this node stays there.
-    fn may_be_at(&self, node: usize) -> bool {
-        let leader = self.views.borrow().as_ref().and_then(View::leader);
+    fn may_stay_at(&self, node: usize) -> bool {
+        let leader = self.views.borrow().as_ref().and_then(ClusterView::leader);
         self.clients.spec.connect == Connect::Any || leader != Some(node)
     }
 
     /// Whether a sender may connect to this node now.
-    fn is_to_connect_to(&self, node: usize) -> bool {
-        let runs = self.views.borrow().as_ref().is_some_and(|view| view.nodes[node].run == Run::Up);
-        self.clients.proxy.is_some() || runs && self.may_be_at(node)
+    fn may_connect_to(&self, node: usize) -> bool {
+        let is_running =
+            self.views.borrow().as_ref().is_some_and(|view| view.nodes[node].state == ProcessState::Up);
+        self.clients.proxy.is_some() || is_running && self.may_stay_at(node)
     }
 
     /// A sender that may connect to any node leaves one that does not take its messages. It has no alternative to
     /// the proxy.
-    fn end(&mut self, ended: Ended) {
+    fn complete(&mut self, completion: Completion) {
         let leaves =
-            !ended.is_acked && self.clients.spec.connect == Connect::Any && self.clients.proxy.is_none();
-        self.line.take_if(|(_, line)| leaves && line.id() == ended.connection);
-        self.idle.push(ended.by);
+            !completion.is_acked && self.clients.spec.connect == Connect::Any && self.clients.proxy.is_none();
+        self.connection.take_if(|(_, line)| leaves && line.id() == completion.connection);
+        self.idle.push(completion.worker);
     }
 
     /// Records a send, and queues it on the connection behind those before it.
-    async fn begin(&mut self, queue: &Queue) {
-        let Some((node, line)) = &self.line else { return };
+    async fn start_send(&mut self, queue: &Queue) {
+        let Some((node, line)) = &self.connection else { return };
         let clients = self.clients.clone();
         let mut worker =
             self.idle.pop().unwrap_or_else(|| Worker { process: clients.recorder.new_process(), sent: 0 });
@@ -167,25 +167,25 @@ impl Sender {
         worker.sent += 1;
         let body = body::encode(&value, &attempt, clients.spec.body_bytes);
         let (connection, unique_key) = (line.id(), self.message.key());
-        let facts = Facts {
+        let fields = Fields {
             queue: Some(queue.to_string().into()),
             value: Some(value.into()),
             attempt: Some(attempt.into()),
             node: Some(clients.name(*node)),
             connection: Some(connection),
             unique_key: Some(unique_key.clone()),
-            ..Facts::default()
+            ..Fields::default()
         };
-        clients.recorder.record(Process::Worker(worker.process), Kind::Invoke, Function::Send, facts);
-        let sending = line.begin(queue, body, &unique_key, clients.spec.timeout.mean).await;
-        self.under_way.push(Box::pin(async move {
+        clients.recorder.record(Process::Worker(worker.process), Kind::Invoke, Function::Send, fields);
+        let sending = line.start_send(queue, body, &unique_key, clients.spec.timeout.mean).await;
+        self.in_flight.push(Box::pin(async move {
             let (outcome, sent) = sending.await;
-            let (kind, facts) = told_of_send(&outcome, sent);
-            clients.recorder.record(Process::Worker(worker.process), kind, Function::Send, facts);
+            let (kind, fields) = send_completion(&outcome, sent);
+            clients.recorder.record(Process::Worker(worker.process), kind, Function::Send, fields);
             if matches!(outcome, Outcome::Unknown(_)) {
                 worker = Worker { process: clients.recorder.new_process(), sent: 0 };
             }
-            Ended { by: worker, connection, is_acked: outcome == Outcome::Acked }
+            Completion { worker, connection, is_acked: outcome == Outcome::Acked }
         }));
     }
 }

@@ -4,18 +4,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use harness::raw_client::{Page, Pulled, Queue};
+use harness::raw_client::{Page, PulledMessage, Queue};
 use rand::Rng;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::clients::{Clients, Switches, failed};
-use crate::history::{Facts, Function, Kind, Process, Record};
+use super::clients::{Clients, Switches, error_fields};
+use crate::history::{Fields, Function, Kind, Process, Record};
 
 /// How often an idle consumer asks.
-const IDLE: Duration = Duration::from_millis(200);
+const IDLE_INTERVAL: Duration = Duration::from_millis(200);
 /// How often a consumer asks that has just been given something.
-const BUSY: Duration = Duration::from_millis(20);
+const BUSY_INTERVAL: Duration = Duration::from_millis(20);
 /// Messages a page, at most. RocketMQ gives no more at once.
 const PAGE_MESSAGES: u32 = 32;
 /// One of this many polls is followed by going back.
@@ -23,7 +23,7 @@ const SEEK_ONE_IN: u32 = 50;
 /// How far back it goes, at most.
 const SEEK_BACK_MAX: u64 = 100;
 /// How long a page may take.
-const PAGE_WITHIN: Duration = Duration::from_secs(3);
+const PULL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Publishes the offset after the last message read to `progress`.
 pub(super) async fn run(
@@ -37,16 +37,17 @@ pub(super) async fn run(
     let process = clients.recorder.new_process();
     let mut node = rng.random_range(0..clients.size());
     let mut position = 0;
-    let mut idle_ticks = interval(IDLE);
-    let mut busy_ticks = interval(BUSY);
+    let mut idle_ticks = interval(IDLE_INTERVAL);
+    let mut busy_ticks = interval(BUSY_INTERVAL);
     idle_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     busy_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut busy = false;
     let seek = |position| {
-        let facts = Facts { queue: Some(queue.to_string().into()), from: Some(position), ..Facts::default() };
-        clients.recorder.record(Process::Worker(process), Kind::Info, Function::Seek, facts);
+        let fields =
+            Fields { queue: Some(queue.to_string().into()), from: Some(position), ..Fields::default() };
+        clients.recorder.record(Process::Worker(process), Kind::Info, Function::Seek, fields);
     };
-    while !switches.stopped() {
+    while !switches.is_stopped() {
         if !busy {
             idle_ticks.tick().await;
         } else if !switches.is_catching_up() {
@@ -62,7 +63,7 @@ pub(super) async fn run(
                     position = last.queue_offset + 1;
                     progress.send_modify(|next| *next = position.max(*next));
                     busy = true;
-                } else if clients.retention && !page.elsewhere && page.min > position {
+                } else if clients.retention && !page.is_redirect && page.min > position {
                     position = page.min;
                     seek(position);
                     busy = true;
@@ -89,42 +90,42 @@ async fn read(
     node: usize,
     from: u64,
 ) -> Result<Page, ()> {
-    let facts = Facts {
+    let fields = Fields {
         queue: Some(queue.to_string().into()),
         node: Some(clients.name(node)),
         group: Some(format!("g{group}").into()),
         from: Some(from),
-        ..Facts::default()
+        ..Fields::default()
     };
-    let who = Process::Worker(process);
-    clients.recorder.record(who, Kind::Invoke, function, facts);
-    match clients.client.pull(&clients.addr(node), queue, from, PAGE_MESSAGES, PAGE_WITHIN).await {
+    let worker = Process::Worker(process);
+    clients.recorder.record(worker, Kind::Invoke, function, fields);
+    match clients.client.pull(&clients.addr(node), queue, from, PAGE_MESSAGES, PULL_TIMEOUT).await {
         Ok(page) => {
-            clients.recorder.record(who, Kind::Ok, function, facts_of(&page, false));
+            clients.recorder.record(worker, Kind::Ok, function, page_fields(&page, false));
             Ok(page)
         }
         Err(error) => {
-            clients.recorder.record(who, Kind::Fail, function, failed(&format!("{error:#}")));
+            clients.recorder.record(worker, Kind::Fail, function, error_fields(&format!("{error:#}")));
             Err(())
         }
     }
 }
 
 /// A page as a history tells it.
-pub(super) fn facts_of(page: &Page, done: bool) -> Facts {
-    Facts {
+pub(super) fn page_fields(page: &Page, done: bool) -> Fields {
+    Fields {
         records: Some(page.messages.iter().map(record_of).collect()),
         next: Some(page.next),
         min: Some(page.min),
         max: Some(page.max),
         term: page.term,
         done,
-        ..Facts::default()
+        ..Fields::default()
     }
 }
 
 /// A message as a history tells it.
-pub(super) fn record_of(message: &Pulled) -> Record {
+pub(super) fn record_of(message: &PulledMessage) -> Record {
     let (value, attempt, damage) = match &message.body {
         Ok(body) => (body.value.as_str().into(), body.attempt.as_str().into(), None),
         Err(damage) => ("".into(), "".into(), Some(damage.to_string())),

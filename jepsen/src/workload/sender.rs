@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use harness::body;
 use harness::outcome::Outcome;
-use harness::raw_client::{Queue, Sent};
+use harness::raw_client::{Queue, SendAck};
 use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::clients::{Clients, Switches, failed};
-use crate::history::{Facts, Function, Kind, Process};
+use super::clients::{Clients, Switches, error_fields};
+use crate::history::{Fields, Function, Kind, Process};
 
 /// This many of a hundred sends go to the first queue: order and offsets break where many meet.
 const HOT_PERCENT: u32 = 80;
@@ -24,19 +24,19 @@ pub(super) async fn run(clients: Clients, switches: Arc<Switches>, number: usize
     let mut sent = 0_u64;
     let mut node = number % clients.size();
     let stray = number % STRAY_ONE_IN == STRAY_ONE_IN - 1;
-    let every = Duration::from_secs(1) * clients.spec.concurrency as u32 / clients.spec.rate;
-    let mut ticks = interval(every.max(Duration::from_micros(100)));
+    let period = Duration::from_secs(1) * clients.spec.concurrency as u32 / clients.spec.rate;
+    let mut ticks = interval(period.max(Duration::from_micros(100)));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while !switches.stopped() {
+    while !switches.is_stopped() {
         ticks.tick().await;
-        if !switches.may_send() {
+        if !switches.is_sending() {
             continue;
         }
         let queue = pick_queue(&clients.queues, &mut rng);
         let to = if stray { rng.random_range(0..clients.size()) } else { node };
         let value = format!("{process}-{sent}");
         sent += 1;
-        match attempt(&clients, process, queue, &value, to, false).await.0 {
+        match send_once(&clients, process, queue, &value, to, false).await.0 {
             Outcome::Acked => node = to,
             Outcome::Failed(_) => node = (to + 1) % clients.size(),
             Outcome::Unknown(_) => {
@@ -56,48 +56,48 @@ fn pick_queue<'a>(queues: &'a [Queue], rng: &mut StdRng) -> &'a Queue {
 }
 
 /// Sends one message once and takes down what came of it.
-pub(super) async fn attempt(
+pub(super) async fn send_once(
     clients: &Clients,
     process: u64,
     queue: &Queue,
     value: &str,
     to: usize,
     sentinel: bool,
-) -> (Outcome, Option<Sent>) {
+) -> (Outcome, Option<SendAck>) {
     let attempt = format!("{value}.0");
     let body = body::encode(value, &attempt, clients.spec.body_bytes);
-    let facts = Facts {
+    let fields = Fields {
         queue: Some(queue.to_string().into()),
         value: Some(value.into()),
         attempt: Some(attempt.into()),
         node: Some(clients.name(to)),
         sentinel,
-        ..Facts::default()
+        ..Fields::default()
     };
-    let who = Process::Worker(process);
-    clients.recorder.record(who, Kind::Invoke, Function::Send, facts);
+    let worker = Process::Worker(process);
+    clients.recorder.record(worker, Kind::Invoke, Function::Send, fields);
     let (outcome, sent) =
         clients.client.send(&clients.addr(to), queue, body, clients.spec.timeout.mean).await;
-    let (kind, facts) = told_of_send(&outcome, sent);
-    clients.recorder.record(who, kind, Function::Send, facts);
+    let (kind, fields) = send_completion(&outcome, sent);
+    clients.recorder.record(worker, kind, Function::Send, fields);
     (outcome, sent)
 }
 
 /// What a history says of the outcome of a send.
-pub(super) fn told_of_send(outcome: &Outcome, sent: Option<Sent>) -> (Kind, Facts) {
+pub(super) fn send_completion(outcome: &Outcome, sent: Option<SendAck>) -> (Kind, Fields) {
     match (outcome, sent) {
         (Outcome::Acked, Some(sent)) => {
-            let facts = Facts {
+            let fields = Fields {
                 queue_offset: Some(sent.queue_offset),
                 commitlog_offset: Some(sent.commitlog_offset),
                 term: sent.term,
                 log_index: sent.log_index,
-                ..Facts::default()
+                ..Fields::default()
             };
-            (Kind::Ok, facts)
+            (Kind::Ok, fields)
         }
-        (Outcome::Acked, None) => (Kind::Info, failed("acknowledged without a place")),
-        (Outcome::Failed(cause), _) => (Kind::Fail, failed(cause)),
-        (Outcome::Unknown(cause), _) => (Kind::Info, failed(cause)),
+        (Outcome::Acked, None) => (Kind::Info, error_fields("acknowledged without a place")),
+        (Outcome::Failed(cause), _) => (Kind::Fail, error_fields(cause)),
+        (Outcome::Unknown(cause), _) => (Kind::Info, error_fields(cause)),
     }
 }

@@ -9,23 +9,23 @@ use std::time::Duration;
 
 use harness::body;
 use harness::outcome::Outcome;
-use harness::raw_client::{Half, Queue, RawClient};
+use harness::raw_client::{HalfMessage, Queue, RawClient};
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::clients::{Clients, Switches, every, told_of};
+use super::clients::{Clients, Switches, completion_of, worker_interval};
 use super::reader;
-use crate::history::{Facts, Function, Kind, Process};
+use crate::history::{Fields, Function, Kind, Process};
 use crate::recorder::Recorder;
 
 /// Brokers hear of the sender so often, and after a restart not before that.
-const ANNOUNCE: Duration = Duration::from_secs(1);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Of ten transactions so many are committed.
 const COMMITS_OF_10: u32 = 7;
 /// One of so many is left to the brokers' questions.
-const SILENT_ONE_IN: u32 = 4;
+const CHECK_BACK_ONE_IN: u32 = 4;
 
 /// What was decided, by attempt.
 #[derive(Clone, Default)]
@@ -36,7 +36,7 @@ impl Decisions {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(attempt.to_owned(), commits);
     }
 
-    fn of(&self, attempt: &str) -> Option<bool> {
+    fn get(&self, attempt: &str) -> Option<bool> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(attempt).copied()
     }
 }
@@ -51,60 +51,60 @@ struct Producer {
 
 pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut JoinSet<()>) {
     let decisions = Decisions::default();
-    let answer = {
+    let on_check_back = {
         let (recorder, decisions) = (clients.recorder.clone(), decisions.clone());
-        move |asked: &body::Body| {
-            let commits = decisions.of(&asked.attempt)?;
-            note_answer(&recorder, &asked.attempt);
+        move |body: &body::Body| {
+            let commits = decisions.get(&body.attempt)?;
+            record_check_back(&recorder, &body.attempt);
             Some(commits)
         }
     };
-    let client = clients.client.transactional(&format!("{}txn", clients.tag), Box::new(answer));
+    let client = clients.client.transactional(&format!("{}txn", clients.prefix), Box::new(on_check_back));
     let producer = Producer { clients: clients.clone(), client, decisions };
     for node in 0..clients.size() {
-        tasks.spawn(announce(producer.clone(), switches.clone(), node));
+        tasks.spawn(send_heartbeats(producer.clone(), switches.clone(), node));
     }
     for number in 0..clients.spec.concurrency {
         tasks.spawn(send(producer.clone(), switches.clone(), number));
     }
-    for queue in Clients::queues(&clients.tag, &clients.spec) {
+    for queue in Clients::queues(&clients.prefix, &clients.spec) {
         tasks.spawn(reader::follow(clients.clone(), switches.clone(), queue, Function::TxnPoll));
     }
 }
 
 /// Taken down before the answer leaves: from now on the group may know.
-fn note_answer(recorder: &Recorder, attempt: &str) {
-    let who = Process::Worker(recorder.new_process());
-    recorder.record(who, Kind::Invoke, Function::TxnCheck, of_attempt(attempt));
-    recorder.record(who, Kind::Ok, Function::TxnCheck, Facts::default());
+fn record_check_back(recorder: &Recorder, attempt: &str) {
+    let worker = Process::Worker(recorder.new_process());
+    recorder.record(worker, Kind::Invoke, Function::TxnCheck, attempt_fields(attempt));
+    recorder.record(worker, Kind::Ok, Function::TxnCheck, Fields::default());
 }
 
-fn of_attempt(attempt: &str) -> Facts {
-    Facts { attempt: Some(attempt.into()), ..Facts::default() }
+fn attempt_fields(attempt: &str) -> Fields {
+    Fields { attempt: Some(attempt.into()), ..Fields::default() }
 }
 
 /// Tells one broker again and again whom it can ask; a node that is down hears it when it is back.
-async fn announce(producer: Producer, switches: Arc<Switches>, node: usize) {
+async fn send_heartbeats(producer: Producer, switches: Arc<Switches>, node: usize) {
     let Producer { clients, client, .. } = &producer;
-    let mut ticks = interval(ANNOUNCE);
+    let mut ticks = interval(HEARTBEAT_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while !switches.stopped() {
+    while !switches.is_stopped() {
         ticks.tick().await;
-        let _ = client.announce(&clients.addr(node), client.group(), ANNOUNCE).await;
+        let _ = client.heartbeat(&clients.addr(node), client.group(), HEARTBEAT_INTERVAL).await;
     }
 }
 
 async fn send(producer: Producer, switches: Arc<Switches>, number: usize) {
     let clients = &producer.clients;
     let mut rng = clients.rng.rng(&format!("txn sender {number}"));
-    let queues = Clients::queues(&clients.tag, &clients.spec);
+    let queues = Clients::queues(&clients.prefix, &clients.spec);
     let (mut process, mut sent) = (clients.recorder.new_process(), 0_u64);
     let mut node = number % clients.size();
-    let mut ticks = interval(every(clients.spec.rate, clients.spec.concurrency));
+    let mut ticks = interval(worker_interval(clients.spec.rate, clients.spec.concurrency));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while !switches.stopped() {
+    while !switches.is_stopped() {
         ticks.tick().await;
-        if !switches.may_send() {
+        if !switches.is_sending() {
             continue;
         }
         let Some(queue) = queues.choose(&mut rng) else { return };
@@ -117,9 +117,9 @@ async fn send(producer: Producer, switches: Arc<Switches>, number: usize) {
         let (mut outcome, half) = producer.begin(process, queue, &value, commits, node).await;
         if let Some(half) = half {
             if commits {
-                clients.awaited.wait_for(&value);
+                clients.outstanding.insert(&value);
             }
-            if !rng.random_ratio(1, SILENT_ONE_IN) {
+            if !rng.random_ratio(1, CHECK_BACK_ONE_IN) {
                 outcome = producer.end(process, &value, &half, commits, node).await;
             }
         }
@@ -140,35 +140,43 @@ impl Producer {
         value: &str,
         commits: bool,
         node: usize,
-    ) -> (Outcome, Option<Half>) {
+    ) -> (Outcome, Option<HalfMessage>) {
         let Self { clients, client, decisions } = self;
         let attempt = attempt_of(value);
         decisions.decide(&attempt, commits);
-        let facts = Facts {
+        let fields = Fields {
             queue: Some(queue.to_string().into()),
             value: Some(value.into()),
             node: Some(clients.name(node)),
             commit: Some(commits),
-            ..of_attempt(&attempt)
+            ..attempt_fields(&attempt)
         };
-        let who = Process::Worker(process);
-        clients.recorder.record(who, Kind::Invoke, Function::TxnHalf, facts);
+        let worker = Process::Worker(process);
+        clients.recorder.record(worker, Kind::Invoke, Function::TxnHalf, fields);
         let body = body::encode(value, &attempt, clients.spec.body_bytes);
-        let (addr, within) = (&clients.addr(node), clients.spec.timeout.mean);
-        let (outcome, half) = client.begin(addr, queue, body, &attempt, within).await;
-        let (kind, facts) = told_of(outcome.clone());
-        clients.recorder.record(who, kind, Function::TxnHalf, facts);
+        let (addr, timeout) = (&clients.addr(node), clients.spec.timeout.mean);
+        let (outcome, half) = client.send_half(addr, queue, body, &attempt, timeout).await;
+        let (kind, fields) = completion_of(outcome.clone());
+        clients.recorder.record(worker, kind, Function::TxnHalf, fields);
         (outcome, half)
     }
 
-    async fn end(&self, process: u64, value: &str, half: &Half, commits: bool, node: usize) -> Outcome {
+    async fn end(
+        &self,
+        process: u64,
+        value: &str,
+        half: &HalfMessage,
+        commits: bool,
+        node: usize,
+    ) -> Outcome {
         let Self { clients, client, .. } = self;
-        let facts = Facts { node: Some(clients.name(node)), ..of_attempt(&attempt_of(value)) };
-        let who = Process::Worker(process);
-        clients.recorder.record(who, Kind::Invoke, Function::TxnEnd, facts);
-        let outcome = client.end(&clients.addr(node), half, commits, clients.spec.timeout.mean).await;
-        let (kind, facts) = told_of(outcome.clone());
-        clients.recorder.record(who, kind, Function::TxnEnd, facts);
+        let fields = Fields { node: Some(clients.name(node)), ..attempt_fields(&attempt_of(value)) };
+        let worker = Process::Worker(process);
+        clients.recorder.record(worker, Kind::Invoke, Function::TxnEnd, fields);
+        let outcome =
+            client.end_transaction(&clients.addr(node), half, commits, clients.spec.timeout.mean).await;
+        let (kind, fields) = completion_of(outcome.clone());
+        clients.recorder.record(worker, kind, Function::TxnEnd, fields);
         outcome
     }
 }

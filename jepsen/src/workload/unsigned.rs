@@ -8,8 +8,8 @@ use protocol::{Command, RequestCode, ResponseCode};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::clients::{Clients, Switches, every, failed, operate};
-use crate::history::{Facts, Function, Kind};
+use super::clients::{Clients, Switches, error_fields, record_op, worker_interval};
+use crate::history::{Fields, Function, Kind};
 
 /// Starts `concurrency` workers per node, so that a node which holds requests does not slow down the probes of the others.
 /// One more probes the proxy, if there is one.
@@ -33,12 +33,12 @@ async fn run(clients: Clients, switches: Arc<Switches>, node: usize) {
         ("pull", client.pull_request(queue, 0, 1)),
         ("getBrokerConfig", Command::request(RequestCode::GET_BROKER_CONFIG)),
     ];
-    let mut ticks = interval(every(clients.spec.rate, clients.spec.concurrency * clients.size()));
+    let mut ticks = interval(worker_interval(clients.spec.rate, clients.spec.concurrency * clients.size()));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let process = clients.recorder.new_process();
     for (name, request) in requests.iter().cycle() {
         ticks.tick().await;
-        if switches.stopped() {
+        if switches.is_stopped() {
             return;
         }
         let probe = async {
@@ -47,12 +47,13 @@ async fn run(clients: Clients, switches: Arc<Switches>, node: usize) {
                     let is_served =
                         [ResponseCode::SUCCESS, ResponseCode::PULL_NOT_FOUND].contains(&response.code);
                     let number = u64::try_from(response.code).ok();
-                    (if is_served { Kind::Ok } else { Kind::Fail }, Facts { number, ..Facts::default() })
+                    (if is_served { Kind::Ok } else { Kind::Fail }, Fields { number, ..Fields::default() })
                 }
-                Err(error) => (Kind::Fail, failed(&error.to_string())),
+                Err(error) => (Kind::Fail, error_fields(&error.to_string())),
             }
         };
-        let facts = Facts { node: Some(clients.name(node)), value: Some((*name).into()), ..Facts::default() };
-        operate(&clients, process, Function::Unsigned, facts, probe).await;
+        let fields =
+            Fields { node: Some(clients.name(node)), value: Some((*name).into()), ..Fields::default() };
+        record_op(&clients, process, Function::Unsigned, fields, probe).await;
     }
 }

@@ -3,10 +3,10 @@
 use harness::{binary, files, seed};
 use jepsen::checker::{Validity, check_all, overall};
 use jepsen::history::History;
-use jepsen::live::Screen;
+use jepsen::progress::Console;
 use jepsen::report::{Results, render};
-use jepsen::runner::{On, RunOptions, run};
-use jepsen::scenario::{SHIPPED, Scenario};
+use jepsen::runner::{GroupSource, RunOptions, run};
+use jepsen::scenario::{BUILTIN_SCENARIOS, Scenario};
 use platform::{Disk, OsDisk};
 
 const SCENARIO: &str = r#"
@@ -36,18 +36,20 @@ fn validity_of(results: &Results, id: &str) -> Option<Validity> {
 async fn a_wiped_node_serves_no_unsigned_request() {
     let seed = seed::pick();
     let dir = std::env::temp_dir().join(format!("trireme-chaos-enforce-{seed}"));
-    let shipped = SHIPPED.iter().find(|shipped| shipped.name == "wipe-under-enforce").unwrap();
+    let shipped = BUILTIN_SCENARIOS.iter().find(|shipped| shipped.name == "wipe-under-enforce").unwrap();
     let text = shipped.text.replace("secs = 20", "secs = 5").replace("at = \"10s\"", "at = \"4s\"");
     let options = RunOptions {
         scenario: Scenario::parse(&text, shipped.name).unwrap(),
         scenario_text: text,
         seed,
         dir: dir.clone(),
-        on: On::Own { binary: tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap() },
+        source: GroupSource::Spawn {
+            binary: tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap(),
+        },
         keep: false,
-        again: None,
+        replay: None,
         undo: None,
-        screen: Screen::new(),
+        console: Console::new(),
         stop: tokio::sync::watch::channel(false).1,
     };
     let results = run(options).await.unwrap();
@@ -66,11 +68,13 @@ async fn a_short_run_with_kills_and_a_pause_is_valid() {
         scenario_text: SCENARIO.to_owned(),
         seed,
         dir: dir.clone(),
-        on: On::Own { binary: tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap() },
+        source: GroupSource::Spawn {
+            binary: tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap(),
+        },
         keep: false,
-        again: None,
+        replay: None,
         undo: None,
-        screen: Screen::new(),
+        console: Console::new(),
         stop: tokio::sync::watch::channel(false).1,
     };
     let results = run(options).await.unwrap();
@@ -115,11 +119,13 @@ async fn a_short_run_through_the_proxy_is_valid() {
         scenario_text: PROXY_SCENARIO.to_owned(),
         seed,
         dir: dir.clone(),
-        on: On::Own { binary: tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap() },
+        source: GroupSource::Spawn {
+            binary: tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap(),
+        },
         keep: false,
-        again: None,
+        replay: None,
         undo: None,
-        screen: Screen::new(),
+        console: Console::new(),
         stop: tokio::sync::watch::channel(false).1,
     };
     let results = run(options).await.unwrap();
@@ -136,7 +142,7 @@ async fn a_short_run_through_the_proxy_is_valid() {
 
 /// S26: Ctrl-C left no verdict and 300 MB.
 #[tokio::test]
-async fn a_run_that_is_interrupted_is_judged_and_leaves_no_stores() {
+async fn an_interrupted_run_is_checked_and_leaves_no_stores() {
     let seed = seed::pick();
     let dir = std::env::temp_dir().join(format!("trireme-chaos-interrupted-{seed}"));
     let (stop, stopped) = tokio::sync::watch::channel(false);
@@ -146,16 +152,18 @@ async fn a_run_that_is_interrupted_is_judged_and_leaves_no_stores() {
         scenario_text: text,
         seed,
         dir: dir.clone(),
-        on: On::Own { binary: tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap() },
+        source: GroupSource::Spawn {
+            binary: tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap(),
+        },
         keep: false,
-        again: None,
+        replay: None,
         undo: None,
-        screen: Screen::new(),
+        console: Console::new(),
         stop: stopped,
     };
     let running = tokio::spawn(run(options));
     let acked = || files::read(&dir.join("history.jsonl")).is_ok_and(|text| text.lines().count() > 500);
-    harness::eventually("some history", harness::WAIT, async || acked().then_some(())).await;
+    harness::eventually("some history", harness::WAIT_TIMEOUT, async || acked().then_some(())).await;
     stop.send_replace(true);
     let results = running.await.unwrap().unwrap();
     println!("{}", render(&results));

@@ -1,9 +1,9 @@
 //! The requests of clients, brokers and tools: one function each, from command to command.
 
-mod answer;
+mod auth;
 mod kv;
-mod proofs;
 mod register;
+mod result;
 mod route;
 mod shared;
 mod topic;
@@ -14,9 +14,9 @@ use protocol::Command;
 use protocol::code::{request, response};
 use remoting::{Connection, Handler, Responder};
 
-use answer::{Answer, Failure, success};
+use result::{HandlerResult, RequestError, success};
 
-pub(crate) use shared::{Shared, log_gone};
+pub(crate) use shared::{Shared, log_removed};
 
 /// Answers requests. Nothing here waits, but for the changes of what is kept on disk.
 pub(crate) struct Processor {
@@ -37,9 +37,9 @@ impl Handler for Processor {
             | request::DELETE_KV_CONFIG
             | request::WIPE_WRITE_PERM_OF_BROKER
             | request::ADD_WRITE_PERM_OF_BROKER => {
-                tokio::task::spawn_blocking(move || responder.send(answer(&shared, connection, &request)));
+                tokio::task::spawn_blocking(move || responder.send(handle(&shared, connection, &request)));
             }
-            _ => responder.send(answer(&shared, connection, &request)),
+            _ => responder.send(handle(&shared, connection, &request)),
         }
     }
 
@@ -49,29 +49,29 @@ impl Handler for Processor {
 
     fn on_close(&self, connection: &Arc<Connection>) {
         self.shared.open_connections().remove(&connection.id());
-        let gone = self.shared.table_mut().connection_closed(connection.id());
-        log_gone(&gone, "connection closed");
+        let removed = self.shared.table_mut().connection_closed(connection.id());
+        log_removed(&removed, "connection closed");
     }
 }
 
-fn answer(shared: &Shared, connection: u64, request: &Command) -> Command {
+fn handle(shared: &Shared, connection: u64, request: &Command) -> Command {
     tracing::debug!(connection, code = request.code, opaque = request.opaque, "request");
-    dispatch(shared, connection, request).unwrap_or_else(|failure| {
+    dispatch(shared, connection, request).unwrap_or_else(|error| {
         tracing::debug!(
             connection,
             request = request.code,
-            code = failure.code,
-            remark = failure.remark,
+            code = error.code,
+            remark = error.remark,
             "refused"
         );
-        Command::response_to(request, failure.code).with_remark(failure.remark)
+        Command::response_to(request, error.code).with_remark(error.remark)
     })
 }
 
-fn dispatch(shared: &Shared, connection: u64, command: &Command) -> Answer {
-    if let Some(refusal) = shared.proofs.as_ref().and_then(|proofs| proofs.refuse(connection, command)) {
-        register::log_unproved(shared, command);
-        return Ok(refusal);
+fn dispatch(shared: &Shared, connection: u64, command: &Command) -> HandlerResult {
+    if let Some(rejection) = shared.auth.as_ref().and_then(|proofs| proofs.check(connection, command)) {
+        register::log_auth_failure(shared, command);
+        return Ok(rejection);
     }
     match command.code {
         request::REGISTER_BROKER => register::register(shared, connection, command),
@@ -86,7 +86,7 @@ fn dispatch(shared: &Shared, connection: u64, command: &Command) -> Answer {
         request::DELETE_TOPIC_IN_NAMESRV => topic::delete(shared, command),
         request::REGISTER_TOPIC_IN_NAMESRV => topic::add(shared, command),
         request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => topic::all(shared, command),
-        request::GET_TOPICS_BY_CLUSTER => topic::of_cluster(shared, command),
+        request::GET_TOPICS_BY_CLUSTER => topic::by_cluster(shared, command),
         request::GET_SYSTEM_TOPIC_LIST_FROM_NS => Ok(topic::system(shared, command)),
         request::GET_UNIT_TOPIC_LIST => topic::unit(shared, command, |has_unit, _| has_unit),
         request::GET_HAS_UNIT_SUB_TOPIC_LIST => topic::unit(shared, command, |_, has_sub| has_sub),
@@ -100,7 +100,7 @@ fn dispatch(shared: &Shared, connection: u64, command: &Command) -> Answer {
         request::UPDATE_NAMESRV_CONFIG => kv::update_properties(shared, command),
         request::GET_NAMESRV_CONFIG => Ok(success(command).with_body(shared.live.text())),
         // The blank in front is RocketMQ's.
-        code => Err(Failure::new(
+        code => Err(RequestError::new(
             response::REQUEST_CODE_NOT_SUPPORTED,
             format!(" request type {code} not supported"),
         )),

@@ -9,15 +9,15 @@ use protocol::command::route::{
 };
 use protocol::route::{DataVersion, KvTable, TopicConfig};
 
-use super::answer::{Answer, Failure, read, success};
-use super::shared::{Shared, log_gone};
+use super::result::{HandlerResult, RequestError, read, success};
+use super::shared::{Shared, log_removed};
 use crate::kv_config::ORDER_TOPIC_CONFIG;
-use crate::route_table::{Queues, Registered, Registration};
+use crate::route_table::{Queues, RegisterOutcome, Registration};
 
 /// First byte of a zlib stream with the usual window. No JSON text starts with it.
 const ZLIB: u8 = 0x78;
 
-pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> Answer {
+pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> HandlerResult {
     let mut header: RegisterBroker = read(command)?;
     check_name("brokerName", &header.broker_name)?;
     check_name("clusterName", &header.cluster_name)?;
@@ -30,8 +30,8 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> A
     // The 5.3.3 broker deflates the body where configured, and always says that it did not.
     header.compressed |= command.body.first() == Some(&ZLIB);
     let body = RegisterBrokerBody::decode(&command.body, &header).map_err(|error| match error {
-        RegisterBodyError::Crc { .. } => Failure::system(format!("crc32 not match: {error}")),
-        _ => Failure::system(format!("register broker failed: {error}")),
+        RegisterBodyError::Crc { .. } => RequestError::system(format!("crc32 not match: {error}")),
+        _ => RequestError::system(format!("register broker failed: {error}")),
     })?;
     let registration = registration(header, body, group_address, connection);
     let (group, addr, broker_id) = (registration.group.clone(), registration.addr.clone(), registration.id);
@@ -39,24 +39,24 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> A
     let is_complete = switches.delete_topic_with_broker_registration
         || command.ext.get(RegisterBroker::TOPICS_ARE_COMPLETE) == Some("true");
     let registered =
-        shared.table_mut().register(registration, is_complete, shared.now()).map_err(|refused| {
-            if let Some(suppressed) = shared.refusals.admit() {
-                tracing::warn!(group, broker_id, addr, %refused, suppressed, "registration refused");
+        shared.table_mut().register(registration, is_complete, shared.now()).map_err(|error| {
+            if let Some(suppressed) = shared.rejection_log.admit() {
+                tracing::warn!(group, broker_id, addr, %error, suppressed, "registration refused");
             }
-            Failure::system(format!("register broker failed: {refused}"))
+            RequestError::system(format!("register broker failed: {error}"))
         })?;
     log(&registered, &group, broker_id, &addr);
     let (master_addr, ha_server_addr) = registered.master.map(|master| (master.addr, master.ha_addr)).unzip();
-    let mut answer = success(command).with_header(&RegisterBrokerResponse { ha_server_addr, master_addr });
+    let mut response = success(command).with_header(&RegisterBrokerResponse { ha_server_addr, master_addr });
     if let Some(address) = address_field {
-        answer = answer.with(RegisterBroker::GROUP_ADDRESS, address);
+        response = response.with(RegisterBroker::GROUP_ADDRESS, address);
     }
     if switches.return_order_topic_config_to_broker
         && let Some(table) = shared.kv.list(ORDER_TOPIC_CONFIG)
     {
-        answer = answer.with_body(KvTable { table }.to_bytes());
+        response = response.with_body(KvTable { table }.to_bytes());
     }
-    Ok(answer)
+    Ok(response)
 }
 
 fn registration(
@@ -66,7 +66,7 @@ fn registration(
     connection: u64,
 ) -> Registration {
     let wrapper = body.topic_config_serialize_wrapper;
-    let silence_ms = header.heartbeat_timeout_ms.and_then(|ms| u64::try_from(ms).ok()).filter(|ms| *ms > 0);
+    let timeout_ms = header.heartbeat_timeout_ms.and_then(|ms| u64::try_from(ms).ok()).filter(|ms| *ms > 0);
     Registration {
         cluster: header.cluster_name,
         group: header.broker_name,
@@ -76,7 +76,7 @@ fn registration(
         ha_addr: header.ha_server_addr,
         zone: header.zone_name,
         acting_master: header.enable_acting_master,
-        silence_max: silence_ms.map(Duration::from_millis),
+        timeout: timeout_ms.map(Duration::from_millis),
         version: wrapper.data_version,
         topics: wrapper
             .topic_config_table
@@ -97,7 +97,7 @@ fn queues(config: &TopicConfig) -> Queues {
     }
 }
 
-fn log(registered: &Registered, group: &str, broker_id: i64, addr: &str) {
+fn log(registered: &RegisterOutcome, group: &str, broker_id: i64, addr: &str) {
     if registered.is_stale {
         tracing::warn!(group, broker_id, addr, "registration ignored: a higher term is on record");
     } else if let Some(change) = &registered.leader_change {
@@ -108,13 +108,13 @@ fn log(registered: &Registered, group: &str, broker_id: i64, addr: &str) {
 }
 
 /// Of a peer that did not prove the secret, only what it claims can be told.
-pub(super) fn log_unproved(shared: &Shared, command: &Command) {
+pub(super) fn log_auth_failure(shared: &Shared, command: &Command) {
     // The first request of every connection is without a proof, and says nothing yet.
     if command.ext.contains(protocol::proof::PROOF)
-        && let Some(suppressed) = shared.refusals.admit()
+        && let Some(suppressed) = shared.rejection_log.admit()
     {
-        let said = |name| command.ext.get(name).unwrap_or_default();
-        let (group, addr) = (said("brokerName"), said("brokerAddr"));
+        let field = |name| command.ext.get(name).unwrap_or_default();
+        let (group, addr) = (field("brokerName"), field("brokerAddr"));
         tracing::warn!(
             code = command.code,
             group,
@@ -126,32 +126,32 @@ pub(super) fn log_unproved(shared: &Shared, command: &Command) {
 }
 
 /// Names go into JSON that some clients take apart by hand.
-fn check_name(field: &str, name: &str) -> Result<(), Failure> {
+fn check_name(field: &str, name: &str) -> Result<(), RequestError> {
     if name.is_empty() || name.chars().any(char::is_control) {
-        return Err(Failure::system(format!("register broker failed: {field} {name:?} is not a name")));
+        return Err(RequestError::system(format!("register broker failed: {field} {name:?} is not a name")));
     }
     Ok(())
 }
 
 /// The Go client cuts addresses out of the JSON text at commas, colons and quotes.
-fn check_addr(field: &str, addr: &str) -> Result<(), Failure> {
-    let is_sound = addr.rsplit_once(':').is_some_and(|(host, port)| {
+fn check_addr(field: &str, addr: &str) -> Result<(), RequestError> {
+    let is_valid = addr.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty()
             && port.parse::<u16>().is_ok()
             && !host.contains(|c: char| c.is_control() || c.is_whitespace() || matches!(c, ',' | '"' | '\\'))
     });
-    if is_sound {
+    if is_valid {
         Ok(())
     } else {
-        Err(Failure::system(format!("register broker failed: {field} {addr:?} is not a host:port")))
+        Err(RequestError::system(format!("register broker failed: {field} {addr:?} is not a host:port")))
     }
 }
 
 /// Anything that names no broker is a success too, as in RocketMQ: the end is reached.
 pub(super) fn unregister(shared: &Shared, command: &Command) -> Command {
     if let (Some(group), Some(addr)) = (command.ext.get("brokerName"), command.ext.get("brokerAddr")) {
-        let gone = shared.table_mut().unregister(group, addr);
-        log_gone(gone.as_slice(), "unregistered");
+        let removed = shared.table_mut().unregister(group, addr);
+        log_removed(removed.as_slice(), "unregistered");
     }
     success(command)
 }
@@ -159,19 +159,21 @@ pub(super) fn unregister(shared: &Shared, command: &Command) -> Command {
 /// Always a success, as in RocketMQ: an unknown broker learns it from its registrations.
 pub(super) fn heartbeat(shared: &Shared, command: &Command) -> Command {
     if let (Some(group), Some(addr)) = (command.ext.get("brokerName"), command.ext.get("brokerAddr")) {
-        shared.table_mut().heard_from(group, addr, shared.now());
+        shared.table_mut().touch(group, addr, shared.now());
     }
     success(command)
 }
 
-pub(super) fn query_data_version(shared: &Shared, command: &Command) -> Answer {
+pub(super) fn query_data_version(shared: &Shared, command: &Command) -> HandlerResult {
     let header: QueryDataVersion = read(command)?;
-    let theirs = DataVersion::read(&command.body).map_err(|error| Failure::system(error.to_string()))?;
-    let ours = shared.table_mut().heard_from(&header.broker_name, &header.broker_addr, shared.now());
-    let answer = success(command).with_header(&QueryDataVersionResponse { changed: ours != Some(theirs) });
-    Ok(match ours {
-        Some(ours) => answer.with_body(ours.to_bytes()),
-        None => answer,
+    let requested =
+        DataVersion::read(&command.body).map_err(|error| RequestError::system(error.to_string()))?;
+    let registered = shared.table_mut().touch(&header.broker_name, &header.broker_addr, shared.now());
+    let response =
+        success(command).with_header(&QueryDataVersionResponse { changed: registered != Some(requested) });
+    Ok(match registered {
+        Some(registered) => response.with_body(registered.to_bytes()),
+        None => response,
     })
 }
 
@@ -180,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_that_would_break_a_client_are_refused() {
+    fn rejects_addresses_that_would_break_a_client() {
         for addr in ["10.0.0.1:10911", "broker-a.example:1", "[::1]:10911", "::1:10911"] {
             assert!(check_addr("brokerAddr", addr).is_ok(), "{addr}");
         }

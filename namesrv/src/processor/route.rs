@@ -7,24 +7,24 @@ use protocol::command::route::{BrokerMemberGroup, BrokerMemberGroupBody, GetBrok
 use protocol::route::{BrokerData, ClusterInfo, QueueData, TopicRouteData};
 use protocol::{Command, names};
 
-use super::answer::{Answer, Failure, read, success};
+use super::result::{HandlerResult, RequestError, read, success};
 use super::shared::Shared;
 use crate::kv_config::ORDER_TOPIC_CONFIG;
 use crate::route_table::{Group, LEADER_ID, RouteTable};
 
 /// The JSON is always compact, with quoted keys: every client reads that, and the Go client nothing looser.
-pub(super) fn by_topic(shared: &Shared, command: &Command) -> Answer {
+pub(super) fn by_topic(shared: &Shared, command: &Command) -> HandlerResult {
     let topic = command.ext.get("topic");
     let route = topic.and_then(|topic| route(&shared.table(), topic));
     let (Some(topic), Some(mut route)) = (topic, route) else {
         let topic = topic.unwrap_or("null");
         let remark = format!("No topic route info in name server for the topic: {topic}");
-        return Err(Failure::new(response::TOPIC_NOT_EXIST, remark));
+        return Err(RequestError::new(response::TOPIC_NOT_EXIST, remark));
     };
     if shared.live.switches().order_message_enable {
         let conf = shared.kv.get(ORDER_TOPIC_CONFIG, topic);
-        let is_there = |name: &str| route.broker_datas.iter().any(|broker| broker.broker_name == name);
-        route.order_topic_conf = conf.and_then(|conf| order_conf(&conf, is_there));
+        let is_registered = |name: &str| route.broker_datas.iter().any(|broker| broker.broker_name == name);
+        route.order_topic_conf = conf.and_then(|conf| order_conf(&conf, is_registered));
     }
     Ok(success(command).with_body(route.to_bytes()))
 }
@@ -53,11 +53,12 @@ fn route(table: &RouteTable, topic: &str) -> Option<TopicRouteData> {
 
 /// Without what some client would stumble over: Go panics on an empty item, Java on one without a colon. Second names stand behind
 /// all first ones as long as they are registered, whatever was stored: a client sends to each name in here.
-fn order_conf(conf: &str, is_there: impl Fn(&str) -> bool) -> Option<String> {
+fn order_conf(conf: &str, is_registered: impl Fn(&str) -> bool) -> Option<String> {
     let items = conf.split(';').map(str::trim).filter_map(|item| item.split_once(':'));
     let firsts: Vec<_> = items.filter(|(name, _)| names::first_name(name).is_none()).collect();
     let seconds = firsts.iter().map(|(name, queues)| (names::second_name(name), queues));
-    let seconds = seconds.filter(|(name, _)| is_there(name)).map(|(name, queues)| format!("{name}:{queues}"));
+    let seconds =
+        seconds.filter(|(name, _)| is_registered(name)).map(|(name, queues)| format!("{name}:{queues}"));
     let all: Vec<_> = firsts.iter().map(|(name, queues)| format!("{name}:{queues}")).chain(seconds).collect();
     (!all.is_empty()).then(|| all.join(";"))
 }
@@ -91,7 +92,7 @@ pub(super) fn cluster_info(shared: &Shared, command: &Command) -> Command {
 }
 
 /// An unknown group is one without members.
-pub(super) fn member_group(shared: &Shared, command: &Command) -> Answer {
+pub(super) fn member_group(shared: &Shared, command: &Command) -> HandlerResult {
     let header: GetBrokerMemberGroup = read(command)?;
     let table = shared.table();
     let group = table.group(&header.broker_name).filter(|group| group.cluster == header.cluster_name);
@@ -108,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_order_config_goes_out_without_what_clients_stumble_over() {
+    fn order_config_is_sanitized() {
         for (conf, expected) in [
             ("a:4;b:4", Some("a:4;b:4")),
             ("a:4;", Some("a:4")),
@@ -118,7 +119,7 @@ mod tests {
         ] {
             assert_eq!(order_conf(conf, |_| false).as_deref(), expected, "{conf:?}");
         }
-        let is_there = |name: &str| name == "zz-b";
-        assert_eq!(order_conf("a:4;zz-a:4;b:1;zz-b:1", is_there).unwrap(), "a:4;b:1;zz-b:1");
+        let is_registered = |name: &str| name == "zz-b";
+        assert_eq!(order_conf("a:4;zz-a:4;b:1;zz-b:1", is_registered).unwrap(), "a:4;b:1;zz-b:1");
     }
 }

@@ -7,38 +7,38 @@ use std::time::Duration;
 use platform::{Clock, Platform};
 use remoting::{Connection, LogLimit};
 
-use super::proofs::Proofs;
-use crate::config::{Config, Live};
+use super::auth::BrokerAuth;
+use crate::config::{Config, LiveConfig};
 use crate::kv_config::{KvConfig, WRITE_PERM_WIPED};
-use crate::route_table::{Gone, RouteTable};
+use crate::route_table::{RemovedBroker, RouteTable};
 
 /// What the parts of a name server share.
 pub(crate) struct Shared {
     table: RwLock<RouteTable>,
     pub kv: KvConfig,
-    pub live: Live,
+    pub live: LiveConfig,
     clock: Arc<dyn Clock>,
     /// Open connections by id: a broker that fell silent loses its own.
     connections: Mutex<HashMap<u64, Arc<Connection>>>,
     /// For the lines about registrations that are refused: whoever sends them can send many.
-    pub refusals: LogLimit,
+    pub rejection_log: LogLimit,
     /// Of brokers that must prove the register secret; `None` where there is none.
-    pub(super) proofs: Option<Proofs>,
+    pub(super) auth: Option<BrokerAuth>,
 }
 
 impl Shared {
     pub fn new(config: &Config, kv: KvConfig, platform: &Platform) -> Self {
         let wiped = kv.list(WRITE_PERM_WIPED).unwrap_or_default().into_keys();
         let table = RwLock::new(RouteTable::new(wiped));
-        let proofs = config.register_secret.clone().map(|secret| Proofs::new(secret, platform));
+        let auth = config.register_secret.clone().map(|secret| BrokerAuth::new(secret, platform));
         Self {
             table,
             kv,
-            live: Live::new(config),
+            live: LiveConfig::new(config),
             clock: platform.clock.clone(),
             connections: Mutex::default(),
-            refusals: LogLimit::default(),
-            proofs,
+            rejection_log: LogLimit::default(),
+            auth,
         }
     }
 
@@ -71,8 +71,8 @@ impl Shared {
 }
 
 /// Tells of brokers that left the routes.
-pub(crate) fn log_gone(gone: &[Gone], why: &str) {
-    for Gone { group, id, addr, .. } in gone {
-        tracing::info!(group, broker_id = id, addr, why, "broker removed from the routes");
+pub(crate) fn log_removed(removed: &[RemovedBroker], reason: &str) {
+    for RemovedBroker { group, id, addr, .. } in removed {
+        tracing::info!(group, broker_id = id, addr, reason, "broker removed from the routes");
     }
 }

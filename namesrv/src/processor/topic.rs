@@ -7,8 +7,8 @@ use protocol::command::route::{
 };
 use protocol::route::{TopicList, TopicRouteData};
 
-use super::answer::{Answer, Failure, read, success};
-use super::kv::failed;
+use super::kv::kv_error;
+use super::result::{HandlerResult, RequestError, read, success};
 use super::shared::Shared;
 use crate::kv_config::WRITE_PERM_WIPED;
 use crate::route_table::Queues;
@@ -18,10 +18,10 @@ const UNIT: i32 = 1;
 const UNIT_SUB: i32 = 2;
 
 /// Writes a file: not for an async worker.
-pub(super) fn wipe_write_perm(shared: &Shared, command: &Command) -> Answer {
+pub(super) fn wipe_write_perm(shared: &Shared, command: &Command) -> HandlerResult {
     let header: WritePerm = read(command)?;
     if shared.table().group(&header.broker_name).is_some() {
-        shared.kv.put(WRITE_PERM_WIPED, &header.broker_name, "true").map_err(|error| failed(&error))?;
+        shared.kv.put(WRITE_PERM_WIPED, &header.broker_name, "true").map_err(|error| kv_error(&error))?;
     }
     let count = shared.table_mut().wipe_write_perm(&header.broker_name);
     tracing::info!(group = header.broker_name, topics = count, "write permission wiped");
@@ -29,15 +29,15 @@ pub(super) fn wipe_write_perm(shared: &Shared, command: &Command) -> Answer {
 }
 
 /// Writes a file: not for an async worker.
-pub(super) fn add_write_perm(shared: &Shared, command: &Command) -> Answer {
+pub(super) fn add_write_perm(shared: &Shared, command: &Command) -> HandlerResult {
     let header: WritePerm = read(command)?;
-    shared.kv.delete(WRITE_PERM_WIPED, &header.broker_name).map_err(|error| failed(&error))?;
+    shared.kv.delete(WRITE_PERM_WIPED, &header.broker_name).map_err(|error| kv_error(&error))?;
     let count = shared.table_mut().add_write_perm(&header.broker_name);
     tracing::info!(group = header.broker_name, topics = count, "write permission added");
     Ok(success(command).with_header(&AddWritePermResponse { add_topic_count: count as i32 }))
 }
 
-pub(super) fn delete(shared: &Shared, command: &Command) -> Answer {
+pub(super) fn delete(shared: &Shared, command: &Command) -> HandlerResult {
     let header: DeleteTopicInNamesrv = read(command)?;
     let cluster = header.cluster_name.filter(|cluster| !cluster.is_empty());
     shared.table_mut().delete_topic(&header.topic, cluster.as_deref());
@@ -45,12 +45,13 @@ pub(super) fn delete(shared: &Shared, command: &Command) -> Answer {
     Ok(success(command))
 }
 
-pub(super) fn add(shared: &Shared, command: &Command) -> Answer {
+pub(super) fn add(shared: &Shared, command: &Command) -> HandlerResult {
     let header: RegisterTopic = read(command)?;
     if command.body.is_empty() {
         return Ok(success(command));
     }
-    let route = TopicRouteData::read(&command.body).map_err(|error| Failure::system(error.to_string()))?;
+    let route =
+        TopicRouteData::read(&command.body).map_err(|error| RequestError::system(error.to_string()))?;
     let queues = route.queue_datas.into_iter().map(|data| {
         let queues = Queues {
             read: data.read_queue_nums,
@@ -64,14 +65,14 @@ pub(super) fn add(shared: &Shared, command: &Command) -> Answer {
     Ok(success(command))
 }
 
-pub(super) fn all(shared: &Shared, command: &Command) -> Answer {
+pub(super) fn all(shared: &Shared, command: &Command) -> HandlerResult {
     if !shared.live.switches().enable_all_topic_list {
-        return Err(Failure::system("disable"));
+        return Err(RequestError::system("disable"));
     }
     Ok(list(command, shared.table().topics().map(|(topic, _)| topic)))
 }
 
-pub(super) fn of_cluster(shared: &Shared, command: &Command) -> Answer {
+pub(super) fn by_cluster(shared: &Shared, command: &Command) -> HandlerResult {
     check_enabled(shared)?;
     let header: GetTopicsByCluster = read(command)?;
     Ok(list(command, shared.table().topics_of_cluster(&header.cluster)))
@@ -93,19 +94,16 @@ pub(super) fn system(shared: &Shared, command: &Command) -> Command {
     success(command).with_body(topics.to_bytes())
 }
 
-/// Topics by their unit flags; `wanted` gets "is of a unit" and "has a subscription of a unit".
-pub(super) fn unit(shared: &Shared, command: &Command, wanted: fn(bool, bool) -> bool) -> Answer {
+/// Topics by their unit flags; `filter` gets "is of a unit" and "has a subscription of a unit".
+pub(super) fn unit(shared: &Shared, command: &Command, filter: fn(bool, bool) -> bool) -> HandlerResult {
     check_enabled(shared)?;
-    let is_wanted =
-        |queues: Queues| wanted(queues.topic_sys_flag & UNIT != 0, queues.topic_sys_flag & UNIT_SUB != 0);
-    Ok(list(
-        command,
-        shared.table().topics().filter(|(_, queues)| is_wanted(*queues)).map(|(topic, _)| topic),
-    ))
+    let is_match =
+        |queues: Queues| filter(queues.topic_sys_flag & UNIT != 0, queues.topic_sys_flag & UNIT_SUB != 0);
+    Ok(list(command, shared.table().topics().filter(|(_, queues)| is_match(*queues)).map(|(topic, _)| topic)))
 }
 
-fn check_enabled(shared: &Shared) -> Result<(), Failure> {
-    if shared.live.switches().enable_topic_list { Ok(()) } else { Err(Failure::system("disable")) }
+fn check_enabled(shared: &Shared) -> Result<(), RequestError> {
+    if shared.live.switches().enable_topic_list { Ok(()) } else { Err(RequestError::system("disable")) }
 }
 
 fn list<'a>(command: &Command, topics: impl Iterator<Item = &'a str>) -> Command {

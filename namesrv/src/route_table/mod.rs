@@ -24,8 +24,8 @@ use std::time::Duration;
 use protocol::route::DataVersion;
 use protocol::{names, perm};
 
-pub(crate) use types::{Gone, Group, LEADER_ID, Queues, Registered, Registration};
-use types::{Master, Member, Refused};
+pub(crate) use types::{Group, LEADER_ID, Queues, RegisterOutcome, Registration, RemovedBroker};
+use types::{Master, Member, RegisterError};
 
 /// All a name server knows. Names are kept sorted, so that equal tables give equal answers.
 #[derive(Debug, Default)]
@@ -58,55 +58,56 @@ impl RouteTable {
         registration: Registration,
         is_complete: bool,
         now: Duration,
-    ) -> Result<Registered, Refused> {
-        if let Some(known) = self.groups.get_mut(&registration.group) {
-            known.forget_term_without_leader(now);
-            if let Some(refused) = known.refuses(&registration, now) {
-                return Err(refused);
+    ) -> Result<RegisterOutcome, RegisterError> {
+        if let Some(existing) = self.groups.get_mut(&registration.group) {
+            existing.forget_term_without_leader(now);
+            if let Some(error) = existing.check_term(&registration, now) {
+                return Err(error);
             }
         }
-        let known = self.groups.get(&registration.group);
-        if known.is_some_and(|group| group.is_stale(&registration)) {
-            return Ok(Registered { is_stale: true, ..Registered::default() });
+        let existing = self.groups.get(&registration.group);
+        if existing.is_some_and(|group| group.is_stale(&registration)) {
+            return Ok(RegisterOutcome { is_stale: true, ..RegisterOutcome::default() });
         }
-        if let Some(group) = known.filter(|group| group.cluster != registration.cluster) {
-            return Err(Refused::OtherCluster {
+        if let Some(group) = existing.filter(|group| group.cluster != registration.cluster) {
+            return Err(RegisterError::OtherCluster {
                 group: registration.group,
                 cluster: registration.cluster,
                 known: group.cluster.clone(),
                 addr: group.members.values().next().map(|member| member.addr.clone()).unwrap_or_default(),
             });
         }
-        let is_new_id = known.is_none_or(|group| !group.members.contains_key(&registration.id));
+        let is_new_id = existing.is_none_or(|group| !group.members.contains_key(&registration.id));
         if is_new_id && registration.topics.len() == 1 {
-            return Err(Refused::SingleTopic { group: registration.group, id: registration.id });
+            return Err(RegisterError::SingleTopic { group: registration.group, id: registration.id });
         }
         let group =
             self.groups.entry(registration.group.clone()).or_insert_with(|| Group::new(&registration));
-        let version_before = group.take_other_ids(&registration);
-        let leads = registration.id == LEADER_ID;
+        let version_before = group.remove_other_ids(&registration);
+        let is_leader = registration.id == LEADER_ID;
         let is_newer = is_new_id || version_before != Some(registration.version);
-        let speaks = group.accepts_topics_of(&registration);
-        let mut registered = Registered {
+        let is_topic_source = group.accepts_topics_of(&registration);
+        let mut registered = RegisterOutcome {
             is_new: group.members.get(&registration.id).is_none_or(|member| member.addr != registration.addr),
             leader_change: group.leader_change(&registration),
-            ..Registered::default()
+            ..RegisterOutcome::default()
         };
-        group.enter(&registration, now);
-        if !leads {
-            registered.master = group.members.get(&LEADER_ID).map(Master::of);
+        group.insert(&registration, now);
+        if !is_leader {
+            registered.master = group.members.get(&LEADER_ID).map(Master::from_member);
         }
-        if speaks {
-            self.take_topics(&registration, is_newer, is_complete && leads);
+        if is_topic_source {
+            self.merge_topics(&registration, is_newer, is_complete && is_leader);
         }
         Ok(registered)
     }
 
-    fn take_topics(&mut self, registration: &Registration, is_newer: bool, is_complete: bool) {
+    fn merge_topics(&mut self, registration: &Registration, is_newer: bool, is_complete: bool) {
         let name = &registration.group;
         if is_complete && registration.topics.len() > 1 {
-            let named: BTreeSet<&str> = registration.topics.iter().map(|(topic, _)| topic.as_str()).collect();
-            self.forget_topics_of(name, |topic| !named.contains(topic));
+            let listed: BTreeSet<&str> =
+                registration.topics.iter().map(|(topic, _)| topic.as_str()).collect();
+            self.remove_topics_of(name, |topic| !listed.contains(topic));
         }
         let is_acting_slave = registration.id != LEADER_ID && registration.acting_master == Some(true);
         let is_wiped = self.is_wiped(name);
@@ -135,54 +136,58 @@ impl RouteTable {
     }
 
     /// Forgets a broker at its own wish; says whether it was known.
-    pub fn unregister(&mut self, group: &str, addr: &str) -> Option<Gone> {
-        let gone = self.remove_members(Some(group), |member| member.addr == addr);
-        gone.into_iter().next()
+    pub fn unregister(&mut self, group: &str, addr: &str) -> Option<RemovedBroker> {
+        let removed = self.remove_members(Some(group), |member| member.addr == addr);
+        removed.into_iter().next()
     }
 
     /// A connection has closed: forgets the brokers whose latest registration it carried.
-    pub fn connection_closed(&mut self, connection: u64) -> Vec<Gone> {
+    pub fn connection_closed(&mut self, connection: u64) -> Vec<RemovedBroker> {
         self.remove_members(None, |member| member.connection == connection)
     }
 
     /// Forgets the brokers not heard from for longer than they may be silent.
-    pub fn expire(&mut self, now: Duration) -> Vec<Gone> {
-        self.remove_members(None, |member| member.last_heard + member.silence_max < now)
+    pub fn expire(&mut self, now: Duration) -> Vec<RemovedBroker> {
+        self.remove_members(None, |member| member.last_heard + member.timeout < now)
     }
 
-    fn remove_members(&mut self, group: Option<&str>, goes: impl Fn(&Member) -> bool) -> Vec<Gone> {
-        let mut gone = Vec::new();
+    fn remove_members(
+        &mut self,
+        group: Option<&str>,
+        is_removed: impl Fn(&Member) -> bool,
+    ) -> Vec<RemovedBroker> {
+        let mut removed = Vec::new();
         let mut emptied = Vec::new();
-        for (name, known) in &mut self.groups {
+        for (name, existing) in &mut self.groups {
             if group.is_some_and(|group| group != name) {
                 continue;
             }
-            if let Some(leader) = known.members.get(&LEADER_ID) {
-                known.led_at = known.led_at.max(leader.last_heard);
+            if let Some(leader) = existing.members.get(&LEADER_ID) {
+                existing.led_at = existing.led_at.max(leader.last_heard);
             }
-            let before = gone.len();
-            known.members.retain(|id, member| {
-                let goes = goes(member);
-                if goes {
+            let before = removed.len();
+            existing.members.retain(|id, member| {
+                let is_removed = is_removed(member);
+                if is_removed {
                     let (addr, connection) = (member.addr.clone(), member.connection);
-                    gone.push(Gone { group: name.clone(), id: *id, addr, connection });
+                    removed.push(RemovedBroker { group: name.clone(), id: *id, addr, connection });
                 }
-                !goes
+                !is_removed
             });
-            if known.members.is_empty() && gone.len() > before {
+            if existing.members.is_empty() && removed.len() > before {
                 emptied.push(name.clone());
             }
         }
         for name in emptied {
             self.groups.remove(&name);
-            self.forget_topics_of(&name, |_| true);
+            self.remove_topics_of(&name, |_| true);
         }
-        gone
+        removed
     }
 
-    fn forget_topics_of(&mut self, group: &str, goes: impl Fn(&str) -> bool) {
+    fn remove_topics_of(&mut self, group: &str, should_remove: impl Fn(&str) -> bool) {
         self.topics.retain(|topic, queues| {
-            if goes(topic) {
+            if should_remove(topic) {
                 queues.remove(group);
             }
             !queues.is_empty()
@@ -190,7 +195,7 @@ impl RouteTable {
     }
 
     /// A sign of life. The version of the broker's latest registration, if it is known.
-    pub fn heard_from(&mut self, group: &str, addr: &str, now: Duration) -> Option<DataVersion> {
+    pub fn touch(&mut self, group: &str, addr: &str, now: Duration) -> Option<DataVersion> {
         let members = &mut self.groups.get_mut(group)?.members;
         let member = members.values_mut().find(|member| member.addr == addr)?;
         member.last_heard = member.last_heard.max(now);
@@ -205,16 +210,17 @@ impl RouteTable {
         let queues = self.topics.get(topic)?;
         let first_of = |name| names::first_name(name).filter(|first| queues.contains_key(*first));
         let is_direct = |name: &str| self.group_of(name).address.is_none();
-        let is_doubled = queues.iter().all(|(name, of)| {
+        let is_doubled = queues.iter().all(|(name, group_queues)| {
             first_of(name).is_some()
-                || of.perm & perm::WRITE == 0
+                || group_queues.perm & perm::WRITE == 0
                 || (is_direct(name) && queues.contains_key(&names::second_name(name)))
         });
         // RocketMQ's brokers may have any name; nothing is read under a second one.
-        let shown = queues.iter().filter(|&(name, of)| {
-            first_of(name).is_none_or(|first| is_doubled && is_direct(first)) || of.perm & perm::READ != 0
+        let visible = queues.iter().filter(|&(name, group_queues)| {
+            first_of(name).is_none_or(|first| is_doubled && is_direct(first))
+                || group_queues.perm & perm::READ != 0
         });
-        Some(shown.map(|(name, queues)| (self.group_of(name), *queues)).collect())
+        Some(visible.map(|(name, queues)| (self.group_of(name), *queues)).collect())
     }
 
     fn group_of(&self, name: &str) -> &Group {

@@ -26,7 +26,7 @@ fn broker(id: i64, port: u16, version: DataVersion) -> Registration {
         ha_addr: format!("h:{}", port + 1),
         zone: None,
         acting_master: Some(false),
-        silence_max: None,
+        timeout: None,
         version,
         topics: vec![("t1".into(), queues(READ_WRITE)), ("t2".into(), queues(READ_WRITE))],
         filter_servers: Vec::new(),
@@ -40,25 +40,25 @@ fn with_topics(registration: Registration, topics: &[(&str, i32)]) -> Registrati
 }
 
 #[derive(Default)]
-struct Story(RouteTable);
+struct Fixture(RouteTable);
 
-impl Story {
-    fn register(&mut self, registration: Registration) -> Registered {
+impl Fixture {
+    fn register(&mut self, registration: Registration) -> RegisterOutcome {
         let registered = self.0.register(registration, false, NOW).unwrap();
         self.0.check();
         registered
     }
 
-    fn refuse(&mut self, registration: Registration) -> Refused {
-        let refused = self.0.register(registration, false, NOW).unwrap_err();
+    fn register_err(&mut self, registration: Registration) -> RegisterError {
+        let error = self.0.register(registration, false, NOW).unwrap_err();
         self.0.check();
-        refused
+        error
     }
 
     fn close(&mut self, connection: u64) -> usize {
-        let gone = self.0.connection_closed(connection).len();
+        let removed = self.0.connection_closed(connection).len();
         self.0.check();
-        gone
+        removed
     }
 
     /// `id=addr` of each member of `g`.
@@ -76,158 +76,158 @@ impl Story {
 }
 
 #[test]
-fn a_failover_moves_the_addresses_and_tells_of_the_new_leader() {
-    let mut story = Story::default();
-    let first = story.register(broker(0, 1, version(1, 1))).leader_change.unwrap();
+fn failover_moves_addresses_and_reports_the_new_leader() {
+    let mut fixture = Fixture::default();
+    let first = fixture.register(broker(0, 1, version(1, 1))).leader_change.unwrap();
     assert_eq!(first, LeaderChange { from: None, to: "h:1".into(), term: 1 });
-    story.register(broker(2, 2, version(1, 1)));
-    let third = story.register(broker(3, 3, version(1, 1)));
+    fixture.register(broker(2, 2, version(1, 1)));
+    let third = fixture.register(broker(3, 3, version(1, 1)));
     assert_eq!(third.master, Some(Master { addr: "h:1".into(), ha_addr: "h:2".into() }));
-    assert_eq!(story.members(), "0=h:1 2=h:2 3=h:3");
+    assert_eq!(fixture.members(), "0=h:1 2=h:2 3=h:3");
 
-    assert_eq!(story.close(1), 1);
-    assert_eq!(story.members(), "2=h:2 3=h:3");
-    let change = story.register(broker(0, 2, version(2, 1))).leader_change.unwrap();
+    assert_eq!(fixture.close(1), 1);
+    assert_eq!(fixture.members(), "2=h:2 3=h:3");
+    let change = fixture.register(broker(0, 2, version(2, 1))).leader_change.unwrap();
     assert_eq!(change, LeaderChange { from: None, to: "h:2".into(), term: 2 });
-    assert_eq!(story.members(), "0=h:2 3=h:3");
-    story.register(broker(1, 1, version(2, 1)));
-    assert_eq!(story.members(), "0=h:2 1=h:1 3=h:3");
-    assert_eq!(story.register(broker(0, 2, version(2, 1))).leader_change, None);
+    assert_eq!(fixture.members(), "0=h:2 3=h:3");
+    fixture.register(broker(1, 1, version(2, 1)));
+    assert_eq!(fixture.members(), "0=h:2 1=h:1 3=h:3");
+    assert_eq!(fixture.register(broker(0, 2, version(2, 1))).leader_change, None);
 }
 
 #[test]
 fn a_deposed_leader_does_not_take_the_route_back() {
-    let mut story = Story::default();
-    story.register(broker(0, 1, version(1, 1)));
-    story.register(broker(0, 2, version(2, 1)));
+    let mut fixture = Fixture::default();
+    fixture.register(broker(0, 1, version(1, 1)));
+    fixture.register(broker(0, 2, version(2, 1)));
     let late = with_topics(broker(0, 1, version(1, 9)), &[("t1", WRITE), ("t9", READ_WRITE)]);
-    assert!(story.register(late.clone()).is_stale);
+    assert!(fixture.register(late.clone()).is_stale);
     assert_eq!(
-        (story.members().as_str(), story.perm("t1"), story.perm("t9")),
+        (fixture.members().as_str(), fixture.perm("t1"), fixture.perm("t9")),
         ("0=h:2", Some(READ_WRITE), None)
     );
 
     // Nor when its successor's connection is gone: the term is remembered as long as the group is.
-    story.register(broker(3, 3, version(2, 1)));
-    story.close(2);
-    assert!(story.register(late.clone()).is_stale);
-    assert_eq!(story.members(), "3=h:3");
+    fixture.register(broker(3, 3, version(2, 1)));
+    fixture.close(2);
+    assert!(fixture.register(late.clone()).is_stale);
+    assert_eq!(fixture.members(), "3=h:3");
 
     // It may come back as a follower, and a late word of its reign does not cost it its place.
-    story.register(broker(1, 1, version(2, 1)));
-    assert!(story.register(late.clone()).is_stale);
-    assert_eq!(story.members(), "1=h:1 3=h:3");
+    fixture.register(broker(1, 1, version(2, 1)));
+    assert!(fixture.register(late.clone()).is_stale);
+    assert_eq!(fixture.members(), "1=h:1 3=h:3");
 
     // With the last member the group is forgotten, and its term: it may have been wiped and made anew.
-    story.close(1);
-    story.close(3);
-    assert!(!story.register(late).is_stale);
-    assert_eq!(story.members(), "0=h:1");
+    fixture.close(1);
+    fixture.close(3);
+    assert!(!fixture.register(late).is_stale);
+    assert_eq!(fixture.members(), "0=h:1");
 }
 
 #[test]
-fn a_late_word_of_a_follower_does_not_demote_a_new_leader() {
-    let mut story = Story::default();
-    story.register(broker(0, 1, version(1, 1)));
-    story.register(broker(0, 2, version(2, 1)));
-    assert!(story.register(broker(2, 2, version(1, 1))).is_stale);
-    assert_eq!(story.members(), "0=h:2");
+fn late_follower_registration_does_not_demote_a_new_leader() {
+    let mut fixture = Fixture::default();
+    fixture.register(broker(0, 1, version(1, 1)));
+    fixture.register(broker(0, 2, version(2, 1)));
+    assert!(fixture.register(broker(2, 2, version(1, 1))).is_stale);
+    assert_eq!(fixture.members(), "0=h:2");
 }
 
 #[test]
 fn java_brokers_replace_each_other_as_in_java() {
-    let mut story = Story::default();
-    story.register(broker(0, 1, version(0, 7)));
-    story.register(broker(1, 2, version(0, 7)));
-    story.register(broker(0, 2, version(0, 3)));
-    assert_eq!(story.members(), "0=h:2");
-    story.register(with_topics(broker(0, 2, version(0, 1)), &[("t1", READ), ("t2", READ)]));
-    assert_eq!(story.perm("t1"), Some(READ), "the counter of a Java broker may start anew");
-    assert!(!story.register(broker(0, 3, version(0, 3))).is_stale);
-    assert_eq!(story.members(), "0=h:3");
+    let mut fixture = Fixture::default();
+    fixture.register(broker(0, 1, version(0, 7)));
+    fixture.register(broker(1, 2, version(0, 7)));
+    fixture.register(broker(0, 2, version(0, 3)));
+    assert_eq!(fixture.members(), "0=h:2");
+    fixture.register(with_topics(broker(0, 2, version(0, 1)), &[("t1", READ), ("t2", READ)]));
+    assert_eq!(fixture.perm("t1"), Some(READ), "the counter of a Java broker may start anew");
+    assert!(!fixture.register(broker(0, 3, version(0, 3))).is_stale);
+    assert_eq!(fixture.members(), "0=h:3");
     // One of ours replaces it, and is not replaced by one.
-    story.register(broker(0, 4, version(5, 1)));
-    assert!(story.register(broker(0, 3, version(0, 9))).is_stale);
-    assert_eq!(story.members(), "0=h:4");
+    fixture.register(broker(0, 4, version(5, 1)));
+    assert!(fixture.register(broker(0, 3, version(0, 9))).is_stale);
+    assert_eq!(fixture.members(), "0=h:4");
 }
 
 #[test]
-fn a_follower_speaks_for_topics_only_while_nobody_leads_and_never_with_older_data() {
-    let mut story = Story::default();
-    story.register(with_topics(broker(1, 2, version(1, 4)), &[("t1", READ_WRITE), ("old", READ_WRITE)]));
+fn follower_sets_topics_only_without_a_leader_and_never_to_older_data() {
+    let mut fixture = Fixture::default();
+    fixture.register(with_topics(broker(1, 2, version(1, 4)), &[("t1", READ_WRITE), ("old", READ_WRITE)]));
     assert_eq!(
-        story.perm("old"),
+        fixture.perm("old"),
         Some(READ_WRITE),
         "a name server that has just started learns from anybody"
     );
-    story.register(with_topics(broker(0, 1, version(1, 5)), &[("t1", READ), ("t2", READ_WRITE)]));
-    story.register(with_topics(broker(1, 2, version(2, 9)), &[("t1", WRITE), ("more", READ_WRITE)]));
-    assert_eq!((story.perm("t1"), story.perm("more")), (Some(READ), None), "somebody leads");
+    fixture.register(with_topics(broker(0, 1, version(1, 5)), &[("t1", READ), ("t2", READ_WRITE)]));
+    fixture.register(with_topics(broker(1, 2, version(2, 9)), &[("t1", WRITE), ("more", READ_WRITE)]));
+    assert_eq!((fixture.perm("t1"), fixture.perm("more")), (Some(READ), None), "somebody leads");
 
-    story.close(1);
-    story.register(with_topics(broker(1, 2, version(3, 4)), &[("t1", WRITE), ("more", READ_WRITE)]));
+    fixture.close(1);
+    fixture.register(with_topics(broker(1, 2, version(3, 4)), &[("t1", WRITE), ("more", READ_WRITE)]));
     assert_eq!(
-        (story.perm("t1"), story.perm("more")),
+        (fixture.perm("t1"), fixture.perm("more")),
         (Some(READ), None),
         "older data, though of a newer term"
     );
-    story.register(with_topics(broker(2, 3, version(3, 6)), &[("t1", WRITE), ("more", READ_WRITE)]));
-    assert_eq!(story.perm("more"), None, "not the lowest id");
-    story.register(with_topics(broker(1, 2, version(3, 6)), &[("t1", WRITE), ("more", READ_WRITE)]));
-    assert_eq!((story.perm("t1"), story.perm("more")), (Some(WRITE), Some(READ_WRITE)));
+    fixture.register(with_topics(broker(2, 3, version(3, 6)), &[("t1", WRITE), ("more", READ_WRITE)]));
+    assert_eq!(fixture.perm("more"), None, "not the lowest id");
+    fixture.register(with_topics(broker(1, 2, version(3, 6)), &[("t1", WRITE), ("more", READ_WRITE)]));
+    assert_eq!((fixture.perm("t1"), fixture.perm("more")), (Some(WRITE), Some(READ_WRITE)));
 }
 
 #[test]
 fn topics_of_a_leader_do_not_go_back_within_a_term() {
-    let mut story = Story::default();
-    story.register(with_topics(broker(0, 1, version(4, 7)), &[("t1", READ), ("t2", READ_WRITE)]));
-    story.register(with_topics(broker(0, 1, version(4, 6)), &[("t1", READ_WRITE), ("gone", READ_WRITE)]));
-    assert_eq!((story.perm("t1"), story.perm("gone")), (Some(READ), None));
-    story.register(with_topics(broker(0, 1, version(4, 7)), &[("t1", READ_WRITE), ("t3", READ_WRITE)]));
+    let mut fixture = Fixture::default();
+    fixture.register(with_topics(broker(0, 1, version(4, 7)), &[("t1", READ), ("t2", READ_WRITE)]));
+    fixture.register(with_topics(broker(0, 1, version(4, 6)), &[("t1", READ_WRITE), ("gone", READ_WRITE)]));
+    assert_eq!((fixture.perm("t1"), fixture.perm("gone")), (Some(READ), None));
+    fixture.register(with_topics(broker(0, 1, version(4, 7)), &[("t1", READ_WRITE), ("t3", READ_WRITE)]));
     assert_eq!(
-        (story.perm("t1"), story.perm("t3")),
+        (fixture.perm("t1"), fixture.perm("t3")),
         (Some(4), Some(6)),
         "same version: only what is missing"
     );
-    story.register(with_topics(broker(0, 2, version(5, 1)), &[("t1", READ_WRITE), ("t2", READ_WRITE)]));
-    assert_eq!(story.perm("t1"), Some(READ_WRITE), "a new term counts anew");
+    fixture.register(with_topics(broker(0, 2, version(5, 1)), &[("t1", READ_WRITE), ("t2", READ_WRITE)]));
+    assert_eq!(fixture.perm("t1"), Some(READ_WRITE), "a new term counts anew");
 }
 
 #[test]
-fn brokers_before_5_0_have_followers_without_a_say() {
-    let mut story = Story::default();
-    story.register(Registration { acting_master: None, ..broker(-1, 1, version(0, 1)) });
-    assert_eq!((story.members().as_str(), story.perm("t1")), ("-1=h:1", None));
-    story.register(broker(-1, 1, version(0, 2)));
-    assert_eq!(story.perm("t1"), Some(READ_WRITE));
+fn followers_before_5_0_never_set_topics() {
+    let mut fixture = Fixture::default();
+    fixture.register(Registration { acting_master: None, ..broker(-1, 1, version(0, 1)) });
+    assert_eq!((fixture.members().as_str(), fixture.perm("t1")), ("-1=h:1", None));
+    fixture.register(broker(-1, 1, version(0, 2)));
+    assert_eq!(fixture.perm("t1"), Some(READ_WRITE));
 }
 
 #[test]
 fn an_acting_masters_topics_are_read_only() {
-    let mut story = Story::default();
-    story.register(Registration { acting_master: Some(true), ..broker(1, 1, version(0, 1)) });
-    assert_eq!(story.perm("t1"), Some(READ));
+    let mut fixture = Fixture::default();
+    fixture.register(Registration { acting_master: Some(true), ..broker(1, 1, version(0, 1)) });
+    assert_eq!(fixture.perm("t1"), Some(READ));
 }
 
 #[test]
-fn an_increment_needs_a_registration_before_it_and_leaves_no_trace_without() {
-    let mut story = Story::default();
+fn increment_requires_a_full_registration() {
+    let mut fixture = Fixture::default();
     let one = |id, port, counter| with_topics(broker(id, port, version(1, counter)), &[("new", READ_WRITE)]);
-    assert_eq!(story.refuse(one(0, 1, 2)), Refused::SingleTopic { group: "g".into(), id: 0 });
-    assert_eq!(story.members(), "");
-    story.register(broker(0, 1, version(1, 1)));
-    story.register(one(0, 1, 2));
+    assert_eq!(fixture.register_err(one(0, 1, 2)), RegisterError::SingleTopic { group: "g".into(), id: 0 });
+    assert_eq!(fixture.members(), "");
+    fixture.register(broker(0, 1, version(1, 1)));
+    fixture.register(one(0, 1, 2));
     assert_eq!(
-        (story.perm("new"), story.perm("t1")),
+        (fixture.perm("new"), fixture.perm("t1")),
         (Some(READ_WRITE), Some(READ_WRITE)),
         "merged, not replaced"
     );
-    assert_eq!(story.refuse(one(3, 3, 2)), Refused::SingleTopic { group: "g".into(), id: 3 });
-    assert_eq!(story.members(), "0=h:1");
+    assert_eq!(fixture.register_err(one(3, 3, 2)), RegisterError::SingleTopic { group: "g".into(), id: 3 });
+    assert_eq!(fixture.members(), "0=h:1");
 }
 
 #[test]
-fn only_a_complete_registration_deletes_and_only_its_own() {
+fn complete_registration_deletes_only_its_own_topics() {
     let mut table = RouteTable::default();
     table.register(broker(0, 1, version(1, 1)), true, NOW).unwrap();
     table.register(Registration { group: "other".into(), ..broker(0, 9, version(1, 1)) }, true, NOW).unwrap();
@@ -250,88 +250,87 @@ fn only_a_complete_registration_deletes_and_only_its_own() {
 }
 
 #[test]
-fn an_old_connection_that_closes_takes_nothing_with_it() {
-    let mut story = Story::default();
-    story.register(broker(0, 1, version(1, 1)));
-    story.register(Registration { connection: 77, ..broker(0, 1, version(1, 1)) });
-    assert_eq!(story.close(1), 0);
-    assert_eq!(story.members(), "0=h:1");
-    assert_eq!(story.close(77), 1);
-    assert_eq!((story.members().as_str(), story.perm("t1")), ("", None));
+fn closing_a_replaced_connection_removes_nothing() {
+    let mut fixture = Fixture::default();
+    fixture.register(broker(0, 1, version(1, 1)));
+    fixture.register(Registration { connection: 77, ..broker(0, 1, version(1, 1)) });
+    assert_eq!(fixture.close(1), 0);
+    assert_eq!(fixture.members(), "0=h:1");
+    assert_eq!(fixture.close(77), 1);
+    assert_eq!((fixture.members().as_str(), fixture.perm("t1")), ("", None));
 }
 
 #[test]
-fn silence_ends_a_registration_when_its_time_is_over() {
-    let mut story = Story::default();
-    story.register(broker(0, 1, version(1, 1)));
-    story
-        .register(Registration { silence_max: Some(Duration::from_secs(10)), ..broker(1, 2, version(1, 1)) });
-    assert!(story.0.expire(NOW + Duration::from_secs(10)).is_empty());
-    assert_eq!(story.0.heard_from("g", "h:2", NOW + Duration::from_secs(5)), Some(version(1, 1)));
-    assert_eq!(story.0.heard_from("g", "h:3", NOW), None);
-    assert!(story.0.expire(NOW + Duration::from_secs(15)).is_empty());
-    let gone = story.0.expire(NOW + Duration::from_secs(16));
-    assert_eq!(gone, [Gone { group: "g".into(), id: 1, addr: "h:2".into(), connection: 2 }]);
-    assert!(story.0.expire(NOW + Duration::from_secs(120)).is_empty());
-    assert_eq!(story.0.expire(NOW + Duration::from_secs(121)).len(), 1);
-    story.0.check();
+fn registration_expires_after_its_timeout() {
+    let mut fixture = Fixture::default();
+    fixture.register(broker(0, 1, version(1, 1)));
+    fixture.register(Registration { timeout: Some(Duration::from_secs(10)), ..broker(1, 2, version(1, 1)) });
+    assert!(fixture.0.expire(NOW + Duration::from_secs(10)).is_empty());
+    assert_eq!(fixture.0.touch("g", "h:2", NOW + Duration::from_secs(5)), Some(version(1, 1)));
+    assert_eq!(fixture.0.touch("g", "h:3", NOW), None);
+    assert!(fixture.0.expire(NOW + Duration::from_secs(15)).is_empty());
+    let removed = fixture.0.expire(NOW + Duration::from_secs(16));
+    assert_eq!(removed, [RemovedBroker { group: "g".into(), id: 1, addr: "h:2".into(), connection: 2 }]);
+    assert!(fixture.0.expire(NOW + Duration::from_secs(120)).is_empty());
+    assert_eq!(fixture.0.expire(NOW + Duration::from_secs(121)).len(), 1);
+    fixture.0.check();
 }
 
 #[test]
-fn unregistering_goes_by_address() {
-    let mut story = Story::default();
-    story.register(broker(0, 1, version(1, 1)));
-    story.register(broker(2, 2, version(1, 1)));
-    assert_eq!(story.0.unregister("g", "h:9"), None);
-    assert_eq!(story.0.unregister("other", "h:1"), None);
-    assert_eq!(story.0.unregister("g", "h:1").unwrap().id, 0);
-    assert_eq!((story.members().as_str(), story.perm("t1")), ("2=h:2", Some(READ_WRITE)));
-    story.0.unregister("g", "h:2");
-    assert_eq!(story.perm("t1"), None);
-    story.0.check();
+fn unregisters_by_address() {
+    let mut fixture = Fixture::default();
+    fixture.register(broker(0, 1, version(1, 1)));
+    fixture.register(broker(2, 2, version(1, 1)));
+    assert_eq!(fixture.0.unregister("g", "h:9"), None);
+    assert_eq!(fixture.0.unregister("other", "h:1"), None);
+    assert_eq!(fixture.0.unregister("g", "h:1").unwrap().id, 0);
+    assert_eq!((fixture.members().as_str(), fixture.perm("t1")), ("2=h:2", Some(READ_WRITE)));
+    fixture.0.unregister("g", "h:2");
+    assert_eq!(fixture.perm("t1"), None);
+    fixture.0.check();
 }
 
 /// S28: what an operator switched off stays off until it is switched on.
 #[test]
 fn write_permission_is_wiped_until_it_is_added_again() {
-    let mut story = Story::default();
-    story.register(with_topics(broker(0, 1, version(1, 1)), &[("t1", ALL), ("t2", READ_WRITE)]));
-    assert_eq!(story.0.wipe_write_perm("other"), 0);
-    assert_eq!(story.0.wipe_write_perm("g"), 2);
-    assert_eq!((story.perm("t1"), story.perm("t2")), (Some(READ | INHERIT), Some(READ)));
-    story.register(with_topics(
+    let mut fixture = Fixture::default();
+    fixture.register(with_topics(broker(0, 1, version(1, 1)), &[("t1", ALL), ("t2", READ_WRITE)]));
+    assert_eq!(fixture.0.wipe_write_perm("other"), 0);
+    assert_eq!(fixture.0.wipe_write_perm("g"), 2);
+    assert_eq!((fixture.perm("t1"), fixture.perm("t2")), (Some(READ | INHERIT), Some(READ)));
+    fixture.register(with_topics(
         broker(0, 1, version(1, 2)),
         &[("t1", ALL), ("t2", READ_WRITE), ("new", READ_WRITE)],
     ));
     assert_eq!(
-        (story.perm("t1"), story.perm("new")),
+        (fixture.perm("t1"), fixture.perm("new")),
         (Some(READ | INHERIT), Some(READ)),
         "a new topic changes nothing"
     );
-    story.0.add_topic("t3", [("g".into(), queues(READ_WRITE))]);
-    assert_eq!(story.perm("t3"), Some(READ));
+    fixture.0.add_topic("t3", [("g".into(), queues(READ_WRITE))]);
+    assert_eq!(fixture.perm("t3"), Some(READ));
     // Another leader, and all of them away for a while.
-    story.register(with_topics(broker(0, 2, version(2, 1)), &[("t1", ALL), ("t2", READ_WRITE)]));
-    assert_eq!(story.perm("t1"), Some(READ | INHERIT));
-    story.close(1);
-    story.close(2);
-    story.register(with_topics(broker(0, 3, version(3, 1)), &[("t1", ALL), ("t2", READ_WRITE)]));
-    assert_eq!(story.perm("t2"), Some(READ));
-    assert_eq!(story.0.add_write_perm("g"), 2);
-    assert_eq!((story.perm("t1"), story.perm("t2")), (Some(READ_WRITE), Some(READ_WRITE)));
-    story.register(with_topics(broker(0, 3, version(3, 2)), &[("t1", ALL), ("t2", READ_WRITE)]));
-    assert_eq!(story.perm("t1"), Some(ALL));
+    fixture.register(with_topics(broker(0, 2, version(2, 1)), &[("t1", ALL), ("t2", READ_WRITE)]));
+    assert_eq!(fixture.perm("t1"), Some(READ | INHERIT));
+    fixture.close(1);
+    fixture.close(2);
+    fixture.register(with_topics(broker(0, 3, version(3, 1)), &[("t1", ALL), ("t2", READ_WRITE)]));
+    assert_eq!(fixture.perm("t2"), Some(READ));
+    assert_eq!(fixture.0.add_write_perm("g"), 2);
+    assert_eq!((fixture.perm("t1"), fixture.perm("t2")), (Some(READ_WRITE), Some(READ_WRITE)));
+    fixture.register(with_topics(broker(0, 3, version(3, 2)), &[("t1", ALL), ("t2", READ_WRITE)]));
+    assert_eq!(fixture.perm("t1"), Some(ALL));
 }
 
 #[test]
 fn a_route_has_the_second_names_of_all_its_groups_or_of_none() {
-    let mut story = Story::default();
+    let mut fixture = Fixture::default();
     for (node, group, perm, names) in
         [(1, "g", READ_WRITE, 1), (2, "zz-g", WRITE, 2), (3, "h", READ_WRITE, 2), (4, "zz-h", WRITE, 4)]
     {
         let registration = Registration { group: group.into(), ..broker(0, node, version(1, 1)) };
-        story.register(with_topics(registration, &[("t1", perm), ("t2", perm)]));
-        assert_eq!(story.0.route("t1").unwrap().len(), names, "with {group}");
+        fixture.register(with_topics(registration, &[("t1", perm), ("t2", perm)]));
+        assert_eq!(fixture.0.route("t1").unwrap().len(), names, "with {group}");
     }
 }
 
@@ -341,74 +340,74 @@ fn behind(address: &str, registration: Registration) -> Registration {
 
 #[test]
 fn the_leader_sets_the_group_address_and_it_survives_an_election() {
-    let mut story = Story::default();
-    let address = |story: &Story| story.0.route("t1").unwrap()[0].0.address.clone();
-    story.register(behind("early:1", broker(2, 2, version(1, 1))));
-    assert_eq!(address(&story).as_deref(), Some("early:1"), "no leader is on record");
-    story.register(behind("lb:1", broker(0, 1, version(2, 1))));
-    story.register(behind("stale:1", broker(2, 2, version(2, 1))));
-    story.register(broker(3, 3, version(2, 1)));
-    story.register(behind("deposed:1", broker(0, 4, version(1, 1))));
-    story.0.connection_closed(1);
-    assert_eq!(address(&story).as_deref(), Some("lb:1"));
-    story.register(broker(0, 3, version(3, 1)));
-    story.register(behind("stale:1", broker(2, 2, version(3, 1))));
-    assert_eq!(address(&story), None, "the new leader has none");
+    let mut fixture = Fixture::default();
+    let address = |fixture: &Fixture| fixture.0.route("t1").unwrap()[0].0.address.clone();
+    fixture.register(behind("early:1", broker(2, 2, version(1, 1))));
+    assert_eq!(address(&fixture).as_deref(), Some("early:1"), "no leader is on record");
+    fixture.register(behind("lb:1", broker(0, 1, version(2, 1))));
+    fixture.register(behind("stale:1", broker(2, 2, version(2, 1))));
+    fixture.register(broker(3, 3, version(2, 1)));
+    fixture.register(behind("deposed:1", broker(0, 4, version(1, 1))));
+    fixture.0.connection_closed(1);
+    assert_eq!(address(&fixture).as_deref(), Some("lb:1"));
+    fixture.register(broker(0, 3, version(3, 1)));
+    fixture.register(behind("stale:1", broker(2, 2, version(3, 1))));
+    assert_eq!(address(&fixture), None, "the new leader has none");
 }
 
 #[test]
 fn a_group_address_hides_the_second_names_of_a_route() {
-    let mut story = Story::default();
+    let mut fixture = Fixture::default();
     for (node, group, perm) in
         [(1, "g", READ_WRITE), (2, "zz-g", WRITE), (3, "h", READ_WRITE), (4, "zz-h", WRITE)]
     {
         let registration = Registration { group: group.into(), ..broker(0, node, version(1, 1)) };
-        story.register(with_topics(registration, &[("t1", perm), ("t2", perm)]));
+        fixture.register(with_topics(registration, &[("t1", perm), ("t2", perm)]));
     }
-    story.register(behind("lb:1", broker(0, 1, version(1, 1))));
-    let names: Vec<_> = story.0.route("t1").unwrap().iter().map(|(group, _)| group.name.clone()).collect();
+    fixture.register(behind("lb:1", broker(0, 1, version(1, 1))));
+    let names: Vec<_> = fixture.0.route("t1").unwrap().iter().map(|(group, _)| group.name.clone()).collect();
     assert_eq!(names, ["g", "h"]);
-    story.register(broker(0, 1, version(1, 1)));
-    assert_eq!(story.0.route("t1").unwrap().len(), 4);
+    fixture.register(broker(0, 1, version(1, 1)));
+    assert_eq!(fixture.0.route("t1").unwrap().len(), 4);
 }
 
 /// A group's second name is for writing alone, and what an operator switches off is off under both names.
 #[test]
 fn both_names_of_a_group_are_wiped_together() {
-    let mut story = Story::default();
-    story.register(with_topics(broker(0, 1, version(1, 1)), &[("t1", READ_WRITE), ("t2", READ_WRITE)]));
+    let mut fixture = Fixture::default();
+    fixture.register(with_topics(broker(0, 1, version(1, 1)), &[("t1", READ_WRITE), ("t2", READ_WRITE)]));
     let second = Registration { group: "zz-g".into(), ..broker(0, 2, version(1, 1)) };
-    story.register(with_topics(second, &[("t1", WRITE), ("t2", WRITE)]));
-    let perm = |story: &Story| {
-        story.0.route("t1").unwrap().iter().map(|(_, queues)| queues.perm).collect::<Vec<_>>()
+    fixture.register(with_topics(second, &[("t1", WRITE), ("t2", WRITE)]));
+    let perm = |fixture: &Fixture| {
+        fixture.0.route("t1").unwrap().iter().map(|(_, queues)| queues.perm).collect::<Vec<_>>()
     };
-    assert_eq!(perm(&story), [READ_WRITE, WRITE]);
-    assert_eq!(story.0.wipe_write_perm("g"), 2);
-    assert_eq!(perm(&story), [READ, 0]);
+    assert_eq!(perm(&fixture), [READ_WRITE, WRITE]);
+    assert_eq!(fixture.0.wipe_write_perm("g"), 2);
+    assert_eq!(perm(&fixture), [READ, 0]);
     let second = Registration { group: "zz-g".into(), ..broker(0, 2, version(1, 2)) };
-    story.register(with_topics(second, &[("t1", WRITE), ("t2", WRITE)]));
-    assert_eq!(perm(&story), [READ, 0]);
-    assert_eq!(story.0.add_write_perm("g"), 2);
-    assert_eq!(perm(&story), [READ_WRITE, WRITE]);
-    assert_eq!(story.0.add_write_perm("zz-g"), 2);
-    assert_eq!(perm(&story), [READ_WRITE, WRITE], "nobody reads there");
+    fixture.register(with_topics(second, &[("t1", WRITE), ("t2", WRITE)]));
+    assert_eq!(perm(&fixture), [READ, 0]);
+    assert_eq!(fixture.0.add_write_perm("g"), 2);
+    assert_eq!(perm(&fixture), [READ_WRITE, WRITE]);
+    assert_eq!(fixture.0.add_write_perm("zz-g"), 2);
+    assert_eq!(perm(&fixture), [READ_WRITE, WRITE], "nobody reads there");
     // A new topic has both names at once.
-    story.register(with_topics(broker(0, 1, version(1, 3)), &[("t1", READ_WRITE), ("new", READ_WRITE)]));
-    assert_eq!(story.0.route("new").unwrap().len(), 2);
+    fixture.register(with_topics(broker(0, 1, version(1, 3)), &[("t1", READ_WRITE), ("new", READ_WRITE)]));
+    assert_eq!(fixture.0.route("new").unwrap().len(), 2);
 }
 
 /// S33: a second cluster does not take over the first one's brokers.
 #[test]
-fn a_broker_name_belongs_to_the_cluster_whose_brokers_are_there() {
-    let mut story = Story::default();
-    story.register(broker(0, 1, version(1, 1)));
+fn broker_name_belongs_to_the_cluster_that_registered_it() {
+    let mut fixture = Fixture::default();
+    fixture.register(broker(0, 1, version(1, 1)));
     let foreign = || Registration { cluster: "c2".into(), ..broker(0, 9, version(7, 1)) };
-    let refused = story.0.register(foreign(), false, NOW).unwrap_err();
-    assert!(matches!(&refused, Refused::OtherCluster { known, .. } if known == "c"), "{refused}");
-    assert_eq!(story.members(), "0=h:1");
-    story.close(1);
-    story.register(foreign());
-    assert_eq!(story.members(), "0=h:9");
+    let error = fixture.0.register(foreign(), false, NOW).unwrap_err();
+    assert!(matches!(&error, RegisterError::OtherCluster { known, .. } if known == "c"), "{error}");
+    assert_eq!(fixture.members(), "0=h:1");
+    fixture.close(1);
+    fixture.register(foreign());
+    assert_eq!(fixture.members(), "0=h:9");
 }
 
 #[test]
@@ -440,29 +439,29 @@ fn topics_are_deleted_everywhere_or_in_one_cluster_and_added_one_by_one() {
 
 /// S20: one registration of a stranger, of a huge term, had the route until the name server restarted.
 #[test]
-fn a_term_that_no_group_can_have_reached_is_refused() {
-    let mut story = Story::default();
-    story.register(broker(0, 1, version(7, 1)));
+fn rejects_an_implausible_term() {
+    let mut fixture = Fixture::default();
+    fixture.register(broker(0, 1, version(7, 1)));
     for (id, port) in [(0, 9), (5, 9), (0, 1), (2, 1)] {
-        let refused = story.refuse(broker(id, port, version(1 << 62, 1)));
-        assert!(matches!(refused, Refused::AbsurdTerm { known: 7, bound: 1_007, .. }), "{refused}");
+        let error = fixture.register_err(broker(id, port, version(1 << 62, 1)));
+        assert!(matches!(error, RegisterError::ImplausibleTerm { known: 7, bound: 1_007, .. }), "{error}");
     }
-    assert_eq!(story.members(), "0=h:1");
-    story.register(broker(0, 2, version(8, 1)));
-    assert_eq!(story.members(), "0=h:2");
+    assert_eq!(fixture.members(), "0=h:1");
+    fixture.register(broker(0, 2, version(8, 1)));
+    assert_eq!(fixture.members(), "0=h:2");
 }
 
 /// S20: also a false term that is not absurd holds only as long as whoever told it is there.
 #[test]
-fn a_term_in_which_nobody_leads_any_more_is_forgotten() {
-    let mut story = Story::default();
+fn forgets_a_term_without_a_leader() {
+    let mut fixture = Fixture::default();
     let at = |seconds| NOW + Duration::from_secs(seconds);
-    story.register(broker(0, 1, version(7, 1)));
-    story.register(broker(2, 2, version(7, 1)));
-    story.register(broker(0, 9, version(900, 1)));
-    story.close(9);
+    fixture.register(broker(0, 1, version(7, 1)));
+    fixture.register(broker(2, 2, version(7, 1)));
+    fixture.register(broker(0, 9, version(900, 1)));
+    fixture.close(9);
     let mut late =
-        |seconds| story.0.register(broker(0, 1, version(7, 1)), false, at(seconds)).unwrap().is_stale;
+        |seconds| fixture.0.register(broker(0, 1, version(7, 1)), false, at(seconds)).unwrap().is_stale;
     assert_eq!((late(0), late(30), late(31)), (true, true, false));
-    assert_eq!(story.members(), "0=h:1 2=h:2");
+    assert_eq!(fixture.members(), "0=h:1 2=h:2");
 }

@@ -8,15 +8,15 @@ use protocol::route::DataVersion;
 /// Broker id of whoever may be written to.
 pub(crate) const LEADER_ID: i64 = 0;
 /// RocketMQ: `BrokerLiveInfo`, 120 s without a word.
-const SILENCE_MAX: Duration = Duration::from_secs(120);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// What the clock allows: how far the term of a known group may rise at once, and how much more for each second since
 /// it was last heard of. An election takes longer than a tenth of a second.
-const TERMS_AT_ONCE: i64 = 1_000;
-const TERMS_A_SECOND: i64 = 10;
+const TERM_JUMP_MAX: i64 = 1_000;
+const TERMS_PER_SECOND: i64 = 10;
 /// The term on record is forgotten when nobody has led for this long: much longer than a late packet is late, and a
 /// leader that clients know of registers every 30 s and leaves when its connection closes.
-const TERM_KEPT: Duration = Duration::from_secs(30);
+const TERM_RETENTION: Duration = Duration::from_secs(30);
 
 /// A topic's queues on one broker group. RocketMQ: `QueueData`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub(crate) struct Registration {
     /// `None` from brokers before 5.0, whose followers never speak for topics.
     pub acting_master: Option<bool>,
     /// `None` for the usual 120 s.
-    pub silence_max: Option<Duration>,
+    pub timeout: Option<Duration>,
     /// Which state of its topics it speaks of. The state version is the Raft term for our brokers, 0 for Java's.
     pub version: DataVersion,
     pub topics: Vec<(String, Queues)>,
@@ -57,7 +57,7 @@ pub(crate) struct Registration {
 
 /// What became of a registration.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Registered {
+pub(crate) struct RegisterOutcome {
     /// Ignored: somebody of a higher term holds its place.
     pub is_stale: bool,
     /// The broker was not in the group, or had another id.
@@ -76,7 +76,7 @@ pub(crate) struct Master {
 }
 
 impl Master {
-    pub(super) fn of(member: &Member) -> Self {
+    pub(super) fn from_member(member: &Member) -> Self {
         Self { addr: member.addr.clone(), ha_addr: member.ha_addr.clone() }
     }
 }
@@ -92,7 +92,7 @@ pub(crate) struct LeaderChange {
 
 /// Why a registration was not taken.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Refused {
+pub(crate) enum RegisterError {
     /// RocketMQ answers "register broker failed".
     #[error("broker id {id} of {group} is not known here, and an increment of one topic does not make it so")]
     SingleTopic { group: String, id: i64 },
@@ -105,12 +105,12 @@ pub(crate) enum Refused {
     #[error(
         "term {term} of {group} is absurd: the highest on record is {known}, and it cannot be above {bound} yet"
     )]
-    AbsurdTerm { group: String, term: i64, known: i64, bound: i64 },
+    ImplausibleTerm { group: String, term: i64, known: i64, bound: i64 },
 }
 
 /// A broker that is no longer in a route.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Gone {
+pub(crate) struct RemovedBroker {
     pub group: String,
     pub id: i64,
     pub addr: String,
@@ -148,7 +148,7 @@ pub(crate) struct Member {
     /// Time of the last sign of life, on the clock of whoever calls.
     pub last_heard: Duration,
     /// It is gone when not heard from for longer.
-    pub silence_max: Duration,
+    pub timeout: Duration,
 }
 
 impl Group {
@@ -166,13 +166,18 @@ impl Group {
     }
 
     /// Why `new` cannot be what it says it is.
-    pub(super) fn refuses(&self, new: &Registration, now: Duration) -> Option<Refused> {
+    pub(super) fn check_term(&self, new: &Registration, now: Duration) -> Option<RegisterError> {
         let (term, known) = (new.version.state_version, self.highest_term());
-        let heard = self.members.values().map(|member| member.last_heard).max().unwrap_or(now);
-        let seconds = now.saturating_sub(heard).as_secs() as i64;
+        let last_heard = self.members.values().map(|member| member.last_heard).max().unwrap_or(now);
+        let seconds = now.saturating_sub(last_heard).as_secs() as i64;
         let bound =
-            known.saturating_add(TERMS_AT_ONCE).saturating_add(seconds.saturating_mul(TERMS_A_SECOND));
-        (term > bound).then(|| Refused::AbsurdTerm { group: self.name.clone(), term, known, bound })
+            known.saturating_add(TERM_JUMP_MAX).saturating_add(seconds.saturating_mul(TERMS_PER_SECOND));
+        (term > bound).then(|| RegisterError::ImplausibleTerm {
+            group: self.name.clone(),
+            term,
+            known,
+            bound,
+        })
     }
 
     fn highest_term(&self) -> i64 {
@@ -185,7 +190,7 @@ impl Group {
     pub(super) fn forget_term_without_leader(&mut self, now: Duration) {
         match self.leader() {
             Some(leader) => self.led_at = self.led_at.max(leader.last_heard),
-            None if now.saturating_sub(self.led_at) > TERM_KEPT => self.leader_version = None,
+            None if now.saturating_sub(self.led_at) > TERM_RETENTION => self.leader_version = None,
             None => {}
         }
     }
@@ -205,15 +210,15 @@ impl Group {
     pub(super) fn is_stale(&self, new: &Registration) -> bool {
         let term = new.version.state_version;
         let is_deposed = new.id == LEADER_ID && term < self.term();
-        let is_overtaken = |(id, member): (&i64, &Member)| {
+        let is_superseded = |(id, member): (&i64, &Member)| {
             (*id == new.id || member.addr == new.addr) && term < member.version.state_version
         };
-        is_deposed || self.members.iter().any(is_overtaken)
+        is_deposed || self.members.iter().any(is_superseded)
     }
 
     /// Drops other ids of the same address: an address moves when its broker is promoted or demoted. Returns
     /// the version it had before, under whatever id.
-    pub(super) fn take_other_ids(&mut self, new: &Registration) -> Option<DataVersion> {
+    pub(super) fn remove_other_ids(&mut self, new: &Registration) -> Option<DataVersion> {
         let before =
             self.members.values().find(|member| member.addr == new.addr).map(|member| member.version);
         self.members.retain(|id, member| *id == new.id || member.addr != new.addr);
@@ -247,7 +252,7 @@ impl Group {
         is_change.then(|| LeaderChange { from, to: new.addr.clone(), term: new.version.state_version })
     }
 
-    pub(super) fn enter(&mut self, new: &Registration, now: Duration) {
+    pub(super) fn insert(&mut self, new: &Registration, now: Duration) {
         self.zone.clone_from(&new.zone);
         self.acting_master = new.acting_master == Some(true);
         // A follower's configuration may be stale, so it counts only while no leader is on record.
@@ -277,7 +282,7 @@ impl Group {
             filter_servers: new.filter_servers.clone(),
             connection: new.connection,
             last_heard: now,
-            silence_max: new.silence_max.unwrap_or(SILENCE_MAX),
+            timeout: new.timeout.unwrap_or(DEFAULT_TIMEOUT),
         };
         self.members.insert(new.id, member);
     }

@@ -24,25 +24,25 @@ fn nodes(route: Option<&TopicRouteData>) -> String {
 }
 
 #[tokio::test]
-async fn a_killed_leader_leaves_the_route_at_once_and_its_successor_enters_it_at_once() {
-    let story = Story::start("").await;
+async fn route_follows_a_failover_immediately() {
+    let server = TestServer::start("").await;
     let (a, b, c, client) =
-        (story.connect().await, story.connect().await, story.connect().await, story.connect().await);
+        (server.connect().await, server.connect().await, server.connect().await, server.connect().await);
     node(0, 30911, 1).register(&a).await;
     node(2, 30921, 1).register(&b).await;
-    let answer = node(3, 30931, 1).register(&c).await;
-    assert_eq!(answer.ext.get("masterAddr"), Some("127.0.0.1:30911"));
+    let response = node(3, 30931, 1).register(&c).await;
+    assert_eq!(response.ext.get("masterAddr"), Some("127.0.0.1:30911"));
     assert_eq!(nodes(client.route("T").await.as_ref()), "0=30911 2=30921 3=30931");
 
     a.connection.close(); // what the kernel does for a killed process
-    let now = |route: Option<TopicRouteData>| (nodes(route.as_ref()) == "2=30921 3=30931").then_some(());
-    client.wait_for_route("T", "the dead leader to go", now).await;
+    let is_gone = |route: Option<TopicRouteData>| (nodes(route.as_ref()) == "2=30921 3=30931").then_some(());
+    client.wait_for_route("T", "the dead leader to go", is_gone).await;
     let queues = client.route("T").await.unwrap().queue_datas;
     assert_eq!((queues.len(), queues[0].write_queue_nums), (1, 4), "the topics stay");
 
     node(0, 30921, 2).register(&b).await;
     assert_eq!(nodes(client.route("T").await.as_ref()), "0=30921 3=30931");
-    let a = story.connect().await;
+    let a = server.connect().await;
     node(0, 30911, 1).register(&a).await;
     assert_eq!(nodes(client.route("T").await.as_ref()), "0=30921 3=30931", "its reign is over");
     node(1, 30911, 2).register(&a).await;
@@ -50,9 +50,9 @@ async fn a_killed_leader_leaves_the_route_at_once_and_its_successor_enters_it_at
 }
 
 #[tokio::test]
-async fn the_old_connection_of_a_broker_that_registered_anew_takes_nothing_with_it() {
-    let story = Story::start("").await;
-    let (old, new, client) = (story.connect().await, story.connect().await, story.connect().await);
+async fn closing_a_replaced_connection_removes_nothing() {
+    let server = TestServer::start("").await;
+    let (old, new, client) = (server.connect().await, server.connect().await, server.connect().await);
     node(0, 30911, 1).register(&old).await;
     node(0, 30911, 1).register(&new).await;
     old.connection.close();
@@ -64,7 +64,7 @@ async fn the_old_connection_of_a_broker_that_registered_anew_takes_nothing_with_
         "127.0.0.1:1",
         &[("W", 1, 1, READ_WRITE), ("X", 1, 1, READ_WRITE)],
     );
-    let third = story.connect().await;
+    let third = server.connect().await;
     witness.register(&third).await;
     third.connection.close();
     client.wait_for_route("W", "the witness to go", |route| route.is_none().then_some(())).await;
@@ -74,9 +74,9 @@ async fn the_old_connection_of_a_broker_that_registered_anew_takes_nothing_with_
 }
 
 #[tokio::test]
-async fn a_broker_that_falls_silent_is_removed_and_its_connection_closed() {
-    let story = Story::start("scanNotActiveBrokerInterval=10").await;
-    let (silent, loud, client) = (story.connect().await, story.connect().await, story.connect().await);
+async fn silent_broker_is_removed_and_disconnected() {
+    let server = TestServer::start("scanNotActiveBrokerInterval=10").await;
+    let (silent, active, client) = (server.connect().await, server.connect().await, server.connect().await);
     let mut broker = node(0, 30911, 1);
     broker.header.heartbeat_timeout_ms = Some(1_500);
     broker.register(&silent).await;
@@ -88,14 +88,14 @@ async fn a_broker_that_falls_silent_is_removed_and_its_connection_closed() {
         &[("O", 1, 1, READ_WRITE), ("P", 1, 1, READ_WRITE)],
     );
     other.header.heartbeat_timeout_ms = Some(1_500);
-    other.register(&loud).await;
+    other.register(&active).await;
     let beat = Command::request(request::BROKER_HEARTBEAT)
         .with("clusterName", "RaftCluster")
         .with("brokerName", "other")
         .with("brokerAddr", "127.0.0.1:2");
     within("the silent broker to go", async {
         loop {
-            loud.connection.oneway(beat.clone()).unwrap();
+            active.connection.oneway(beat.clone()).unwrap();
             if client.route("T").await.is_none() {
                 break;
             }
@@ -112,20 +112,20 @@ async fn a_broker_that_falls_silent_is_removed_and_its_connection_closed() {
 }
 
 #[tokio::test]
-async fn http_tells_who_leads() {
-    let story = Story::start("").await;
-    assert_eq!(story.http("/healthz").await, (200, "ok\n".to_owned()));
-    assert_eq!(story.http("/groups").await, (200, "{\"groups\":[]}\n".to_owned()));
-    let (status, body) = story.http("/groups/RaftNode00/leader").await;
+async fn http_reports_the_leader() {
+    let server = TestServer::start("").await;
+    assert_eq!(server.http("/healthz").await, (200, "ok\n".to_owned()));
+    assert_eq!(server.http("/groups").await, (200, "{\"groups\":[]}\n".to_owned()));
+    let (status, body) = server.http("/groups/RaftNode00/leader").await;
     assert_eq!(status, 404);
     assert_eq!(body.trim_end(), r#"{"error":"no broker of a group \"RaftNode00\" is registered here"}"#);
-    let (status, _) = story.http("/nonsense").await;
+    let (status, _) = server.http("/nonsense").await;
     assert_eq!(status, 404);
 
-    let (a, b) = (story.connect().await, story.connect().await);
+    let (a, b) = (server.connect().await, server.connect().await);
     node(0, 30911, 7).register(&a).await;
     node(2, 30921, 7).register(&b).await;
-    let (status, body) = story.http("/groups/RaftNode00/leader").await;
+    let (status, body) = server.http("/groups/RaftNode00/leader").await;
     let view: serde_json::Value = serde_json::from_str(&body).unwrap();
     assert_eq!(status, 200);
     assert_eq!(view["group"], "RaftNode00");
@@ -138,9 +138,9 @@ async fn http_tells_who_leads() {
 
     a.connection.close();
     within("the leader to go", async {
-        while !story.http("/groups/RaftNode00/leader").await.1.contains(r#""leader":null,"term":7"#) {}
+        while !server.http("/groups/RaftNode00/leader").await.1.contains(r#""leader":null,"term":7"#) {}
     })
     .await;
-    let (_, all) = story.http("/groups").await;
+    let (_, all) = server.http("/groups").await;
     assert!(all.starts_with(r#"{"groups":[{"group":"RaftNode00""#), "{all}");
 }

@@ -1,8 +1,8 @@
 //! A whole name server over real sockets.
 #![expect(clippy::unwrap_used, reason = "a story that cannot go on fails")]
 
+mod auth;
 mod failover;
-mod proof;
 mod replay;
 mod service;
 mod support;

@@ -23,7 +23,7 @@ const DIFFERENCES: &[(&str, Part, &str)] = &[
         "the 5.3.3 broker says so of a deflated body; we look at the body",
     ),
 ];
-// And everywhere, see `same`:
+// And everywhere, see `assert_same_json`:
 // - JSON keys are always quoted, not only for those who ask for standard JSON.
 // - Lists come in the order of names, not in the order of a hash.
 // - A remark may say more than RocketMQ's, and never repeats its link to a web page.
@@ -48,7 +48,7 @@ struct Recording(Vec<(Recorded, Option<Command>)>);
 impl Recording {
     fn load(file: &str, bytes: &[u8]) -> Self {
         let mut requests = Vec::new();
-        let mut answers = BTreeMap::new();
+        let mut responses = BTreeMap::new();
         for line in include_str!("../vectors/index.jsonl").lines() {
             let line: Value = serde_json::from_str(line).unwrap();
             if line["file"] != file {
@@ -58,23 +58,23 @@ impl Recording {
             let (from, length) = (number("offset") as usize, number("length") as usize);
             let command = frame::decode(&mut BytesMut::from(&bytes[from..from + length])).unwrap().unwrap();
             if let Some(request) = line["responds_to"].as_u64() {
-                answers.insert(request, command);
+                responses.insert(request, command);
             } else {
                 let scenario = line["scenario"].as_str().unwrap().to_owned();
                 requests.push(Recorded { id: number("id"), scenario, command });
             }
         }
         assert!(!requests.is_empty(), "nothing of {file} in the index");
-        let with_answer = |request: Recorded| {
-            let answer = answers.remove(&request.id);
-            (request, answer)
+        let with_response = |request: Recorded| {
+            let response = responses.remove(&request.id);
+            (request, response)
         };
-        Self(requests.into_iter().map(with_answer).collect())
+        Self(requests.into_iter().map(with_response).collect())
     }
 
-    fn answer(&self, id: u64) -> &Command {
-        let (_, answer) = self.0.iter().find(|(request, _)| request.id == id).unwrap();
-        answer.as_ref().unwrap()
+    fn response(&self, id: u64) -> &Command {
+        let (_, response) = self.0.iter().find(|(request, _)| request.id == id).unwrap();
+        response.as_ref().unwrap()
     }
 
     fn between(&self, first: u64, last: u64) -> impl Iterator<Item = &(Recorded, Option<Command>)> {
@@ -95,33 +95,33 @@ async fn replay(peer: &Peer, request: &Recorded, expected: Option<&Command>) {
         return;
     }
     let Some(expected) = expected else { panic!("{}: no answer was recorded", request.scenario) };
-    let answer = peer.call(request.command.clone()).await;
+    let response = peer.call(request.command.clone()).await;
     let differs = |part| {
         DIFFERENCES.iter().any(|(scenario, which, _)| {
             *scenario == request.scenario && (*which == part || *which == Part::All)
         })
     };
-    let context = format!("request {} ({}), answer {:?}", request.id, request.scenario, answer);
-    assert_eq!(answer.encoding, request.command.encoding, "{context}");
-    assert!(answer.is_response() && answer.version == 479, "{context}");
+    let context = format!("request {} ({}), answer {:?}", request.id, request.scenario, response);
+    assert_eq!(response.encoding, request.command.encoding, "{context}");
+    assert!(response.is_response() && response.version == 479, "{context}");
     if !differs(Part::All) {
-        assert_eq!(answer.code, expected.code, "{context}");
-        assert_eq!(answer.ext, expected.ext, "{context}");
+        assert_eq!(response.code, expected.code, "{context}");
+        assert_eq!(response.ext, expected.ext, "{context}");
     }
     if !differs(Part::Remark) {
         let start = |remark: &Option<String>| {
             remark.as_deref().unwrap_or_default().lines().next().unwrap_or("").to_owned()
         };
-        assert!(start(&answer.remark).starts_with(&start(&expected.remark)), "{context}");
-        assert_eq!(answer.remark.is_some(), expected.remark.is_some(), "{context}");
+        assert!(start(&response.remark).starts_with(&start(&expected.remark)), "{context}");
+        assert_eq!(response.remark.is_some(), expected.remark.is_some(), "{context}");
     }
     if !differs(Part::Body) {
-        same(&answer.body, &expected.body, &context);
+        assert_same_json(&response.body, &expected.body, &context);
     }
 }
 
 /// Ours must be strict and compact JSON; the order of list members and of names does not count.
-fn same(ours: &[u8], theirs: &[u8], context: &str) {
+fn assert_same_json(ours: &[u8], theirs: &[u8], context: &str) {
     if theirs.is_empty() || ours.is_empty() {
         assert_eq!(ours, theirs, "{context}");
         return;
@@ -150,14 +150,14 @@ fn sorted(value: Value) -> Value {
 }
 
 /// A name server with the properties and the KV config that the recorded one had.
-async fn like_the_recorded() -> Story {
-    Story::start_with_kv("orderMessageEnable=true", Some(r#"{"configTable":{"ORDER_TOPIC_CONFIG":{}}}"#))
+async fn start_like_recorded() -> TestServer {
+    TestServer::start_with_kv("orderMessageEnable=true", Some(r#"{"configTable":{"ORDER_TOPIC_CONFIG":{}}}"#))
         .await
 }
 
-/// Registers the brokers that `answer` names, for requests whose registrations came over other connections.
-async fn rebuild(peer: &Peer, request: &Command, answer: &Command) {
-    let body = &answer.body;
+/// Registers the brokers that `response` names, for requests whose registrations came over other connections.
+async fn rebuild(peer: &Peer, request: &Command, response: &Command) {
+    let body = &response.body;
     let (groups, topics): (Vec<BrokerData>, _) = match request.code {
         RequestCode::GET_ROUTEINFO_BY_TOPIC => {
             let route = TopicRouteData::read(body).unwrap();
@@ -191,33 +191,33 @@ async fn rebuild(peer: &Peer, request: &Command, answer: &Command) {
 #[tokio::test]
 async fn the_long_handmade_session() {
     let recording = recording!("handmade-namesrv-5.3.3");
-    let story = like_the_recorded().await;
-    let (broker, peer) = (story.connect().await, story.connect().await);
+    let server = start_like_recorded().await;
+    let (broker, peer) = (server.connect().await, server.connect().await);
 
     // What broker-a had registered over its own connection.
-    let topics = TopicList::read(&recording.answer(1885).body).unwrap().topic_list;
+    let topics = TopicList::read(&recording.response(1885).body).unwrap().topic_list;
     let topics: Vec<_> = topics
         .iter()
         .map(|topic| if topic == "TBW102" { (topic.as_str(), 4, 4, 7) } else { (topic.as_str(), 2, 2, 6) })
         .collect();
     let DataVersion { counter, state_version, timestamp } =
-        DataVersion::read(&recording.answer(1919).body).unwrap();
+        DataVersion::read(&recording.response(1919).body).unwrap();
     let broker_a = Broker::new("VecCluster", "broker-a", 0, "127.0.0.1:19911", &topics);
     broker_a.version(state_version, counter, timestamp).register(&broker).await;
 
-    for (request, answer) in recording.between(1867, 2016) {
-        replay(&peer, request, answer.as_ref()).await;
+    for (request, response) in recording.between(1867, 2016) {
+        replay(&peer, request, response.as_ref()).await;
     }
-    for (request, answer) in recording.between(2894, 2897) {
-        replay(&peer, request, answer.as_ref()).await;
+    for (request, response) in recording.between(2894, 2897) {
+        replay(&peer, request, response.as_ref()).await;
     }
 }
 
 #[tokio::test]
 async fn compressed_registrations_and_acting_slaves() {
     let recording = recording!("handmade-namesrv-5.3.3");
-    let story = like_the_recorded().await;
-    let peer = story.connect().await;
+    let server = start_like_recorded().await;
+    let peer = server.connect().await;
     let mut master = Broker::new(
         "RawFakeCluster",
         "Raw-hb",
@@ -228,8 +228,8 @@ async fn compressed_registrations_and_acting_slaves() {
     master.header.enable_acting_master = Some(true);
     master.header.ha_server_addr = "127.0.0.1:19762".into();
     master.register(&peer).await;
-    for (request, answer) in recording.between(2763, 2772) {
-        replay(&peer, request, answer.as_ref()).await;
+    for (request, response) in recording.between(2763, 2772) {
+        replay(&peer, request, response.as_ref()).await;
     }
     let deflated_without_saying_so = peer.route("RawG12").await.or(peer.route("RawG11").await);
     assert!(deflated_without_saying_so.is_some());
@@ -247,26 +247,26 @@ async fn routes_that_real_clients_asked_for() {
         recording!("handmade-namesrv-5.3.3"),
     ];
     let mut replayed = 0;
-    for (request, answer) in recordings.iter().flat_map(|recording| &recording.0) {
+    for (request, response) in recordings.iter().flat_map(|recording| &recording.0) {
         let about_routes = [
             RequestCode::GET_ROUTEINFO_BY_TOPIC,
             RequestCode::GET_BROKER_CLUSTER_INFO,
             RequestCode::GET_BROKER_MEMBER_GROUP,
         ];
-        let Some(answer) = answer else { continue }; // the recorded server was stopped
+        let Some(response) = response else { continue }; // the recorded server was stopped
         // Groups without members: see the differences.
-        let has_empty_group = String::from_utf8_lossy(&answer.body).contains(r#""brokerAddrs":{}"#)
+        let has_empty_group = String::from_utf8_lossy(&response.body).contains(r#""brokerAddrs":{}"#)
             && request.command.code == RequestCode::GET_BROKER_CLUSTER_INFO;
         if has_empty_group || !about_routes.contains(&request.command.code) {
             continue;
         }
-        let story = like_the_recorded().await;
-        let peer = story.connect().await;
-        if answer.code == 0 {
-            rebuild(&peer, &request.command, answer).await;
+        let server = start_like_recorded().await;
+        let peer = server.connect().await;
+        if response.code == 0 {
+            rebuild(&peer, &request.command, response).await;
         }
-        replay(&peer, request, Some(answer)).await;
-        story.namesrv.shutdown().await;
+        replay(&peer, request, Some(response)).await;
+        server.namesrv.shutdown().await;
         replayed += 1;
     }
     assert!(replayed > 50, "only {replayed} were replayed");
@@ -275,20 +275,20 @@ async fn routes_that_real_clients_asked_for() {
 #[tokio::test]
 async fn registrations_of_java_brokers() {
     let recording = recording!("client-java-5.3.3-namesrv-5.3.3");
-    let story = Story::start("").await;
-    let peer = story.connect().await;
-    for (request, answer) in recording.between(0, 16) {
-        replay(&peer, request, answer.as_ref()).await;
+    let server = TestServer::start("").await;
+    let peer = server.connect().await;
+    for (request, response) in recording.between(0, 16) {
+        replay(&peer, request, response.as_ref()).await;
     }
-    story.namesrv.shutdown().await;
+    server.namesrv.shutdown().await;
 
-    let story = like_the_recorded().await;
-    let peer = story.connect().await;
+    let server = start_like_recorded().await;
+    let peer = server.connect().await;
     let registrations =
         [RequestCode::REGISTER_BROKER, RequestCode::UNREGISTER_BROKER, RequestCode::QUERY_DATA_VERSION];
-    for (request, answer) in recording.between(881, 1200) {
+    for (request, response) in recording.between(881, 1200) {
         assert!(registrations.contains(&request.command.code));
-        replay(&peer, request, answer.as_ref()).await;
+        replay(&peer, request, response.as_ref()).await;
     }
     let route = peer.route("TBW102").await.unwrap();
     let raft = route.broker_datas.iter().find(|group| group.broker_name == "RaftNode00").unwrap();
@@ -305,9 +305,9 @@ async fn tools_with_either_header_encoding() {
         [recording!("client-java-5.3.3-namesrv-5.3.3"), recording!("client-java-5.3.3-namesrv-5.3.3-binary")]
     {
         let kv = r#"{"configTable":{"ORDER_TOPIC_CONFIG":{},"vecns":{"k1":"v1 中"}}}"#;
-        let story = Story::start_with_kv("", Some(kv)).await;
-        let peer = story.connect().await;
-        for (request, answer) in &recording.0 {
+        let server = TestServer::start_with_kv("", Some(kv)).await;
+        let peer = server.connect().await;
+        for (request, response) in &recording.0 {
             let command = &request.command;
             let replays = match command.code {
                 RequestCode::PUT_KV_CONFIG
@@ -319,7 +319,7 @@ async fn tools_with_either_header_encoding() {
                 | RequestCode::DELETE_TOPIC_IN_NAMESRV => true,
                 // The value had been put over another connection, by the same tool.
                 RequestCode::GET_KV_CONFIG => {
-                    let value = answer.as_ref().and_then(|answer| answer.ext.get("value"));
+                    let value = response.as_ref().and_then(|response| response.ext.get("value"));
                     if let Some(value) = value {
                         let mut put = command.clone().with("value", value);
                         put.code = RequestCode::PUT_KV_CONFIG;
@@ -330,7 +330,7 @@ async fn tools_with_either_header_encoding() {
                 _ => false,
             };
             if replays {
-                replay(&peer, request, answer.as_ref()).await;
+                replay(&peer, request, response.as_ref()).await;
             }
         }
     }

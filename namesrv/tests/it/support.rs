@@ -24,33 +24,33 @@ pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     timeout(DEADLINE, future).await.unwrap_or_else(|_| panic!("waited in vain for {what}"))
 }
 
-/// The properties of a name server on free ports of the loopback interface, and `more`.
-pub fn config(dir: &Path, more: &str) -> Config {
+/// The properties of a name server on free ports of the loopback interface, and `extra`.
+pub fn config(dir: &Path, extra: &str) -> Config {
     let kv = dir.join("kv.json");
     let text =
-        format!("bindAddress=127.0.0.1\nlistenPort=0\nhttpPort=0\nkvConfigPath={}\n{more}", kv.display());
+        format!("bindAddress=127.0.0.1\nlistenPort=0\nhttpPort=0\nkvConfigPath={}\n{extra}", kv.display());
     Config::read(Properties::parse(text.as_bytes(), "story.conf").unwrap(), "/nowhere").unwrap().0
 }
 
 /// A name server that runs, and where it keeps its file.
-pub struct Story {
+pub struct TestServer {
     pub namesrv: Namesrv,
     pub dir: tempfile::TempDir,
 }
 
-impl Story {
-    pub async fn start(more: &str) -> Self {
-        Self::start_with_kv(more, None).await
+impl TestServer {
+    pub async fn start(extra: &str) -> Self {
+        Self::start_with_kv(extra, None).await
     }
 
-    pub async fn start_with_kv(more: &str, kv: Option<&str>) -> Self {
+    pub async fn start_with_kv(extra: &str, kv: Option<&str>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         if let Some(kv) = kv {
             let file =
                 Platform::os().disk.open(&dir.path().join("kv.json"), platform::OpenMode::Create).unwrap();
             file.write_all_at(&[std::io::IoSlice::new(kv.as_bytes())], 0).unwrap();
         }
-        let namesrv = Namesrv::start(&config(dir.path(), more), &Platform::os()).await.unwrap();
+        let namesrv = Namesrv::start(&config(dir.path(), extra), &Platform::os()).await.unwrap();
         Self { namesrv, dir }
     }
 
@@ -66,10 +66,10 @@ impl Story {
         let mut socket = TokioNet.connect(&addr.to_string()).await.unwrap();
         let request = format!("GET {path} HTTP/1.1\r\nhost: {addr}\r\nconnection: close\r\n\r\n");
         socket.writer.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        within("the HTTP answer", socket.reader.read_to_string(&mut answer)).await.unwrap();
-        let status = answer[9..12].parse().unwrap();
-        (status, answer.split_once("\r\n\r\n").unwrap().1.to_owned())
+        let mut response = String::new();
+        within("the HTTP answer", socket.reader.read_to_string(&mut response)).await.unwrap();
+        let status = response[9..12].parse().unwrap();
+        (status, response.split_once("\r\n\r\n").unwrap().1.to_owned())
     }
 }
 
@@ -85,24 +85,25 @@ impl Peer {
     }
 
     pub async fn route(&self, topic: &str) -> Option<TopicRouteData> {
-        let answer = self.call(Command::request(request::GET_ROUTEINFO_BY_TOPIC).with("topic", topic)).await;
-        match answer.code {
-            0 => Some(TopicRouteData::read(&answer.body).unwrap()),
+        let response =
+            self.call(Command::request(request::GET_ROUTEINFO_BY_TOPIC).with("topic", topic)).await;
+        match response.code {
+            0 => Some(TopicRouteData::read(&response.body).unwrap()),
             17 => None,
-            code => panic!("code {code}: {:?}", answer.remark),
+            code => panic!("code {code}: {:?}", response.remark),
         }
     }
 
-    /// Asks for the route until `wanted` of it gives something.
+    /// Asks for the route until `predicate` of it gives something.
     pub async fn wait_for_route<T>(
         &self,
         topic: &str,
         what: &str,
-        wanted: impl Fn(Option<TopicRouteData>) -> Option<T>,
+        predicate: impl Fn(Option<TopicRouteData>) -> Option<T>,
     ) -> T {
         within(what, async {
             loop {
-                if let Some(found) = wanted(self.route(topic).await) {
+                if let Some(found) = predicate(self.route(topic).await) {
                     return found;
                 }
             }
@@ -164,8 +165,8 @@ impl Broker {
     }
 
     pub async fn register(&self, peer: &Peer) -> Command {
-        let answer = peer.call(self.request()).await;
-        assert_eq!(answer.code, 0, "{:?}", answer.remark);
-        answer
+        let response = peer.call(self.request()).await;
+        assert_eq!(response.code, 0, "{:?}", response.remark);
+        response
     }
 }

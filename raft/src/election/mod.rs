@@ -2,7 +2,7 @@
 //! ([`dead_leader`]), elections on slow disks ([`slow_vote_election`]), and what the connections tell of both.
 
 pub(crate) mod dead_leader;
-mod followed;
-mod patience;
 mod probe;
+mod quorum_ack;
 pub(crate) mod slow_vote_election;
+mod slow_vote_hooks;

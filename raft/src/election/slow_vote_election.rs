@@ -33,9 +33,9 @@ use crate::view::View;
 use crate::{NodeId, node_name};
 
 /// The longest random wait before others are asked, in milliseconds: two that begin together would hold each other up.
-const WAIT_MS_MAX: u64 = 150;
+const JITTER_MS_MAX: u64 = 150;
 /// How long a vote may take to be written.
-const VOTES_WITHIN: Duration = Duration::from_secs(5);
+const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Begins the elections that need patience.
 pub(crate) struct SlowVoteElection {
@@ -45,7 +45,7 @@ pub(crate) struct SlowVoteElection {
     pub(crate) views: watch::Receiver<View>,
     pub(crate) clock: Arc<dyn Clock>,
     /// How long others may take to answer what needs no disk.
-    pub(crate) answer_within: Duration,
+    pub(crate) response_timeout: Duration,
     pub(crate) rng: StdRng,
 }
 
@@ -53,15 +53,15 @@ impl SlowVoteElection {
     /// Until the node ends.
     pub(crate) async fn run(mut self) {
         loop {
-            self.network.patience_is_wanted().await;
-            let wait_ms = self.rng.random_range(0..=WAIT_MS_MAX);
-            sleep(Duration::from_millis(wait_ms)).await;
+            self.network.slow_election_requested().await;
+            let jitter_ms = self.rng.random_range(0..=JITTER_MS_MAX);
+            sleep(Duration::from_millis(jitter_ms)).await;
             self.campaign().await;
         }
     }
 
     /// The vote that this node has, if it knows no leader.
-    fn leaderless(&self) -> Option<Vote> {
+    fn vote_if_leaderless(&self) -> Option<Vote> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let is_leaderless = metrics.current_leader.is_none() && metrics.state != ServerState::Leader;
@@ -69,73 +69,73 @@ impl SlowVoteElection {
     }
 
     async fn campaign(&mut self) {
-        let this = *self.raft.node_id();
-        let Some(before) = self.leaderless() else { return };
-        if self.network.held_against(this).is_some() {
+        let own_id = *self.raft.node_id();
+        let Some(initial_vote) = self.vote_if_leaderless() else { return };
+        if self.network.reserved_for_other(own_id).is_some() {
             return;
         }
-        self.network.hold_for(this, VOTES_WITHIN);
-        let term = before.leader_id.term + 1;
-        let vote = Vote { leader_id: LeaderId { term, voted_for: this }, committed: false };
+        self.network.reserve_vote(own_id, VOTE_TIMEOUT);
+        let term = initial_vote.leader_id.term + 1;
+        let vote = Vote { leader_id: LeaderId { term, voted_for: own_id }, committed: false };
         let last = self.reader.last().map(log_id);
         let network = &self.network;
-        let would = |id| network.would_vote(id, &vote, last, false, self.answer_within);
-        let votes = |id| network.ask_for_vote(id, &vote, last, VOTES_WITHIN);
-        let asked_at = self.clock.monotonic();
-        let has_votes = has_majority(&self.raft, None, would).await && {
-            info!(node = node_name(this), term, "asks for votes, and waits until they are on disk");
-            has_majority(&self.raft, None, votes).await
+        let request_pre_vote = |id| network.request_pre_vote(id, &vote, last, false, self.response_timeout);
+        let request_vote = |id| network.request_vote(id, &vote, last, VOTE_TIMEOUT);
+        let started_at = self.clock.monotonic();
+        let has_votes = poll_majority(&self.raft, None, request_pre_vote).await && {
+            info!(node = node_name(own_id), term, "asks for votes, and waits until they are on disk");
+            poll_majority(&self.raft, None, request_vote).await
         };
-        if has_votes && self.leaderless() == Some(before) {
+        if has_votes && self.vote_if_leaderless() == Some(initial_vote) {
             // Without raft's own pre-vote: that was the question.
             if let Err(fatal) = self.raft.trigger().elect(false).await {
-                warn!(node = node_name(this), %fatal, "no election");
+                warn!(node = node_name(own_id), %fatal, "no election");
             }
             // This node's own vote takes about as long; if nothing comes of it, the next one should not wait for long.
-            let took = self.clock.monotonic().saturating_sub(asked_at);
+            let elapsed = self.clock.monotonic().saturating_sub(started_at);
             let decided = self.views.wait_for(|view| view.leader.is_some() || view.term > term);
-            let _ = timeout(took * 3 + self.answer_within, decided).await;
+            let _ = timeout(elapsed * 3 + self.response_timeout, decided).await;
         }
-        self.network.hold_for(this, Duration::ZERO);
+        self.network.reserve_vote(own_id, Duration::ZERO);
     }
 }
 
-/// Whether a majority of the voters, this node with it, says yes; all but `left_out` are asked, at the same time.
-pub(crate) async fn has_majority<F>(
+/// Whether a majority of the voters, this node with it, says yes; all but `excluded` are asked, at the same time.
+pub(crate) async fn poll_majority<F>(
     raft: &RaftHandle,
-    left_out: Option<NodeId>,
-    ask: impl Fn(NodeId) -> F,
+    excluded: Option<NodeId>,
+    request: impl Fn(NodeId) -> F,
 ) -> bool
 where
     F: Future<Output = Result<bool, PeerError>>,
 {
-    let this = *raft.node_id();
+    let own_id = *raft.node_id();
     let configs = {
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.membership().get_joint_config().clone()
     };
     let voters: BTreeSet<NodeId> = configs.iter().flatten().copied().collect();
-    if !voters.contains(&this) {
+    if !voters.contains(&own_id) {
         return false;
     }
-    let others = voters.into_iter().filter(|id| *id != this && Some(*id) != left_out);
-    let mut answers: FuturesUnordered<_> = others
+    let others = voters.into_iter().filter(|id| *id != own_id && Some(*id) != excluded);
+    let mut responses: FuturesUnordered<_> = others
         .map(|id| {
-            let answer = ask(id);
-            async move { (id, answer.await) }
+            let response = request(id);
+            async move { (id, response.await) }
         })
         .collect();
-    let mut granted = BTreeSet::from([this]);
+    let mut granted = BTreeSet::from([own_id]);
     loop {
         if configs.iter().all(|config| is_majority(config, &granted)) {
             return true;
         }
-        match answers.next().await {
+        match responses.next().await {
             None => return false,
             Some((id, Ok(true))) => drop(granted.insert(id)),
             Some((id, refusal)) => {
-                let (node, voter) = (node_name(this), node_name(id));
+                let (node, voter) = (node_name(own_id), node_name(id));
                 info!(node, voter, ?refusal, "does not vote for this node");
             }
         }
@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_halves_of_a_change_of_members_are_asked() {
+    fn a_majority_counts_only_members_of_the_configuration() {
         let set = |ids: &[NodeId]| ids.iter().copied().collect::<BTreeSet<_>>();
         assert!(is_majority(&set(&[1, 2, 3]), &set(&[1, 2])) && !is_majority(&set(&[1, 2, 3]), &set(&[1])));
         assert!(!is_majority(&set(&[1, 2, 3, 4]), &set(&[1, 2, 9])));

@@ -13,24 +13,26 @@ use tokio::time::sleep;
 use tracing::{error, info, warn};
 
 use crate::log::files::Files;
-use crate::membership::fence::{Conclusion, Fence, Heard, Inquiry, conclude, next_generation, voters_of};
-use crate::membership::identity::{GroupId, Standing};
+use crate::membership::fence::{
+    Fence, FenceDecision, FenceInputs, PeerReport, decide, next_generation, required_voters,
+};
+use crate::membership::identity::{DirectoryState, GroupId};
 use crate::network::{Alarm, Network};
 use crate::state::state_machine::RaftHandle;
-use crate::types::{LogId, Types, founders};
+use crate::types::{LogId, TypeConfig, initial_members};
 use crate::{NodeId, node_name, node_names};
 
 /// Between two looks at the leader and two rounds of questions.
-const ROUND: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a member may take to answer; it may have to be connected to first.
-const ANSWER: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// At first it is only found out who is not there at all, so that this is told within a second of the start.
-const FIRST_ANSWER: Duration = Duration::from_millis(500);
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// What is waited for is told again every so many rounds.
-const ROUNDS_A_REMINDER: u32 = 100;
+const ROUNDS_PER_REMINDER: u32 = 100;
 
 /// What a person is told of a group that is nothing but a name.
-const NOTHING: &str = "no member of this group has any entry: what there was is lost, or never was more than a name. Nobody founds it \
+const EMPTY_GROUP_ALARM: &str = "no member of this group has any entry: what there was is lost, or never was more than a name. Nobody founds it \
                        anew unasked. Put back a copy of a store; or, to begin with nothing, stop every node, empty all \
                        directories, and start them";
 
@@ -42,17 +44,17 @@ pub(crate) struct FenceTask {
     /// The members in the configuration, for a node whose log names none yet.
     pub(crate) members: BTreeSet<NodeId>,
     /// This node is new and empty, and one of those who form the group.
-    pub(crate) may_form: bool,
+    pub(crate) may_bootstrap: bool,
     /// Makes the id of a group.
     pub(crate) new_group_id: Box<dyn Fn() -> GroupId + Send + Sync>,
 }
 
 /// Whether this node has everything that a leader of its term has committed; that leader may be itself.
-fn has_caught_up(metrics: &RaftMetrics<Types>) -> bool {
-    let is_led = metrics.current_leader.is_some() && metrics.vote.committed;
-    let of_this_term = |id: &LogId| id.leader_id.term == metrics.current_term;
-    is_led
-        && metrics.cluster_committed.as_ref().is_some_and(of_this_term)
+fn has_caught_up(metrics: &RaftMetrics<TypeConfig>) -> bool {
+    let has_leader = metrics.current_leader.is_some() && metrics.vote.committed;
+    let is_current_term = |id: &LogId| id.leader_id.term == metrics.current_term;
+    has_leader
+        && metrics.cluster_committed.as_ref().is_some_and(is_current_term)
         && metrics.local_committed >= metrics.cluster_committed
 }
 
@@ -61,146 +63,156 @@ impl FenceTask {
     pub(crate) async fn run(mut self) {
         loop {
             if self.network.is_fenced() {
-                self.keep().await;
+                self.run_until_lifted().await;
             }
-            self.network.fence_is_raised().await;
+            self.network.wait_for_fence().await;
         }
     }
 
     /// Watches over a closed fence until it is lifted.
-    async fn keep(&mut self) {
-        let mut heard = BTreeMap::new();
+    async fn run_until_lifted(&mut self) {
+        let mut reports = BTreeMap::new();
         let mut rounds = 0_u32;
-        let mut told = None;
+        let mut last_decision = None;
         loop {
             let metrics = self.raft.metrics().borrow_watched().clone();
-            let is_placed = matches!(self.network.fence(), Fence::Above { .. });
-            if (is_placed || self.files.standing() == Standing::Whole) && has_caught_up(&metrics) {
+            let has_joined = matches!(self.network.fence(), Fence::Above { .. });
+            if (has_joined || self.files.directory_state() == DirectoryState::Intact)
+                && has_caught_up(&metrics)
+            {
                 match self.lift().await {
-                    Ok(()) => return self.opened(metrics.current_term),
+                    Ok(()) => return self.on_lifted(metrics.current_term),
                     Err(error) => {
-                        return error!(node = node_name(self.this()), %error, "cannot lift the fence");
+                        return error!(node = node_name(self.own_id()), %error, "cannot lift the fence");
                     }
                 }
             }
-            if !is_placed {
+            if !has_joined {
                 let voters: BTreeSet<NodeId> = metrics.membership_config.voter_ids().collect();
                 let known = if voters.is_empty() { self.members.clone() } else { voters };
-                let within = if rounds == 0 { FIRST_ANSWER } else { ANSWER };
-                self.ask(&voters_of(&known, &heard), &mut heard, within).await;
-                let voters = voters_of(&known, &heard);
-                let conclusion = self.conclude(&voters, &heard);
-                if !matches!(conclusion, Conclusion::Missing(_)) {
+                let time_limit = if rounds == 0 { FIRST_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
+                self.collect_reports(&required_voters(&known, &reports), &mut reports, time_limit).await;
+                let voters = required_voters(&known, &reports);
+                let decision = self.decide(&voters, &reports);
+                if !matches!(decision, FenceDecision::Missing(_)) {
                     self.network.clear_alarm(Alarm::Missing);
                 }
-                let is_news = told.as_ref() != Some(&conclusion);
-                if is_news || rounds.is_multiple_of(ROUNDS_A_REMINDER) {
-                    self.tell(&conclusion, rounds);
+                let has_changed = last_decision.as_ref() != Some(&decision);
+                if has_changed || rounds.is_multiple_of(ROUNDS_PER_REMINDER) {
+                    self.report_progress(&decision, rounds);
                 }
-                if let Err(error) = self.follow(&conclusion, &voters, &heard).await {
-                    error!(node = node_name(self.this()), %error, "cannot write down whose directory this is");
+                if let Err(error) = self.act_on(&decision, &voters, &reports).await {
+                    error!(node = node_name(self.own_id()), %error, "cannot write down whose directory this is");
                 }
-                told = Some(conclusion);
-            } else if rounds.is_multiple_of(ROUNDS_A_REMINDER) {
-                self.look_for_anything(&voters_of(&self.members, &heard)).await;
+                last_decision = Some(decision);
+            } else if rounds.is_multiple_of(ROUNDS_PER_REMINDER) {
+                self.check_for_empty_group(&required_voters(&self.members, &reports)).await;
             }
             rounds = rounds.wrapping_add(1);
-            sleep(ROUND).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Tells a person if no member has a single entry: raft elects nobody then.
-    async fn look_for_anything(&self, voters: &BTreeSet<NodeId>) {
-        let mut heard = BTreeMap::new();
-        self.ask(voters, &mut heard, ANSWER).await;
-        let is_missing = voters.iter().any(|id| *id != self.this() && !heard.contains_key(id));
-        let has_anything = heard.values().any(|heard| heard.last.is_some());
-        if self.files.reader().last().is_some() || has_anything || is_missing {
+    async fn check_for_empty_group(&self, voters: &BTreeSet<NodeId>) {
+        let mut reports = BTreeMap::new();
+        self.collect_reports(voters, &mut reports, REQUEST_TIMEOUT).await;
+        let is_missing = voters.iter().any(|id| *id != self.own_id() && !reports.contains_key(id));
+        let has_entries = reports.values().any(|report| report.last.is_some());
+        if self.files.reader().last().is_some() || has_entries || is_missing {
             self.network.clear_alarm(Alarm::Group);
         } else {
-            self.network.raise_alarm(Alarm::Group, NOTHING.into());
+            self.network.raise_alarm(Alarm::Group, EMPTY_GROUP_ALARM.into());
         }
     }
 
-    fn this(&self) -> NodeId {
+    fn own_id(&self) -> NodeId {
         *self.raft.node_id()
     }
 
     /// Asks those who were not heard yet, or who knew of no group or held nothing of it. Once is enough for the rest: what
     /// this node promised before, it promised before they answered. Later terms are none of its old votes, and a bound that
     /// rose with them would refuse every candidate.
-    async fn ask(&self, voters: &BTreeSet<NodeId>, heard: &mut BTreeMap<NodeId, Heard>, within: Duration) {
-        heard.retain(|_, heard| heard.group_id.is_some() && !heard.holds_nothing());
-        let silent = voters.iter().filter(|id| **id != self.this() && !heard.contains_key(*id));
-        let asked = silent.map(|id| async { (*id, self.network.ask_last(*id, within).await) });
-        for (id, told) in join_all(asked).await {
-            if let Ok(told) = told {
-                heard.insert(id, told);
+    async fn collect_reports(
+        &self,
+        voters: &BTreeSet<NodeId>,
+        reports: &mut BTreeMap<NodeId, PeerReport>,
+        time_limit: Duration,
+    ) {
+        reports.retain(|_, report| report.group_id.is_some() && !report.is_empty());
+        let pending = voters.iter().filter(|id| **id != self.own_id() && !reports.contains_key(*id));
+        let requests = pending.map(|id| async { (*id, self.network.request_report(*id, time_limit).await) });
+        for (id, report) in join_all(requests).await {
+            if let Ok(report) = report {
+                reports.insert(id, report);
             }
         }
     }
 
-    fn conclude(&self, voters: &BTreeSet<NodeId>, heard: &BTreeMap<NodeId, Heard>) -> Conclusion {
-        conclude(&Inquiry {
-            this: self.this(),
+    fn decide(&self, voters: &BTreeSet<NodeId>, reports: &BTreeMap<NodeId, PeerReport>) -> FenceDecision {
+        decide(&FenceInputs {
+            own_id: self.own_id(),
             group_id: self.files.group_id(),
-            may_form: self.may_form,
+            may_bootstrap: self.may_bootstrap,
             is_forced: self.network.is_forced(),
             voters,
-            heard,
+            reports,
         })
     }
 
     /// Does what follows from what was heard.
-    async fn follow(
+    async fn act_on(
         &mut self,
-        conclusion: &Conclusion,
+        decision: &FenceDecision,
         voters: &BTreeSet<NodeId>,
-        heard: &BTreeMap<NodeId, Heard>,
+        reports: &BTreeMap<NodeId, PeerReport>,
     ) -> std::io::Result<()> {
-        let (group_id, fence, founds) = match conclusion {
-            Conclusion::Found { group_id, fence } => {
+        let (group_id, fence, is_founder) = match decision {
+            FenceDecision::Bootstrap { group_id, fence } => {
                 (group_id.unwrap_or_else(|| (self.new_group_id)()), *fence, true)
             }
-            Conclusion::Join(group_id, fence) => (*group_id, *fence, false),
-            Conclusion::Missing(_) | Conclusion::AwaitFounder(_) | Conclusion::Strangers(_) => return Ok(()),
+            FenceDecision::Join(group_id, fence) => (*group_id, *fence, false),
+            FenceDecision::Missing(_)
+            | FenceDecision::AwaitFounder(_)
+            | FenceDecision::ConflictingGroups(_) => return Ok(()),
         };
-        self.may_form = false;
-        self.files.place(group_id, next_generation(heard))?;
+        self.may_bootstrap = false;
+        self.files.join_group(group_id, next_generation(reports))?;
         self.network.clear_alarm(Alarm::Group);
         self.network.set_fence(fence);
         // What peers know of this node is older than its place among them.
-        self.network.greet_again();
-        if founds && let Err(error) = self.raft.initialize(founders(voters.clone())).await {
-            error!(node = node_name(self.this()), %error, "cannot form the group");
+        self.network.reconnect_all();
+        if is_founder && let Err(error) = self.raft.initialize(initial_members(voters.clone())).await {
+            error!(node = node_name(self.own_id()), %error, "cannot form the group");
         }
         let may_campaign = fence.admits(u64::MAX, self.files.reader().last());
         self.raft.runtime_config().elect(may_campaign);
-        info!(node = node_name(self.this()), %group_id, founds, ?fence, may_campaign, "heard of every other voter");
+        info!(node = node_name(self.own_id()), %group_id, is_founder, ?fence, may_campaign, "heard of every other voter");
         Ok(())
     }
 
-    fn tell(&self, conclusion: &Conclusion, rounds: u32) {
-        let node = node_name(self.this());
-        match conclusion {
+    fn report_progress(&self, decision: &FenceDecision, rounds: u32) {
+        let node = node_name(self.own_id());
+        match decision {
             // Right after the first round: whoever starts one node alone is told why nothing happens.
-            Conclusion::Missing(missing) => {
-                let why = |id: &NodeId| self.network.peer(*id)?.unreachable(Duration::ZERO, Duration::ZERO);
-                let tried: Vec<_> = missing.iter().filter_map(why).collect();
+            FenceDecision::Missing(missing) => {
+                let connect_error =
+                    |id: &NodeId| self.network.peer(*id)?.unreachable(Duration::ZERO, Duration::ZERO);
+                let tried: Vec<_> = missing.iter().filter_map(connect_error).collect();
                 let missing = node_names(missing);
-                let or = if tried.is_empty() { "" } else { ", or correct dLegerPeers: tried " };
+                let hint = if tried.is_empty() { "" } else { ", or correct dLegerPeers: tried " };
                 let text = format!(
-                    "waits for {missing}: has no vote before every member was heard of once; start them{or}{}",
+                    "waits for {missing}: has no vote before every member was heard of once; start them{hint}{}",
                     tried.join(", ")
                 );
                 warn!(node, missing, "{text}");
                 self.network.raise_alarm(Alarm::Missing, text);
             }
-            Conclusion::AwaitFounder(founder) if rounds > 0 => {
+            FenceDecision::AwaitFounder(founder) if rounds > 0 => {
                 let founder = node_name(*founder);
                 warn!(node, founder, "there is no group yet, and this member is to found it");
             }
-            Conclusion::Strangers(groups) => {
+            FenceDecision::ConflictingGroups(groups) => {
                 let ids: Vec<_> = groups.iter().map(ToString::to_string).collect();
                 let text = format!(
                     "the members in dLegerPeers belong to different groups ({}): one address or one disk is of another \
@@ -223,17 +235,17 @@ impl FenceTask {
             Ok(())
         })?;
         flushed.await.map_err(|_| std::io::Error::other("the log's flusher is gone"))??;
-        self.files.set_whole()?;
-        self.files.with_log(store::CommitLog::fence_lifted)
+        self.files.mark_intact()?;
+        self.files.with_log(store::CommitLog::lift_fence)
     }
 
-    fn opened(&self, term: u64) {
+    fn on_lifted(&self, term: u64) {
         self.network.set_fence(Fence::Open);
         self.network.set_forced(false);
-        for over in [Alarm::Fence, Alarm::Missing, Alarm::Group] {
-            self.network.clear_alarm(over);
+        for alarm in [Alarm::Fence, Alarm::Missing, Alarm::Group] {
+            self.network.clear_alarm(alarm);
         }
         self.raft.runtime_config().elect(true);
-        info!(node = node_name(self.this()), term, "fence lifted: caught up with a leader");
+        info!(node = node_name(self.own_id()), term, "fence lifted: caught up with a leader");
     }
 }

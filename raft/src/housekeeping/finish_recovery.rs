@@ -10,52 +10,52 @@ use crate::state::state_machine::{RaftHandle, StateMachine};
 
 /// What is known of damage in the log: once it differs, what could not be read before is worth another look.
 #[derive(PartialEq, Eq)]
-pub(crate) struct Damage {
-    news: u64,
-    first: Option<u64>,
+pub(crate) struct DamageMarker {
+    version: u64,
+    first_damaged: Option<u64>,
 }
 
-impl Damage {
-    pub(crate) fn known_to(files: &Files) -> Self {
+impl DamageMarker {
+    pub(crate) fn capture(files: &Files) -> Self {
         let reader = files.reader();
-        Self { news: reader.damage_news(), first: reader.first_damaged(0) }
+        Self { version: reader.damage_generation(), first_damaged: reader.first_damaged(0) }
     }
 }
 
 /// Counts queue offsets once what is damaged in the log was mended, or cut off. Before, this node follows and does not lead.
-pub(crate) async fn finish_counting(files: Arc<Files>, mut seen: Damage) {
-    while files.waits().is_uncounted() {
-        tokio::time::sleep(RESTORE_AGAIN).await;
-        let damage = Damage::known_to(&files);
+pub(crate) async fn finish_rebuilding_offsets(files: Arc<Files>, mut seen: DamageMarker) {
+    while files.blockers().blocks_offsets() {
+        tokio::time::sleep(RETRY_INTERVAL).await;
+        let damage = DamageMarker::capture(&files);
         if seen != damage {
             seen = damage;
-            files.waits().set_count(files.uncounted());
+            files.blockers().set_offsets(files.rebuild_offsets());
         }
     }
 }
 
 /// Between two attempts to restore what the log could not give before.
-const RESTORE_AGAIN: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Restores the state of the checkpoint once what is damaged in the log below it was mended, whether or not there is
 /// something to apply.
 pub(crate) async fn finish_restoring(raft: RaftHandle, files: Arc<Files>) {
-    let mut seen = files.reader().damage_news();
-    while files.waits().words().is_some() {
-        tokio::time::sleep(RESTORE_AGAIN).await;
-        let news = files.reader().damage_news();
-        if seen == news {
+    let mut seen = files.reader().damage_generation();
+    while files.blockers().describe().is_some() {
+        tokio::time::sleep(RETRY_INTERVAL).await;
+        let version = files.reader().damage_generation();
+        if seen == version {
             continue;
         }
-        seen = news;
-        let again = raft.with_state_machine(|machine: &mut StateMachine| {
+        seen = version;
+        let retry = raft.with_state_machine(|machine: &mut StateMachine| {
             Box::pin(async move {
-                if let Err(error) = machine.restore_again().await {
+                if let Err(error) = machine.retry_restore().await {
                     error!(%error, "the state cannot be restored");
                 }
             })
         });
-        if again.await.is_err() {
+        if retry.await.is_err() {
             return; // raft has stopped, of which others tell
         }
     }

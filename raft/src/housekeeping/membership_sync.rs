@@ -13,32 +13,32 @@ use store::codec;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
-use crate::membership::level::{GroupChange, Level, MEMBERS_HAVE_ADDRESSES};
+use crate::membership::level::{FeatureLevel, GroupChange, MEMBERS_HAVE_ADDRESSES};
 use crate::membership::member::Member;
 use crate::network::Network;
 use crate::state::state_machine::RaftHandle;
-use crate::told::Told;
 use crate::types::{CommittedLeaderId, Membership, Proposed};
 use crate::view::View;
+use crate::warnings::Warnings;
 use crate::{NodeId, node_name};
 
 /// Between two looks at the members.
-const ROUND: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A change that finds no majority is given up after this time, and made again.
-const CHANGE_TIME_MAX: Duration = Duration::from_secs(5);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Looks after the members as long as the node runs.
 pub(crate) struct MembershipSync {
     pub(crate) node: NodeId,
     /// As this node's own configuration says.
-    pub(crate) own: Member,
+    pub(crate) own_member: Member,
     /// `dLegerPeers`: the first membership.
     pub(crate) configured: BTreeMap<NodeId, String>,
     pub(crate) hold_level: bool,
     pub(crate) network: Arc<Network>,
     pub(crate) raft: RaftHandle,
-    pub(crate) level: Level,
+    pub(crate) level: FeatureLevel,
     pub(crate) views: watch::Receiver<View>,
-    pub(crate) told: Told,
+    pub(crate) warnings: Warnings,
 }
 
 impl MembershipSync {
@@ -50,44 +50,44 @@ impl MembershipSync {
             tokio::select! {
                 biased;
                 Ok(_) = self.views.wait_for(|view| view.is_ready() && !was_ready) => {}
-                () = self.network.other_build.notified() => {}
-                () = sleep(ROUND) => {}
+                () = self.network.peer_level_changed.notified() => {}
+                () = sleep(POLL_INTERVAL) => {}
             }
             let membership = self.raft.metrics().borrow_watched().membership_config.membership().clone();
-            self.compare(&membership);
-            self.learn_members(&membership);
+            self.check_configuration(&membership);
+            self.learn_addresses(&membership);
             let (ready, term) = {
                 let view = self.views.borrow();
                 (view.is_ready(), view.term)
             };
             if ready {
                 self.raise_level(&membership, term).await;
-                self.tell_addresses(&membership).await;
+                self.publish_addresses(&membership).await;
             }
         }
     }
 
     /// The log counts, whatever the configuration says.
-    fn compare(&self, membership: &Membership) {
+    fn check_configuration(&self, membership: &Membership) {
         let members: Vec<NodeId> = membership.nodes().map(|(id, _)| *id).collect();
         let configured: Vec<NodeId> = self.configured.keys().copied().collect();
         let differs = !members.is_empty() && members != configured && self.configured.len() > 1;
-        let words = differs.then(|| {
+        let warning = differs.then(|| {
             format!(
                 "dLegerPeers names {}, the group's log {}: the log counts",
                 names(&configured),
                 names(&members)
             )
         });
-        if self.told.set_configuration(words.clone())
-            && let Some(words) = words
+        if self.warnings.set_configuration(warning.clone())
+            && let Some(warning) = warning
         {
-            warn!(node = node_name(self.node), "{words}");
+            warn!(node = node_name(self.node), "{warning}");
         }
     }
 
     /// Where a member is that only the log names. One that the configuration names is looked for where that says.
-    fn learn_members(&self, membership: &Membership) {
+    fn learn_addresses(&self, membership: &Membership) {
         for (id, member) in membership.nodes() {
             if *id != self.node && !self.configured.contains_key(id) && !member.raft.is_empty() {
                 self.network.set_addr(*id, member.raft.clone());
@@ -96,19 +96,19 @@ impl MembershipSync {
     }
 
     async fn raise_level(&self, membership: &Membership, term: u64) {
-        let all = self.network.common_level(membership.nodes().map(|(id, _)| *id));
-        let now = self.level.group();
-        if all <= now || self.hold_level {
+        let supported = self.network.common_level(membership.nodes().map(|(id, _)| *id));
+        let current = self.level.group();
+        if supported <= current || self.hold_level {
             return;
         }
-        let change = match codec::encode(&GroupChange::RaiseLevel(all)) {
+        let change = match codec::encode(&GroupChange::RaiseLevel(supported)) {
             Ok(change) => Bytes::from(change),
             Err(error) => return warn!(%error, "the feature level does not rise"),
         };
         info!(
             node = node_name(self.node),
-            from = now,
-            to = all,
+            from = current,
+            to = supported,
             "every member can: raising the group's feature level"
         );
         // Only as the leader that heard all of them.
@@ -120,16 +120,19 @@ impl MembershipSync {
     }
 
     /// Every member says itself where it is.
-    async fn tell_addresses(&self, membership: &Membership) {
+    async fn publish_addresses(&self, membership: &Membership) {
         if self.level.group() < MEMBERS_HAVE_ADDRESSES {
             return;
         }
         let changed: BTreeMap<NodeId, Member> = membership
             .nodes()
             .filter_map(|(id, known)| {
-                let told =
-                    if *id == self.node { Some(self.own.clone()) } else { self.network.peer(*id)?.member() };
-                told.filter(|told| told != known).map(|told| (*id, told))
+                let warnings = if *id == self.node {
+                    Some(self.own_member.clone())
+                } else {
+                    self.network.peer(*id)?.member()
+                };
+                warnings.filter(|warnings| warnings != known).map(|warnings| (*id, warnings))
             })
             .collect();
         if changed.is_empty() {
@@ -141,7 +144,7 @@ impl MembershipSync {
             "new addresses of members"
         );
         let change = self.raft.change_membership(ChangeMembers::SetNodes(changed), true);
-        if let Ok(Err(error)) = timeout(CHANGE_TIME_MAX, change).await {
+        if let Ok(Err(error)) = timeout(CHANGE_TIMEOUT, change).await {
             debug!(%error, "the addresses of members were not written");
         }
     }

@@ -30,7 +30,7 @@ pub(crate) async fn run(network: Arc<Network>, mut views: watch::Receiver<View>)
     let (mut polled, mut tasks) = (BTreeSet::<NodeId>::new(), JoinSet::new());
     loop {
         for peer in network.peers().into_iter().filter(|peer| polled.insert(peer.id)) {
-            tasks.spawn(platform::of_group(keep_polling(Arc::clone(&network), peer, views.clone())));
+            tasks.spawn(platform::in_current_group(keep_polling(Arc::clone(&network), peer, views.clone())));
         }
         if views.wait_for(|view| view.peers.len() > polled.len()).await.is_err() {
             return;
@@ -59,12 +59,12 @@ pub(crate) async fn poll(
     peer: &Peer,
     views: &watch::Receiver<View>,
 ) -> Option<PeerHealth> {
-    let asked = network.clocks().now();
-    let (health, commit_index) = ask(network, peer, views).await.ok().unzip();
+    let requested_at = network.clocks().now();
+    let (health, commit_index) = fetch_health(network, peer, views).await.ok().unzip();
     if let Some(commit_index) = commit_index.flatten() {
-        network.catch_up().add_target(asked, commit_index);
+        network.catch_up().add_target(requested_at, commit_index);
         if !views.borrow().is_caught_up() {
-            network.tell_news();
+            network.invalidate_view();
         }
     }
     peer.health.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&health);
@@ -72,28 +72,28 @@ pub(crate) async fn poll(
 }
 
 /// The peer's health and, if it leads, an index at or above its commit index.
-async fn ask(
+async fn fetch_health(
     network: &Network,
     peer: &Peer,
     views: &watch::Receiver<View>,
 ) -> Result<(PeerHealth, Option<u64>), PeerError> {
     if peer.feature_level() >= HEALTH_SINCE {
-        return network.ask_health(peer.id, POLL_TIMEOUT).await;
+        return network.request_health(peer.id, POLL_TIMEOUT).await;
     }
     let known_commit_index = views.borrow().known_commit_index;
-    let heard = network.ask_last(peer.id, POLL_TIMEOUT).await?;
+    let report = network.request_report(peer.id, POLL_TIMEOUT).await?;
     // The level is unknown before the first handshake.
     if peer.feature_level() >= HEALTH_SINCE {
-        return network.ask_health(peer.id, POLL_TIMEOUT).await;
+        return network.request_health(peer.id, POLL_TIMEOUT).await;
     }
-    let unfit = match network.ask_may_lead(peer.id, POLL_TIMEOUT).await {
+    let unfit = match network.check_may_lead(peer.id, POLL_TIMEOUT).await {
         Ok(()) => None,
-        Err(PeerError::Surprise(refusal)) => Some(refusal.to_string()),
+        Err(PeerError::UnexpectedResponse(refusal)) => Some(refusal.to_string()),
         Err(error) => return Err(error),
     };
-    let last_index = heard.last.map_or(0, |last| last.log_index);
+    let last_index = report.last.map_or(0, |last| last.log_index);
     let is_caught_up = last_index.saturating_add(OLD_BUILD_LAG_MAX) >= known_commit_index;
     let view = views.borrow();
-    let is_leader = (view.leader, view.term) == (Some(peer.id), heard.term) && heard.last.is_some();
+    let is_leader = (view.leader, view.term) == (Some(peer.id), report.term) && report.last.is_some();
     Ok((PeerHealth { is_caught_up, unfit }, is_leader.then_some(last_index)))
 }

@@ -18,9 +18,9 @@ use crate::network::Network;
 use crate::state::state_machine::{Halted, RaftHandle};
 
 /// Between two looks.
-const ROUND: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the others may take to say whether they could lead.
-const ANSWER: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Gives up the log once it has to be.
 pub(crate) async fn refill(
@@ -30,11 +30,11 @@ pub(crate) async fn refill(
     halted: watch::Receiver<Option<Halted>>,
 ) {
     loop {
-        sleep(ROUND).await;
+        sleep(POLL_INTERVAL).await;
         let halted_at = halted.borrow().as_ref().map(|halted| halted.applied_index + 1);
-        let needed = halted_at.or_else(|| files.waits().entry());
+        let needed = halted_at.or_else(|| files.blockers().blocking_entry());
         let Some(log_index) = needed.filter(|index| files.reader().is_lost(*index)) else { continue };
-        if !others_are_whole(&network, &raft).await {
+        if !other_voters_are_healthy(&network, &raft).await {
             continue; // what is left here may be all there is
         }
         let reason = format!(
@@ -42,19 +42,19 @@ pub(crate) async fn refill(
              begins with an empty log, and the leader fills it"
         );
         let owned = Arc::clone(&files);
-        let given_up =
-            files.tasks().off_thread(move || owned.with_log(|log| log.stop_to_start_anew(&reason))).await;
-        match given_up {
-            Ok(()) => return network.tell_news(),
+        let result =
+            files.tasks().spawn_blocking(move || owned.with_log(|log| log.stop_and_reset(&reason))).await;
+        match result {
+            Ok(()) => return network.invalidate_view(),
             Err(error) => error!(%error, log_index, "cannot give up a log that is of no use any more"),
         }
     }
 }
 
 /// Whether every other voter has applied what is committed, and could lead.
-async fn others_are_whole(network: &Network, raft: &RaftHandle) -> bool {
+async fn other_voters_are_healthy(network: &Network, raft: &RaftHandle) -> bool {
     let voters: Vec<NodeId> = raft.metrics().borrow_watched().membership_config.voter_ids().collect();
     let others = voters.into_iter().filter(|id| id != raft.node_id());
-    let answers = join_all(others.map(|id| network.ask_may_lead(id, ANSWER))).await;
-    !answers.is_empty() && answers.iter().all(Result::is_ok)
+    let responses = join_all(others.map(|id| network.check_may_lead(id, REQUEST_TIMEOUT))).await;
+    !responses.is_empty() && responses.iter().all(Result::is_ok)
 }

@@ -12,23 +12,23 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use platform::{Platform, Tasks};
 use rand::Rng;
 use serde::{Deserialize, Serialize};
 use store::codec::{self, Record};
 use store::slot::{ATOMIC_BYTES_MAX, VALUE_BYTES_MAX};
 use store::{
-    Checkpoint, Checkpoints, CommitLog, FlushMode, Helpers, LogOptions, LogPoint, LogReader, Recovery,
-    SlotFile,
+    Checkpoint, Checkpoints, CommitLog, FlushMode, LogOptions, LogPoint, LogReader, Recovery, SlotFile,
+    WorkerMode,
 };
 
 use crate::NodeId;
 use crate::config::NodeConfig;
 use crate::error::StartError;
-use crate::log::waits::Waits;
-use crate::membership::identity::{GroupId, Incarnation, Memory, Said, Standing};
-use crate::membership::level::Level;
+use crate::log::blockers::Blockers;
+use crate::membership::identity::{DirectoryState, GroupId, Incarnation, PeerClaim, PeerRecord};
+use crate::membership::level::FeatureLevel;
 use crate::types::Vote;
 
 /// The log and its neighbours, shared between openraft's log store and the state machine. Both run on
@@ -38,25 +38,25 @@ pub(crate) struct Files {
     reader: LogReader,
     flush: FlushMode,
     checkpoints: Checkpoints,
-    vote: Mutex<Slot<VoteOnDisk>>,
-    snapshot: Mutex<Slot<SnapshotAt>>,
+    vote: Mutex<Slot<VoteRecord>>,
+    snapshot: Mutex<Slot<SnapshotRecord>>,
     identity: Mutex<Slot<Identity>>,
-    memories: Mutex<Slot<Memories>>,
+    peer_records: Mutex<Slot<PeerRecords>>,
     /// Tells a file from its copy.
-    birth: Option<(u64, u128)>,
+    file_id: Option<(u64, u128)>,
     /// A checkpoint that came from a leader and that the log does not follow yet.
     installed: Mutex<Option<Checkpoint>>,
     /// The group's feature level, as far as applied.
-    level: Level,
-    waits: Waits,
+    level: FeatureLevel,
+    blockers: Blockers,
     tasks: Tasks,
 }
 
 /// A vote as the slot holds it: term, node, committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct VoteOnDisk(u64, NodeId, bool);
+struct VoteRecord(u64, NodeId, bool);
 
-impl Record for VoteOnDisk {
+impl Record for VoteRecord {
     const KIND: u16 = 0x0202;
     const NAME: &'static str = "vote";
     const BYTES_MAX: usize = ATOMIC_BYTES_MAX;
@@ -64,9 +64,9 @@ impl Record for VoteOnDisk {
 
 /// After which entry the checkpoint was taken that is the snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct SnapshotAt(LogPoint);
+struct SnapshotRecord(LogPoint);
 
-impl Record for SnapshotAt {
+impl Record for SnapshotRecord {
     const KIND: u16 = 0x0203;
     const NAME: &'static str = "snapshot-at";
     const BYTES_MAX: usize = ATOMIC_BYTES_MAX;
@@ -80,7 +80,7 @@ struct Identity {
     /// `None` before it is founded or joined.
     group_id: Option<GroupId>,
     incarnation: Incarnation,
-    standing: Standing,
+    directory_state: DirectoryState,
     /// Inode and time of making of this very file, if the system can tell: a copy has others.
     birth: Option<(u64, u128)>,
 }
@@ -93,42 +93,43 @@ impl Record for Identity {
 
 impl Identity {
     /// Of a directory that is used for the first time.
-    fn new(config: &NodeConfig, platform: &Platform, birth: Option<(u64, u128)>) -> Self {
+    fn new(config: &NodeConfig, platform: &Platform, file_id: Option<(u64, u128)>) -> Self {
         let directory = platform.rng.rng("directory").random();
         // Alone, or to be added by a leader, it has promised nothing to anybody.
-        let is_newborn = config.bootstrap && config.members.len() > 1;
-        let (standing, generation) = if is_newborn { (Standing::Newborn, 0) } else { (Standing::Whole, 1) };
+        let is_new = config.bootstrap && config.members.len() > 1;
+        let (directory_state, generation) =
+            if is_new { (DirectoryState::New, 0) } else { (DirectoryState::Intact, 1) };
         let incarnation = Incarnation { generation, starts: 0, directory };
         Self {
             group: config.group.clone(),
             node: config.node_id,
             group_id: None,
             incarnation,
-            standing,
-            birth,
+            directory_state,
+            birth: file_id,
         }
     }
 
     /// It is used once more. Nobody else would know better of a node without peers.
-    fn started(
+    fn on_start(
         mut self,
         config: &NodeConfig,
-        birth: Option<(u64, u128)>,
-        has_lost_the_vote: bool,
-        (skips, life): (bool, u32),
+        file_id: Option<(u64, u128)>,
+        has_lost_vote: bool,
+        (skip_one, nonce): (bool, u32),
     ) -> Self {
-        self.incarnation.start(skips, life);
-        let is_copy = self.birth.is_some() && birth.is_some() && self.birth != birth;
-        if (is_copy || has_lost_the_vote) && config.members.len() > 1 {
-            self.step_back();
+        self.incarnation.start(skip_one, nonce);
+        let is_copy = self.birth.is_some() && file_id.is_some() && self.birth != file_id;
+        if (is_copy || has_lost_vote) && config.members.len() > 1 {
+            self.mark_rolled_back();
         }
         self
     }
 
     /// A newborn has nothing to step back from. Anybody else needs a new place among the members.
-    fn step_back(&mut self) {
-        if self.standing != Standing::Newborn {
-            self.standing = Standing::SteppedBack;
+    fn mark_rolled_back(&mut self) {
+        if self.directory_state != DirectoryState::New {
+            self.directory_state = DirectoryState::RolledBack;
         }
         self.incarnation.generation = 0;
     }
@@ -136,9 +137,9 @@ impl Identity {
 
 /// What is remembered of the peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Memories(BTreeMap<NodeId, Memory>);
+struct PeerRecords(BTreeMap<NodeId, PeerRecord>);
 
-impl Record for Memories {
+impl Record for PeerRecords {
     const KIND: u16 = 0x020a;
     const NAME: &'static str = "peers";
     const BYTES_MAX: usize = VALUE_BYTES_MAX;
@@ -152,11 +153,12 @@ struct Slot<T> {
 
 impl<T: Record> Slot<T> {
     fn open(platform: &Platform, path: &Path) -> Result<Self, StartError> {
-        let trouble = |source| StartError::File { what: path.display().to_string(), source };
-        let file = SlotFile::open(&*platform.disk, path).map_err(|error| trouble(io::Error::other(error)))?;
+        let file_error = |source| StartError::File { what: path.display().to_string(), source };
+        let file =
+            SlotFile::open(&*platform.disk, path).map_err(|error| file_error(io::Error::other(error)))?;
         let value = match file.value() {
             [] => None,
-            bytes => Some(codec::decode(bytes).map_err(|error| trouble(error.into()))?),
+            bytes => Some(codec::decode(bytes).map_err(|error| file_error(error.into()))?),
         };
         Ok(Self { file, value })
     }
@@ -185,16 +187,17 @@ impl Files {
         platform: &Platform,
     ) -> Result<(Arc<Self>, Recovery), StartError> {
         let raft_dir = config.dir.join("raft");
-        let trouble = |what: &Path| {
+        let file_error = |what: &Path| {
             let what = what.display().to_string();
             move |source| StartError::File { what, source }
         };
-        platform.disk.create_dir_all(&raft_dir).map_err(trouble(&raft_dir))?;
+        platform.disk.create_dir_all(&raft_dir).map_err(file_error(&raft_dir))?;
         let vote_path = raft_dir.join("vote");
         let vote_existed = platform.disk.exists(&vote_path);
         let identity_path = raft_dir.join("identity");
         let mut identity: Slot<Identity> = Slot::open(platform, &identity_path)?;
-        let birth = platform.disk.birth(&identity_path).map(|birth| (birth.inode, birth.made_ns));
+        let file_id =
+            platform.disk.identity(&identity_path).map(|file_id| (file_id.inode, file_id.created_ns));
         match &identity.value {
             Some(found) if found.group != config.group || found.node != config.node_id => {
                 return Err(StartError::Identity {
@@ -206,20 +209,23 @@ impl Files {
             }
             // Without its vote a node could vote twice in one term.
             Some(_) if !vote_existed => {
-                return Err(trouble(&vote_path)(io::Error::new(io::ErrorKind::NotFound, "the vote is gone")));
+                return Err(file_error(&vote_path)(io::Error::new(
+                    io::ErrorKind::NotFound,
+                    "the vote is gone",
+                )));
             }
             _ => {}
         }
-        let vote: Slot<VoteOnDisk> = Slot::open(platform, &vote_path)?;
-        let snapshot: Slot<SnapshotAt> = Slot::open(platform, &raft_dir.join("snapshot"))?;
+        let vote: Slot<VoteRecord> = Slot::open(platform, &vote_path)?;
+        let snapshot: Slot<SnapshotRecord> = Slot::open(platform, &raft_dir.join("snapshot"))?;
         let checkpoints_dir = config.dir.join("checkpoints");
         let mut checkpoints = Checkpoints::open(Arc::clone(&platform.disk), &checkpoints_dir)
-            .map_err(|error| trouble(&checkpoints_dir)(io::Error::other(error)))?;
+            .map_err(|error| file_error(&checkpoints_dir)(io::Error::other(error)))?;
         let options = LogOptions {
             dir: config.dir.join("commitlog"),
             segment_bytes: config.segment_bytes,
             flush: config.flush,
-            helpers: Helpers::Threads,
+            worker_mode: WorkerMode::Threads,
             has_peers: config.members.len() > 1,
         };
         let (mut log, mut recovery) = CommitLog::open(platform, options, &mut checkpoints)?;
@@ -227,17 +233,17 @@ impl Files {
         if let (Some(purged), None) = (recovery.purged, &recovery.checkpoint) {
             return Err(StartError::NoCheckpoint { purged });
         }
-        let has_lost_the_vote = vote.file.has_lost_a_slot();
-        if has_lost_the_vote || snapshot.file.has_lost_a_slot() || identity.file.has_lost_a_slot() {
-            log.raise_fence().map_err(trouble(&raft_dir))?;
-            recovery.maybe_forgot = true;
+        let has_lost_vote = vote.file.has_damaged_slot();
+        if has_lost_vote || snapshot.file.has_damaged_slot() || identity.file.has_damaged_slot() {
+            log.raise_fence().map_err(file_error(&raft_dir))?;
+            recovery.may_have_lost_data = true;
         }
-        let owner = identity.value.take().unwrap_or_else(|| Identity::new(config, platform, birth));
+        let owner = identity.value.take().unwrap_or_else(|| Identity::new(config, platform, file_id));
         // Without its newest vote it may have voted in a later term than the one it knows.
-        let life = (identity.file.has_lost_a_slot(), platform.rng.rng("life").random());
-        let owner = owner.started(config, birth, has_lost_the_vote, life);
-        identity.write(owner).map_err(trouble(&raft_dir))?;
-        let memories = Slot::open(platform, &raft_dir.join("peers"))?;
+        let nonce = (identity.file.has_damaged_slot(), platform.rng.rng("life").random());
+        let owner = owner.on_start(config, file_id, has_lost_vote, nonce);
+        identity.write(owner).map_err(file_error(&raft_dir))?;
+        let peer_records = Slot::open(platform, &raft_dir.join("peers"))?;
         let files = Self {
             reader: log.reader(),
             log: Mutex::new(Some(log)),
@@ -246,24 +252,24 @@ impl Files {
             vote: Mutex::new(vote),
             snapshot: Mutex::new(snapshot),
             identity: Mutex::new(identity),
-            memories: Mutex::new(memories),
-            birth,
+            peer_records: Mutex::new(peer_records),
+            file_id,
             installed: Mutex::new(None),
-            level: Level::default(),
-            waits: Waits::default(),
+            level: FeatureLevel::default(),
+            blockers: Blockers::default(),
             tasks: platform.tasks.clone(),
         };
         Ok((Arc::new(files), recovery))
     }
 
     /// The group's feature level.
-    pub(crate) fn level(&self) -> &Level {
+    pub(crate) fn level(&self) -> &FeatureLevel {
         &self.level
     }
 
     /// What applying waits for.
-    pub(crate) fn waits(&self) -> &Waits {
-        &self.waits
+    pub(crate) fn blockers(&self) -> &Blockers {
+        &self.blockers
     }
 
     /// Who does what must not hold up the raft thread.
@@ -301,52 +307,52 @@ impl Files {
     }
 
     /// Counts the queue offsets that a damaged entry kept from being counted; that entry, if it is damaged still.
-    pub(crate) fn uncounted(&self) -> Option<u64> {
-        if is_planted("uncounted-leads") {
+    pub(crate) fn rebuild_offsets(&self) -> Option<u64> {
+        if is_active("uncounted-leads") {
             return None;
         }
-        self.with_log(|log| Ok(log.recount().err())).unwrap_or_default() // a closed log counts nothing
+        self.with_log(|log| Ok(log.rebuild_offsets().err())).unwrap_or_default() // a closed log counts nothing
     }
 
     /// Whether the checkpoint after `last` is there and whole. One that is damaged is removed: it is of no use to anybody.
     pub(crate) async fn has_checkpoint(self: &Arc<Self>, last: LogPoint) -> io::Result<bool> {
         let files = Arc::clone(self);
-        let look = move || {
+        let check = move || {
             let checkpoints = files.checkpoints();
-            let is_whole = checkpoints.load(last).map_err(io::Error::other)?.is_some();
-            if !is_whole {
+            let is_intact = checkpoints.load(last).map_err(io::Error::other)?.is_some();
+            if !is_intact {
                 checkpoints.remove(last).map_err(io::Error::other)?;
             }
-            Ok(is_whole)
+            Ok(is_intact)
         };
-        self.tasks.off_thread(look).await
+        self.tasks.spawn_blocking(check).await
     }
 
     /// Drops the checkpoints that the purged log needs no more. May wait for the disk.
     pub(crate) fn prune_checkpoints(&self) -> io::Result<()> {
-        self.checkpoints.prune(self.reader.purged_on_disk()).map_err(io::Error::other)
+        self.checkpoints.prune(self.reader.durably_purged()).map_err(io::Error::other)
     }
 
     /// What this directory may be trusted with.
-    pub(crate) fn standing(&self) -> Standing {
-        self.of_identity(|identity| identity.standing)
+    pub(crate) fn directory_state(&self) -> DirectoryState {
+        self.read_identity(|identity| identity.directory_state)
     }
 
     /// The group it belongs to, if it knows of one.
     pub(crate) fn group_id(&self) -> Option<GroupId> {
-        self.of_identity(|identity| identity.group_id)
+        self.read_identity(|identity| identity.group_id)
     }
 
     /// Which life of which directory this is.
     pub(crate) fn incarnation(&self) -> Incarnation {
-        self.of_identity(|identity| identity.incarnation)
+        self.read_identity(|identity| identity.incarnation)
     }
 
-    fn of_identity<T>(&self, look: impl Fn(&Identity) -> T) -> T {
-        look(lock(&self.identity).value.as_ref().expect("it is written when the files are opened"))
+    fn read_identity<T>(&self, read: impl Fn(&Identity) -> T) -> T {
+        read(lock(&self.identity).value.as_ref().expect("it is written when the files are opened"))
     }
 
-    fn change_identity(&self, change: impl FnOnce(&mut Identity)) -> io::Result<()> {
+    fn update_identity(&self, change: impl FnOnce(&mut Identity)) -> io::Result<()> {
         let mut slot = lock(&self.identity);
         let mut identity = slot.value.clone().expect("it is written when the files are opened");
         change(&mut identity);
@@ -354,15 +360,15 @@ impl Files {
     }
 
     /// It holds all that the others hold. On disk on return.
-    pub(crate) fn set_whole(&self) -> io::Result<()> {
-        self.change_identity(|identity| identity.standing = Standing::Whole)
+    pub(crate) fn mark_intact(&self) -> io::Result<()> {
+        self.update_identity(|identity| identity.directory_state = DirectoryState::Intact)
     }
 
     /// It belongs to this group; a directory without a generation takes this one. On disk on return.
-    pub(crate) fn place(&self, group_id: GroupId, generation: u64) -> io::Result<()> {
-        let birth = self.birth;
-        self.change_identity(|identity| {
-            (identity.group_id, identity.birth) = (Some(group_id), birth);
+    pub(crate) fn join_group(&self, group_id: GroupId, generation: u64) -> io::Result<()> {
+        let file_id = self.file_id;
+        self.update_identity(|identity| {
+            (identity.group_id, identity.birth) = (Some(group_id), file_id);
             if identity.incarnation.generation == 0 {
                 identity.incarnation.generation = generation;
             }
@@ -370,68 +376,73 @@ impl Files {
     }
 
     /// Its disk was put back to an older state. On disk on return.
-    pub(crate) fn set_stepped_back(&self) -> io::Result<()> {
-        self.change_identity(Identity::step_back)
+    pub(crate) fn mark_rolled_back(&self) -> io::Result<()> {
+        self.update_identity(Identity::mark_rolled_back)
     }
 
     /// What is remembered of a peer.
-    pub(crate) fn remember(&self, peer: NodeId) -> Memory {
-        let memories = lock(&self.memories);
-        memories.value.as_ref().and_then(|memories| memories.0.get(&peer)).copied().unwrap_or_default()
+    pub(crate) fn peer_record(&self, peer: NodeId) -> PeerRecord {
+        let peer_records = lock(&self.peer_records);
+        peer_records
+            .value
+            .as_ref()
+            .and_then(|peer_records| peer_records.0.get(&peer))
+            .copied()
+            .unwrap_or_default()
     }
 
     /// Takes in what a peer said of itself, if it is new. On disk on return.
-    pub(crate) fn learn(&self, peer: NodeId, said: &Said) -> io::Result<()> {
-        self.change_memories(true, |memories| memories.entry(peer).or_default().learn(said))
+    pub(crate) fn record_claim(&self, peer: NodeId, claim: &PeerClaim) -> io::Result<()> {
+        self.update_peer_records(true, |peer_records| peer_records.entry(peer).or_default().update(claim))
     }
 
     /// Peers acknowledged what is committed. Survives the process on return, and the machine some time later.
-    pub(crate) fn acknowledged(
+    pub(crate) fn record_acknowledged(
         &self,
         points: impl IntoIterator<Item = (NodeId, LogPoint)>,
     ) -> io::Result<()> {
-        self.change_memories(false, |memories| {
+        self.update_peer_records(false, |peer_records| {
             points.into_iter().fold(false, |is_new, (peer, point)| {
-                memories.entry(peer).or_default().acknowledged(point) || is_new
+                peer_records.entry(peer).or_default().record_acknowledged(point) || is_new
             })
         })
     }
 
-    fn change_memories(
+    fn update_peer_records(
         &self,
         sync: bool,
-        change: impl FnOnce(&mut BTreeMap<NodeId, Memory>) -> bool,
+        change: impl FnOnce(&mut BTreeMap<NodeId, PeerRecord>) -> bool,
     ) -> io::Result<()> {
-        let mut slot = lock(&self.memories);
-        let mut memories = slot.value.clone().unwrap_or_default();
-        if change(&mut memories.0) { slot.put(memories, sync) } else { Ok(()) }
+        let mut slot = lock(&self.peer_records);
+        let mut peer_records = slot.value.clone().unwrap_or_default();
+        if change(&mut peer_records.0) { slot.put(peer_records, sync) } else { Ok(()) }
     }
 
     /// From memory.
     pub(crate) fn vote(&self) -> Option<Vote> {
-        let VoteOnDisk(term, voted_for, committed) = lock(&self.vote).value?;
+        let VoteRecord(term, voted_for, committed) = lock(&self.vote).value?;
         Some(Vote { leader_id: crate::types::LeaderId { term, voted_for }, committed })
     }
 
     /// On disk on return.
     pub(crate) fn save_vote(&self, vote: &Vote) -> io::Result<()> {
-        let vote = VoteOnDisk(vote.leader_id.term, vote.leader_id.voted_for, vote.committed);
-        lock(&self.vote).put(vote, !is_planted("vote-not-synced"))
+        let vote = VoteRecord(vote.leader_id.term, vote.leader_id.voted_for, vote.committed);
+        lock(&self.vote).put(vote, !is_active("vote-not-synced"))
     }
 
     /// Which checkpoint is the snapshot that a follower may get.
     pub(crate) fn snapshot(&self) -> Option<LogPoint> {
-        lock(&self.snapshot).value.map(|SnapshotAt(point)| point)
+        lock(&self.snapshot).value.map(|SnapshotRecord(point)| point)
     }
 
     /// On disk on return. A newer one that is there stays: one may be installed while an older one is built.
     pub(crate) fn set_snapshot(&self, point: LogPoint) -> io::Result<()> {
         let mut slot = lock(&self.snapshot);
-        let newer = slot.value.filter(|SnapshotAt(known)| known.log_index > point.log_index);
-        if newer.is_some_and(|SnapshotAt(known)| self.checkpoints.find(known).is_some()) {
+        let newer = slot.value.filter(|SnapshotRecord(known)| known.log_index > point.log_index);
+        if newer.is_some_and(|SnapshotRecord(known)| self.checkpoints.find(known).is_some()) {
             return Ok(());
         }
-        slot.write(SnapshotAt(point))
+        slot.write(SnapshotRecord(point))
     }
 
     /// Remembers that the log is to follow `checkpoint`, which is on disk.
@@ -452,7 +463,7 @@ mod tests {
 
     /// A follower installs a snapshot while an older one is still being built, and the older is finished last.
     #[test]
-    fn the_snapshot_goes_back_only_if_the_newer_is_gone() {
+    fn an_older_snapshot_replaces_a_newer_one_only_if_that_is_missing() {
         let dir = tempfile::tempdir().unwrap();
         let address = "127.0.0.1:0".parse().unwrap();
         let config = NodeConfig::new("g", 1, BTreeMap::new(), address, dir.path());
@@ -465,7 +476,7 @@ mod tests {
                 &store::SealState::default(),
                 |_| Ok(()),
             );
-            files.checkpoints().name(written.unwrap(), store::Keep::Boundary).unwrap();
+            files.checkpoints().publish(written.unwrap(), store::CheckpointKind::Boundary).unwrap();
             files.set_snapshot(point).unwrap();
         }
         files.set_snapshot(older).unwrap();
@@ -476,7 +487,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_the_slots_stay_what_they_are() {
+    fn slot_records_match_the_golden_bytes() {
         let incarnation = Incarnation { generation: 2, starts: 5, directory: 0xd1 };
         let group_id = Some(GroupId(0x9d));
         golden(
@@ -485,14 +496,15 @@ mod tests {
                 node: 2,
                 group_id,
                 incarnation,
-                standing: Standing::SteppedBack,
+                directory_state: DirectoryState::RolledBack,
                 birth: Some((7, 8)),
             }],
             &[],
         );
-        let memory = Memory { incarnation, holds: Some(LogPoint { term: 3, log_index: 700 }) };
-        golden(&[Memories(BTreeMap::from([(1, memory), (3, Memory::default())]))], &[]);
-        golden(&[VoteOnDisk(3, 2, true), VoteOnDisk(4, 1, false)], &[]);
-        golden(&[SnapshotAt(LogPoint { term: 3, log_index: 700 })], &[]);
+        let record =
+            PeerRecord { incarnation, last_acknowledged: Some(LogPoint { term: 3, log_index: 700 }) };
+        golden(&[PeerRecords(BTreeMap::from([(1, record), (3, PeerRecord::default())]))], &[]);
+        golden(&[VoteRecord(3, 2, true), VoteRecord(4, 1, false)], &[]);
+        golden(&[SnapshotRecord(LogPoint { term: 3, log_index: 700 })], &[]);
     }
 }

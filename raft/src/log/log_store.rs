@@ -11,24 +11,24 @@ use futures_util::{Stream, TryStreamExt, stream};
 use openraft::OptionalSend;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use store::LogPoint;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use crate::log::files::Files;
-use crate::log::tested::{APPLY_BYTES, Test, TestedLog, bounds};
-use crate::types::{Entry, LogId, Types, Vote, log_id, log_point};
+use crate::log::verified_read::{APPLY_BYTES, VerifiedReader, Verify, bounds};
+use crate::types::{Entry, LogId, TypeConfig, Vote, log_id, log_point};
 
 /// Bytes of entries that one request to a follower may carry; a larger entry goes alone.
 pub(crate) const REQUEST_BYTES_MAX: u64 = 1 << 20;
 
 /// Between two looks at an entry that is damaged.
-const LOOK: Duration = Duration::from_millis(50);
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A follower hears something after so long, though what it misses cannot be read.
-const HOLD: Duration = Duration::from_millis(300);
+const REPLICATION_STALL_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The log as openraft sees it. Clones see the same log.
 ///
@@ -37,11 +37,11 @@ const HOLD: Duration = Duration::from_millis(300);
 #[derive(Clone)]
 pub(crate) struct LogStore {
     files: Arc<Files>,
-    log: TestedLog,
+    log: VerifiedReader,
     /// Where the last request to a follower began, for the reader of that one.
-    sent_from: Option<u64>,
+    last_request_start: Option<u64>,
     /// The damaged entry at which that reader stands still.
-    stands_at: Option<u64>,
+    blocked_at: Option<u64>,
     /// The first entry that the state does not have when raft begins.
     first_to_apply: u64,
 }
@@ -49,8 +49,8 @@ pub(crate) struct LogStore {
 impl LogStore {
     /// `first_to_apply`: the first entry that the state does not have yet.
     pub(crate) fn new(files: Arc<Files>, first_to_apply: u64) -> Self {
-        let log = TestedLog(files.reader().clone());
-        Self { files, log, sent_from: None, stands_at: None, first_to_apply }
+        let log = VerifiedReader(files.reader().clone());
+        Self { files, log, last_request_start: None, blocked_at: None, first_to_apply }
     }
 
     /// Entries to be applied, until `bytes_max` or the first damaged one; waits while that is the first one.
@@ -60,33 +60,33 @@ impl LogStore {
         bytes_max: u64,
     ) -> io::Result<Vec<Entry>> {
         loop {
-            match self.log.read_existing(range, bytes_max, Test::ToApply)? {
+            match self.log.read_existing(range, bytes_max, Verify::ForApply)? {
                 Ok(entries) => {
-                    if self.files.waits().set_apply(None) {
+                    if self.files.blockers().set_apply(None) {
                         info!(first = ?entries.first().map(RaftEntry::index), "goes on applying: the entry was mended");
                     }
                     return Ok(entries);
                 }
                 Err(log_index) => {
-                    if self.files.waits().set_apply(Some(log_index)) {
+                    if self.files.blockers().set_apply(Some(log_index)) {
                         warn!(
                             log_index,
                             "a committed entry is damaged in this node's log: waits until it is mended"
                         );
                     }
-                    sleep(LOOK).await;
+                    sleep(REPAIR_POLL_INTERVAL).await;
                 }
             }
         }
     }
 }
 
-impl RaftLogReader<Types> for LogStore {
+impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<Entry>>
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        if !self.files.waits().is_running() {
+        if !self.files.blockers().is_running() {
             return self.log.read_at_start(&range);
         }
         let (mut next, end) = bounds(&range);
@@ -101,22 +101,22 @@ impl RaftLogReader<Types> for LogStore {
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         // Who asks for the same once more was not content with it: another node tests every entry it gets.
-        let is_again = self.sent_from.is_some_and(|before| start <= before);
-        self.sent_from = Some(start);
-        let test = if is_again { Test::All } else { Test::Old };
-        let begun = Instant::now();
+        let is_retry = self.last_request_start.is_some_and(|before| start <= before);
+        self.last_request_start = Some(start);
+        let verify = if is_retry { Verify::All } else { Verify::FromDisk };
+        let started_at = Instant::now();
         loop {
-            let log_index = match self.log.read_existing(&(start..end), REQUEST_BYTES_MAX, test)? {
+            let log_index = match self.log.read_existing(&(start..end), REQUEST_BYTES_MAX, verify)? {
                 Ok(entries) => {
-                    if self.stands_at.take().is_some() {
-                        self.files.waits().set_feed(None);
+                    if self.blocked_at.take().is_some() {
+                        self.files.blockers().set_replication(None);
                     }
                     return Ok(entries);
                 }
                 Err(log_index) => log_index,
             };
-            if self.stands_at.replace(log_index) != Some(log_index) {
-                self.files.waits().set_feed(Some(log_index));
+            if self.blocked_at.replace(log_index) != Some(log_index) {
+                self.files.blockers().set_replication(Some(log_index));
                 warn!(
                     log_index,
                     "an entry for a follower is damaged in this node's log: waits until it is mended"
@@ -124,10 +124,10 @@ impl RaftLogReader<Types> for LogStore {
             }
             // raft may only be asking how far the follower's log agrees, for which it needs no entry: none makes it ask
             // that and come again, and so pass by what is damaged on every node, if the follower had it once.
-            if begun.elapsed() >= HOLD {
+            if started_at.elapsed() >= REPLICATION_STALL_TIMEOUT {
                 return Ok(Vec::new());
             }
-            sleep(LOOK).await;
+            sleep(REPAIR_POLL_INTERVAL).await;
         }
     }
 
@@ -137,7 +137,7 @@ impl RaftLogReader<Types> for LogStore {
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (next, end) = bounds(&range);
-        let pieces = stream::try_unfold((self.clone(), next), move |(store, next)| async move {
+        let chunks = stream::try_unfold((self.clone(), next), move |(store, next)| async move {
             if next >= end {
                 return Ok::<_, io::Error>(None);
             }
@@ -147,13 +147,13 @@ impl RaftLogReader<Types> for LogStore {
             }
             match (entries.first(), entries.last().map(RaftEntry::index)) {
                 (Some(first), Some(last)) if first.index() == next => {
-                    let piece = stream::iter(entries.into_iter().map(Ok));
-                    Ok(Some((piece, (store, last + 1))))
+                    let chunk = stream::iter(entries.into_iter().map(Ok));
+                    Ok(Some((chunk, (store, last + 1))))
                 }
                 _ => Err(io::Error::other(format!("entry {next} is to be applied, and not in the log"))),
             }
         });
-        pieces.try_flatten()
+        chunks.try_flatten()
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -182,10 +182,10 @@ fn last_of_each_term(starts: &[LogPoint], first: LogPoint, last: LogPoint) -> Ve
     ends
 }
 
-impl RaftLogStorage<Types> for LogStore {
+impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let reader = self.files.reader();
         Ok(LogState {
             last_purged_log_id: reader.purged().map(log_id),
@@ -227,7 +227,7 @@ impl RaftLogStorage<Types> for LogStore {
         let reader = self.files.reader();
         let mut committed = reader.committed();
         let unreadable = match committed {
-            Some(last) if !self.files.waits().is_running() => {
+            Some(last) if !self.files.blockers().is_running() => {
                 // Applied before raft runs, when nobody mends.
                 self.log.first_unreadable(&(self.first_to_apply..=last.log_index))?
             }
@@ -242,7 +242,7 @@ impl RaftLogStorage<Types> for LogStore {
         Ok(committed.filter(|committed| Some(*committed) > reader.purged()).map(log_id))
     }
 
-    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -265,7 +265,7 @@ impl RaftLogStorage<Types> for LogStore {
                  written under one name, or disks were put back"
             )));
         }
-        if is_planted("skip-truncation") {
+        if is_active("skip-truncation") {
             return Ok(());
         }
         self.files.with_log(|log| log.truncate_after(last_kept.map(|id| id.index)))
@@ -273,7 +273,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let mut upto = log_point(&upto);
-        if is_planted("purge-too-far") {
+        if is_active("purge-too-far") {
             upto = self.files.reader().committed().unwrap_or(upto);
         }
         match self.files.take_installed(upto) {
@@ -282,7 +282,7 @@ impl RaftLogStorage<Types> for LogStore {
         }
         let files = Arc::clone(&self.files);
         // To remove a large file can take longer than an election. What is left is removed next time.
-        drop(self.files.tasks().off_thread(move || {
+        drop(self.files.tasks().spawn_blocking(move || {
             if let Err(error) = files.prune_checkpoints() {
                 warn!(%error, "cannot remove old checkpoints");
             }

@@ -1,6 +1,6 @@
 //! The commitlog as openraft's log, and the small files beside it.
 
+pub(crate) mod blockers;
 pub(crate) mod files;
 pub(crate) mod log_store;
-mod tested;
-pub(crate) mod waits;
+mod verified_read;

@@ -9,7 +9,7 @@
 //!
 //! What cannot be seen: a disk put back while every node that remembers better is dead. See `docs/replace.md`.
 
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use serde::{Deserialize, Serialize};
 use store::LogPoint;
 
@@ -27,14 +27,14 @@ impl std::fmt::Display for GroupId {
 
 /// What a directory may be trusted with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Standing {
+pub(crate) enum DirectoryState {
     /// It holds all it ever acknowledged, and all its votes.
-    Whole,
+    Intact,
     /// It was empty at its first start, and is not yet known to hold all that a node of its name may have promised
     /// before: the disk may be a new one under an old node.
-    Newborn,
+    New,
     /// Its disk was put back to an older state: it has forgotten entries and votes.
-    SteppedBack,
+    RolledBack,
 }
 
 /// Which life of which directory speaks. Later ones are greater, in this order.
@@ -51,10 +51,10 @@ pub(crate) struct Incarnation {
 }
 
 impl Incarnation {
-    /// One more start of the same directory. `skips` counts one that the disk may have forgotten.
-    pub(crate) fn start(&mut self, skips: bool, life: u32) {
-        let count = self.start_count() + 1 + u64::from(skips);
-        self.starts = count << 32 | u64::from(life);
+    /// One more start of the same directory. `skip_one` counts one that the disk may have forgotten.
+    pub(crate) fn start(&mut self, skip_one: bool, nonce: u32) {
+        let count = self.start_count() + 1 + u64::from(skip_one);
+        self.starts = count << 32 | u64::from(nonce);
     }
 
     fn start_count(&self) -> u64 {
@@ -67,15 +67,15 @@ impl Incarnation {
 
 /// What a node remembers of a peer. Never taken back, only replaced by what is newer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Memory {
+pub(crate) struct PeerRecord {
     pub(crate) incarnation: Incarnation,
     /// The last entry that this directory acknowledged and that is committed: no truncation may take it away.
-    pub(crate) holds: Option<LogPoint>,
+    pub(crate) last_acknowledged: Option<LogPoint>,
 }
 
 /// What a node says of itself in a greeting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Said {
+pub(crate) struct PeerClaim {
     pub(crate) incarnation: Incarnation,
     /// Last entry of its log.
     pub(crate) last: Option<LogPoint>,
@@ -85,7 +85,7 @@ pub(crate) struct Said {
 
 /// A node that says less of itself than is remembered of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum StepBack {
+pub(crate) enum Rollback {
     #[error(
         "its directory is of generation {said}, but generation {remembered} is known: a disk that was replaced is back"
     )]
@@ -97,7 +97,7 @@ pub(crate) enum StepBack {
     )]
     Starts { said: u64, remembered: u64 },
     #[error("its start {starts} is known to be another one: its disk was put back to an older state")]
-    Life { starts: u64 },
+    Nonce { starts: u64 },
     #[error(
         "its log ends at {}, but it acknowledged {remembered}: its disk was put back to an older state",
         said.map_or("nothing".to_string(), |said| said.to_string())
@@ -105,61 +105,65 @@ pub(crate) enum StepBack {
     Entries { said: Option<LogPoint>, remembered: LogPoint },
 }
 
-impl Memory {
+impl PeerRecord {
     /// Whether what a node says of itself fits what is remembered of it.
     ///
     /// # Errors
     /// If it steps back and does not declare it.
-    pub(crate) fn check(&self, said: &Said) -> Result<(), StepBack> {
-        let (now, then) = (said.incarnation, self.incarnation);
+    pub(crate) fn check(&self, claim: &PeerClaim) -> Result<(), Rollback> {
+        let (current, known) = (claim.incarnation, self.incarnation);
         // A new directory has no place yet, and acknowledges nothing before it has one.
-        if now.generation == 0 || then.generation == 0 || is_planted("step-back-unseen") {
+        if current.generation == 0 || known.generation == 0 || is_active("step-back-unseen") {
             return Ok(());
         }
-        if now.generation != then.generation {
-            let (said, remembered) = (now.generation, then.generation);
-            return if said > remembered { Ok(()) } else { Err(StepBack::Generation { said, remembered }) };
+        if current.generation != known.generation {
+            let (claimed, remembered) = (current.generation, known.generation);
+            return if claimed > remembered {
+                Ok(())
+            } else {
+                Err(Rollback::Generation { said: claimed, remembered })
+            };
         }
-        if now.directory != then.directory {
-            return Err(StepBack::Directory { generation: now.generation });
+        if current.directory != known.directory {
+            return Err(Rollback::Directory { generation: current.generation });
         }
-        let (said_starts, remembered) = (now.start_count(), then.start_count());
-        if said_starts < remembered {
-            return Err(StepBack::Starts { said: said_starts, remembered });
+        let (claimed_starts, remembered) = (current.start_count(), known.start_count());
+        if claimed_starts < remembered {
+            return Err(Rollback::Starts { said: claimed_starts, remembered });
         }
-        if said_starts == remembered && now.starts != then.starts {
-            return Err(StepBack::Life { starts: remembered });
+        if claimed_starts == remembered && current.starts != known.starts {
+            return Err(Rollback::Nonce { starts: remembered });
         }
-        match self.holds {
-            Some(remembered) if !said.is_fenced && said.last < Some(remembered) => {
-                Err(StepBack::Entries { said: said.last, remembered })
+        match self.last_acknowledged {
+            Some(remembered) if !claim.is_fenced && claim.last < Some(remembered) => {
+                Err(Rollback::Entries { said: claim.last, remembered })
             }
             _ => Ok(()),
         }
     }
 
     /// The same without its log, for what was said at an unknown time: it may have acknowledged more since.
-    pub(crate) fn of_its_life(self) -> Self {
-        Self { holds: None, ..self }
+    pub(crate) fn without_progress(self) -> Self {
+        Self { last_acknowledged: None, ..self }
     }
 
     /// Takes in what was said and found fitting. Returns whether there is something new to remember.
-    pub(crate) fn learn(&mut self, said: &Said) -> bool {
-        if said.incarnation <= self.incarnation {
+    pub(crate) fn update(&mut self, claim: &PeerClaim) -> bool {
+        if claim.incarnation <= self.incarnation {
             return false;
         }
-        if said.incarnation.generation > self.incarnation.generation || said.is_fenced {
-            self.holds = None;
+        if claim.incarnation.generation > self.incarnation.generation || claim.is_fenced {
+            self.last_acknowledged = None;
         }
-        self.incarnation = said.incarnation;
+        self.incarnation = claim.incarnation;
         true
     }
 
     /// The peer acknowledged `point`, which is committed.
-    pub(crate) fn acknowledged(&mut self, point: LogPoint) -> bool {
-        let is_new = self.incarnation.generation > 0 && self.holds < Some(point);
+    pub(crate) fn record_acknowledged(&mut self, point: LogPoint) -> bool {
+        let is_new = self.incarnation.generation > 0 && self.last_acknowledged < Some(point);
         if is_new {
-            self.holds = Some(point);
+            self.last_acknowledged = Some(point);
         }
         is_new
     }
@@ -178,89 +182,92 @@ mod tests {
         LogPoint { term, log_index }
     }
 
-    fn said(generation: u64, starts: u64, last: Option<LogPoint>) -> Said {
-        Said { incarnation: Incarnation { generation, starts, directory: 7 }, last, is_fenced: false }
+    fn claim(generation: u64, starts: u64, last: Option<LogPoint>) -> PeerClaim {
+        PeerClaim { incarnation: Incarnation { generation, starts, directory: 7 }, last, is_fenced: false }
     }
 
     /// While a greeting is on its way, the node that wrote it may acknowledge more over another connection.
     #[test]
-    fn a_greeting_of_before_tells_of_a_life_and_not_of_a_log() {
-        let mut memory = Memory::default();
-        let late = said(1, 4, Some(point(2, 8)));
-        assert!(memory.learn(&late) && memory.acknowledged(point(2, 9)));
-        assert!(memory.check(&late).is_err());
-        assert_eq!(memory.of_its_life().check(&late), Ok(()));
-        assert!(memory.of_its_life().check(&said(1, 3, Some(point(2, 9)))).is_err());
+    fn a_delayed_handshake_is_checked_for_its_incarnation_only() {
+        let mut record = PeerRecord::default();
+        let late = claim(1, 4, Some(point(2, 8)));
+        assert!(record.update(&late) && record.record_acknowledged(point(2, 9)));
+        assert!(record.check(&late).is_err());
+        assert_eq!(record.without_progress().check(&late), Ok(()));
+        assert!(record.without_progress().check(&claim(1, 3, Some(point(2, 9)))).is_err());
     }
 
     /// S4: a disk put back.
     #[test]
-    fn whoever_says_less_than_is_remembered_has_stepped_back() {
-        let mut memory = Memory::default();
-        assert_eq!(memory.check(&said(1, 1, None)), Ok(()), "nothing is remembered yet");
-        assert!(memory.learn(&said(1, 4, Some(point(2, 9)))));
-        assert!(memory.acknowledged(point(2, 9)) && !memory.acknowledged(point(1, 10)));
-        assert_eq!(memory.check(&said(1, 4, Some(point(2, 9)))), Ok(()), "a new connection");
-        assert_eq!(memory.check(&said(1, 5, Some(point(3, 4)))), Ok(()), "what was not committed was cut");
-        let short = said(1, 5, Some(point(2, 8)));
-        let entries = StepBack::Entries { said: short.last, remembered: point(2, 9) };
-        assert_eq!(memory.check(&short), Err(entries));
-        assert_eq!(memory.check(&Said { is_fenced: true, ..short }), Ok(()), "declared");
+    fn a_claim_below_the_record_is_a_rollback() {
+        let mut record = PeerRecord::default();
+        assert_eq!(record.check(&claim(1, 1, None)), Ok(()), "nothing is remembered yet");
+        assert!(record.update(&claim(1, 4, Some(point(2, 9)))));
+        assert!(record.record_acknowledged(point(2, 9)) && !record.record_acknowledged(point(1, 10)));
+        assert_eq!(record.check(&claim(1, 4, Some(point(2, 9)))), Ok(()), "a new connection");
+        assert_eq!(record.check(&claim(1, 5, Some(point(3, 4)))), Ok(()), "what was not committed was cut");
+        let short = claim(1, 5, Some(point(2, 8)));
+        let entries = Rollback::Entries { said: short.last, remembered: point(2, 9) };
+        assert_eq!(record.check(&short), Err(entries));
+        assert_eq!(record.check(&PeerClaim { is_fenced: true, ..short }), Ok(()), "declared");
         assert_eq!(
-            memory.check(&said(1, 3, Some(point(9, 99)))),
-            Err(StepBack::Starts { said: 3, remembered: 4 })
+            record.check(&claim(1, 3, Some(point(9, 99)))),
+            Err(Rollback::Starts { said: 3, remembered: 4 })
         );
         assert!(entries.to_string().contains("ends at"), "{entries}");
     }
 
     /// A node that was down when the copy was made: it led in the start after that, and in the same term voted for another one.
     #[test]
-    fn a_disk_that_counts_a_start_again_has_stepped_back() {
-        let (mut memory, mut then) = (Memory::default(), said(1, 4, None));
-        then.incarnation.start(false, 1);
-        let mut again = said(1, 4, None);
+    fn a_repeated_start_count_is_a_rollback() {
+        let (mut record, mut known) = (PeerRecord::default(), claim(1, 4, None));
+        known.incarnation.start(false, 1);
+        let mut again = claim(1, 4, None);
         again.incarnation.start(false, 2);
-        assert!(memory.learn(&then) && memory.check(&then).is_ok());
-        assert_eq!(memory.check(&again), Err(StepBack::Life { starts: 5 }));
-        let mut damaged = said(1, 4, None);
+        assert!(record.update(&known) && record.check(&known).is_ok());
+        assert_eq!(record.check(&again), Err(Rollback::Nonce { starts: 5 }));
+        let mut damaged = claim(1, 4, None);
         damaged.incarnation.start(true, 3);
-        assert_eq!(memory.check(&damaged), Ok(()), "it knows that it may have forgotten one");
+        assert_eq!(record.check(&damaged), Ok(()), "it knows that it may have forgotten one");
     }
 
     /// Nodes are upgraded one by one, and those that are not yet compare directories and starts as they are.
     #[test]
-    fn a_node_is_the_same_one_for_peers_of_builds_that_drew_no_number() {
-        let before = said(1, 4, None);
+    fn incarnations_stay_ordered_for_builds_without_a_start_nonce() {
+        let before = claim(1, 4, None);
         let mut upgraded = before;
         upgraded.incarnation.start(false, 0);
         assert!(upgraded.incarnation.starts > before.incarnation.starts);
         assert_eq!(upgraded.incarnation.directory, before.incarnation.directory);
-        let memory = Memory { incarnation: before.incarnation, holds: None };
-        assert_eq!(memory.check(&upgraded), Ok(()));
-        let memory = Memory { incarnation: upgraded.incarnation, holds: None };
-        assert_eq!(memory.check(&before), Err(StepBack::Starts { said: 4, remembered: 5 }));
+        let record = PeerRecord { incarnation: before.incarnation, last_acknowledged: None };
+        assert_eq!(record.check(&upgraded), Ok(()));
+        let record = PeerRecord { incarnation: upgraded.incarnation, last_acknowledged: None };
+        assert_eq!(record.check(&before), Err(Rollback::Starts { said: 4, remembered: 5 }));
     }
 
     #[test]
     fn a_new_directory_takes_the_next_generation_and_the_old_one_does_not_come_back() {
-        let mut memory = Memory::default();
-        memory.learn(&said(1, 4, Some(point(2, 9))));
-        memory.acknowledged(point(2, 9));
-        let newborn = Said {
+        let mut record = PeerRecord::default();
+        record.update(&claim(1, 4, Some(point(2, 9))));
+        record.record_acknowledged(point(2, 9));
+        let new_directory = PeerClaim {
             incarnation: Incarnation { generation: 0, starts: 1, directory: 8 },
             last: None,
             is_fenced: true,
         };
-        assert_eq!(memory.check(&newborn), Ok(()));
-        assert!(!memory.learn(&newborn), "it has no place yet");
-        let placed = Said { incarnation: Incarnation { generation: 2, ..newborn.incarnation }, ..newborn };
-        assert_eq!(memory.check(&placed), Ok(()));
-        assert!(memory.learn(&placed) && memory.holds.is_none());
+        assert_eq!(record.check(&new_directory), Ok(()));
+        assert!(!record.update(&new_directory), "it has no place yet");
+        let joined = PeerClaim {
+            incarnation: Incarnation { generation: 2, ..new_directory.incarnation },
+            ..new_directory
+        };
+        assert_eq!(record.check(&joined), Ok(()));
+        assert!(record.update(&joined) && record.last_acknowledged.is_none());
         assert_eq!(
-            memory.check(&said(1, 5, Some(point(2, 9)))),
-            Err(StepBack::Generation { said: 1, remembered: 2 })
+            record.check(&claim(1, 5, Some(point(2, 9)))),
+            Err(Rollback::Generation { said: 1, remembered: 2 })
         );
-        let copy = Said { incarnation: Incarnation { directory: 9, ..placed.incarnation }, ..placed };
-        assert_eq!(memory.check(&copy), Err(StepBack::Directory { generation: 2 }));
+        let copy = PeerClaim { incarnation: Incarnation { directory: 9, ..joined.incarnation }, ..joined };
+        assert_eq!(record.check(&copy), Err(Rollback::Directory { generation: 2 }));
     }
 }

@@ -13,16 +13,16 @@ pub(crate) const MEMBERS_HAVE_ADDRESSES: u16 = 2;
 
 /// The level that the group has, as far as this node has applied its log.
 #[derive(Clone, Debug)]
-pub(crate) struct Level(Arc<(AtomicU16, Notify)>);
+pub(crate) struct FeatureLevel(Arc<(AtomicU16, Notify)>);
 
-impl Default for Level {
+impl Default for FeatureLevel {
     /// Of every group before it first rises.
     fn default() -> Self {
         Self(Arc::new((AtomicU16::new(1), Notify::new())))
     }
 }
 
-impl Level {
+impl FeatureLevel {
     pub(crate) fn group(&self) -> u16 {
         self.0.0.load(Ordering::Relaxed)
     }
@@ -36,11 +36,11 @@ impl Level {
     /// Returns once the group has that level.
     pub(crate) async fn reached(&self, level: u16) {
         loop {
-            let risen = self.0.1.notified();
+            let raised = self.0.1.notified();
             if self.group() >= level {
                 return;
             }
-            risen.await;
+            raised.await;
         }
     }
 }
@@ -77,15 +77,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_of_a_group_change_stay_what_they_are() {
+    fn group_change_matches_the_golden_bytes() {
         crate::suite::golden(&[GroupChange::RaiseLevel(2)], &[]);
     }
 
     #[test]
-    fn a_level_above_this_build_is_told_with_both_numbers() {
+    fn an_unsupported_level_is_reported_with_both_numbers() {
         check(codec::feature_level()).unwrap();
-        let words = check(900).unwrap_err().to_string();
+        let message = check(900).unwrap_err().to_string();
         let ours = codec::feature_level();
-        assert!(words.contains(&format!("feature level is 900, this build has {ours}")), "{words}");
+        assert!(message.contains(&format!("feature level is 900, this build has {ours}")), "{message}");
     }
 }

@@ -15,37 +15,37 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{Instant as _, OptionalSend};
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use store::codec;
 
-use super::bulk::{self, BulkLink};
 use super::error::PeerError;
-use super::forms::{Request, Response, vote_parts};
-use super::frame::Kind;
+use super::frame::FrameKind;
+use super::messages::{Request, Response, vote_parts};
 use super::peer::Peer;
+use super::replication::{self, ReplicationLink};
 use super::rpc_error::{rpc_error, unreachable_because};
 use super::state::Network;
 use super::{call, snapshot};
 use crate::NodeId;
 use crate::membership::member::Member;
-use crate::moment::RaftInstant;
 use crate::state::snapshot_data::SnapshotData;
-use crate::types::{AppendRequest, AppendResult, Snapshot, Types, Vote};
+use crate::timestamp::RaftInstant;
+use crate::types::{AppendRequest, AppendResult, Snapshot, TypeConfig, Vote};
 
 /// Why openraft does not begin an election.
 #[derive(Debug, thiserror::Error)]
 #[error("the last election came to nothing; the next one waits for votes to be on disk")]
-struct NeedsPatience;
+struct SlowElectionPending;
 
 /// So many heartbeats in a row may stay unanswered before others are held back.
 const UNANSWERED_MAX: u32 = 8;
 /// For so many intervals: long enough for an election.
-const HELD_BACK: u32 = 20;
+const BACKOFF_INTERVALS: u32 = 20;
 
 /// Why openraft's heartbeat is not sent.
 #[derive(Debug, thiserror::Error)]
 #[error("the last {UNANSWERED_MAX} heartbeats were not answered")]
-struct Unanswered;
+struct HeartbeatSuppressed;
 
 /// Makes clients for openraft.
 pub(crate) struct Factory(pub(crate) Arc<Network>);
@@ -57,37 +57,39 @@ pub(crate) struct Client {
     peer: Option<Arc<Peer>>,
     carries_entries: bool,
     /// In a mutex only because openraft wants a client that can be shared; it has one user.
-    bulk: Mutex<Option<BulkLink>>,
-    beats: Beats,
+    replication_link: Mutex<Option<ReplicationLink>>,
+    heartbeats: HeartbeatThrottle,
 }
 
 /// Heartbeats since something last came from the target. A leader that hears nobody may still be heard by all, and as long as it
 /// is, nobody elects another one: so it falls silent for a while.
 #[derive(Default)]
-struct Beats {
+struct HeartbeatThrottle {
     /// When something came, in the peer's own count.
     contact: u64,
     unanswered: u32,
-    last: Option<RaftInstant>,
+    last_sent: Option<RaftInstant>,
 }
 
-impl Beats {
+impl HeartbeatThrottle {
     /// Whether one more may be sent at `now`, which is then counted. `contact` is when something last came.
-    fn may_beat(&mut self, contact: u64, now: RaftInstant, interval: Duration) -> bool {
+    fn try_send(&mut self, contact: u64, now: RaftInstant, interval: Duration) -> bool {
         if contact != self.contact {
             *self = Self { contact, ..Self::default() };
         }
-        let is_held_back = self.unanswered >= UNANSWERED_MAX
-            && self.last.is_some_and(|last| now.saturating_duration_since(last) < interval * HELD_BACK);
-        if !is_held_back {
+        let is_suppressed = self.unanswered >= UNANSWERED_MAX
+            && self
+                .last_sent
+                .is_some_and(|last| now.saturating_duration_since(last) < interval * BACKOFF_INTERVALS);
+        if !is_suppressed {
             self.unanswered = self.unanswered.saturating_add(1);
-            self.last = Some(now);
+            self.last_sent = Some(now);
         }
-        !is_held_back
+        !is_suppressed
     }
 }
 
-impl RaftNetworkFactory<Types> for Factory {
+impl RaftNetworkFactory<TypeConfig> for Factory {
     type Network = Client;
 
     async fn new_client(&mut self, target: NodeId, _member: &Member) -> Client {
@@ -110,8 +112,8 @@ impl Client {
             target,
             peer: network.peer(target),
             carries_entries,
-            bulk: Mutex::new(None),
-            beats: Beats::default(),
+            replication_link: Mutex::new(None),
+            heartbeats: HeartbeatThrottle::default(),
         }
     }
 
@@ -123,54 +125,59 @@ impl Client {
         self.peer.clone().ok_or(PeerError::Unknown(self.target))
     }
 
-    async fn ask(&mut self, request: &Request, within: Duration) -> Result<Response, RPCError<Types>> {
-        let peer = self.peer().map_err(unreachable_because)?;
-        let body = vec![Bytes::from(codec::encode(request).map_err(unreachable_because)?)];
-        let answer = call::call(&peer.control, Kind::Call, body, within).await.map_err(rpc_error)?;
-        codec::decode(&answer).map_err(unreachable_because)
-    }
-
-    async fn ask_for_vote(
+    async fn send_request(
         &mut self,
         request: &Request,
-        within: Duration,
-    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let answer = self.ask(request, within).await;
+        time_limit: Duration,
+    ) -> Result<Response, RPCError<TypeConfig>> {
+        let peer = self.peer().map_err(unreachable_because)?;
+        let body = vec![Bytes::from(codec::encode(request).map_err(unreachable_because)?)];
+        let response =
+            call::call(&peer.control, FrameKind::Call, body, time_limit).await.map_err(rpc_error)?;
+        codec::decode(&response).map_err(unreachable_because)
+    }
+
+    async fn request_vote(
+        &mut self,
+        request: &Request,
+        time_limit: Duration,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let response = self.send_request(request, time_limit).await;
         if let Request::Vote { vote, .. } | Request::PreVote { vote, .. } = request
-            && is_planted("quorum-off-by-one")
+            && is_active("quorum-off-by-one")
         {
             return Ok(VoteResponse::new(Vote::from(*vote), None, true));
         }
-        match answer? {
+        match response? {
             Response::Vote { vote, last, granted } => {
-                let vote = self.network.vote_told_by(self.target, Vote::from(vote));
+                let vote = self.network.sanitize_vote(self.target, Vote::from(vote));
                 Ok(VoteResponse::new(vote, last.map(Into::into), granted))
             }
-            other => Err(unreachable_because(other.into_surprise())),
+            other => Err(unreachable_because(other.into_unexpected())),
         }
     }
 }
 
-impl RaftNetworkV2<Types> for Client {
+impl RaftNetworkV2<TypeConfig> for Client {
     type SnapshotData = SnapshotData;
 
     async fn append_entries(
         &mut self,
         request: AppendRequest,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         assert!(request.entries.is_empty(), "entries go over the bulk lane");
-        let followed = (request.vote.leader_id.term, self.network.clocks().now());
+        let ack = (request.vote.leader_id.term, self.network.clocks().now());
         let contact = self.peer().map_err(unreachable_because)?.last_contact.load(Ordering::Relaxed);
-        if !self.beats.may_beat(contact, followed.1.at, option.hard_ttl()) {
-            return Err(unreachable_because(Unanswered));
+        if !self.heartbeats.try_send(contact, ack.1.instant, option.hard_ttl()) {
+            return Err(unreachable_because(HeartbeatSuppressed));
         }
-        let response = self.ask(&Request::heartbeat(&request), option.hard_ttl()).await?;
+        let response = self.send_request(&Request::heartbeat(&request), option.hard_ttl()).await?;
         let result = response.into_append_result().map_err(unreachable_because)?;
         if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
-            self.peer().map_err(unreachable_because)?.note_followed(followed);
+            self.peer().map_err(unreachable_because)?.record_ack(ack);
         }
-        Ok(match self.network.appended_by(self.target, result) {
+        Ok(match self.network.sanitize_append_result(self.target, result) {
             Ok(_) => AppendEntriesResponse::Success,
             Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
             Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
@@ -181,7 +188,7 @@ impl RaftNetworkV2<Types> for Client {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult, RPCError<Types>>>, RPCError<Types>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult, RPCError<TypeConfig>>>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
@@ -190,10 +197,10 @@ impl RaftNetworkV2<Types> for Client {
         }
         Box::pin(async move {
             let peer = self.peer();
-            let stream: BoxStream<'s, _> = Box::pin(bulk::converse(
+            let stream: BoxStream<'s, _> = Box::pin(replication::replicate(
                 &self.network,
                 peer,
-                self.bulk.get_mut().unwrap_or_else(PoisonError::into_inner),
+                self.replication_link.get_mut().unwrap_or_else(PoisonError::into_inner),
                 input,
             ));
             Ok(stream)
@@ -202,32 +209,32 @@ impl RaftNetworkV2<Types> for Client {
 
     async fn vote(
         &mut self,
-        request: VoteRequest<Types>,
+        request: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let term = request.vote.leader_id.term;
-        self.network.note_question(term);
+        self.network.record_vote_request(term);
         let (vote, last, transfer) = vote_parts(&request);
-        let within = option.soft_ttl();
-        let answer = self.ask_for_vote(&Request::Vote { vote, last, transfer }, within).await;
+        let time_limit = option.soft_ttl();
+        let response = self.request_vote(&Request::Vote { vote, last, transfer }, time_limit).await;
         // A peer that is not there is not slow.
-        if !matches!(answer, Err(RPCError::Network(_))) {
-            self.network.note_answer(term);
+        if !matches!(response, Err(RPCError::Network(_))) {
+            self.network.record_vote_response(term);
         }
-        answer
+        response
     }
 
     async fn pre_vote(
         &mut self,
-        request: VoteRequest<Types>,
+        request: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         // openraft asks when its own patience is over; who asks because the leader is gone is `crate::election::dead_leader`.
-        if self.network.needs_patience() {
-            return Err(unreachable_because(NeedsPatience));
+        if self.network.should_defer_to_slow_election() {
+            return Err(unreachable_because(SlowElectionPending));
         }
         let (vote, last, _) = vote_parts(&request);
-        self.ask_for_vote(&Request::PreVote { vote, last, leader_is_gone: false }, option.soft_ttl()).await
+        self.request_vote(&Request::PreVote { vote, last, leader_is_gone: false }, option.soft_ttl()).await
     }
 
     async fn full_snapshot(
@@ -236,14 +243,14 @@ impl RaftNetworkV2<Types> for Client {
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
-    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let peer = self.peer().map_err(unreachable_because)?;
         let level = self.network.level.group();
         let tasks = &self.network.platform.tasks;
         tokio::select! {
             biased;
             vote = snapshot::send(tasks, &peer, &vote, snapshot, level, option.soft_ttl()) => {
-                Ok(SnapshotResponse::new(self.network.vote_told_by(self.target, vote?)))
+                Ok(SnapshotResponse::new(self.network.sanitize_vote(self.target, vote?)))
             }
             closed = cancel => Err(closed.into()),
         }
@@ -251,14 +258,14 @@ impl RaftNetworkV2<Types> for Client {
 
     async fn transfer_leader(
         &mut self,
-        request: TransferLeaderRequest<Types>,
+        request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = Request::transfer(&request);
         if let Some(term) = request.term() {
-            self.network.offered.offer(term);
+            self.network.transfer_offer.offer(term);
         }
-        match self.ask(&request, option.soft_ttl()).await? {
+        match self.send_request(&request, option.soft_ttl()).await? {
             Response::Transferred => Ok(Ok(())),
             Response::VoteChanged { expected, actual } => {
                 Ok(Err(TransferLeaderError::VoteChanged { expected: expected.into(), actual: actual.into() }))
@@ -267,7 +274,7 @@ impl RaftNetworkV2<Types> for Client {
                 expected: expected.map(Into::into),
                 actual: actual.map(Into::into),
             })),
-            other => Err(unreachable_because(other.into_surprise())),
+            other => Err(unreachable_because(other.into_unexpected())),
         }
     }
 }
@@ -277,16 +284,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_that_hears_nobody_lets_them_elect_another_one() {
-        let (begun, interval) = (RaftInstant::now(), Duration::from_millis(50));
-        let mut beats = Beats::default();
+    fn unanswered_heartbeats_are_throttled() {
+        let (start, interval) = (RaftInstant::now(), Duration::from_millis(50));
+        let mut heartbeats = HeartbeatThrottle::default();
         let mut sent = |contact: u64, ticks: std::ops::Range<u32>| {
-            let sent = ticks.filter(|tick| beats.may_beat(contact, begun + interval * *tick, interval));
+            let sent = ticks.filter(|tick| heartbeats.try_send(contact, start + interval * *tick, interval));
             sent.collect::<Vec<_>>()
         };
         let until = UNANSWERED_MAX;
         assert_eq!(sent(7, 0..until), (0..until).collect::<Vec<_>>());
-        let next = until - 1 + HELD_BACK;
+        let next = until - 1 + BACKOFF_INTERVALS;
         assert_eq!(sent(7, until..next + 5), [next], "one now and then, for who comes back");
         // A leader that stood still has sent nothing that could be answered.
         assert_eq!(sent(8, 60..62), [60, 61], "the peer was heard");

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use store::codec::CodecError;
 
+use super::auth::AuthError;
 use super::call::LaneError;
-use super::forms::{Mismatch, Surprise};
 use super::frame::{self, FrameError};
-use super::proof::ProofError;
-use crate::membership::identity::StepBack;
+use super::messages::{Mismatch, UnexpectedResponse};
+use crate::membership::identity::Rollback;
 use crate::{NodeId, node_name};
 
 /// Why there is no connection to a peer, or no answer over one.
@@ -18,7 +18,7 @@ pub(crate) enum PeerError {
     #[error(transparent)]
     Io(#[from] std::io::Error),
     /// The connection is of no more use.
-    #[error("{}", frame::ended(.0))]
+    #[error("{}", frame::describe_close(.0))]
     Frame(#[from] FrameError),
     /// A record that cannot be read or written.
     #[error(transparent)]
@@ -28,38 +28,38 @@ pub(crate) enum PeerError {
     NoWelcome(#[source] FrameError),
     /// The peer refused, in these words.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// It speaks no TLS.
     #[error("it does not speak TLS ({0}); all members need the same peerSecret")]
     Tls(#[source] std::io::Error),
     /// One of the two does not know the secret.
     #[error(transparent)]
-    Proof(#[from] ProofError),
+    Auth(#[from] AuthError),
     /// The two do not fit.
     #[error(transparent)]
     Mismatch(#[from] Mismatch),
     /// Another node is there.
     #[error("{} answered", node_name(*.0))]
-    Another(NodeId),
+    WrongNode(NodeId),
     /// This node has stepped back.
     #[error("{} remembers more of this node: {step_back}", node_name(*.peer))]
-    SteppedBack {
+    RolledBack {
         /// Who remembers.
         peer: NodeId,
         /// How it shows.
-        step_back: StepBack,
+        step_back: Rollback,
     },
     /// The peer has stepped back.
     #[error("{}: {step_back}; it is to be fenced and filled again", node_name(*.peer))]
-    PeerSteppedBack {
+    PeerRolledBack {
         /// Which.
         peer: NodeId,
         /// How it shows.
-        step_back: StepBack,
+        step_back: Rollback,
     },
     /// What the peer said of itself cannot be kept.
     #[error("cannot remember {}: {source}", node_name(*.peer))]
-    Memory {
+    SaveRecord {
         /// Which.
         peer: NodeId,
         /// Why.
@@ -73,13 +73,13 @@ pub(crate) enum PeerError {
     Lane(#[from] LaneError),
     /// The answer does not fit the question.
     #[error(transparent)]
-    Surprise(#[from] Surprise),
+    UnexpectedResponse(#[from] UnexpectedResponse),
     /// No address is known.
     #[error("no address is known for {}", node_name(*.0))]
     Unknown(NodeId),
     /// It took too long.
     #[error("no connection within {0:?}")]
-    TooLong(Duration),
+    ConnectTimeout(Duration),
     /// Nothing came while something was owed.
     #[error("{} silent for {silence_max:?} with entries on the way", node_name(*.peer))]
     Silent {

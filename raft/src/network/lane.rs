@@ -15,10 +15,10 @@ use tokio::time::{Instant, interval};
 use tracing::debug;
 
 use super::call::{LaneCall, LaneError};
-use super::forms::Lane;
-use super::frame::{FrameError, Kind, Parts, ended};
-use super::greeting::Link;
-use super::peer::{Peer, SILENCE_MAX, Succession};
+use super::frame::{FrameError, FrameKind, OutboundFrames, describe_close};
+use super::handshake::Link;
+use super::messages::Lane;
+use super::peer::{ConnectionOrder, Peer, SILENCE_TIMEOUT};
 use super::state::Network;
 use crate::{NodeId, node_name};
 
@@ -42,23 +42,23 @@ impl Network {
         let peer = Arc::new(Peer {
             id,
             addr: watch::Sender::new(addr),
-            about: Mutex::new(None),
+            metadata: Mutex::new(None),
             member: Mutex::new(None),
             feature_level: AtomicU16::new(0),
             last_contact: AtomicU64::new(0),
-            greetings_failed: AtomicU32::new(0),
+            failed_handshakes: AtomicU32::new(0),
             fenced: AtomicBool::new(false),
-            is_cut: AtomicBool::new(false),
-            followed: Mutex::new(None),
+            is_disconnected: AtomicBool::new(false),
+            last_ack: Mutex::new(None),
             health: Mutex::new(None),
             has_group: AtomicBool::new(false),
-            met_at: Mutex::new(None),
+            verified_addr: Mutex::new(None),
             unreachable: Mutex::new(None),
             control,
             app,
             ordered,
             snapshot,
-            incoming_ordered: Succession::default(),
+            incoming_ordered: ConnectionOrder::default(),
         });
         let lanes = [
             (Lane::Control, control_rx),
@@ -77,16 +77,16 @@ impl Network {
 async fn run(network: Weak<Network>, peer: Weak<Peer>, lane: Lane, mut calls: mpsc::Receiver<LaneCall>) {
     while let Some(first) = calls.recv().await {
         let (Some(network), Some(peer)) = (network.upgrade(), peer.upgrade()) else { return };
-        if first.answer.is_closed() {
+        if first.responder.is_closed() {
             continue; // nobody waits any more
         }
         match network.connect(&peer, lane).await {
             Ok(link) => {
-                network.connected(&peer, lane);
-                let (reason, is_broken) = converse(&network, &peer, link, first, &mut calls).await;
-                network.lost(peer.id);
+                network.log_connected(&peer, lane);
+                let (reason, is_broken) = serve_connection(&network, &peer, link, first, &mut calls).await;
+                network.record_disconnect(peer.id);
                 if is_broken && lane == Lane::Control {
-                    network.cut_off(&peer).await;
+                    network.mark_disconnected(&peer).await;
                 }
                 debug!(node = node_name(network.node), peer = node_name(peer.id), ?lane, %reason, "connection ended");
             }
@@ -96,7 +96,7 @@ async fn run(network: Weak<Network>, peer: Weak<Peer>, lane: Lane, mut calls: mp
                 // All that came meanwhile would have gone over the same connection.
                 let mut unsent = Some(first);
                 while let Some(call) = unsent {
-                    let _ = call.answer.send(Err(LaneError::NotSent(reason.clone())));
+                    let _ = call.responder.send(Err(LaneError::NotSent(reason.clone())));
                     unsent = calls.try_recv().ok();
                 }
             }
@@ -106,57 +106,57 @@ async fn run(network: Weak<Network>, peer: Weak<Peer>, lane: Lane, mut calls: mp
 
 /// Calls that are sent and not answered.
 #[derive(Default)]
-struct Open {
-    waiting: BTreeMap<u64, oneshot::Sender<Result<Bytes, LaneError>>>,
+struct PendingCalls {
+    responders: BTreeMap<u64, oneshot::Sender<Result<Bytes, LaneError>>>,
     /// Since when something is owed without anything coming.
     silent_since: Option<Instant>,
     /// A caller gave up since anything last came.
     overdue: bool,
 }
 
-impl Open {
-    fn sent(&mut self, id: u64, answer: oneshot::Sender<Result<Bytes, LaneError>>) {
-        self.waiting.insert(id, answer);
+impl PendingCalls {
+    fn insert(&mut self, id: u64, responder: oneshot::Sender<Result<Bytes, LaneError>>) {
+        self.responders.insert(id, responder);
         self.silent_since.get_or_insert_with(Instant::now);
     }
 
-    fn answered(&mut self, id: u64) -> Option<oneshot::Sender<Result<Bytes, LaneError>>> {
-        let waiting = self.waiting.remove(&id);
-        self.silent_since = (!self.waiting.is_empty()).then(Instant::now);
+    fn remove(&mut self, id: u64) -> Option<oneshot::Sender<Result<Bytes, LaneError>>> {
+        let responder = self.responders.remove(&id);
+        self.silent_since = (!self.responders.is_empty()).then(Instant::now);
         self.overdue = false;
-        waiting
+        responder
     }
 
     /// An application may take its time: silence alone is not a fault until a caller has given up.
     fn is_silent_too_long(&mut self) -> bool {
-        let before = self.waiting.len();
-        self.waiting.retain(|_, answer| !answer.is_closed());
-        self.overdue |= self.waiting.len() < before;
-        self.overdue && self.silent_since.is_some_and(|since| since.elapsed() > SILENCE_MAX)
+        let before = self.responders.len();
+        self.responders.retain(|_, responder| !responder.is_closed());
+        self.overdue |= self.responders.len() < before;
+        self.overdue && self.silent_since.is_some_and(|since| since.elapsed() > SILENCE_TIMEOUT)
     }
 }
 
 /// Sends and receives until the connection is of no more use, and says why, and whether that is for the other side or
 /// something between.
-async fn converse(
+async fn serve_connection(
     network: &Network,
     peer: &Peer,
     link: Link,
     first: LaneCall,
     calls: &mut mpsc::Receiver<LaneCall>,
 ) -> (String, bool) {
-    let open = Mutex::new(Open::default());
-    let lock = || open.lock().unwrap_or_else(PoisonError::into_inner);
+    let pending = Mutex::new(PendingCalls::default());
+    let lock = || pending.lock().unwrap_or_else(PoisonError::into_inner);
     let Link { mut reader, mut writer, addr, .. } = link;
 
     let write = async {
         let mut next = Some(first);
         let mut id = 0;
         while let Some(call) = next {
-            if !call.answer.is_closed() {
+            if !call.responder.is_closed() {
                 id += 1;
-                lock().sent(id, call.answer);
-                let frame = Parts::new(call.kind, id, call.body);
+                lock().insert(id, call.responder);
+                let frame = OutboundFrames::new(call.kind, id, call.body);
                 frame.write_to(&mut *writer).await.map_err(|error| error.to_string())?;
             }
             next = calls.recv().await;
@@ -165,22 +165,22 @@ async fn converse(
     };
     let read = async {
         loop {
-            let answer = reader.next(&[Kind::Answer, Kind::AppAnswer]).await;
-            let frame = answer.map_err(|error: FrameError| ended(&error))?;
-            network.note_contact(peer);
-            if let Some(waiting) = lock().answered(frame.id) {
-                let _ = waiting.send(Ok(frame.body)); // whoever asked may have stopped waiting
+            let result = reader.next(&[FrameKind::Response, FrameKind::AppResponse]).await;
+            let frame = result.map_err(|error: FrameError| describe_close(&error))?;
+            network.record_contact(peer);
+            if let Some(responder) = lock().remove(frame.id) {
+                let _ = responder.send(Ok(frame.body)); // whoever asked may have stopped waiting
             }
         }
         #[expect(unreachable_code, reason = "gives the block its type")]
         Ok::<(), String>(())
     };
-    let watch = async {
-        let mut tick = interval(SILENCE_MAX / 8);
+    let watchdog = async {
+        let mut tick = interval(SILENCE_TIMEOUT / 8);
         loop {
             tick.tick().await;
             if lock().is_silent_too_long() {
-                return Err::<(), String>(format!("silent for {SILENCE_MAX:?} with calls open"));
+                return Err::<(), String>(format!("silent for {SILENCE_TIMEOUT:?} with calls open"));
             }
         }
     };
@@ -190,16 +190,16 @@ async fn converse(
         biased;
         outcome = read => outcome,
         outcome = write => outcome,
-        outcome = watch => outcome,
-        reason = peer.moved(network, &addr) => {
+        outcome = watchdog => outcome,
+        reason = peer.invalidated(network, &addr) => {
             is_broken = false;
             Err(reason)
         }
     };
     let reason = reason.err().unwrap_or_default();
-    let waiting = std::mem::take(&mut lock().waiting);
-    for answer in waiting.into_values() {
-        let _ = answer.send(Err(LaneError::NoAnswer(reason.clone())));
+    let responders = std::mem::take(&mut lock().responders);
+    for responder in responders.into_values() {
+        let _ = responder.send(Err(LaneError::NoResponse(reason.clone())));
     }
     (reason, is_broken)
 }

@@ -1,35 +1,35 @@
-//! Node-to-node connections: five per peer at most, by what they carry ([`forms::Lane`]), each opened by the node that
+//! Node-to-node connections: five per peer at most, by what they carry ([`messages::Lane`]), each opened by the node that
 //! has something to say.
 //!
-//! [`state`] is what all of them have in common, [`peer`] one other node, [`greeting`] how two nodes meet. What is said is in
-//! [`forms`], how it is framed in [`frame`]. [`lane`], [`bulk`] and [`snapshot`] speak, [`server`] listens, [`respond`]
+//! [`state`] is what all of them have in common, [`peer`] one other node, [`handshake`] how two nodes meet. What is said is in
+//! [`messages`], how it is framed in [`frame`]. [`lane`], [`replication`] and [`snapshot`] speak, [`server`] listens, [`respond`]
 //! answers.
 
-mod ask;
-mod ballots;
-mod bulk;
+mod auth;
 mod call;
 mod client;
 mod error;
-pub(crate) mod forms;
 pub(crate) mod frame;
-mod greeting;
-mod hide;
+mod handshake;
 mod lane;
+pub(crate) mod messages;
 mod peer;
-mod proof;
+mod replication;
+mod requests;
 mod respond;
 mod rpc_error;
 mod server;
 mod snapshot;
 mod state;
+mod tls;
+mod vote_tracker;
 
-pub(crate) use ballots::Ballots;
 pub(crate) use call::LaneError;
 pub(crate) use client::Factory;
 pub(crate) use error::PeerError;
-pub(crate) use greeting::Link;
-pub(crate) use peer::{Followed, Peer};
-pub(crate) use respond::KnowsLeaders;
+pub(crate) use handshake::Link;
+pub(crate) use peer::{FollowerAck, Peer};
+pub(crate) use respond::LeaderMonitor;
 pub(crate) use server::serve;
 pub(crate) use state::{Alarm, Network};
+pub(crate) use vote_tracker::VoteTracker;

@@ -11,20 +11,20 @@ use platform::watch;
 use store::{LogPoint, LogReader};
 use tokio::sync::oneshot;
 
-use super::forms::{LogIdForm, Request, Response, VoteForm, vote_request};
 use super::frame::FrameError;
-use super::state::{AckRefusal, Alarm, Network};
-use crate::membership::identity::Standing;
+use super::messages::{Request, Response, WireLogId, WireVote, vote_request};
+use super::state::{AckRejection, Alarm, Network};
+use crate::membership::identity::DirectoryState;
 use crate::peer_handler::BoxFuture;
 use crate::state::state_machine::RaftHandle;
-use crate::types::{AppendRequest, AppendResult, Types, log_point};
+use crate::types::{AppendRequest, AppendResult, TypeConfig, log_point};
 use crate::view::View;
 use crate::{NodeId, node_name};
 
 /// What this node knows of who leads, for the answers to its peers.
-pub(crate) trait KnowsLeaders: Send + Sync {
+pub(crate) trait LeaderMonitor: Send + Sync {
     /// Whether this node leads `term`, as far as it may say that it does not: also its view must have told so.
-    fn leads(&self, term: u64) -> bool;
+    fn is_leader_of(&self, term: u64) -> bool;
 
     /// This node's views.
     fn views(&self) -> &watch::Receiver<View>;
@@ -32,16 +32,21 @@ pub(crate) trait KnowsLeaders: Send + Sync {
     /// Prepares the answer to a candidate for `term` that says that the leader of the term before is gone: looks for
     /// itself, and passes over its lease if it sees the same. `false` if this node asks for votes itself and does not give
     /// way.
-    fn asked(&self, candidate: NodeId, term: u64, last: Option<LogPoint>) -> BoxFuture<'_, bool>;
+    fn on_dead_leader_pre_vote(
+        &self,
+        candidate: NodeId,
+        term: u64,
+        last: Option<LogPoint>,
+    ) -> BoxFuture<'_, bool>;
 }
 
 /// Why nothing is taken from a leader.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum AppendRefusal {
+pub(super) enum AppendRejection {
     #[error(transparent)]
-    Absurd(#[from] AbsurdTerm),
+    Term(#[from] ImplausibleTerm),
     #[error(transparent)]
-    Ack(#[from] AckRefusal),
+    Ack(#[from] AckRejection),
     #[error(
         "the leader of term {term} has another entry at log index {log_index} than the one this node knows to be committed (up \
          to {committed}): the group was founded twice, or disks were put back. Nothing is taken from that leader; keep \
@@ -49,21 +54,21 @@ pub(super) enum AppendRefusal {
     )]
     Contradiction { term: u64, log_index: u64, committed: LogPoint },
     #[error("no room on the disk: {bytes} bytes of entries, {left} bytes left")]
-    NoRoom { bytes: u64, left: u64 },
+    NoSpace { bytes: u64, left: u64 },
 }
 
-impl From<AppendRefusal> for FrameError {
-    fn from(refusal: AppendRefusal) -> Self {
-        Self::Body(refusal.to_string())
+impl From<AppendRejection> for FrameError {
+    fn from(rejection: AppendRejection) -> Self {
+        Self::Body(rejection.to_string())
     }
 }
 
 /// Whether the log has an entry of another term there.
-fn is_another(reader: &LogReader, point: LogPoint) -> bool {
+fn conflicts_with_log(reader: &LogReader, point: LogPoint) -> bool {
     let starts = reader.term_starts();
-    let is_held = reader.last().is_some_and(|last| point.log_index <= last.log_index);
+    let is_in_log = reader.last().is_some_and(|last| point.log_index <= last.log_index);
     let term = starts.iter().rev().find(|start| start.log_index <= point.log_index).map(|start| start.term);
-    is_held && term.is_some_and(|term| term != point.term)
+    is_in_log && term.is_some_and(|term| term != point.term)
 }
 
 /// So much higher than the own term is not a term that elections lead to: they raise it by one each.
@@ -72,17 +77,17 @@ const TERM_STEP_MAX: u64 = 1 << 20;
 /// A term that no election can have led to: a stranger, or a damaged peer. Taken in, it would be the last one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("term {term} is more than {TERM_STEP_MAX} above term {ours} of this node: no election leads there")]
-pub(super) struct AbsurdTerm {
+pub(super) struct ImplausibleTerm {
     term: u64,
     ours: u64,
 }
 
-pub(super) fn check_term(raft: &RaftHandle, term: u64) -> Result<(), AbsurdTerm> {
+pub(super) fn check_term(raft: &RaftHandle, term: u64) -> Result<(), ImplausibleTerm> {
     let ours = raft.metrics().borrow_watched().current_term;
-    AbsurdTerm::check(term, ours)
+    ImplausibleTerm::check(term, ours)
 }
 
-impl AbsurdTerm {
+impl ImplausibleTerm {
     fn check(term: u64, ours: u64) -> Result<(), Self> {
         if term > ours.saturating_add(TERM_STEP_MAX) { Err(Self { term, ours }) } else { Ok(()) }
     }
@@ -93,70 +98,70 @@ pub(super) struct Responder {
     pub(super) raft: RaftHandle,
     pub(super) network: Arc<Network>,
     pub(super) reader: LogReader,
-    pub(super) leaders: Arc<dyn KnowsLeaders>,
+    pub(super) monitor: Arc<dyn LeaderMonitor>,
 }
 
 /// An answer that says why there is none.
-fn refused(why: impl std::fmt::Display) -> Response {
-    Response::Refused(why.to_string())
+fn reject(reason: impl std::fmt::Display) -> Response {
+    Response::Rejected(reason.to_string())
 }
 
 impl Responder {
     /// Answers one call.
     pub(super) async fn respond(&self, from: NodeId, request: Request) -> Response {
         let (raft, network) = (&self.raft, &self.network);
-        if let Some(Err(absurd)) = request.term().map(|term| check_term(raft, term)) {
-            network.complain(format!("refused a call of {}: {absurd}", node_name(from)));
-            return refused(absurd);
+        if let Some(Err(error)) = request.term().map(|term| check_term(raft, term)) {
+            network.warn_throttled(format!("refused a call of {}: {error}", node_name(from)));
+            return reject(error);
         }
         match request {
             Request::Heartbeat { vote, prev, commit } => self.heartbeat(vote, prev, commit).await,
-            Request::LastLog => self.last_log(from),
+            Request::Report => self.report(from),
             Request::Vote { last, vote, .. } | Request::PreVote { last, vote, .. }
                 if !network.fence().admits(vote.term(), last.map(|last| log_point(&last.into()))) =>
             {
-                refused("this node may have forgotten entries and does not vote for this candidate")
+                reject("this node may have forgotten entries and does not vote for this candidate")
             }
             Request::Vote { vote, last, transfer } => self.vote(from, vote, last, transfer).await,
             Request::PreVote { vote, last, leader_is_gone } => {
                 self.pre_vote(from, vote, last, leader_is_gone).await
             }
-            Request::Leads(term) => Response::Leads(self.leaders.leads(term)),
+            Request::IsLeader(term) => Response::IsLeader(self.monitor.is_leader_of(term)),
             Request::Health => self.health(),
-            Request::MayLead => network.cannot_lead().map_or(Response::MayLead, refused),
+            Request::MayLead => network.cannot_lead().map_or(Response::MayLead, reject),
             Request::Transfer { from, to, last } => {
-                if let Some(why) = network.cannot_lead() {
-                    return refused(why);
+                if let Some(reason) = network.cannot_lead() {
+                    return reject(reason);
                 }
                 let last = last.map(Into::into);
                 let request = openraft::raft::TransferLeaderRequest::new(from.into(), to, last);
-                raft.handle_transfer_leader(request).await.map_or_else(refused, Response::from)
+                raft.handle_transfer_leader(request).await.map_or_else(reject, Response::from)
             }
         }
     }
 
     async fn heartbeat(
         &self,
-        vote: VoteForm,
-        prev: Option<LogIdForm>,
-        commit: Option<LogIdForm>,
+        vote: WireVote,
+        prev: Option<WireLogId>,
+        commit: Option<WireLogId>,
     ) -> Response {
         let prev_log_id = prev.map(Into::into);
         let leader_commit = commit.map(Into::into);
         let request = AppendRequest { vote: vote.into(), prev_log_id, entries: Vec::new(), leader_commit };
-        if let Err(refusal) = self.check_append(&request) {
-            return refused(refusal);
+        if let Err(rejection) = self.check_append(&request) {
+            return reject(rejection);
         }
-        self.network.note_leader(&request.vote);
-        match take_heartbeat(&self.raft, request).await {
+        self.network.record_leader_contact(&request.vote);
+        match process_heartbeat(&self.raft, request).await {
             Ok(AppendEntriesResponse::Success) => Response::Appended(prev),
             Ok(AppendEntriesResponse::PartialSuccess(upto)) => Response::Appended(upto.map(Into::into)),
             Ok(AppendEntriesResponse::Conflict) => match prev_log_id {
-                Some(at) => Response::from(AppendResult::Err(StreamAppendError::Conflict(at))),
-                None => refused("a conflict without a place"),
+                Some(log_id) => Response::from(AppendResult::Err(StreamAppendError::Conflict(log_id))),
+                None => reject("a conflict without a place"),
             },
             Ok(AppendEntriesResponse::HigherVote(vote)) => Response::HigherVote((&vote).into()),
-            Err(error) => refused(error),
+            Err(error) => reject(error),
         }
     }
 
@@ -164,85 +169,88 @@ impl Responder {
         // From the metrics: under load the indexes of a view are a little old.
         let committed = self.raft.metrics().borrow_watched().local_committed;
         let (is_caught_up, is_leading) = {
-            let view = self.leaders.views().borrow();
+            let view = self.monitor.views().borrow();
             (view.is_caught_up(), view.is_current_leader())
         };
         let commit_index = committed.filter(|_| is_leading).map(|id| id.index);
-        Response::Health { is_caught_up, unfit: self.network.why_unfit(), commit_index }
+        Response::Health { is_caught_up, unfit: self.network.unfit_reason(), commit_index }
     }
 
-    fn last_log(&self, from: NodeId) -> Response {
+    fn report(&self, from: NodeId) -> Response {
         let (term, voters) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             (metrics.current_term, metrics.membership_config.voter_ids().collect())
         };
         let network = &self.network;
-        Response::LastLog {
+        Response::Report {
             last: self.reader.last(),
             term,
-            is_newborn: network.standing() == Standing::Newborn,
+            is_new_directory: network.directory_state() == DirectoryState::New,
             group_id: network.group_id(),
             is_forced: network.is_forced(),
             voters,
-            remembers: network.remembers(from),
+            record_of_caller: network.peer_record(from),
         }
     }
 
-    async fn vote(&self, from: NodeId, vote: VoteForm, last: Option<LogIdForm>, transfer: bool) -> Response {
+    async fn vote(&self, from: NodeId, vote: WireVote, last: Option<WireLogId>, transfer: bool) -> Response {
         let clock = &self.network.platform.clock;
-        let began = clock.monotonic();
+        let started_at = clock.monotonic();
         match self.raft.vote(vote_request(vote, last, transfer)).await {
             Ok(response) => {
                 if response.vote_granted {
-                    self.network.note_vote(from, clock.monotonic().saturating_sub(began));
+                    self.network.record_granted_vote(from, clock.monotonic().saturating_sub(started_at));
                 }
                 response.into()
             }
-            Err(error) => refused(error),
+            Err(error) => reject(error),
         }
     }
 
     async fn pre_vote(
         &self,
         from: NodeId,
-        vote: VoteForm,
-        last: Option<LogIdForm>,
+        vote: WireVote,
+        last: Option<WireLogId>,
         leader_is_gone: bool,
     ) -> Response {
-        if let Some(held) = self.network.held_against(from) {
-            return refused(format_args!("this node waits for {}, which asks for votes", node_name(held)));
+        if let Some(reserved_for) = self.network.reserved_for_other(from) {
+            return reject(format_args!(
+                "this node waits for {}, which asks for votes",
+                node_name(reserved_for)
+            ));
         }
         let known_last = last.map(|last| log_point(&last.into()));
-        if leader_is_gone && !self.leaders.asked(from, vote.term(), known_last).await {
-            return refused("this node asks for votes itself");
+        if leader_is_gone && !self.monitor.on_dead_leader_pre_vote(from, vote.term(), known_last).await {
+            return reject("this node asks for votes itself");
         }
-        self.raft.pre_vote(vote_request(vote, last, false)).await.map_or_else(refused, Response::from)
+        self.raft.pre_vote(vote_request(vote, last, false)).await.map_or_else(reject, Response::from)
     }
 
     /// Whether entries, or a heartbeat, may be handed to raft.
     ///
     /// # Errors
     /// Why not.
-    pub(super) fn check_append(&self, request: &AppendRequest) -> Result<(), AppendRefusal> {
+    pub(super) fn check_append(&self, request: &AppendRequest) -> Result<(), AppendRejection> {
         let (network, reader) = (&self.network, &self.reader);
         let term = request.vote.leader_id.term;
         check_term(&self.raft, term)?;
         network.may_acknowledge(term)?;
         let Some(committed) = reader.committed() else { return Ok(()) };
-        let before = request.prev_log_id.map(|id| log_point(&id));
+        let previous = request.prev_log_id.map(|id| log_point(&id));
         let entries = request.entries.iter().map(|entry| log_point(&entry.log_id()));
         let mut known =
-            before.into_iter().chain(entries).take_while(|point| point.log_index <= committed.log_index);
-        let Some(point) = known.find(|point| is_another(reader, *point)) else { return Ok(()) };
+            previous.into_iter().chain(entries).take_while(|point| point.log_index <= committed.log_index);
+        let Some(point) = known.find(|point| conflicts_with_log(reader, *point)) else { return Ok(()) };
         if term < network.voted_term() {
             // A deposed leader has entries that never counted. Raft refuses them, and tells it of the newer term.
             return Ok(());
         }
         // Two leaders have committed different entries: a promise was broken somewhere, by a disk or by a person.
-        let refusal = AppendRefusal::Contradiction { term, log_index: point.log_index, committed };
-        network.raise_alarm(Alarm::Contradiction, refusal.to_string());
-        Err(refusal)
+        let rejection = AppendRejection::Contradiction { term, log_index: point.log_index, committed };
+        network.raise_alarm(Alarm::Contradiction, rejection.to_string());
+        Err(rejection)
     }
 }
 
@@ -251,23 +259,23 @@ impl Responder {
 /// Raft answers once everything that it took before is synced, and a disk that takes 100 ms for it would make a leader
 /// believe that nobody follows it. A heartbeat brings no entry: its success says only that this node follows that
 /// leader now, and of that its leader draws no more than how long nobody else can have been elected.
-async fn take_heartbeat(
+async fn process_heartbeat(
     raft: &RaftHandle,
     request: AppendRequest,
-) -> Result<AppendEntriesResponse<Types>, RaftError<Types>> {
+) -> Result<AppendEntriesResponse<TypeConfig>, RaftError<TypeConfig>> {
     let leader = request.vote;
-    let (tell, follows) = oneshot::channel();
-    let taken = async {
+    let (sender, receiver) = oneshot::channel();
+    let accepted = async {
         // Raft looks at this after the heartbeat, which was polled, and so sent, first.
-        let look = move |state: &RaftState<Types>| {
-            let _ = tell.send(*state.vote_ref() == leader); // raft's own answer may have come first
+        let check = move |state: &RaftState<TypeConfig>| {
+            let _ = sender.send(*state.vote_ref() == leader); // raft's own answer may have come first
         };
-        raft.external_request(look).await.is_ok() && follows.await.unwrap_or(false)
+        raft.external_request(check).await.is_ok() && receiver.await.unwrap_or(false)
     };
     tokio::select! {
         biased;
-        answer = raft.append_entries(request) => answer,
-        true = taken => Ok(AppendEntriesResponse::Success),
+        response = raft.append_entries(request) => response,
+        true = accepted => Ok(AppendEntriesResponse::Success),
     }
 }
 
@@ -277,11 +285,11 @@ mod tests {
 
     /// S19: six small frames of a stranger, and no leader ever again.
     #[test]
-    fn a_term_that_no_election_leads_to_is_refused() {
-        assert_eq!(AbsurdTerm::check(8, 7), Ok(()));
-        assert_eq!(AbsurdTerm::check(7 + TERM_STEP_MAX, 7), Ok(()));
-        let absurd = AbsurdTerm::check(u64::MAX - 1, 7).unwrap_err();
-        assert!(absurd.to_string().contains("above term 7"), "{absurd}");
-        assert_eq!(AbsurdTerm::check(u64::MAX, u64::MAX), Ok(()));
+    fn an_implausible_term_is_rejected() {
+        assert_eq!(ImplausibleTerm::check(8, 7), Ok(()));
+        assert_eq!(ImplausibleTerm::check(7 + TERM_STEP_MAX, 7), Ok(()));
+        let error = ImplausibleTerm::check(u64::MAX - 1, 7).unwrap_err();
+        assert!(error.to_string().contains("above term 7"), "{error}");
+        assert_eq!(ImplausibleTerm::check(u64::MAX, u64::MAX), Ok(()));
     }
 }

@@ -15,14 +15,14 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, error};
 
-use super::forms::{Hello, Lane, Mismatch, Request, Response, decode_append};
-use super::frame::{Frame, FrameError, Kind, Parts, Reader, ended};
-use super::hide::NotOpen;
+use super::auth::{self, AuthError};
+use super::frame::{Frame, FrameError, FrameKind, FrameReader, OutboundFrames, describe_close};
+use super::messages::{Hello, Lane, Mismatch, Request, Response, decode_append};
 use super::peer::Peer;
-use super::proof::{self, ProofError};
-use super::respond::{AppendRefusal, KnowsLeaders, Responder, check_term};
-use super::snapshot::{self, Incoming};
+use super::respond::{AppendRejection, LeaderMonitor, Responder, check_term};
+use super::snapshot::{self, SnapshotReceiver};
 use super::state::{Alarm, Network};
+use super::tls::AcceptError;
 use crate::peer_handler::{BoxFuture, PeerHandler};
 use crate::state::state_machine::RaftHandle;
 use crate::types::{AppendRequest, AppendResult};
@@ -37,9 +37,9 @@ const CALLS_MAX: usize = 256;
 /// Append requests of one connection between the socket and raft.
 const APPENDS_MAX: usize = 16;
 /// Entries are refused while the log takes no more than this beside them.
-const ROOM_KEPT_BYTES: u64 = 4 << 10;
+const RESERVED_BYTES: u64 = 4 << 10;
 /// After a failed accept, which mostly means that there are too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// What a connection is served with.
 struct Server {
@@ -57,24 +57,24 @@ pub(crate) async fn serve(
     reader: LogReader,
     checkpoints: CheckpointDir,
     handler: Arc<dyn PeerHandler>,
-    leaders: Arc<dyn KnowsLeaders>,
+    monitor: Arc<dyn LeaderMonitor>,
 ) {
-    let responder = Arc::new(Responder { raft, network: Arc::clone(&network), reader, leaders });
+    let responder = Arc::new(Responder { raft, network: Arc::clone(&network), reader, monitor });
     let server = Arc::new(Server { network, responder, checkpoints, handler });
-    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
-        let permit = Arc::clone(&room).acquire_owned().await.expect("the semaphore is never closed");
+        let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
         match listener.accept().await {
             Ok(connection) => {
                 let server = Arc::clone(&server);
                 platform::spawn(async move {
-                    server.connection(connection).await;
+                    server.serve_connection(connection).await;
                     drop(permit);
                 });
             }
             Err(error) => {
-                server.network.complain(format!("cannot accept a connection: {error}"));
-                sleep(ACCEPT_PAUSE).await;
+                server.network.warn_throttled(format!("cannot accept a connection: {error}"));
+                sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
@@ -82,9 +82,9 @@ pub(crate) async fn serve(
 
 impl Server {
     /// Lets nobody in who does not know the secret, if there is one. `Some` with who proved itself, if proof is wanted.
-    async fn prove(
+    async fn authenticate(
         &self,
-        reader: &mut Reader,
+        reader: &mut FrameReader,
         writer: &mut (dyn AsyncWrite + Send + Unpin),
         channel: Option<&ChannelKey>,
         from: &SocketAddr,
@@ -92,65 +92,73 @@ impl Server {
         let network = &self.network;
         let Some(secret) = &network.secret else { return Some(None) };
         // One that speaks TLS has the secret.
-        let may_say_hello = network.secret_is_optional && channel.is_none();
-        if may_say_hello && timeout(HELLO_TIMEOUT, reader.begins_with(Kind::Hello)).await == Ok(true) {
+        let may_skip_auth = network.secret_is_optional && channel.is_none();
+        if may_skip_auth && timeout(HELLO_TIMEOUT, reader.next_is(FrameKind::Hello)).await == Ok(true) {
             return Some(None);
         }
-        let proving =
-            proof::prove_as_listener(&network.platform, (secret, channel), network.node, reader, writer);
-        let reason = match timeout(HELLO_TIMEOUT, proving).await {
+        let authenticating = auth::authenticate_as_listener(
+            &network.platform,
+            (secret, channel),
+            network.node,
+            reader,
+            writer,
+        );
+        let reason = match timeout(HELLO_TIMEOUT, authenticating).await {
             Ok(Ok(node)) => return Some(Some(node)),
             // The caller's address list is wrong, not its secret.
-            Ok(Err(ProofError::Wanted(asked))) => {
-                let mismatch = Mismatch::Node { asked, ours: network.node };
-                network.complain(format!("refused {}: {mismatch}", from.ip()));
-                refuse(writer, &mismatch).await;
+            Ok(Err(AuthError::WrongNode(expected))) => {
+                let mismatch = Mismatch::Node { asked: expected, ours: network.node };
+                network.warn_throttled(format!("refused {}: {mismatch}", from.ip()));
+                reject(writer, &mismatch).await;
                 return None;
             }
             Ok(Err(reason)) => reason.to_string(),
             Err(_) => format!("no proof within {HELLO_TIMEOUT:?}"),
         };
-        network.complain(format!("dropped {}: no proof of membership: {reason}", from.ip()));
+        network.warn_throttled(format!("dropped {}: no proof of membership: {reason}", from.ip()));
         // A stranger learns nothing but this; a member without its secret learns what to do.
-        refuse(writer, &"the members of this group prove that they know its peerSecret").await;
+        reject(writer, &"the members of this group prove that they know its peerSecret").await;
         None
     }
 
-    async fn connection(&self, connection: Connection) {
-        let (network, from) = (&self.network, connection.peer);
-        let opened = match timeout(HELLO_TIMEOUT, network.open(connection)).await {
+    async fn serve_connection(&self, serve_connection: Connection) {
+        let (network, from) = (&self.network, serve_connection.peer);
+        let opened = match timeout(HELLO_TIMEOUT, network.secure_inbound(serve_connection)).await {
             Ok(Ok(opened)) => opened,
-            Ok(Err(NotOpen::Silent)) | Err(_) => return debug!(%from, "a connection without a word"),
-            Ok(Err(reason)) => return network.complain(format!("dropped {}: {reason}", from.ip())),
+            Ok(Err(AcceptError::Silent)) | Err(_) => return debug!(%from, "a connection without a word"),
+            Ok(Err(reason)) => return network.warn_throttled(format!("dropped {}: {reason}", from.ip())),
         };
         let (Connection { reader, mut writer, .. }, channel) = opened;
-        let mut reader = Reader::new(reader);
-        let proved = self.prove(&mut reader, &mut *writer, channel.as_ref(), &from).await;
-        let Some(proved) = proved else { return };
-        let hello: Hello = match timeout(HELLO_TIMEOUT, reader.next(&[Kind::Hello, Kind::Challenge])).await {
-            Ok(Ok(frame)) if frame.kind == Kind::Challenge => {
-                let reason = "this node has no peerSecret, and the caller wants proof of it";
-                network.complain(format!("refused {}: {reason}", from.ip()));
-                return refuse(&mut *writer, &reason).await;
-            }
-            Ok(Ok(frame)) => match codec::decode::<Hello>(&frame.body) {
-                Ok(hello) => hello,
-                Err(error) => {
-                    if error.is_foreign() {
-                        // A node of another build is to know why.
-                        refuse(&mut *writer, &error).await;
-                    }
-                    return network.complain(format!("dropped {}: bad hello: {error}", from.ip()));
+        let mut reader = FrameReader::new(reader);
+        let authenticated = self.authenticate(&mut reader, &mut *writer, channel.as_ref(), &from).await;
+        let Some(authenticated) = authenticated else { return };
+        let hello: Hello =
+            match timeout(HELLO_TIMEOUT, reader.next(&[FrameKind::Hello, FrameKind::Challenge])).await {
+                Ok(Ok(frame)) if frame.kind == FrameKind::Challenge => {
+                    let reason = "this node has no peerSecret, and the caller wants proof of it";
+                    network.warn_throttled(format!("refused {}: {reason}", from.ip()));
+                    return reject(&mut *writer, &reason).await;
                 }
-            },
-            Ok(Err(FrameError::Io(_))) => return debug!(%from, "a connection without a word"),
-            Ok(Err(error)) => return network.complain(format!("dropped {}: {error}", from.ip())),
-            Err(_) => {
-                return network.complain(format!("dropped {}: no hello within {HELLO_TIMEOUT:?}", from.ip()));
-            }
-        };
-        if proved.is_some_and(|proved| proved != hello.from) {
-            return network.complain(format!("dropped {}: it proved another name than it has", from.ip()));
+                Ok(Ok(frame)) => match codec::decode::<Hello>(&frame.body) {
+                    Ok(hello) => hello,
+                    Err(error) => {
+                        if error.is_unsupported() {
+                            // A node of another build is to know why.
+                            reject(&mut *writer, &error).await;
+                        }
+                        return network.warn_throttled(format!("dropped {}: bad hello: {error}", from.ip()));
+                    }
+                },
+                Ok(Err(FrameError::Io(_))) => return debug!(%from, "a connection without a word"),
+                Ok(Err(error)) => return network.warn_throttled(format!("dropped {}: {error}", from.ip())),
+                Err(_) => {
+                    return network
+                        .warn_throttled(format!("dropped {}: no hello within {HELLO_TIMEOUT:?}", from.ip()));
+                }
+            };
+        if authenticated.is_some_and(|authenticated| authenticated != hello.from) {
+            return network
+                .warn_throttled(format!("dropped {}: it proved another name than it has", from.ip()));
         }
         let ours = network.hello(hello.from, hello.lane);
         if let Err(mismatch) = hello.check(&ours) {
@@ -160,52 +168,55 @@ impl Server {
                 Mismatch::GroupId { .. } if network.peer(hello.from).is_some() => {
                     network.raise_alarm(Alarm::Peer(hello.from), text);
                 }
-                _ => network.complain(text),
+                _ => network.warn_throttled(text),
             }
-            return refuse(&mut *writer, &mismatch).await;
+            return reject(&mut *writer, &mismatch).await;
         }
         let Some(peer) = network.peer(hello.from) else {
             let reason = format!("{} is not known to {}", node_name(hello.from), node_name(ours.from));
-            network.complain(format!("refused {}: {reason}", from.ip()));
-            return refuse(&mut *writer, &reason).await;
+            network.warn_throttled(format!("refused {}: {reason}", from.ip()));
+            return reject(&mut *writer, &reason).await;
         };
         // The welcome goes out even to a node that has stepped back: it learns from it that it has.
-        let compared = network.compare(&peer, &hello, &ours, &ours.remembers.of_its_life());
-        if compared.is_ok() {
-            network.met(&peer, &hello).await;
+        let rollback_check =
+            network.check_for_rollback(&peer, &hello, &ours, &ours.record_of_peer.without_progress());
+        if rollback_check.is_ok() {
+            network.record_handshake(&peer, &hello).await;
         }
         let welcome = match codec::encode(&ours) {
-            Ok(welcome) => Parts::new(Kind::Welcome, 0, [Bytes::from(welcome)]),
-            Err(error) => return network.complain(format!("cannot greet {}: {error}", node_name(peer.id))),
+            Ok(welcome) => OutboundFrames::new(FrameKind::Welcome, 0, [Bytes::from(welcome)]),
+            Err(error) => {
+                return network.warn_throttled(format!("cannot greet {}: {error}", node_name(peer.id)));
+            }
         };
         let outcome = match welcome.write_to(&mut *writer).await {
             Err(error) => Err(error.into()),
-            Ok(()) if compared.is_err() => return,
-            Ok(()) if hello.lane == Lane::Bulk => self.bulk(&peer, reader, writer).await,
-            Ok(()) => self.calls(&peer, hello.lane, reader, writer).await,
+            Ok(()) if rollback_check.is_err() => return,
+            Ok(()) if hello.lane == Lane::Replication => self.serve_replication(&peer, reader, writer).await,
+            Ok(()) => self.serve_calls(&peer, hello.lane, reader, writer).await,
         };
-        network.lost(peer.id);
+        network.record_disconnect(peer.id);
         match outcome {
             Ok(()) => {}
             Err(FrameError::Io(_)) => {
                 debug!(peer = node_name(peer.id), lane = ?hello.lane, "connection ended");
             }
             Err(error) => {
-                network.complain(format!(
+                network.warn_throttled(format!(
                     "dropped {:?} connection of {}: {}",
                     hello.lane,
                     node_name(peer.id),
-                    ended(&error)
+                    describe_close(&error)
                 ));
             }
         }
     }
 
     /// Hands entries to raft, and answers in order.
-    async fn bulk(
+    async fn serve_replication(
         &self,
         peer: &Peer,
-        mut reader: Reader,
+        mut reader: FrameReader,
         mut writer: Box<dyn AsyncWrite + Send + Unpin>,
     ) -> Result<(), FrameError> {
         let (requests, receiver) = mpsc::channel::<AppendRequest>(APPENDS_MAX);
@@ -216,14 +227,14 @@ impl Server {
         tokio::pin!(outcomes);
         let read = async {
             loop {
-                let frame = reader.next(&[Kind::Append]).await?;
-                self.network.note_contact(peer);
+                let frame = reader.next(&[FrameKind::Append]).await?;
+                self.network.record_contact(peer);
                 let request = decode_append(frame.body)?;
                 self.responder.check_append(&request)?;
-                self.network.note_leader(&request.vote);
+                self.network.record_leader_contact(&request.vote);
                 if let Some(last) = request.entries.last().and_then(|entry| entry.sealed()) {
                     let log = &self.responder.reader;
-                    check_room(last.head.end().0, log.ends().appended.0, log.room_left())?;
+                    check_space(last.header.end().0, log.ends().appended.0, log.remaining_capacity())?;
                 }
                 if requests.send(request).await.is_err() {
                     return Ok(()); // raft has ended the stream; its last answer is on its way
@@ -233,17 +244,17 @@ impl Server {
         let write = async {
             let mut id = 0;
             while let Some(outcome) = outcomes.next().await {
-                let mut ends = false;
+                let mut ends_stream = false;
                 id += 1;
-                let mut frames = ack(id, outcome, &mut ends);
+                let mut frames = ack_frame(id, outcome, &mut ends_stream);
                 // What is ready goes in the same write.
-                while !ends {
+                while !ends_stream {
                     let Some(Some(outcome)) = outcomes.next().now_or_never() else { break };
                     id += 1;
-                    frames.join(ack(id, outcome, &mut ends));
+                    frames.append(ack_frame(id, outcome, &mut ends_stream));
                 }
                 frames.write_to(&mut *writer).await?;
-                if ends {
+                if ends_stream {
                     break;
                 }
             }
@@ -262,31 +273,32 @@ impl Server {
     }
 
     /// Answers calls, each in a task of its own.
-    async fn calls(
+    async fn serve_calls(
         &self,
         peer: &Arc<Peer>,
         lane: Lane,
-        mut reader: Reader,
+        mut reader: FrameReader,
         mut writer: Box<dyn AsyncWrite + Send + Unpin>,
     ) -> Result<(), FrameError> {
-        let room = Arc::new(Semaphore::new(CALLS_MAX));
-        let incoming = Arc::new(Incoming::default());
-        let (answers, mut receiver) = mpsc::channel::<Parts>(CALLS_MAX);
+        let permits = Arc::new(Semaphore::new(CALLS_MAX));
+        let incoming = Arc::new(SnapshotReceiver::default());
+        let (responses, mut receiver) = mpsc::channel::<OutboundFrames>(CALLS_MAX);
         let mut tasks = tokio::task::JoinSet::new();
         let in_order = (lane == Lane::Ordered).then(|| peer.incoming_ordered.accept());
         let read = async {
             loop {
-                let permit = Arc::clone(&room).acquire_owned().await.expect("the semaphore is never closed");
-                let frame = reader.next(&[Kind::Call, Kind::AppCall, Kind::Snapshot]).await?;
-                self.network.note_contact(peer);
-                if in_order.is_some_and(|connection| !peer.incoming_ordered.may_take(connection)) {
+                let permit =
+                    Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
+                let frame = reader.next(&[FrameKind::Call, FrameKind::AppCall, FrameKind::Snapshot]).await?;
+                self.network.record_contact(peer);
+                if in_order.is_some_and(|connection| !peer.incoming_ordered.admit(connection)) {
                     return Ok(()); // a younger connection has replaced this one
                 }
                 while tasks.try_join_next().is_some() {} // only to forget those that are done
                 let work = self.start_call(peer.id, frame, &incoming)?;
-                let answers = answers.clone();
-                tasks.spawn(platform::of_group(async move {
-                    let _ = answers.send(work.await).await; // without a connection there is nobody to answer
+                let responses = responses.clone();
+                tasks.spawn(platform::in_current_group(async move {
+                    let _ = responses.send(work.await).await; // without a connection there is nobody to answer
                     drop(permit);
                 }));
             }
@@ -296,7 +308,7 @@ impl Server {
         // Answers are bounded by what was read, so they cannot keep reading back for good.
         tokio::select! {
             biased;
-            outcome = write_answers(&mut *writer, &mut receiver) => outcome,
+            outcome = write_responses(&mut *writer, &mut receiver) => outcome,
             outcome = read => outcome,
         }
     }
@@ -309,52 +321,54 @@ impl Server {
         &self,
         from: NodeId,
         frame: Frame,
-        incoming: &Arc<Incoming>,
-    ) -> Result<BoxFuture<'static, Parts>, FrameError> {
+        incoming: &Arc<SnapshotReceiver>,
+    ) -> Result<BoxFuture<'static, OutboundFrames>, FrameError> {
         let Frame { kind, id, body } = frame;
         match kind {
-            Kind::AppCall => {
-                let answer = self.handler.call(from, body);
-                Ok(Box::pin(async move { app_answer(id, answer.await) }))
+            FrameKind::AppCall => {
+                let response = self.handler.call(from, body);
+                Ok(Box::pin(async move { app_response_frame(id, response.await) }))
             }
-            Kind::Snapshot => self.start_piece(id, body, Arc::clone(incoming)),
+            FrameKind::Snapshot => self.start_chunk(id, body, Arc::clone(incoming)),
             _ => {
                 let request: Request = codec::decode(&body)?;
                 let responder = Arc::clone(&self.responder);
-                Ok(Box::pin(async move { answer(id, &responder.respond(from, request).await) }))
+                Ok(Box::pin(async move { response_frame(id, &responder.respond(from, request).await) }))
             }
         }
     }
 
     /// Takes one piece of a snapshot.
-    fn start_piece(
+    fn start_chunk(
         &self,
         id: u64,
         body: Bytes,
-        incoming: Arc<Incoming>,
-    ) -> Result<BoxFuture<'static, Parts>, FrameError> {
-        let (piece, bytes) = snapshot::decode_piece(body)?;
-        let term = piece.term();
-        let allowed = check_term(&self.responder.raft, term).map_err(AppendRefusal::from);
+        incoming: Arc<SnapshotReceiver>,
+    ) -> Result<BoxFuture<'static, OutboundFrames>, FrameError> {
+        let (chunk, bytes) = snapshot::decode_chunk(body)?;
+        let term = chunk.term();
+        let allowed = check_term(&self.responder.raft, term).map_err(AppendRejection::from);
         let allowed = allowed.and_then(|()| Ok(self.network.may_acknowledge(term)?));
-        if let Err(refusal) = allowed {
-            let refused = answer(id, &Response::Refused(refusal.to_string()));
-            return Ok(Box::pin(std::future::ready(refused)));
+        if let Err(rejection) = allowed {
+            let frame = response_frame(id, &Response::Rejected(rejection.to_string()));
+            return Ok(Box::pin(std::future::ready(frame)));
         }
         let (raft, dir) = (self.responder.raft.clone(), self.checkpoints.clone());
         let tasks = self.network.platform.tasks.clone();
-        Ok(Box::pin(async move { answer(id, &incoming.take(&tasks, &raft, &dir, piece, bytes).await) }))
+        Ok(Box::pin(
+            async move { response_frame(id, &incoming.receive(&tasks, &raft, &dir, chunk, bytes).await) },
+        ))
     }
 }
 
 /// Writes answers as they come, and those that are ready in the same write.
-async fn write_answers(
+async fn write_responses(
     writer: &mut (dyn AsyncWrite + Send + Unpin),
-    answers: &mut mpsc::Receiver<Parts>,
+    responses: &mut mpsc::Receiver<OutboundFrames>,
 ) -> Result<(), FrameError> {
-    while let Some(mut frames) = answers.recv().await {
-        while let Ok(more) = answers.try_recv() {
-            frames.join(more);
+    while let Some(mut frames) = responses.recv().await {
+        while let Ok(more) = responses.try_recv() {
+            frames.append(more);
         }
         frames.write_to(writer).await?;
     }
@@ -366,44 +380,48 @@ async fn write_answers(
 ///
 /// # Errors
 /// If it has none: a write that fails would end this node, and a leader that is refused tries again.
-fn check_room(end: u64, appended: u64, room_left: Option<u64>) -> Result<(), AppendRefusal> {
+fn check_space(end: u64, appended: u64, space_left: Option<u64>) -> Result<(), AppendRejection> {
     let bytes = end.saturating_sub(appended);
-    match room_left {
-        Some(left) if bytes > 0 && bytes + ROOM_KEPT_BYTES > left => {
-            Err(AppendRefusal::NoRoom { bytes, left })
+    match space_left {
+        Some(left) if bytes > 0 && bytes + RESERVED_BYTES > left => {
+            Err(AppendRejection::NoSpace { bytes, left })
         }
         _ => Ok(()),
     }
 }
 
 /// Says why there will be no connection.
-async fn refuse(writer: &mut (dyn AsyncWrite + Send + Unpin), reason: &(dyn std::fmt::Display + Sync)) {
-    let refusal = Parts::new(Kind::Refusal, 0, [Bytes::from(reason.to_string())]);
-    let _ = timeout(HELLO_TIMEOUT, refusal.write_to(writer)).await; // it is refused either way
+async fn reject(writer: &mut (dyn AsyncWrite + Send + Unpin), reason: &(dyn std::fmt::Display + Sync)) {
+    let rejection = OutboundFrames::new(FrameKind::Rejection, 0, [Bytes::from(reason.to_string())]);
+    let _ = timeout(HELLO_TIMEOUT, rejection.write_to(writer)).await; // it is refused either way
 }
 
-fn answer(id: u64, response: &Response) -> Parts {
-    Parts::new(Kind::Answer, id, [response.to_bytes()])
+fn response_frame(id: u64, response: &Response) -> OutboundFrames {
+    OutboundFrames::new(FrameKind::Response, id, [response.to_bytes()])
 }
 
 /// The application keeps to the limit; one that does not gets its caller an empty answer, which is none of its own.
-fn app_answer(id: u64, bytes: Bytes) -> Parts {
-    let limit = Kind::AppAnswer.body_bytes_max();
+fn app_response_frame(id: u64, bytes: Bytes) -> OutboundFrames {
+    let limit = FrameKind::AppResponse.body_bytes_max();
     if bytes.len() > limit {
         error!(bytes = bytes.len(), limit, "the answer to a peer's call exceeds the limit");
-        return Parts::new(Kind::AppAnswer, id, []);
+        return OutboundFrames::new(FrameKind::AppResponse, id, []);
     }
-    Parts::new(Kind::AppAnswer, id, [bytes])
+    OutboundFrames::new(FrameKind::AppResponse, id, [bytes])
 }
 
 /// One acknowledgement; sets `ends` if none follows.
-fn ack<E: ToString>(id: u64, outcome: Result<AppendResult, E>, ends: &mut bool) -> Parts {
+fn ack_frame<E: ToString>(
+    id: u64,
+    outcome: Result<AppendResult, E>,
+    ends_stream: &mut bool,
+) -> OutboundFrames {
     let response = match outcome {
         Ok(result) => Response::from(result),
-        Err(fatal) => Response::Refused(fatal.to_string()),
+        Err(fatal) => Response::Rejected(fatal.to_string()),
     };
-    *ends = !matches!(response, Response::Appended(_));
-    Parts::new(Kind::Ack, id, [response.to_bytes()])
+    *ends_stream = !matches!(response, Response::Appended(_));
+    OutboundFrames::new(FrameKind::Ack, id, [response.to_bytes()])
 }
 
 #[cfg(test)]
@@ -412,11 +430,11 @@ mod tests {
 
     /// A new leader resends what its followers have, to get its first entry committed.
     #[test]
-    fn a_full_disk_takes_a_request_of_which_only_a_small_part_is_new() {
+    fn a_full_disk_accepts_a_request_that_is_mostly_resent_entries() {
         let (appended, left) = (1_000_000, Some(10_000));
-        assert!(check_room(appended + 48, appended, left).is_ok());
-        assert!(check_room(appended, appended, Some(0)).is_ok());
-        assert!(check_room(appended + 9_000, appended, left).is_err());
-        assert!(check_room(appended + 9_000, appended, None).is_ok());
+        assert!(check_space(appended + 48, appended, left).is_ok());
+        assert!(check_space(appended, appended, Some(0)).is_ok());
+        assert!(check_space(appended + 9_000, appended, left).is_err());
+        assert!(check_space(appended + 9_000, appended, None).is_ok());
     }
 }

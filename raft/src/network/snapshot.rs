@@ -8,44 +8,44 @@ use openraft::errors::{Fatal, RPCError};
 use platform::Tasks;
 use serde::{Deserialize, Serialize};
 use store::codec::{self, CodecError, Record};
-use store::{CheckpointDir, CheckpointError, Receiving};
+use store::{CheckpointDir, CheckpointError, IncomingCheckpoint};
 use tokio::sync::Mutex;
 
 use super::call;
-use super::forms::{LogIdForm, Response, VoteForm};
-use super::frame::Kind;
+use super::frame::FrameKind;
+use super::messages::{Response, WireLogId, WireVote};
 use super::peer::Peer;
 use super::rpc_error::{rpc_error, unreachable_because};
 use crate::state::snapshot_data::SnapshotData;
 use crate::state::state_machine::RaftHandle;
-use crate::types::{Snapshot, SnapshotMeta, StoredMembershipForm, Types, Vote};
+use crate::types::{Snapshot, SnapshotMeta, StoredMembershipRecord, TypeConfig, Vote};
 
 /// Bytes of a checkpoint in one frame.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 /// After the last piece the other node verifies all of it and takes it in.
-const INSTALL_TIME_MAX: Duration = Duration::from_secs(120);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Head of a snapshot frame; bytes of the checkpoint's file follow.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct SnapshotPiece {
-    vote: VoteForm,
-    last: Option<LogIdForm>,
-    membership: StoredMembershipForm,
+pub(super) struct ChunkHeader {
+    vote: WireVote,
+    last: Option<WireLogId>,
+    membership: StoredMembershipRecord,
     /// Where the bytes belong.
-    at: u64,
+    offset: u64,
     /// Bytes of the whole file.
-    total: u64,
+    total_bytes: u64,
     /// Of the bytes that follow.
     crc32c: u32,
 }
 
-impl Record for SnapshotPiece {
+impl Record for ChunkHeader {
     const KIND: u16 = 0x0209;
     const NAME: &'static str = "snapshot-piece";
-    const BYTES_MAX: usize = Kind::Snapshot.body_bytes_max() - PIECE_BYTES;
+    const BYTES_MAX: usize = FrameKind::Snapshot.body_bytes_max() - CHUNK_BYTES;
 }
 
-impl SnapshotPiece {
+impl ChunkHeader {
     /// The term of the leader that sent it.
     pub(super) fn term(&self) -> u64 {
         self.vote.term()
@@ -53,15 +53,15 @@ impl SnapshotPiece {
 }
 
 /// Takes the body of a snapshot frame apart.
-pub(super) fn decode_piece(mut body: Bytes) -> Result<(SnapshotPiece, Bytes), CodecError> {
+pub(super) fn decode_chunk(mut body: Bytes) -> Result<(ChunkHeader, Bytes), CodecError> {
     let mut rest = &body[..];
-    let piece: SnapshotPiece = codec::decode_first(&mut rest)?;
+    let header: ChunkHeader = codec::decode_prefix(&mut rest)?;
     body.advance(body.len() - rest.len());
     let computed = crc32c::crc32c(&body);
-    if piece.crc32c != computed {
-        return Err(CodecError::Checksum { name: "bytes of a snapshot", found: piece.crc32c, computed });
+    if header.crc32c != computed {
+        return Err(CodecError::Checksum { name: "bytes of a snapshot", found: header.crc32c, computed });
     }
-    Ok((piece, body))
+    Ok((header, body))
 }
 
 /// Sends a checkpoint, and returns the vote of the node that took it.
@@ -71,44 +71,45 @@ pub(super) async fn send(
     vote: &Vote,
     snapshot: Snapshot,
     level: u16,
-    within: Duration,
-) -> Result<Vote, RPCError<Types>> {
+    time_limit: Duration,
+) -> Result<Vote, RPCError<TypeConfig>> {
     let SnapshotData::Stored(checkpoint) = snapshot.snapshot else {
         return Err(unreachable_because("there is no checkpoint to send"));
     };
-    let total = checkpoint.sections.file_bytes();
-    let mut at = 0;
+    let total_bytes = checkpoint.sections.file_bytes();
+    let mut offset = 0;
     loop {
         let sections = checkpoint.sections.clone();
-        let read = tasks.off_thread(move || sections.read_file(at, PIECE_BYTES)).await;
+        let read = tasks.spawn_blocking(move || sections.read_file(offset, CHUNK_BYTES)).await;
         let bytes = Bytes::from(read.map_err(unreachable_because)?);
-        let head = SnapshotPiece {
-            vote: VoteForm::from(vote),
+        let header = ChunkHeader {
+            vote: WireVote::from(vote),
             last: snapshot.meta.last_log_id.map(Into::into),
-            membership: StoredMembershipForm::of(&snapshot.meta.last_membership, level),
-            at,
-            total,
+            membership: StoredMembershipRecord::of(&snapshot.meta.last_membership, level),
+            offset,
+            total_bytes,
             crc32c: crc32c::crc32c(&bytes),
         };
-        at += bytes.len() as u64;
-        let body = vec![Bytes::from(codec::encode(&head).map_err(unreachable_because)?), bytes];
-        let within = if at < total { within } else { INSTALL_TIME_MAX };
-        let answer = call::call(&peer.snapshot, Kind::Snapshot, body, within).await.map_err(rpc_error)?;
-        match codec::decode(&answer).map_err(unreachable_because)? {
-            Response::SnapshotPiece(taken) if taken == at && at < total => {}
+        offset += bytes.len() as u64;
+        let body = vec![Bytes::from(codec::encode(&header).map_err(unreachable_because)?), bytes];
+        let time_limit = if offset < total_bytes { time_limit } else { INSTALL_TIMEOUT };
+        let response =
+            call::call(&peer.snapshot, FrameKind::Snapshot, body, time_limit).await.map_err(rpc_error)?;
+        match codec::decode(&response).map_err(unreachable_because)? {
+            Response::SnapshotChunk(received_bytes) if received_bytes == offset && offset < total_bytes => {}
             Response::Snapshot(vote) => return Ok(vote.into()),
-            other => return Err(unreachable_because(other.into_surprise())),
+            other => return Err(unreachable_because(other.into_unexpected())),
         }
     }
 }
 
 /// Why a piece of a snapshot was not taken in.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum PieceError {
+pub(super) enum ChunkError {
     #[error("the first piece of the snapshot is missing")]
-    NoFirst,
+    MissingFirst,
     #[error("a piece of the snapshot at {at} where {due} is due")]
-    Place { at: u64, due: u64 },
+    OutOfOrder { at: u64, due: u64 },
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
     #[error(transparent)]
@@ -116,57 +117,57 @@ pub(super) enum PieceError {
     #[error(transparent)]
     Codec(#[from] CodecError),
     #[error(transparent)]
-    Raft(#[from] Fatal<Types>),
+    Raft(#[from] Fatal<TypeConfig>),
 }
 
 /// The checkpoint that comes over one connection.
 #[derive(Default)]
-pub(super) struct Incoming(Mutex<Option<Receiving>>);
+pub(super) struct SnapshotReceiver(Mutex<Option<IncomingCheckpoint>>);
 
-impl Incoming {
+impl SnapshotReceiver {
     /// Takes in one piece; with the last one the whole is handed to raft.
-    pub(super) async fn take(
+    pub(super) async fn receive(
         &self,
         tasks: &Tasks,
         raft: &RaftHandle,
         dir: &CheckpointDir,
-        piece: SnapshotPiece,
+        header: ChunkHeader,
         bytes: Bytes,
     ) -> Response {
-        let taken = self.try_take(tasks, raft, dir, piece, bytes).await;
-        taken.unwrap_or_else(|error| Response::Refused(error.to_string()))
+        let result = self.try_receive(tasks, raft, dir, header, bytes).await;
+        result.unwrap_or_else(|error| Response::Rejected(error.to_string()))
     }
 
-    async fn try_take(
+    async fn try_receive(
         &self,
         tasks: &Tasks,
         raft: &RaftHandle,
         dir: &CheckpointDir,
-        piece: SnapshotPiece,
+        header: ChunkHeader,
         bytes: Bytes,
-    ) -> Result<Response, PieceError> {
+    ) -> Result<Response, ChunkError> {
         let mut slot = self.0.lock().await;
-        if piece.at == 0 {
+        if header.offset == 0 {
             *slot = None; // what was left of an earlier try goes first
             *slot = Some(dir.receive()?);
         }
-        let receiving = slot.as_mut().ok_or(PieceError::NoFirst)?;
-        if receiving.bytes() != piece.at {
-            return Err(PieceError::Place { at: piece.at, due: receiving.bytes() });
+        let receiving = slot.as_mut().ok_or(ChunkError::MissingFirst)?;
+        if receiving.bytes() != header.offset {
+            return Err(ChunkError::OutOfOrder { at: header.offset, due: receiving.bytes() });
         }
         receiving.append(&bytes)?;
-        let taken = receiving.bytes();
-        if taken < piece.total {
-            return Ok(Response::SnapshotPiece(taken));
+        let received_bytes = receiving.bytes();
+        if received_bytes < header.total_bytes {
+            return Ok(Response::SnapshotChunk(received_bytes));
         }
-        let Some(received) = slot.take() else { return Err(PieceError::NoFirst) };
-        let unnamed = tasks.off_thread(move || received.finish().map_err(std::io::Error::other)).await?;
+        let Some(received) = slot.take() else { return Err(ChunkError::MissingFirst) };
+        let unnamed = tasks.spawn_blocking(move || received.finish().map_err(std::io::Error::other)).await?;
         let meta = SnapshotMeta {
-            last_log_id: piece.last.map(Into::into),
-            last_membership: piece.membership.try_into()?,
+            last_log_id: header.last.map(Into::into),
+            last_membership: header.membership.try_into()?,
         };
         let snapshot = Snapshot { meta, snapshot: SnapshotData::Received(unnamed) };
-        let installed = raft.install_full_snapshot(piece.vote.into(), snapshot).await;
+        let installed = raft.install_full_snapshot(header.vote.into(), snapshot).await;
         Ok(Response::Snapshot((&installed?.vote).into()))
     }
 }
@@ -176,22 +177,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_of_a_piece_stay_what_they_are_and_a_damaged_one_is_refused() {
+    fn chunks_match_the_golden_bytes_and_damage_is_detected() {
         let vote = Vote { leader_id: crate::types::LeaderId { term: 3, voted_for: 2 }, committed: true };
         let bytes = b"oars";
-        let piece = SnapshotPiece {
-            vote: VoteForm::from(&vote),
+        let header = ChunkHeader {
+            vote: WireVote::from(&vote),
             last: Some(crate::types::log_id(store::LogPoint { term: 3, log_index: 700 }).into()),
             membership: crate::types::stored_membership_sample(),
-            at: 1 << 20,
-            total: 3 << 20,
+            offset: 1 << 20,
+            total_bytes: 3 << 20,
             crc32c: crc32c::crc32c(bytes),
         };
-        crate::suite::golden(std::slice::from_ref(&piece), &[]);
-        let mut body = codec::encode(&piece).unwrap();
+        crate::suite::golden(std::slice::from_ref(&header), &[]);
+        let mut body = codec::encode(&header).unwrap();
         body.extend_from_slice(bytes);
-        assert_eq!(decode_piece(Bytes::from(body.clone())).unwrap(), (piece, Bytes::from_static(bytes)));
+        assert_eq!(decode_chunk(Bytes::from(body.clone())).unwrap(), (header, Bytes::from_static(bytes)));
         *body.last_mut().unwrap() ^= 1;
-        assert!(matches!(decode_piece(Bytes::from(body)), Err(CodecError::Checksum { .. })));
+        assert!(matches!(decode_chunk(Bytes::from(body)), Err(CodecError::Checksum { .. })));
     }
 }

@@ -6,31 +6,31 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use platform::watch;
 use platform::{Platform, Spawner};
 use store::codec::{self, TLS_SINCE};
 use tokio::sync::Notify;
 use tracing::{error, info, warn};
 
-use super::ballots::Ballots;
-use super::forms::Lane;
+use super::messages::Lane;
 use super::peer::Peer;
-use crate::caught_up::CatchUp;
+use super::vote_tracker::VoteTracker;
+use crate::caught_up::CatchUpTracker;
 use crate::config::{NodeConfig, PeerSecret};
 use crate::log::files::Files;
 use crate::membership::fence::Fence;
-use crate::membership::identity::{GroupId, Memory, Standing};
-use crate::membership::level::Level;
+use crate::membership::identity::{DirectoryState, GroupId, PeerRecord};
+use crate::membership::level::FeatureLevel;
 use crate::membership::member::Member;
-use crate::moment::Clocks;
 use crate::state::state_machine::RaftHandle;
+use crate::timestamp::Clocks;
 use crate::types::Vote;
-use crate::view::Offered;
+use crate::view::TransferOffer;
 use crate::{NodeId, node_name};
 
 /// The same complaint about a peer is logged again after this time.
-const COMPLAINT_INTERVAL: Duration = Duration::from_secs(10);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What every connection of this node has in common.
 pub(crate) struct Network {
@@ -39,23 +39,23 @@ pub(crate) struct Network {
     pub(super) group: String,
     pub(crate) node: NodeId,
     pub(super) segment_bytes: u64,
-    pub(super) about: Bytes,
+    pub(super) metadata: Bytes,
     pub(super) secret: Option<PeerSecret>,
     /// Whether nodes without the secret are let in.
     pub(super) secret_is_optional: bool,
     /// With a secret: hides what nodes say to each other.
     pub(super) tls: Option<tls::Peers>,
     pub(super) member: Member,
-    pub(super) level: Level,
+    pub(super) level: FeatureLevel,
     /// Closed while this node may have forgotten entries; told to peers.
     pub(super) fence: Mutex<Fence>,
-    catch_up: Mutex<CatchUp>,
+    catch_up: Mutex<CatchUpTracker>,
     /// Who last sent something as a leader.
-    pub(crate) led_by: Mutex<Option<LedBy>>,
+    pub(crate) leader_contact: Mutex<Option<LeaderContact>>,
     /// Elections while nobody leads.
-    pub(crate) ballots: Mutex<Ballots>,
+    pub(crate) vote_tracker: Mutex<VoteTracker>,
     /// An election came to nothing, and the next one takes patience.
-    pub(crate) patience: Notify,
+    pub(crate) slow_election_trigger: Notify,
     /// It cannot apply what is committed, and must not lead.
     pub(super) is_halted: AtomicBool,
     /// Why it could not serve as the leader just now, as its user says.
@@ -67,26 +67,26 @@ pub(crate) struct Network {
     /// Something raised the fence.
     pub(super) fence_raised: Notify,
     /// Peers to which a connection ended, until somebody looks.
-    pub(crate) lost: Mutex<BTreeSet<NodeId>>,
-    pub(crate) one_is_lost: Notify,
+    pub(crate) disconnected: Mutex<BTreeSet<NodeId>>,
+    pub(crate) peer_disconnected: Notify,
     /// Somebody else began to lead.
     pub(crate) new_leader: Notify,
     /// Whether the lead was offered to another node.
-    pub(crate) offered: Offered,
+    pub(crate) transfer_offer: TransferOffer,
     /// There is something to see that raft's metrics do not tell.
-    pub(crate) news: Notify,
+    pub(crate) view_trigger: Notify,
     /// A peer's build can something else than was known of it.
-    pub(crate) other_build: Notify,
+    pub(crate) peer_level_changed: Notify,
     /// The operator has said that members which are not there may be left out when the group is founded.
     pub(super) is_forced: AtomicBool,
     /// What a person has to look at, until it is over.
     pub(super) alarms: Mutex<BTreeMap<Alarm, String>>,
     /// Raised when this node has something new to say of itself in its greetings.
-    pub(super) greetings: watch::Sender<u64>,
+    pub(super) handshake_epoch: watch::Sender<u64>,
     /// Set once raft is built; a leader has to be told of a peer that may have forgotten entries.
     pub(crate) raft: OnceLock<RaftHandle>,
     pub(super) peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
-    pub(super) complaints: Mutex<BTreeMap<String, Duration>>,
+    pub(super) recent_warnings: Mutex<BTreeMap<String, Duration>>,
 }
 
 /// What an alarm is about; there is one of each at a time.
@@ -101,18 +101,18 @@ pub(crate) enum Alarm {
     /// A leader contradicts what this node knows to be committed.
     Contradiction,
     /// It cannot be written down what the peers acknowledged.
-    Memory,
+    PeerRecords,
     /// This node alone has an entry, which is damaged, and nobody leads without it.
-    Alone,
+    SoleCopy,
     /// A peer says less of itself than is remembered of it.
     Peer(NodeId),
 }
 
 /// Why a node with a new directory does not acknowledge a leader's entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum AckRefusal {
+pub(crate) enum AckRejection {
     #[error("this node has a new directory, and acknowledges nothing before it has heard every member")]
-    NotHeardAll,
+    AwaitingReports,
     #[error(
         "this node has a new directory, and acknowledges nothing of term {term} since it heard of term {heard}"
     )]
@@ -121,16 +121,16 @@ pub(crate) enum AckRefusal {
 
 /// A leader was heard.
 #[derive(Clone, Copy)]
-pub(crate) struct LedBy {
+pub(crate) struct LeaderContact {
     pub(crate) term: u64,
     pub(crate) node: NodeId,
-    pub(crate) at: Duration,
+    pub(crate) heard_at: Duration,
 }
 
-impl LedBy {
+impl LeaderContact {
     /// Whoever leads the newest term: what a deposed leader said may arrive late, and tells nothing of now.
-    fn after(self, before: Option<Self>) -> Self {
-        before.filter(|before| before.term > self.term).unwrap_or(self)
+    fn merge(self, previous: Option<Self>) -> Self {
+        previous.filter(|previous| previous.term > self.term).unwrap_or(self)
     }
 }
 
@@ -149,48 +149,48 @@ impl Network {
         config: &NodeConfig,
         files: &Arc<Files>,
     ) -> Result<Arc<Self>, tls::TlsError> {
-        let speaks_tls = config.peer_secret.is_some() && codec::feature_level() >= TLS_SINCE;
+        let uses_tls = config.peer_secret.is_some() && codec::feature_level() >= TLS_SINCE;
         let tls =
-            speaks_tls.then(|| tls::Peers::new(config.peer_certificates.clone(), Arc::clone(&platform.disk)));
+            uses_tls.then(|| tls::Peers::new(config.peer_certificates.clone(), Arc::clone(&platform.disk)));
         Ok(Arc::new(Self {
-            catch_up: Mutex::new(CatchUp::new(Clocks(Arc::clone(&platform.clock)), config.timing)),
+            catch_up: Mutex::new(CatchUpTracker::new(Clocks(Arc::clone(&platform.clock)), config.timing)),
             platform,
-            spawner: Spawner::here(),
+            spawner: Spawner::current(),
             group: config.group.clone(),
             node: config.node_id,
             segment_bytes: config.segment_bytes,
-            about: config.about.clone(),
+            metadata: config.metadata.clone(),
             secret: config.peer_secret.clone(),
             secret_is_optional: config.peer_secret_is_optional,
             tls: tls.transpose()?,
             member: config.own_member(),
             level: files.level().clone(),
             fence: Mutex::new(Fence::Open),
-            led_by: Mutex::new(None),
-            ballots: Mutex::default(),
-            patience: Notify::new(),
+            leader_contact: Mutex::new(None),
+            vote_tracker: Mutex::default(),
+            slow_election_trigger: Notify::new(),
             is_halted: AtomicBool::new(false),
             unfit: Mutex::default(),
             prefers_to_follow: Mutex::default(),
             files: Arc::downgrade(files),
             fence_raised: Notify::new(),
-            lost: Mutex::default(),
-            one_is_lost: Notify::new(),
+            disconnected: Mutex::default(),
+            peer_disconnected: Notify::new(),
             new_leader: Notify::new(),
-            offered: Offered::default(),
-            news: Notify::new(),
-            other_build: Notify::new(),
+            transfer_offer: TransferOffer::default(),
+            view_trigger: Notify::new(),
+            peer_level_changed: Notify::new(),
             is_forced: AtomicBool::new(false),
             alarms: Mutex::default(),
-            greetings: watch::Sender::new(0),
+            handshake_epoch: watch::Sender::new(0),
             raft: OnceLock::new(),
             peers: RwLock::new(BTreeMap::new()),
-            complaints: Mutex::new(BTreeMap::new()),
+            recent_warnings: Mutex::new(BTreeMap::new()),
         }))
     }
 
     /// How current this node's applied state is.
-    pub(crate) fn catch_up(&self) -> MutexGuard<'_, CatchUp> {
+    pub(crate) fn catch_up(&self) -> MutexGuard<'_, CatchUpTracker> {
         self.catch_up.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -217,33 +217,37 @@ impl Network {
     }
 
     /// A peer sent something under this vote.
-    pub(super) fn note_leader(&self, vote: &Vote) {
+    pub(super) fn record_leader_contact(&self, vote: &Vote) {
         if vote.committed {
             let (term, node) = (vote.leader_id.term, vote.leader_id.voted_for);
-            let heard = LedBy { term, node, at: self.platform.clock.monotonic() };
-            let mut led_by = self.led_by.lock().unwrap_or_else(PoisonError::into_inner);
-            let newest = heard.after(*led_by);
-            let before = led_by.replace(newest);
-            if before.is_none_or(|before| (before.term, before.node) != (newest.term, newest.node)) {
+            let contact = LeaderContact { term, node, heard_at: self.platform.clock.monotonic() };
+            let mut leader_contact = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
+            let newest = contact.merge(*leader_contact);
+            let previous = leader_contact.replace(newest);
+            if previous.is_none_or(|previous| (previous.term, previous.node) != (newest.term, newest.node)) {
                 self.new_leader.notify_one();
             }
         }
     }
 
     /// The newest term in which somebody else was heard as the leader.
-    pub(crate) fn led_in(&self) -> Option<u64> {
-        self.led_by.lock().unwrap_or_else(PoisonError::into_inner).map(|led_by| led_by.term)
+    pub(crate) fn last_leader_term(&self) -> Option<u64> {
+        self.leader_contact
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .map(|leader_contact| leader_contact.term)
     }
 
     /// Whether `node` was heard as the leader of `term` within the last `time`.
-    pub(crate) fn was_led_by(&self, node: NodeId, term: u64, time: Duration) -> bool {
-        let heard = self.led_by_at(node, term);
-        heard.is_some_and(|at| self.platform.clock.monotonic().saturating_sub(at) <= time)
+    pub(crate) fn heard_from_leader_within(&self, node: NodeId, term: u64, duration: Duration) -> bool {
+        let last_heard = self.last_heard_from_leader(node, term);
+        last_heard
+            .is_some_and(|heard_at| self.platform.clock.monotonic().saturating_sub(heard_at) <= duration)
     }
 
     /// What this node's directory may be trusted with.
-    pub(crate) fn standing(&self) -> Standing {
-        self.files.upgrade().map_or(Standing::Whole, |files| files.standing())
+    pub(crate) fn directory_state(&self) -> DirectoryState {
+        self.files.upgrade().map_or(DirectoryState::Intact, |files| files.directory_state())
     }
 
     /// The newest term that this node knows of, as it is on its disk; 0 if it knows of none.
@@ -257,8 +261,8 @@ impl Network {
     }
 
     /// What this node remembers of a peer.
-    pub(crate) fn remembers(&self, peer: NodeId) -> Memory {
-        self.files.upgrade().map(|files| files.remember(peer)).unwrap_or_default()
+    pub(crate) fn peer_record(&self, peer: NodeId) -> PeerRecord {
+        self.files.upgrade().map(|files| files.peer_record(peer)).unwrap_or_default()
     }
 
     /// Whether members that are not there may be left out when the group is founded.
@@ -272,13 +276,13 @@ impl Network {
     }
 
     /// Returns when the fence was raised since the last call.
-    pub(crate) async fn fence_is_raised(&self) {
+    pub(crate) async fn wait_for_fence(&self) {
         self.fence_raised.notified().await;
     }
 
     /// Connections are made anew, because this node has something new to say of itself.
-    pub(crate) fn greet_again(&self) {
-        self.greetings.send_modify(|count| *count += 1);
+    pub(crate) fn reconnect_all(&self) {
+        self.handshake_epoch.send_modify(|count| *count += 1);
     }
 
     /// Tells a person, in the log and in every view, until it is over.
@@ -314,13 +318,13 @@ impl Network {
     ///
     /// # Errors
     /// With the reason, if it may not.
-    pub(crate) fn may_acknowledge(&self, term: u64) -> Result<(), AckRefusal> {
-        if self.standing() == Standing::Whole || is_planted("newborn-acknowledges") {
+    pub(crate) fn may_acknowledge(&self, term: u64) -> Result<(), AckRejection> {
+        if self.directory_state() == DirectoryState::Intact || is_active("newborn-acknowledges") {
             return Ok(());
         }
         match self.fence() {
-            Fence::Closed => Err(AckRefusal::NotHeardAll),
-            Fence::Above { term: heard, .. } if term < heard => Err(AckRefusal::OldTerm { term, heard }),
+            Fence::Closed => Err(AckRejection::AwaitingReports),
+            Fence::Above { term: heard, .. } if term < heard => Err(AckRejection::OldTerm { term, heard }),
             Fence::Open | Fence::Above { .. } => Ok(()),
         }
     }
@@ -331,8 +335,8 @@ impl Network {
     }
 
     /// What applying waits for on this node.
-    pub(crate) fn waits_for(&self) -> Option<String> {
-        self.files.upgrade()?.waits().words()
+    pub(crate) fn blocked_reason(&self) -> Option<String> {
+        self.files.upgrade()?.blockers().describe()
     }
 
     /// Tells the network so; for good.
@@ -342,16 +346,16 @@ impl Network {
 
     /// Why the lead must not be handed to this node now.
     pub(crate) fn cannot_lead(&self) -> Option<String> {
-        self.why_unfit()
+        self.unfit_reason()
             .or_else(|| self.prefers_to_follow.lock().unwrap_or_else(PoisonError::into_inner).clone())
     }
 
-    pub(crate) fn set_prefers_to_follow(&self, why: Option<String>) {
-        *self.prefers_to_follow.lock().unwrap_or_else(PoisonError::into_inner) = why;
+    pub(crate) fn set_prefers_to_follow(&self, reason: Option<String>) {
+        *self.prefers_to_follow.lock().unwrap_or_else(PoisonError::into_inner) = reason;
     }
 
     /// Why the group cannot count on this node, as a leader or for a quorum.
-    pub(crate) fn why_unfit(&self) -> Option<String> {
+    pub(crate) fn unfit_reason(&self) -> Option<String> {
         if self.is_fenced() {
             return Some(
                 "this node may have forgotten entries and cannot lead before it has caught up".into(),
@@ -360,7 +364,7 @@ impl Network {
         if self.is_halted() {
             return Some("this node cannot apply what is committed, and does not lead".into());
         }
-        if self.waits_for().is_some() {
+        if self.blocked_reason().is_some() {
             return Some(
                 "a part of this node's log is damaged, and it does not lead before that is mended".into(),
             );
@@ -369,8 +373,8 @@ impl Network {
     }
 
     /// Says why this node could not serve as the leader, or that it could again.
-    pub(crate) fn set_unfit(&self, why: Option<String>) {
-        *self.unfit.lock().unwrap_or_else(PoisonError::into_inner) = why;
+    pub(crate) fn set_unfit(&self, reason: Option<String>) {
+        *self.unfit.lock().unwrap_or_else(PoisonError::into_inner) = reason;
     }
 
     /// Tells the network whom it works for.
@@ -392,24 +396,24 @@ impl Network {
         Some((self.platform.clock.monotonic().as_millis() as u64).saturating_sub(last))
     }
 
-    pub(super) fn note_contact(&self, peer: &Peer) {
-        peer.is_cut.store(false, Ordering::Relaxed);
+    pub(super) fn record_contact(&self, peer: &Peer) {
+        peer.is_disconnected.store(false, Ordering::Relaxed);
         peer.last_contact.store(self.platform.clock.monotonic().as_millis() as u64 + 1, Ordering::Relaxed);
     }
 
     /// Logs what is wrong with a peer, but not the same over and over.
-    pub(super) fn complain(&self, what: String) {
-        const COMPLAINTS_MAX: usize = 64;
+    pub(super) fn warn_throttled(&self, message: String) {
+        const WARNINGS_MAX: usize = 64;
         let now = self.platform.clock.monotonic();
-        let mut complaints = self.complaints.lock().unwrap_or_else(PoisonError::into_inner);
-        complaints.retain(|_, at| now.saturating_sub(*at) < COMPLAINT_INTERVAL);
-        if complaints.len() < COMPLAINTS_MAX && !complaints.contains_key(&what) {
-            warn!(group = %self.group, node = node_name(self.node), "{what}");
-            complaints.insert(what, now);
+        let mut recent_warnings = self.recent_warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        recent_warnings.retain(|_, heard_at| now.saturating_sub(*heard_at) < WARNING_INTERVAL);
+        if recent_warnings.len() < WARNINGS_MAX && !recent_warnings.contains_key(&message) {
+            warn!(group = %self.group, node = node_name(self.node), "{message}");
+            recent_warnings.insert(message, now);
         }
     }
 
-    pub(super) fn connected(&self, peer: &Peer, lane: Lane) {
+    pub(super) fn log_connected(&self, peer: &Peer, lane: Lane) {
         if lane == Lane::Control {
             info!(group = %self.group, node = node_name(self.node), peer = node_name(peer.id), addr = %peer.addr(), "connected");
         }
@@ -423,13 +427,13 @@ mod tests {
     /// A node that had stood for election between two leaders, and heard the first one last, took that for a failure of its own
     /// election: it waited for votes that nobody owed it, and two nodes of three elected nobody.
     #[test]
-    fn a_deposed_leader_that_is_heard_late_leads_no_more() {
-        let heard = |term, node| LedBy { term, node, at: Duration::from_secs(term) };
-        let leader = |newest: LedBy| (newest.term, newest.node, newest.at.as_secs());
-        assert_eq!(leader(heard(3, 1).after(None)), (3, 1, 3));
-        assert_eq!(leader(heard(6, 2).after(Some(heard(3, 1)))), (6, 2, 6));
-        assert_eq!(leader(heard(3, 1).after(Some(heard(6, 2)))), (6, 2, 6));
-        let later = LedBy { at: Duration::from_secs(9), ..heard(6, 2) };
-        assert_eq!(leader(later.after(Some(heard(6, 2)))), (6, 2, 9));
+    fn a_late_frame_from_a_deposed_leader_is_ignored() {
+        let contact = |term, node| LeaderContact { term, node, heard_at: Duration::from_secs(term) };
+        let leader = |newest: LeaderContact| (newest.term, newest.node, newest.heard_at.as_secs());
+        assert_eq!(leader(contact(3, 1).merge(None)), (3, 1, 3));
+        assert_eq!(leader(contact(6, 2).merge(Some(contact(3, 1)))), (6, 2, 6));
+        assert_eq!(leader(contact(3, 1).merge(Some(contact(6, 2)))), (6, 2, 6));
+        let later = LeaderContact { heard_at: Duration::from_secs(9), ..contact(6, 2) };
+        assert_eq!(leader(later.merge(Some(contact(6, 2)))), (6, 2, 9));
     }
 }

@@ -69,7 +69,7 @@ pub trait Apply: Send + 'static {
 
     /// Whether what is left of an entry of units that is damaged on every node can be taken in like any other: where each
     /// unit belongs is clear, and the damaged ones are refused to whoever asks for them.
-    fn can_take_damaged(&self, entry: &StoredEntry) -> bool {
+    fn can_apply_damaged(&self, entry: &StoredEntry) -> bool {
         let _ = entry;
         false
     }

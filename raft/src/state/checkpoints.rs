@@ -5,11 +5,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use platform::{Jobs, Tasks, Work, Worker};
+use platform::{JobSender, Tasks, Work, Worker};
 use serde::{Deserialize, Serialize};
 use store::codec::Record;
 use store::{
-    Checkpoint, CheckpointDir, CheckpointError, CommitlogOffset, Keep, LogPoint, SectionWriter, Unnamed,
+    Checkpoint, CheckpointDir, CheckpointError, CheckpointKind, CommitlogOffset, LogPoint, SectionWriter,
+    StagedCheckpoint,
 };
 use tokio::sync::oneshot;
 use tracing::{error, info};
@@ -18,18 +19,18 @@ use crate::log::files::Files;
 use crate::membership::level;
 use crate::state::apply::{ReadSeal, WriteSections};
 use crate::state::snapshot_data::SnapshotData;
-use crate::told::Told;
-use crate::types::{Snapshot, SnapshotMeta, StoredMembership, StoredMembershipForm, log_id};
+use crate::types::{Snapshot, SnapshotMeta, StoredMembership, StoredMembershipRecord, log_id};
+use crate::warnings::Warnings;
 
 /// A checkpoint that the disk did not take is tried again after this time.
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Checkpoints that wait for their next try; of more, the oldest are given up.
-const WAITING_MAX: usize = 4;
+const RETRIES_MAX: usize = 4;
 
 /// What of a checkpoint is this crate's own.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct RaftState {
-    pub(crate) membership: StoredMembershipForm,
+    pub(crate) membership: StoredMembershipRecord,
     /// The group's.
     pub(crate) feature_level: u16,
 }
@@ -41,7 +42,7 @@ impl Record for RaftState {
 }
 
 /// The state after one entry, which nothing changes any more.
-pub(crate) struct Captured {
+pub(crate) struct CapturedState {
     pub(crate) last: LogPoint,
     pub(crate) next_offset: CommitlogOffset,
     pub(crate) seal: ReadSeal,
@@ -49,9 +50,9 @@ pub(crate) struct Captured {
     pub(crate) write: WriteSections,
 }
 
-impl Captured {
+impl CapturedState {
     /// On disk on return, which takes as long as it is large.
-    pub(crate) fn write(&self, dir: &CheckpointDir) -> Result<Unnamed, CheckpointError> {
+    pub(crate) fn write(&self, dir: &CheckpointDir) -> Result<StagedCheckpoint, CheckpointError> {
         dir.write(self.last, self.next_offset, &(self.seal)(), |sections: &mut SectionWriter| {
             sections.put(&self.raft)?;
             (self.write)(sections)
@@ -87,29 +88,29 @@ pub(crate) fn to_snapshot(checkpoint: Checkpoint) -> io::Result<Snapshot> {
 /// Writes checkpoints beside the raft thread, each after the log is on disk up to it. What the disk does not take is
 /// told and tried again.
 #[derive(Clone)]
-pub(crate) struct CheckpointWriter(Jobs<Job>);
+pub(crate) struct CheckpointWriter(JobSender<Job>);
 
 struct Job {
-    state: Captured,
-    keep: Keep,
+    state: CapturedState,
+    keep: CheckpointKind,
     flushed: io::Result<()>,
     done: Option<oneshot::Sender<io::Result<()>>>,
 }
 
 impl CheckpointWriter {
     /// The worker ends when the last handle is gone.
-    pub(crate) fn start(tasks: &Tasks, files: Arc<Files>, told: Told) -> io::Result<(Self, Worker)> {
-        let writing = Writing { files, told, again: Vec::new() };
+    pub(crate) fn start(tasks: &Tasks, files: Arc<Files>, warnings: Warnings) -> io::Result<(Self, Worker)> {
+        let work = WriterWorker { files, warnings, retries: Vec::new() };
         // Whoever asks for a checkpoint is the flusher, which must not wait.
-        let (jobs, worker) = tasks.start("checkpoint", None, writing)?;
+        let (jobs, worker) = tasks.start("checkpoint", None, work)?;
         Ok((Self(jobs), worker))
     }
 
     pub(crate) fn save(
         &self,
         files: &Files,
-        state: Captured,
-        keep: Keep,
+        state: CapturedState,
+        keep: CheckpointKind,
         done: Option<oneshot::Sender<io::Result<()>>>,
     ) {
         // A checkpoint beyond the end of the log would make a restart purge the log up to it, so the
@@ -128,39 +129,39 @@ impl CheckpointWriter {
 }
 
 /// The worker that writes checkpoints.
-struct Writing {
+struct WriterWorker {
     files: Arc<Files>,
-    told: Told,
+    warnings: Warnings,
     /// What the disk did not take.
-    again: Vec<Job>,
+    retries: Vec<Job>,
 }
 
-impl Work<Job> for Writing {
-    fn patience(&mut self) -> Option<Duration> {
-        (!self.again.is_empty()).then_some(RETRY)
+impl Work<Job> for WriterWorker {
+    fn idle_timeout(&mut self) -> Option<Duration> {
+        (!self.retries.is_empty()).then_some(RETRY_INTERVAL)
     }
 
-    fn take(&mut self, jobs: Vec<Job>) {
+    fn process(&mut self, jobs: Vec<Job>) {
         for job in jobs {
             self.write(job);
         }
-        self.tell_if_all_are_written();
+        self.clear_warning_if_done();
     }
 
-    fn idle(&mut self) {
-        for job in std::mem::take(&mut self.again) {
+    fn on_idle(&mut self) {
+        for job in std::mem::take(&mut self.retries) {
             self.write(job);
         }
-        self.tell_if_all_are_written();
+        self.clear_warning_if_done();
     }
 }
 
-impl Writing {
+impl WriterWorker {
     fn write(&mut self, mut job: Job) {
         let outcome = write(&job, &self.files);
         if let Err(error) = &outcome {
             error!(last = %job.state.last, %error, "cannot write a checkpoint, which is tried again");
-            self.told.set_checkpoint(Some(format!("checkpoint after {}: {error}", job.state.last)));
+            self.warnings.set_checkpoint(Some(format!("checkpoint after {}: {error}", job.state.last)));
         }
         match (outcome, job.done.take()) {
             (outcome, Some(done)) => {
@@ -168,22 +169,24 @@ impl Writing {
             }
             (Err(_), None) => {
                 // A newer one serves as well to restart from; a boundary is wanted for itself.
-                self.again.retain(|other| other.keep != Keep::Newest || job.keep != Keep::Newest);
-                self.again.push(job);
-                let surplus = self.again.len().saturating_sub(WAITING_MAX);
-                self.again.drain(..surplus);
+                self.retries.retain(|other| {
+                    other.keep != CheckpointKind::Newest || job.keep != CheckpointKind::Newest
+                });
+                self.retries.push(job);
+                let surplus = self.retries.len().saturating_sub(RETRIES_MAX);
+                self.retries.drain(..surplus);
             }
             (Ok(()), None) => {
-                if job.keep == Keep::Newest {
-                    self.again.retain(|other| other.keep != Keep::Newest);
+                if job.keep == CheckpointKind::Newest {
+                    self.retries.retain(|other| other.keep != CheckpointKind::Newest);
                 }
             }
         }
     }
 
-    fn tell_if_all_are_written(&self) {
-        if self.again.is_empty() {
-            self.told.set_checkpoint(None);
+    fn clear_warning_if_done(&self) {
+        if self.retries.is_empty() {
+            self.warnings.set_checkpoint(None);
         }
     }
 }
@@ -194,7 +197,7 @@ fn write(job: &Job, files: &Files) -> io::Result<()> {
     }
     let dir = files.checkpoints().dir();
     let unnamed = job.state.write(&dir).map_err(io::Error::other)?;
-    files.checkpoints().name(unnamed, job.keep).map_err(io::Error::other)?;
+    files.checkpoints().publish(unnamed, job.keep).map_err(io::Error::other)?;
     files.prune_checkpoints()
 }
 
@@ -203,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_of_a_state_stay_what_they_are() {
+    fn raft_state_matches_the_golden_bytes() {
         crate::suite::golden(
             &[RaftState { membership: crate::types::stored_membership_sample(), feature_level: 2 }],
             &[],

@@ -2,29 +2,29 @@
 
 use std::io;
 
-use store::{Checkpoint, CheckpointDir, Unnamed};
+use store::{Checkpoint, CheckpointDir, StagedCheckpoint};
 
 /// What openraft hands around as a snapshot.
 pub(crate) enum SnapshotData {
     /// Nothing was ever applied.
-    Nothing,
+    Empty,
     /// One of this node's checkpoints.
     Stored(Checkpoint),
     /// Come from a leader, and without a name yet.
-    Received(Unnamed),
+    Received(StagedCheckpoint),
 }
 
 impl SnapshotData {
     /// What came from a leader, ready to be named.
-    pub(crate) fn into_unnamed(self, dir: &CheckpointDir) -> io::Result<Unnamed> {
+    pub(crate) fn into_unnamed(self, dir: &CheckpointDir) -> io::Result<StagedCheckpoint> {
         match self {
             Self::Received(unnamed) => Ok(unnamed),
-            Self::Nothing => Err(io::Error::other("an empty snapshot")),
+            Self::Empty => Err(io::Error::other("an empty snapshot")),
             Self::Stored(checkpoint) => {
                 let mut receiving = dir.receive().map_err(io::Error::other)?;
                 while receiving.bytes() < checkpoint.sections.file_bytes() {
-                    let piece = checkpoint.sections.read_file(receiving.bytes(), 1 << 20)?;
-                    receiving.append(&piece).map_err(io::Error::other)?;
+                    let chunk = checkpoint.sections.read_file(receiving.bytes(), 1 << 20)?;
+                    receiving.append(&chunk).map_err(io::Error::other)?;
                 }
                 receiving.finish().map_err(io::Error::other)
             }

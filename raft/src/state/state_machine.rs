@@ -11,10 +11,10 @@ use futures_util::{Stream, StreamExt};
 use openraft::entry::RaftEntry;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{OptionalSend, Raft};
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use platform::watch;
 use store::codec;
-use store::{Checkpoint, CommitlogOffset, EntryKind, Keep, LogPoint, StoredEntry};
+use store::{Checkpoint, CheckpointKind, CommitlogOffset, EntryKind, LogPoint, StoredEntry};
 use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
@@ -22,15 +22,16 @@ use crate::log::files::Files;
 use crate::membership::level::{self, GroupChange};
 use crate::state::apply::{Apply, ApplyError, Halt, Reply};
 use crate::state::checkpoints::{
-    Captured, CheckpointWriter, RaftState, check_all_read, raft_state_of, to_snapshot,
+    CapturedState, CheckpointWriter, RaftState, check_all_read, raft_state_of, to_snapshot,
 };
 use crate::state::snapshot_data::SnapshotData;
 use crate::types::{
-    Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, StoredMembershipForm, Types, log_id, log_point,
+    Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, StoredMembershipRecord, TypeConfig, log_id,
+    log_point,
 };
 
 /// The running raft.
-pub(crate) type RaftHandle = Raft<Types, StateMachine>;
+pub(crate) type RaftHandle = Raft<TypeConfig, StateMachine>;
 
 /// Between two checkpoints a restart has at most this much to apply again, and one segment at most.
 const CHECKPOINT_BYTES: u64 = 256 << 20;
@@ -38,11 +39,11 @@ const CHECKPOINT_BYTES: u64 = 256 << 20;
 /// log with nothing else.
 const ENTRY_COST_BYTES: u64 = 4 << 10;
 /// Applied in one go before other tasks of the node get their turn.
-const RUN_ENTRIES_MAX: usize = 64;
-const RUN_BYTES_MAX: u64 = 4 << 20;
+const BATCH_ENTRIES_MAX: usize = 64;
+const BATCH_BYTES_MAX: u64 = 4 << 20;
 
 /// Between two looks whether something was mended.
-const LOOK: std::time::Duration = std::time::Duration::from_millis(100);
+const REPAIR_POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// Committed entries become state here.
 pub(crate) struct StateMachine {
@@ -58,7 +59,7 @@ pub(crate) struct StateMachine {
     /// What a restart would have to apply again: bytes, and [`ENTRY_COST_BYTES`] for each entry.
     since_checkpoint_bytes: u64,
     /// The boundary that retention wants to be the snapshot.
-    chosen: Chosen,
+    snapshot_boundary: SnapshotBoundary,
     writer: CheckpointWriter,
     /// Set once an entry could not be taken in.
     halted: watch::Sender<Option<Halted>>,
@@ -75,9 +76,9 @@ pub(crate) struct Halted {
 
 /// A boundary, handed from retention to the state machine.
 #[derive(Clone, Default)]
-pub(crate) struct Chosen(Arc<Mutex<Option<LogPoint>>>);
+pub(crate) struct SnapshotBoundary(Arc<Mutex<Option<LogPoint>>>);
 
-impl Chosen {
+impl SnapshotBoundary {
     pub(crate) fn set(&self, boundary: LogPoint) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(boundary);
     }
@@ -93,7 +94,7 @@ impl StateMachine {
         mut apply: Box<dyn Apply>,
         files: Arc<Files>,
         checkpoint: Option<Checkpoint>,
-        chosen: Chosen,
+        snapshot_boundary: SnapshotBoundary,
         writer: CheckpointWriter,
         halted: watch::Sender<Option<Halted>>,
     ) -> Result<Self, ApplyError> {
@@ -107,7 +108,7 @@ impl StateMachine {
                 files.level().raise(level);
                 membership = stored;
                 (applied, next_offset) = (Some(checkpoint.last), checkpoint.next_offset);
-                if is_planted("apply-twice") {
+                if is_active("apply-twice") {
                     applied = applied.map(|last| LogPoint { log_index: last.log_index - 1, ..last });
                 }
                 if restore(&mut *apply, &checkpoint, &files)? {
@@ -124,7 +125,7 @@ impl StateMachine {
             next_offset,
             membership,
             since_checkpoint_bytes: 0,
-            chosen,
+            snapshot_boundary,
             writer,
             halted,
         })
@@ -141,12 +142,12 @@ impl StateMachine {
     }
 
     /// Restores what could not be restored before, if it can be now. Off this thread, for it may read much.
-    pub(crate) async fn restore_again(&mut self) -> io::Result<()> {
+    pub(crate) async fn retry_restore(&mut self) -> io::Result<()> {
         let Some(checkpoint) = self.pending.take() else { return Ok(()) };
         let apply = self.apply.get_mut().unwrap_or_else(PoisonError::into_inner).take();
         let mut apply = apply.expect("it is taken only while its one user waits for it");
         let files = Arc::clone(&self.files);
-        let restoring = self.files.tasks().off_thread(move || {
+        let restoring = self.files.tasks().spawn_blocking(move || {
             let restored = restore(&mut *apply, &checkpoint, &files);
             Ok((apply, checkpoint, restored))
         });
@@ -164,13 +165,13 @@ impl StateMachine {
     async fn wait_for_restore(&mut self) -> io::Result<()> {
         let mut seen = None;
         while self.is_pending() {
-            let news = self.files.reader().damage_news();
-            if seen != Some(news) {
-                seen = Some(news);
-                self.restore_again().await?;
+            let version = self.files.reader().damage_generation();
+            if seen != Some(version) {
+                seen = Some(version);
+                self.retry_restore().await?;
             }
             if self.is_pending() {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(REPAIR_POLL_INTERVAL).await;
             }
         }
         Ok(())
@@ -178,7 +179,7 @@ impl StateMachine {
 
     /// The state after the last applied entry; `next_offset` is where the log goes on. None once an entry could
     /// not be taken in: parts of it may be in the state.
-    fn capture(&mut self, next_offset: CommitlogOffset) -> Option<Captured> {
+    fn capture(&mut self, next_offset: CommitlogOffset) -> Option<CapturedState> {
         if self.is_halted() || self.is_pending() {
             return None;
         }
@@ -187,16 +188,16 @@ impl StateMachine {
         self.since_checkpoint_bytes = 0;
         let feature_level = self.files.level().group();
         let raft = RaftState {
-            membership: StoredMembershipForm::of(&self.membership, feature_level),
+            membership: StoredMembershipRecord::of(&self.membership, feature_level),
             feature_level,
         };
-        Some(Captured { last, next_offset, seal, raft, write })
+        Some(CapturedState { last, next_offset, seal, raft, write })
     }
 
     /// Writes a checkpoint of the state now; `done` hears of it. Nothing applied is fine.
     pub(crate) fn checkpoint_now(&mut self, done: oneshot::Sender<io::Result<()>>) {
         match self.capture(self.next_offset) {
-            Some(checkpoint) => self.writer.save(&self.files, checkpoint, Keep::Newest, Some(done)),
+            Some(checkpoint) => self.writer.save(&self.files, checkpoint, CheckpointKind::Newest, Some(done)),
             None => {
                 let _ = done.send(Ok(())); // whoever asked may be gone
             }
@@ -207,19 +208,21 @@ impl StateMachine {
     fn checkpoint_at_boundary(&mut self, entry: &StoredEntry) {
         let segment_bytes = self.files.reader().segment_bytes();
         let crossed = self.next_offset.0 > 0
-            && (self.next_offset.0 - 1) / segment_bytes != entry.head.offset.0 / segment_bytes;
+            && (self.next_offset.0 - 1) / segment_bytes != entry.header.offset.0 / segment_bytes;
         if crossed
             && !self.has_boundary_checkpoint()
-            && let Some(checkpoint) = self.capture(entry.head.offset)
+            && let Some(checkpoint) = self.capture(entry.header.offset)
         {
-            self.writer.save(&self.files, checkpoint, Keep::Boundary, None);
+            self.writer.save(&self.files, checkpoint, CheckpointKind::Boundary, None);
         }
     }
 
     /// After a restart from a boundary, or behind an installed snapshot, it is there already.
     fn has_boundary_checkpoint(&self) -> bool {
         let checkpoints = self.files.checkpoints().list();
-        checkpoints.iter().any(|known| Some(known.last) == self.applied && known.keep != Keep::Newest)
+        checkpoints
+            .iter()
+            .any(|known| Some(known.last) == self.applied && known.kind != CheckpointKind::Newest)
     }
 
     fn is_halted(&self) -> bool {
@@ -234,9 +237,9 @@ impl StateMachine {
         self.halted.send_replace(Some(Halted { applied_index, reason }));
     }
 
-    fn take_in(&mut self, entry: &Entry) -> Result<Reply, Halt> {
+    fn apply_entry(&mut self, entry: &Entry) -> Result<Reply, Halt> {
         let id: LogId = entry.log_id();
-        if entry.is_unread() {
+        if entry.is_damaged() {
             return Err(Halt::Entry("it is damaged on this node".into()));
         }
         // Drafts come only from a test that has no log, and leave gaps.
@@ -253,61 +256,61 @@ impl StateMachine {
         }
         let mut reply = Reply::default();
         if let Some(stored) = entry.sealed() {
-            if stored.head.kind == EntryKind::Units
+            if stored.header.kind == EntryKind::Units
                 && self.files.reader().is_lost(id.index)
                 && stored.verify().is_err()
             {
-                if !self.apply().can_take_damaged(stored) {
-                    let why = "it is damaged on every node, and what is left of it does not say where its messages belong";
-                    return Err(Halt::Entry(why.into()));
+                if !self.apply().can_apply_damaged(stored) {
+                    let reason = "it is damaged on every node, and what is left of it does not say where its messages belong";
+                    return Err(Halt::Entry(reason.into()));
                 }
                 warn!(
                     log_index = id.index,
                     "taken in, though damaged on every node: what is damaged in it is refused"
                 );
             }
-            if matches!(stored.head.kind, EntryKind::Units | EntryKind::Command) {
+            if matches!(stored.header.kind, EntryKind::Units | EntryKind::Command) {
                 reply = self.apply().apply(stored)?;
             }
-            if stored.head.kind == EntryKind::Group {
-                self.take_group_change(stored)?;
+            if stored.header.kind == EntryKind::Group {
+                self.apply_group_change(stored)?;
             }
-            self.next_offset = stored.head.end();
-            self.since_checkpoint_bytes += u64::from(stored.head.entry_bytes) + ENTRY_COST_BYTES;
+            self.next_offset = stored.header.end();
+            self.since_checkpoint_bytes += u64::from(stored.header.entry_bytes) + ENTRY_COST_BYTES;
         }
         self.applied = Some(log_point(&id));
         if self.since_checkpoint_bytes >= CHECKPOINT_BYTES
             && let Some(checkpoint) = self.capture(self.next_offset)
         {
-            self.writer.save(&self.files, checkpoint, Keep::Newest, None);
+            self.writer.save(&self.files, checkpoint, CheckpointKind::Newest, None);
         }
         Ok(reply)
     }
 
     /// A change of the group's own state. One that this build does not understand must not be left out.
-    fn take_group_change(&mut self, entry: &StoredEntry) -> Result<(), Halt> {
+    fn apply_group_change(&mut self, entry: &StoredEntry) -> Result<(), Halt> {
         let change =
             codec::decode::<GroupChange>(&entry.payload()).map_err(|error| Halt::Entry(error.to_string()))?;
         match change {
             GroupChange::RaiseLevel(level) => {
                 level::check(level).map_err(|error| Halt::Entry(error.to_string()))?;
                 self.files.level().raise(level);
-                info!(log_index = entry.head.log_index, level, "the group's feature level");
+                info!(log_index = entry.header.log_index, level, "the group's feature level");
             }
         }
         Ok(())
     }
 
-    fn tell_applied(&mut self) {
+    fn notify_applied(&mut self) {
         if let Some(applied) = self.applied {
             self.apply().applied(applied);
         }
     }
 }
 
-impl RaftStateMachine<Types> for StateMachine {
+impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotData;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.applied.map(log_id), self.membership.clone()))
@@ -315,10 +318,10 @@ impl RaftStateMachine<Types> for StateMachine {
 
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
         self.wait_for_restore().await?;
-        let (mut run_entries, mut run_bytes) = (0, 0);
+        let (mut batch_entries, mut batch_bytes) = (0, 0);
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
             // raft counts what comes here as applied; `View` and `read_index` know better. Whoever waits hears
@@ -326,7 +329,7 @@ impl RaftStateMachine<Types> for StateMachine {
             if self.is_halted() {
                 continue;
             }
-            match self.take_in(&entry) {
+            match self.apply_entry(&entry) {
                 Ok(reply) => {
                     if let Some(responder) = responder {
                         responder.send(reply);
@@ -337,22 +340,22 @@ impl RaftStateMachine<Types> for StateMachine {
                     return Err(io::Error::other(format!("cannot apply {}: {reason}", entry.log_id())));
                 }
             }
-            run_entries += 1;
-            run_bytes += entry.sealed().map_or(0, |stored| u64::from(stored.head.entry_bytes));
-            if run_entries >= RUN_ENTRIES_MAX || run_bytes >= RUN_BYTES_MAX {
-                (run_entries, run_bytes) = (0, 0);
-                self.tell_applied();
+            batch_entries += 1;
+            batch_bytes += entry.sealed().map_or(0, |stored| u64::from(stored.header.entry_bytes));
+            if batch_entries >= BATCH_ENTRIES_MAX || batch_bytes >= BATCH_BYTES_MAX {
+                (batch_entries, batch_bytes) = (0, 0);
+                self.notify_applied();
                 tokio::task::yield_now().await;
             }
         }
-        self.tell_applied();
+        self.notify_applied();
         Ok(())
     }
 
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         let files = Arc::clone(&self.files);
-        if let Some(boundary) = self.chosen.take() {
-            return Some(Builder { files, source: Source::Stored(boundary) });
+        if let Some(boundary) = self.snapshot_boundary.take() {
+            return Some(SnapshotBuilder { files, source: SnapshotSource::Stored(boundary) });
         }
         if !force {
             return None;
@@ -361,18 +364,18 @@ impl RaftStateMachine<Types> for StateMachine {
         // boundary, or every retained entry would be purged up to it.
         let Some(purged) = files.reader().purged() else { return Some(self.get_snapshot_builder().await) };
         if files.has_checkpoint(purged).await.unwrap_or_default() {
-            return Some(Builder { files, source: Source::Stored(purged) });
+            return Some(SnapshotBuilder { files, source: SnapshotSource::Stored(purged) });
         }
         warn!(%purged, "the checkpoint at the purge point is gone; followers behind it will get the newest state");
         Some(self.get_snapshot_builder().await)
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         let source = match self.capture(self.next_offset) {
-            Some(state) => Source::Captured(Box::new(state)),
-            None => Source::Nothing,
+            Some(state) => SnapshotSource::Captured(Box::new(state)),
+            None => SnapshotSource::Empty,
         };
-        Builder { files: Arc::clone(&self.files), source }
+        SnapshotBuilder { files: Arc::clone(&self.files), source }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: SnapshotData) -> io::Result<()> {
@@ -383,13 +386,13 @@ impl RaftStateMachine<Types> for StateMachine {
             return Err(io::Error::other(format!("snapshot of {announced:?} holds a checkpoint of {found}")));
         }
         // On disk before anything else changes: opening again finishes what a crash after this leaves.
-        let named = self.files.checkpoints().name(unnamed, Keep::Installed);
+        let named = self.files.checkpoints().publish(unnamed, CheckpointKind::Installed);
         let checkpoint = named.map_err(io::Error::other)?;
         self.files.set_snapshot(checkpoint.last)?;
         let (membership, level) = raft_state_of(&checkpoint)?;
         self.apply().install(&checkpoint).map_err(io::Error::other)?;
         self.pending = None;
-        self.files.waits().set_restore(None);
+        self.files.blockers().set_restore(None);
         check_all_read(&checkpoint)?;
         info!(last = %checkpoint.last, next_offset = %checkpoint.next_offset, "installed a snapshot");
         self.applied = Some(checkpoint.last);
@@ -409,7 +412,7 @@ impl RaftStateMachine<Types> for StateMachine {
             return Ok(None);
         };
         let Some(file) = self.files.checkpoints().find(point) else { return Ok(None) };
-        let loading = self.files.tasks().off_thread(move || file.load().map_err(io::Error::other));
+        let loading = self.files.tasks().spawn_blocking(move || file.load().map_err(io::Error::other));
         loading.await?.map(to_snapshot).transpose()
     }
 }
@@ -419,12 +422,12 @@ fn restore(apply: &mut dyn Apply, checkpoint: &Checkpoint, files: &Files) -> Res
     match apply.restore(Some(checkpoint), files.reader()) {
         Ok(()) => {
             check_all_read(checkpoint).map_err(ApplyError::new)?;
-            files.waits().set_restore(None);
+            files.blockers().set_restore(None);
             Ok(false)
         }
         Err(error) if error.is_damage => {
             warn!(last = %checkpoint.last, error = %error.cause, "the log is damaged below the checkpoint");
-            files.waits().set_restore(Some(error.cause.to_string()));
+            files.blockers().set_restore(Some(error.cause.to_string()));
             Ok(true)
         }
         Err(error) => Err(error),
@@ -432,47 +435,47 @@ fn restore(apply: &mut dyn Apply, checkpoint: &Checkpoint, files: &Files) -> Res
 }
 
 /// Makes one checkpoint the current snapshot.
-pub(crate) struct Builder {
+pub(crate) struct SnapshotBuilder {
     files: Arc<Files>,
-    source: Source,
+    source: SnapshotSource,
 }
 
-enum Source {
+enum SnapshotSource {
     /// The checkpoint after this entry, which is on disk.
     Stored(LogPoint),
     /// Taken just now.
-    Captured(Box<Captured>),
+    Captured(Box<CapturedState>),
     /// Nothing was ever applied.
-    Nothing,
+    Empty,
 }
 
-impl RaftSnapshotBuilder<Types> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let checkpoint = match std::mem::replace(&mut self.source, Source::Nothing) {
-            Source::Stored(point) => {
-                let gone = move || io::Error::other(format!("the checkpoint after {point} is gone"));
-                let file = self.files.checkpoints().find(point).ok_or_else(gone)?;
-                let load = move || file.load().map_err(io::Error::other)?.ok_or_else(gone);
-                self.files.tasks().off_thread(load).await?
+        let checkpoint = match std::mem::replace(&mut self.source, SnapshotSource::Empty) {
+            SnapshotSource::Stored(point) => {
+                let missing = move || io::Error::other(format!("the checkpoint after {point} is gone"));
+                let file = self.files.checkpoints().find(point).ok_or_else(missing)?;
+                let load = move || file.load().map_err(io::Error::other)?.ok_or_else(missing);
+                self.files.tasks().spawn_blocking(load).await?
             }
-            Source::Captured(state) => {
+            SnapshotSource::Captured(state) => {
                 let dir = self.files.checkpoints().dir();
                 let files = Arc::clone(&self.files);
                 let write = move || {
                     let unnamed = state.write(&dir).map_err(io::Error::other)?;
-                    files.checkpoints().name(unnamed, Keep::Boundary).map_err(io::Error::other)
+                    files.checkpoints().publish(unnamed, CheckpointKind::Boundary).map_err(io::Error::other)
                 };
-                self.files.tasks().off_thread(write).await?
+                self.files.tasks().spawn_blocking(write).await?
             }
-            Source::Nothing => {
-                return Ok(Snapshot { meta: SnapshotMeta::default(), snapshot: SnapshotData::Nothing });
+            SnapshotSource::Empty => {
+                return Ok(Snapshot { meta: SnapshotMeta::default(), snapshot: SnapshotData::Empty });
             }
         };
         // This runs on raft's thread, and while other files are removed a sync can take longer than a lease.
         let (files, last) = (Arc::clone(&self.files), checkpoint.last);
-        self.files.tasks().off_thread(move || files.set_snapshot(last)).await?;
+        self.files.tasks().spawn_blocking(move || files.set_snapshot(last)).await?;
         to_snapshot(checkpoint)
     }
 }

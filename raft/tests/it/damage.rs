@@ -7,25 +7,25 @@ use crate::disk::{TestDisk, change_byte};
 use crate::group::{Group, wait_for};
 
 /// Changes a byte of an entry, counted from its begin, in the file of a node, running or not.
-fn rot(group: &Group, id: NodeId, offset: u64, byte: u64) {
+fn corrupt(group: &Group, id: NodeId, offset: u64, byte: u64) {
     let path = group.dir(id).join(format!("commitlog/commitlog/{:020}", offset - offset % (1 << 20)));
     change_byte(&path, offset % (1 << 20) + byte);
 }
 
-fn place(group: &Group, id: NodeId, log_index: u64) -> u64 {
+fn entry_offset(group: &Group, id: NodeId, log_index: u64) -> u64 {
     group.node(id).log().position(log_index).unwrap().unwrap().offset.0
 }
 
 /// Gives `id` what `from` has of all that is damaged.
-fn mend(group: &Group, id: NodeId, from: NodeId) {
+fn repair(group: &Group, id: NodeId, from: NodeId) {
     let (log, other) = (group.node(id).log(), group.node(from).log());
     for damage in log.damage() {
-        let given = other.intact(damage.stretch.first_index, damage.stretch.next_index);
-        assert_eq!(log.repair(&damage.stretch, &given).unwrap(), [], "{damage:?}");
+        let intact = other.read_intact(damage.range.first_index, damage.range.next_index);
+        assert_eq!(log.repair(&damage.range, &intact).unwrap(), [], "{damage:?}");
     }
 }
 
-async fn written(group: &Group, count: u32) {
+async fn write_commands(group: &Group, count: u32) {
     for n in 0..count {
         group.command(&format!("{n} {}", "oar".repeat(300))).await;
     }
@@ -33,30 +33,30 @@ async fn written(group: &Group, count: u32) {
 
 /// A damaged header or body, read to be replicated: the stream to that follower stands still until it is mended.
 #[tokio::test]
-async fn a_leader_that_cannot_read_what_a_follower_misses_waits_and_leads_on() {
+async fn a_leader_keeps_serving_while_an_entry_for_a_follower_is_damaged() {
     for byte in [1, 60] {
         let mut group = Group::start(3);
         group.command("first").await;
         let leader = group.leader().await;
         let others: Vec<_> = group.running().into_iter().filter(|id| *id != leader).collect();
-        let (away, witness) = (others[0], others[1]);
-        group.crash(away).await;
+        let (lagging, witness) = (others[0], others[1]);
+        group.crash(lagging).await;
         let from = group.view(leader).last_log_index;
-        written(&group, 30).await;
+        write_commands(&group, 30).await;
         let damaged = from + 10;
-        rot(&group, leader, place(&group, leader, damaged), byte);
-        group.run(away);
+        corrupt(&group, leader, entry_offset(&group, leader, damaged), byte);
+        group.start_node(lagging);
         wait_for("the damage to be told", || {
             let view = group.view(leader);
-            let told = group.node(leader).log().first_damaged(0);
-            if told.is_some() { Ok(()) } else { Err(view) }
+            let reported = group.node(leader).log().first_damaged(0);
+            if reported.is_some() { Ok(()) } else { Err(view) }
         })
         .await;
         // Others are served, and nobody ends.
         group.command("meanwhile").await;
         assert!(group.view(leader).fatal.is_none(), "byte {byte}");
-        assert!(group.view(away).last_log_index < damaged, "byte {byte}: nothing damaged is handed on");
-        mend(&group, leader, witness);
+        assert!(group.view(lagging).last_log_index < damaged, "byte {byte}: nothing damaged is handed on");
+        repair(&group, leader, witness);
         let state = group.settle().await;
         assert_eq!(state.commands.len(), 32, "byte {byte}");
     }
@@ -64,40 +64,40 @@ async fn a_leader_that_cannot_read_what_a_follower_misses_waits_and_leads_on() {
 
 /// Damage above the checkpoint, found at the start: nothing behind it is cut, applying waits, in words.
 #[tokio::test]
-async fn a_node_that_starts_over_a_hole_waits_and_then_applies_on() {
+async fn a_node_that_starts_with_a_hole_resumes_applying_after_the_repair() {
     for byte in [1, 9, 60] {
         let mut group = Group::start(3);
-        written(&group, 30).await;
+        write_commands(&group, 30).await;
         let state = group.settle().await;
         let damaged = state.commands[12].0;
         let victim = group.leader().await;
-        let offset = place(&group, victim, damaged);
+        let offset = entry_offset(&group, victim, damaged);
         let last = group.view(victim).last_log_index;
         group.crash(victim).await;
-        rot(&group, victim, offset, byte);
-        group.run(victim);
+        corrupt(&group, victim, offset, byte);
+        group.start_node(victim);
         assert!(group.node(victim).log().last().unwrap().log_index >= last, "byte {byte}: nothing is cut");
         if byte == 1 {
             // The magic follows from its place, and the checksum agrees.
             assert_eq!(group.node(victim).log().damage(), []);
         } else {
-            let words = wait_for("the node to say what it waits for", || {
+            let message = wait_for("the node to say what it waits for", || {
                 let view = group.view(victim);
-                view.waits_for.clone().ok_or(view)
+                view.blocked_reason.clone().ok_or(view)
             })
             .await;
-            assert!(words.contains(&format!("entry {damaged} is damaged")), "{words}");
+            assert!(message.contains(&format!("entry {damaged} is damaged")), "{message}");
             group.command("meanwhile").await;
             let view = group.view(victim);
             assert!(view.fatal.is_none() && view.halted.is_none() && !view.is_ready(), "{view:?}");
             assert_eq!(group.recorder(victim).commands().len(), 12, "all before it is applied");
-            mend(&group, victim, group.leader().await);
+            repair(&group, victim, group.leader().await);
         }
         group.command("after").await;
         group.settle().await;
         wait_for("the node to wait for nothing more", || {
             let view = group.view(victim);
-            if view.waits_for.is_none() { Ok(()) } else { Err(view) }
+            if view.blocked_reason.is_none() { Ok(()) } else { Err(view) }
         })
         .await;
         group.shut_down(victim).await;
@@ -106,29 +106,29 @@ async fn a_node_that_starts_over_a_hole_waits_and_then_applies_on() {
 
 /// A checkpoint that the disk does not take is told, and tried again; what is half written counts for nothing.
 #[tokio::test]
-async fn a_checkpoint_without_room_is_told_and_tried_again_and_never_half_believed() {
+async fn a_failed_checkpoint_is_reported_and_retried_and_never_partly_used() {
     let mut group = Group::start(1);
     group.leader().await;
     group.shut_down(1).await;
     let disk = TestDisk::booted(1);
     group.set_disk(1, disk.clone());
-    group.run(1);
+    group.start_node(1);
     disk.refuse_checkpoints(true);
     // More than a segment: a boundary is passed, and a checkpoint of it wanted.
     for n in 0..30 {
         group.command(&format!("{n} {}", "oar".repeat(20_000))).await;
     }
-    let words = wait_for("the checkpoint's failure to be told", || {
+    let message = wait_for("the checkpoint's failure to be told", || {
         let view = group.view(1);
         view.checkpoint_error.clone().ok_or(view)
     })
     .await;
-    assert!(words.contains("checkpoint after"), "{words}");
+    assert!(message.contains("checkpoint after"), "{message}");
     group.node(1).checkpoint_now().await.unwrap_err();
     group.command("served all the same").await;
     // A start in between finds what was whole before, and applies the rest again.
     group.crash(1).await;
-    group.run(1);
+    group.start_node(1);
     group.command("after a start").await;
     assert_eq!(group.recorder(1).commands().len(), 32);
     disk.refuse_checkpoints(false);
@@ -139,7 +139,7 @@ async fn a_checkpoint_without_room_is_told_and_tried_again_and_never_half_believ
     })
     .await;
     group.crash(1).await;
-    group.run(1);
+    group.start_node(1);
     group.leader().await;
     assert_eq!(group.recorder(1).commands().len(), 32);
 }
@@ -148,32 +148,32 @@ async fn a_checkpoint_without_room_is_told_and_tried_again_and_never_half_believ
 #[tokio::test]
 async fn a_node_whose_first_entries_are_damaged_starts_and_stops() {
     let mut group = Group::start(3);
-    written(&group, 10).await;
+    write_commands(&group, 10).await;
     group.settle().await;
     let victim = group.leader().await;
     let log = group.node(victim).log();
     let first = log.first_index().unwrap();
-    let places: Vec<_> = (first..first + 4).map(|n| place(&group, victim, n)).collect();
+    let offsets: Vec<_> = (first..first + 4).map(|n| entry_offset(&group, victim, n)).collect();
     group.shut_down(victim).await;
-    for offset in &places {
-        rot(&group, victim, *offset, 9);
+    for offset in &offsets {
+        corrupt(&group, victim, *offset, 9);
     }
     // Nobody mends here, and a leader that cannot read the only entries it has would lead in vain.
     group.command("without it").await;
-    group.run(victim);
+    group.start_node(victim);
     group.command("meanwhile").await;
-    group.settle_unread().await;
+    group.settle_without_digests().await;
     let log = group.node(victim).log();
-    log.verify(store::CommitlogOffset(places[0]), log.ends().committed).unwrap_err();
+    log.verify(store::CommitlogOffset(offsets[0]), log.ends().committed).unwrap_err();
     group.shut_down(victim).await;
-    group.run(victim);
+    group.start_node(victim);
     let other = group.running().into_iter().find(|id| *id != victim).unwrap();
     wait_for("the damage to be known again", || {
         let log = group.node(victim).log();
         let _ = log.verify(log.ends().min, log.ends().committed); // the first damage ends it
-        mend(&group, victim, other);
-        let is_whole = log.verify(log.ends().min, log.ends().committed).is_ok();
-        if is_whole { Ok(()) } else { Err(log.damage()) }
+        repair(&group, victim, other);
+        let is_intact = log.verify(log.ends().min, log.ends().committed).is_ok();
+        if is_intact { Ok(()) } else { Err(log.damage()) }
     })
     .await;
     group.command("after").await;

@@ -14,13 +14,13 @@ pub struct TestDisk {
     boot_id: String,
     fails: Arc<AtomicBool>,
     refuses_checkpoints: Arc<AtomicBool>,
-    stuck: Arc<Stuck>,
+    stall: Arc<SyncStall>,
 }
 
 /// Whether syncs hang.
 #[derive(Default)]
-struct Stuck {
-    is_stuck: Mutex<bool>,
+struct SyncStall {
+    is_stalled: Mutex<bool>,
     changed: Condvar,
 }
 
@@ -31,7 +31,7 @@ impl TestDisk {
             boot_id: format!("boot {count}"),
             fails: Arc::default(),
             refuses_checkpoints: Arc::default(),
-            stuck: Arc::default(),
+            stall: Arc::default(),
         }
     }
 
@@ -42,8 +42,8 @@ impl TestDisk {
 
     /// Whether syncs hang from now on; those that hang go on when they no longer do.
     pub fn hang(&self, hang: bool) {
-        *self.stuck.is_stuck.lock().unwrap() = hang;
-        self.stuck.changed.notify_all();
+        *self.stall.is_stalled.lock().unwrap() = hang;
+        self.stall.changed.notify_all();
     }
 
     /// No sync succeeds any more.
@@ -55,7 +55,7 @@ impl TestDisk {
 struct TestFile {
     file: Arc<dyn DiskFile>,
     fails: Arc<AtomicBool>,
-    stuck: Arc<Stuck>,
+    stall: Arc<SyncStall>,
     /// For a checkpoint.
     refuses: Option<Arc<AtomicBool>>,
 }
@@ -64,8 +64,8 @@ impl Disk for TestDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let is_checkpoint = path.parent().is_some_and(|dir| dir.ends_with("checkpoints"));
         let refuses = is_checkpoint.then(|| Arc::clone(&self.refuses_checkpoints));
-        let (fails, stuck) = (Arc::clone(&self.fails), Arc::clone(&self.stuck));
-        Ok(Arc::new(TestFile { file: OsDisk.open(path, mode)?, fails, stuck, refuses }))
+        let (fails, stall) = (Arc::clone(&self.fails), Arc::clone(&self.stall));
+        Ok(Arc::new(TestFile { file: OsDisk.open(path, mode)?, fails, stall, refuses }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -129,8 +129,8 @@ impl DiskFile for TestFile {
         if self.fails.load(Ordering::Relaxed) {
             return Err(io::Error::other("the disk is broken"));
         }
-        let is_stuck = self.stuck.is_stuck.lock().unwrap();
-        drop(self.stuck.changed.wait_while(is_stuck, |is_stuck| *is_stuck).unwrap());
+        let is_stalled = self.stall.is_stalled.lock().unwrap();
+        drop(self.stall.changed.wait_while(is_stalled, |is_stalled| *is_stalled).unwrap());
         self.file.sync_data()
     }
 
@@ -160,9 +160,9 @@ impl DiskFile for TestFile {
 }
 
 /// Changes a bit of a file, as a disk does.
-pub fn change_byte(path: &Path, at: u64) {
+pub fn change_byte(path: &Path, offset: u64) {
     let file = OsDisk.open(path, OpenMode::ReadWrite).unwrap();
     let mut byte = [0];
-    file.read_exact_at(&mut byte, at).unwrap();
-    file.write_all_at(&[IoSlice::new(&[byte[0] ^ 0x10])], at).unwrap();
+    file.read_exact_at(&mut byte, offset).unwrap();
+    file.write_all_at(&[IoSlice::new(&[byte[0] ^ 0x10])], offset).unwrap();
 }

@@ -21,16 +21,16 @@ async fn three_nodes_elect_one_leader_and_agree() {
     assert_eq!(leaders.collect::<Vec<_>>(), [leader]);
     let view = group.view(leader);
     assert_eq!(view.voters, [1, 2, 3]);
-    assert!(view.peers.iter().all(|peer| peer.about == format!("node {}", peer.id)), "{view:?}");
+    assert!(view.peers.iter().all(|peer| peer.metadata == format!("node {}", peer.id)), "{view:?}");
     let follower = group.running().into_iter().find(|id| *id != leader).unwrap();
-    let refused = group.node(follower).propose(Proposal::command(Bytes::new())).await;
-    assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(leader) }));
-    let refused = group.node(follower).read_index(Duration::from_secs(1)).await;
-    assert_eq!(refused, Err(ReadIndexError::NotLeader { leader: Some(leader) }));
+    let rejected = group.node(follower).propose(Proposal::command(Bytes::new())).await;
+    assert_eq!(rejected, Err(ProposeError::NotLeader { leader: Some(leader) }));
+    let rejected = group.node(follower).read_index(Duration::from_secs(1)).await;
+    assert_eq!(rejected, Err(ReadIndexError::NotLeader { leader: Some(leader) }));
 }
 
 #[tokio::test]
-async fn the_leader_dies_again_and_again_and_nothing_acknowledged_is_lost() {
+async fn repeated_leader_crashes_lose_nothing_acknowledged() {
     let mut group = Group::start(3);
     let mut sent = Vec::new();
     for round in 0..5 {
@@ -47,7 +47,7 @@ async fn the_leader_dies_again_and_again_and_nothing_acknowledged_is_lost() {
         let command = format!("after round {round}");
         group.command(&command).await;
         sent.push(command.into_bytes());
-        group.run(leader);
+        group.start_node(leader);
         let state = group.settle().await;
         let applied: Vec<_> = state.commands.into_iter().map(|(_, command)| command).collect();
         assert_eq!(applied, sent);
@@ -91,15 +91,15 @@ async fn without_a_majority_nothing_is_acknowledged_and_the_leader_is_not_ready(
     assert!(matches!(read, Err(ReadIndexError::NoQuorum(_) | ReadIndexError::NotLeader { .. })), "{read:?}");
     let lost = tokio::time::timeout(Duration::from_secs(5), node.propose(Proposal::command("alone"))).await;
     assert!(!matches!(lost, Ok(Ok(_))), "acknowledged without a majority: {lost:?}");
-    group.run(others[0]);
+    group.start_node(others[0]);
     group.command("together").await;
-    group.run(others[1]);
+    group.start_node(others[1]);
     let state = group.settle().await;
     assert_eq!(state.commands.last().unwrap().1, b"together");
 }
 
 #[tokio::test]
-async fn all_die_at_once_and_come_back_with_everything() {
+async fn a_crash_of_all_nodes_loses_nothing() {
     let mut group = Group::start(3);
     for n in 0..200 {
         group.command(&format!("command {n}")).await;
@@ -108,7 +108,7 @@ async fn all_die_at_once_and_come_back_with_everything() {
         group.crash(id).await;
     }
     for id in 1..=3 {
-        group.run(id);
+        group.start_node(id);
     }
     group.command("again").await;
     let state = group.settle().await;
@@ -116,7 +116,7 @@ async fn all_die_at_once_and_come_back_with_everything() {
 }
 
 #[tokio::test]
-async fn the_first_look_at_a_node_that_came_back_tells_of_no_older_term() {
+async fn the_first_view_after_a_restart_has_no_older_term() {
     let mut group = Group::start(3);
     group.command("before").await;
     for id in group.running() {
@@ -124,7 +124,7 @@ async fn the_first_look_at_a_node_that_came_back_tells_of_no_older_term() {
             group.settle().await;
             let before = group.view(id);
             group.crash(id).await;
-            group.run(id);
+            group.start_node(id);
             let first = group.view(id);
             assert!(first.term >= before.term, "{first:?} after {before:?}");
             assert!(first.last_log_index >= before.last_log_index, "{first:?} after {before:?}");

@@ -32,31 +32,31 @@ fn async_group() -> Group {
 }
 
 #[tokio::test]
-async fn a_node_that_lost_acknowledged_entries_is_taken_back_without_a_vote_until_it_has_them() {
+async fn a_node_that_lost_acknowledged_entries_is_fenced_until_it_catches_up() {
     let mut group = async_group();
     for n in 0..20 {
         group.command(&format!("early {n}")).await;
     }
     group.settle().await;
     let leader = group.leader().await;
-    let forgetful = leader % 3 + 1;
-    group.crash(forgetful).await;
-    let log = group.dir(forgetful).join("commitlog");
-    let kept = tempfile::tempdir().unwrap();
-    copy_dir(&log, kept.path());
-    group.run(forgetful);
+    let victim = leader % 3 + 1;
+    group.crash(victim).await;
+    let log = group.dir(victim).join("commitlog");
+    let backup = tempfile::tempdir().unwrap();
+    copy_dir(&log, backup.path());
+    group.start_node(victim);
     for n in 0..20 {
         group.command(&format!("late {n}")).await;
     }
     group.settle().await;
     // The machine loses power: what was in the page cache is gone, the vote is not.
-    group.crash(forgetful).await;
+    group.crash(victim).await;
     OsDisk.remove_dir_all(&log).unwrap();
-    copy_dir(kept.path(), &log);
-    group.set_disk(forgetful, TestDisk::booted(2));
-    group.run(forgetful);
+    copy_dir(backup.path(), &log);
+    group.set_disk(victim, TestDisk::booted(2));
+    group.start_node(victim);
     wait_for("the fence to be lifted", || {
-        let view = group.view(forgetful);
+        let view = group.view(victim);
         if !view.fenced && view.applied_index > 40 { Ok(()) } else { Err(view) }
     })
     .await;
@@ -64,9 +64,9 @@ async fn a_node_that_lost_acknowledged_entries_is_taken_back_without_a_vote_unti
     assert!(group.running().into_iter().all(|id| group.view(id).fatal.is_none()));
     // And it may lead again.
     let leader = group.leader().await;
-    if leader != forgetful {
-        let within = std::time::Duration::from_secs(10);
-        group.node(leader).transfer_leader(forgetful, within).await.unwrap();
+    if leader != victim {
+        let time_limit = std::time::Duration::from_secs(10);
+        group.node(leader).transfer_leader(victim, time_limit).await.unwrap();
     }
     group.command("after").await;
     assert_eq!(group.settle().await.commands.len(), 41);
@@ -82,18 +82,18 @@ async fn when_all_machines_lose_power_the_first_election_needs_all_of_them() {
         group.crash(id).await;
         group.set_disk(id, TestDisk::booted(2));
     }
-    group.run(1);
-    group.run(2);
+    group.start_node(1);
+    group.start_node(2);
     for id in [1, 2] {
         wait_for("the others' vote requests to be possible", || {
             let view = group.view(id);
-            let met = view.peers.iter().filter(|peer| peer.last_contact_ms.is_some()).count();
-            if met > 0 && view.fenced { Ok(()) } else { Err(view) }
+            let contacted = view.peers.iter().filter(|peer| peer.last_contact_ms.is_some()).count();
+            if contacted > 0 && view.fenced { Ok(()) } else { Err(view) }
         })
         .await;
         assert!(group.view(id).leader.is_none());
     }
-    group.run(3);
+    group.start_node(3);
     group.command("again").await;
     assert_eq!(group.settle().await.commands.len(), 21);
     for id in 1..=3 {
@@ -106,7 +106,7 @@ async fn when_all_machines_lose_power_the_first_election_needs_all_of_them() {
 }
 
 #[tokio::test]
-async fn after_a_failed_flush_the_node_stops_and_the_others_go_on() {
+async fn a_failed_flush_stops_the_node_but_not_the_group() {
     let mut group = Group::start(3);
     group.command("before").await;
     for id in group.running() {
@@ -116,12 +116,12 @@ async fn after_a_failed_flush_the_node_stops_and_the_others_go_on() {
     let disk = TestDisk::booted(1);
     group.set_disk(1, disk.clone());
     for id in 1..=3 {
-        group.run(id);
+        group.start_node(id);
     }
     let leader = group.leader().await;
     if leader != 1 {
-        let within = std::time::Duration::from_secs(10);
-        group.node(leader).transfer_leader(1, within).await.unwrap();
+        let time_limit = std::time::Duration::from_secs(10);
+        group.node(leader).transfer_leader(1, time_limit).await.unwrap();
         wait_for("node 1 to lead", || if group.view(1).is_ready() { Ok(()) } else { Err(group.view(1)) })
             .await;
     }
@@ -135,8 +135,8 @@ async fn after_a_failed_flush_the_node_stops_and_the_others_go_on() {
         if view.fatal.is_some() && !view.is_ready() { Ok(()) } else { Err(view) }
     })
     .await;
-    let refused = node.propose(Proposal::command(Bytes::new())).await;
-    assert_eq!(refused, Err(ProposeError::Stopped));
+    let rejected = node.propose(Proposal::command(Bytes::new())).await;
+    assert_eq!(rejected, Err(ProposeError::Stopped));
     group.crash(1).await;
     group.command("after").await;
     let commands = group.settle().await.commands;
@@ -145,7 +145,7 @@ async fn after_a_failed_flush_the_node_stops_and_the_others_go_on() {
 
 /// S18: the newer slot of the vote has rotted, and nobody knows in which term the node voted last.
 #[tokio::test]
-async fn a_damaged_vote_fences_the_node_until_it_has_heard_of_the_others() {
+async fn a_damaged_vote_fences_the_node() {
     let mut group = Group::start(3);
     for n in 0..5 {
         group.command(&format!("command {n}")).await;
@@ -159,10 +159,10 @@ async fn a_damaged_vote_fences_the_node_until_it_has_heard_of_the_others() {
     vote.read_exact_at(&mut slots, 0).unwrap();
     let newest = (0..2).max_by_key(|slot| slots[slot * 4096 + 8..][..8].to_vec()).unwrap() * 4096;
     vote.write_all_at(&[std::io::IoSlice::new(&[slots[newest + 22] ^ 1])], newest as u64 + 22).unwrap();
-    group.run(1);
+    group.start_node(1);
     assert!(group.view(1).fenced, "{:?}", group.view(1));
-    group.run(2);
-    group.run(3);
+    group.start_node(2);
+    group.start_node(3);
     group.command("with all of them").await;
     wait_for("the fence to be lifted", || {
         let view = group.view(1);
@@ -174,20 +174,20 @@ async fn a_damaged_vote_fences_the_node_until_it_has_heard_of_the_others() {
 
 /// A new node that was started alone said nothing for ten seconds, and raised no alarm.
 #[tokio::test]
-async fn a_new_node_says_within_a_second_whom_it_waits_for() {
+async fn a_new_node_promptly_reports_the_missing_members() {
     let mut group = Group::stopped(3);
-    group.run(1);
-    let began = tokio::time::Instant::now();
+    group.start_node(1);
+    let started_at = tokio::time::Instant::now();
     wait_for("an alarm that names the missing", || {
         let view = group.view(1);
-        let is_told = view.alarms.iter().any(|alarm| alarm.contains("waits for n1, n2"));
-        if is_told { Ok(()) } else { Err(view) }
+        let has_alarm = view.alarms.iter().any(|alarm| alarm.contains("waits for n1, n2"));
+        if has_alarm { Ok(()) } else { Err(view) }
     })
     .await;
     // Half a second, and whatever a busy machine adds; without it there was none at all.
-    assert!(began.elapsed() < std::time::Duration::from_secs(5), "{:?}", began.elapsed());
-    group.run(2);
-    group.run(3);
+    assert!(started_at.elapsed() < std::time::Duration::from_secs(5), "{:?}", started_at.elapsed());
+    group.start_node(2);
+    group.start_node(3);
     group.command("all there").await;
     wait_for("the alarm to end", || {
         let view = group.view(1);

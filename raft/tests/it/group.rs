@@ -19,18 +19,18 @@ use tempfile::TempDir;
 use crate::disk::TestDisk;
 
 /// Waits at most this long for anything.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Looks again until `look` finds something; then says what it waited for and what it saw last.
-pub async fn wait_for<T, S: Debug>(what: &str, mut look: impl FnMut() -> Result<T, S>) -> T {
+/// Looks again until `check` finds something; then says what it waited for and what it saw last.
+pub async fn wait_for<T, S: Debug>(what: &str, mut check: impl FnMut() -> Result<T, S>) -> T {
     let mut tick = tokio::time::interval(Duration::from_millis(5));
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     loop {
         tick.tick().await;
-        match look() {
+        match check() {
             Ok(found) => return found,
-            Err(saw) if tokio::time::Instant::now() > deadline => {
-                panic!("waited for {what}, saw last {saw:?}")
+            Err(observed) if tokio::time::Instant::now() > deadline => {
+                panic!("waited for {what}, saw last {observed:?}")
             }
             Err(_) => {}
         }
@@ -78,20 +78,20 @@ impl Apply for Recorder {
     fn apply(&mut self, entry: &StoredEntry) -> Result<Reply, Halt> {
         let mut state = self.0.lock().unwrap();
         assert!(
-            state.last.log_index < entry.head.log_index,
+            state.last.log_index < entry.header.log_index,
             "{:?} applied after {:?}",
-            entry.head,
+            entry.header,
             state.last
         );
         let effects = entry.effects().unwrap();
         if effects.iter().any(|effect| effect.record.starts_with(POISON)) && self.1 {
             return Err(Halt::Entry("this build knows no poison".into()));
         }
-        state.last = entry.head.point();
-        assert!(matches!(entry.head.kind, EntryKind::Command | EntryKind::Units), "{:?}", entry.head);
+        state.last = entry.header.point();
+        assert!(matches!(entry.header.kind, EntryKind::Command | EntryKind::Units), "{:?}", entry.header);
         let mut reply = Reply::default();
         for effect in effects {
-            state.commands.push((entry.head.log_index, effect.record.to_vec()));
+            state.commands.push((entry.header.log_index, effect.record.to_vec()));
             reply.values.push(Bytes::from([b"did ", &effect.record[..]].concat()));
         }
         for unit in crate::units::walk(&entry.units().unwrap()) {
@@ -116,18 +116,18 @@ impl Apply for Recorder {
 
     fn restore(&mut self, checkpoint: Option<&Checkpoint>, _log: &LogReader) -> Result<(), ApplyError> {
         *self.0.lock().unwrap() = State::default();
-        checkpoint.map_or(Ok(()), |checkpoint| self.take(checkpoint))
+        checkpoint.map_or(Ok(()), |checkpoint| self.load(checkpoint))
     }
 
     fn install(&mut self, checkpoint: &Checkpoint) -> Result<(), ApplyError> {
         let installs = self.state().installs + 1;
         *self.0.lock().unwrap() = State { installs, ..State::default() };
-        self.take(checkpoint)
+        self.load(checkpoint)
     }
 }
 
 impl Recorder {
-    fn take(&self, checkpoint: &Checkpoint) -> Result<(), ApplyError> {
+    fn load(&self, checkpoint: &Checkpoint) -> Result<(), ApplyError> {
         let mut state = self.0.lock().unwrap();
         state.last = checkpoint.last;
         state.last_store_timestamp_ms = checkpoint.seal.last_store_timestamp_ms;
@@ -156,18 +156,18 @@ struct Member {
 }
 
 /// How long stories wait for all members of a new group.
-const FIRST_START: Duration = Duration::from_secs(8);
+const FIRST_START_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A group of nodes, some of them running.
 pub struct Group {
     members: BTreeMap<NodeId, Member>,
     adjust: Box<dyn Fn(&mut NodeConfig) + Send + Sync>,
     /// Whether a leader was asked for before.
-    has_led: AtomicBool,
+    had_leader: AtomicBool,
     /// Machines that are not like the one this runs on.
     disks: BTreeMap<NodeId, TestDisk>,
     /// Nodes that fear [`POISON`] from their next start on.
-    pub fearful: std::collections::BTreeSet<NodeId>,
+    pub rejects_poison: std::collections::BTreeSet<NodeId>,
     /// A node that is started again must find its port free.
     _ports: PortBlock,
 }
@@ -177,7 +177,7 @@ impl Group {
     pub fn start_with(count: u64, adjust: impl Fn(&mut NodeConfig) + Send + Sync + 'static) -> Self {
         let mut group = Self::stopped_with(count, adjust);
         for id in 1..=count {
-            group.run(id);
+            group.start_node(id);
         }
         group
     }
@@ -201,9 +201,9 @@ impl Group {
         Self {
             members,
             adjust: Box::new(adjust),
-            has_led: AtomicBool::new(false),
+            had_leader: AtomicBool::new(false),
             disks: BTreeMap::new(),
-            fearful: std::collections::BTreeSet::new(),
+            rejects_poison: std::collections::BTreeSet::new(),
             _ports: ports,
         }
     }
@@ -213,7 +213,7 @@ impl Group {
         let mut group = Self::stopped(disks.len() as u64);
         for (id, disk) in (1..).zip(disks) {
             group.set_disk(id, disk.clone());
-            group.run(id);
+            group.start_node(id);
         }
         group
     }
@@ -228,15 +228,15 @@ impl Group {
         let mut config = NodeConfig::new("group", id, addrs, member.addr.parse().unwrap(), member.dir.path());
         config.segment_bytes = 1 << 20;
         config.entry_bytes_max = 512 << 10;
-        config.about = Bytes::from(format!("node {id}"));
+        config.metadata = Bytes::from(format!("node {id}"));
         (self.adjust)(&mut config);
         config
     }
 
     /// Starts a node that does not run.
-    pub fn run(&mut self, id: NodeId) {
+    pub fn start_node(&mut self, id: NodeId) {
         let config = self.config(id);
-        let recorder = Recorder(Arc::default(), self.fearful.contains(&id));
+        let recorder = Recorder(Arc::default(), self.rejects_poison.contains(&id));
         let mut platform = Platform::os();
         if let Some(disk) = self.disks.get(&id) {
             platform.disk = Arc::new(disk.clone());
@@ -287,11 +287,14 @@ impl Group {
     pub async fn leader(&self) -> NodeId {
         // At its first start a node votes once it has heard of all others: stories begin after that, unless one
         // of them never comes.
-        let begun = tokio::time::Instant::now();
-        let is_first = !self.has_led.swap(true, Ordering::Relaxed);
+        let started_at = tokio::time::Instant::now();
+        let is_first = !self.had_leader.swap(true, Ordering::Relaxed);
         wait_for("a leader that is ready", || {
             let views: BTreeMap<_, _> = self.running().into_iter().map(|id| (id, self.view(id))).collect();
-            if is_first && begun.elapsed() < FIRST_START && views.values().any(|view| view.fenced) {
+            if is_first
+                && started_at.elapsed() < FIRST_START_TIMEOUT
+                && views.values().any(|view| view.fenced)
+            {
                 return Err(views);
             }
             let ready = views.iter().filter(|(_, view)| view.is_ready()).max_by_key(|(_, view)| view.term);
@@ -301,14 +304,14 @@ impl Group {
     }
 
     /// Fails if `leader` does not lead in its term, ready, at every moment of `time`.
-    pub async fn stays_ready(&self, leader: NodeId, time: Duration) {
+    pub async fn stays_ready(&self, leader: NodeId, duration: Duration) {
         let term = self.view(leader).term;
-        let begun = tokio::time::Instant::now();
+        let started_at = tokio::time::Instant::now();
         let mut tick = tokio::time::interval(Duration::from_millis(5));
-        while begun.elapsed() < time {
+        while started_at.elapsed() < duration {
             tick.tick().await;
             let view = self.view(leader);
-            assert!(view.is_ready() && view.term == term, "{:?}: {view:?}", begun.elapsed());
+            assert!(view.is_ready() && view.term == term, "{:?}: {view:?}", started_at.elapsed());
         }
     }
 
@@ -325,7 +328,7 @@ impl Group {
     }
 
     /// Waits until all running nodes have applied the same, without a look at what their logs hold.
-    pub async fn settle_unread(&self) {
+    pub async fn settle_without_digests(&self) {
         let ids = self.running();
         wait_for("all nodes to have applied the same", || {
             let views: Vec<_> = ids.iter().map(|id| self.view(*id)).collect();

@@ -7,20 +7,20 @@ use raft::{Proposal, ProposeError, ReadIndexError};
 
 use crate::group::{Group, wait_for};
 
-const SOON: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn command(text: &str) -> Proposal {
     Proposal::command(Bytes::from(text.to_owned()))
 }
 
 /// Hands the lead to `id`, again and again if need be: a busy machine elects somebody now and then.
-async fn make_lead(group: &Group, id: u64) {
+async fn make_leader(group: &Group, id: u64) {
     loop {
         let leader = group.leader().await;
         if leader == id {
             return;
         }
-        let _ = group.node(leader).transfer_leader(id, SOON).await; // looked at in the next round
+        let _ = group.node(leader).transfer_leader(id, TIMEOUT).await; // looked at in the next round
     }
 }
 
@@ -42,33 +42,33 @@ async fn propose_now(group: &Group, text: &str) -> (u64, u64) {
 
 /// S1: what was decided in a term is proposed in that term or not at all.
 #[tokio::test]
-async fn what_was_decided_in_a_term_is_refused_in_a_later_one() {
+async fn a_proposal_for_a_past_term_is_rejected() {
     let group = Group::start(3);
-    let (first, decided_in) = propose_now(&group, "in its term").await;
-    make_lead(&group, first % 3 + 1).await;
-    make_lead(&group, first).await;
-    assert!(group.view(first).term > decided_in);
-    let late = group.node(first).propose_in_term(decided_in, command("too late")).await;
+    let (first, first_term) = propose_now(&group, "in its term").await;
+    make_leader(&group, first % 3 + 1).await;
+    make_leader(&group, first).await;
+    assert!(group.view(first).term > first_term);
+    let late = group.node(first).propose_in_term(first_term, command("too late")).await;
     assert!(matches!(late, Err(ProposeError::NotLeader { .. })), "{late:?}");
     let (_, now) = propose_now(&group, "decided anew").await;
-    assert!(now > decided_in);
+    assert!(now > first_term);
     let state = group.settle().await;
     assert!(state.commands.iter().all(|(_, command)| command != b"too late"), "{:?}", state.commands);
 }
 
 /// S1: a node that cannot apply an entry says so, stays up, and does not lead.
 #[tokio::test]
-async fn a_node_that_cannot_apply_gives_up_the_lead_and_stays() {
+async fn a_halted_node_steps_down_and_keeps_running() {
     let mut group = Group::start(3);
     group.command("before").await;
     let leader = group.leader().await;
     group.settle().await;
     group.shut_down(leader).await;
-    group.fearful.insert(leader);
-    group.run(leader);
+    group.rejects_poison.insert(leader);
+    group.start_node(leader);
     // Once it follows, it may lead.
     let poisoned = loop {
-        make_lead(&group, leader).await;
+        make_leader(&group, leader).await;
         match group.node(leader).propose(command("poison")).await {
             Err(ProposeError::NotLeader { .. }) => {}
             poisoned => break poisoned,
@@ -86,19 +86,19 @@ async fn a_node_that_cannot_apply_gives_up_the_lead_and_stays() {
     })
     .await;
     group.command("after").await;
-    let refused = group.node(leader).propose(command("x")).await;
-    assert!(matches!(refused, Err(ProposeError::Halted(_))), "{refused:?}");
-    let read = group.node(leader).read_index(SOON).await;
+    let rejected = group.node(leader).propose(command("x")).await;
+    assert!(matches!(rejected, Err(ProposeError::Halted(_))), "{rejected:?}");
+    let read = group.node(leader).read_index(TIMEOUT).await;
     assert!(matches!(read, Err(ReadIndexError::Halted(_) | ReadIndexError::NotLeader { .. })), "{read:?}");
-    let refused = group.node(next).transfer_leader(leader, Duration::from_secs(1)).await;
-    assert!(refused.is_err(), "it must not lead");
+    let rejected = group.node(next).transfer_leader(leader, Duration::from_secs(1)).await;
+    assert!(rejected.is_err(), "it must not lead");
     let view = group.view(leader);
     assert!(view.fatal.is_none() && view.applied_index < group.view(next).applied_index, "{view:?}");
     assert_eq!(group.recorder(leader).commands(), [b"before".to_vec()]);
     // It copies the log all the same: a build without fear goes on from where it stands.
     group.shut_down(leader).await;
-    group.fearful.clear();
-    group.run(leader);
+    group.rejects_poison.clear();
+    group.start_node(leader);
     let state = group.settle().await;
     let applied: Vec<_> = state.commands.into_iter().map(|(_, command)| command).collect();
     assert_eq!(applied, [b"before".to_vec(), b"poison".to_vec(), b"after".to_vec()]);
@@ -106,12 +106,12 @@ async fn a_node_that_cannot_apply_gives_up_the_lead_and_stays() {
 
 /// S1: an entry that no node can apply kills none of them, not at the next start either.
 #[tokio::test]
-async fn a_poison_for_all_kills_nobody_over_restarts() {
+async fn a_halted_single_node_survives_restarts() {
     let mut group = Group::start_with(1, |_| {});
     group.command("before").await;
     group.shut_down(1).await;
-    group.fearful.insert(1);
-    group.run(1);
+    group.rejects_poison.insert(1);
+    group.start_node(1);
     group.leader().await;
     assert_eq!(group.node(1).propose(command("poison")).await, Err(ProposeError::Unknown));
     for clean in [true, false] {
@@ -122,12 +122,12 @@ async fn a_poison_for_all_kills_nobody_over_restarts() {
         } else {
             group.crash(1).await;
         }
-        group.run(1);
+        group.start_node(1);
     }
     wait_for("the reason, once more", || group.view(1).halted.ok_or_else(|| group.view(1))).await;
     group.shut_down(1).await;
-    group.fearful.clear();
-    group.run(1);
+    group.rejects_poison.clear();
+    group.start_node(1);
     group.command("after").await;
     assert_eq!(group.recorder(1).commands(), [b"before".to_vec(), b"poison".to_vec(), b"after".to_vec()]);
 }

@@ -13,7 +13,7 @@ use crate::fence::copy_dir;
 use crate::group::{Group, wait_for};
 
 /// Longer than any election, and than the patience that once founded a group without its missing members.
-const LONG: Duration = Duration::from_secs(4);
+const NO_PROGRESS_TIMEOUT: Duration = Duration::from_secs(4);
 
 async fn commands(group: &Group, what: &str, count: usize) {
     for n in 0..count {
@@ -28,15 +28,15 @@ pub fn wipe(group: &Group, id: NodeId) {
     }
 }
 
-async fn no_leader(group: &Group) {
-    let led = wait_for("a leader, in vain", || {
+async fn assert_no_leader(group: &Group) {
+    let elected = wait_for("a leader, in vain", || {
         let views: Vec<_> = group.running().into_iter().map(|id| group.view(id)).collect();
         if views.iter().any(raft::View::is_ready) { Ok(()) } else { Err(views) }
     });
-    assert!(timeout(LONG, led).await.is_err(), "somebody leads");
+    assert!(timeout(NO_PROGRESS_TIMEOUT, elected).await.is_err(), "somebody leads");
 }
 
-async fn until_all_are_whole(group: &Group) {
+async fn wait_until_unfenced(group: &Group) {
     wait_for("all fences to be lifted", || {
         let views: Vec<_> = group.running().into_iter().map(|id| group.view(id)).collect();
         if views.iter().all(|view| !view.fenced && view.alarms.is_empty()) { Ok(()) } else { Err(views) }
@@ -46,7 +46,7 @@ async fn until_all_are_whole(group: &Group) {
 
 /// S6 and S7: two empty directories of three are not a group.
 #[tokio::test]
-async fn two_new_disks_found_no_second_group_while_the_third_member_is_away() {
+async fn two_new_disks_do_not_bootstrap_while_the_third_member_is_down() {
     let mut group = Group::start(3);
     commands(&group, "early", 10).await;
     group.settle().await;
@@ -56,40 +56,40 @@ async fn two_new_disks_found_no_second_group_while_the_third_member_is_away() {
     }
     wipe(&group, 1);
     wipe(&group, 2);
-    group.run(1);
-    group.run(2);
-    no_leader(&group).await;
-    group.run(3);
+    group.start_node(1);
+    group.start_node(2);
+    assert_no_leader(&group).await;
+    group.start_node(3);
     group.command("late").await;
     assert_eq!(group.settle().await.commands.len(), 11);
-    until_all_are_whole(&group).await;
+    wait_until_unfenced(&group).await;
     assert!(group.running().into_iter().all(|id| group.view(id).group_id == Some(first)));
 }
 
 /// S6: the operator's word stands for a member that is not there.
 #[tokio::test]
-async fn a_group_is_founded_without_a_missing_member_only_if_somebody_says_so() {
+async fn bootstrapping_without_a_member_needs_an_override() {
     let mut group = Group::start(3);
     for id in group.running() {
         group.crash(id).await;
         wipe(&group, id);
     }
-    group.run(2);
-    group.run(3);
-    no_leader(&group).await;
-    group.node(3).leave_out_the_missing().unwrap();
+    group.start_node(2);
+    group.start_node(3);
+    assert_no_leader(&group).await;
+    group.node(3).skip_missing_members().unwrap();
     commands(&group, "by two", 3).await;
-    let refused = group.node(3).leave_out_the_missing().unwrap_err();
-    assert!(refused.to_string().contains("waits for no member"), "{refused}");
-    group.run(1);
+    let rejected = group.node(3).skip_missing_members().unwrap_err();
+    assert!(rejected.to_string().contains("waits for no member"), "{rejected}");
+    group.start_node(1);
     commands(&group, "by three", 3).await;
     assert_eq!(group.settle().await.commands.len(), 6);
-    until_all_are_whole(&group).await;
+    wait_until_unfenced(&group).await;
 }
 
 /// No group is dead forever: one member is lost for good, and another one has a new disk.
 #[tokio::test]
-async fn a_new_disk_comes_back_without_a_member_that_is_lost_for_good_if_somebody_says_so() {
+async fn joining_without_a_lost_member_needs_an_override() {
     let mut group = Group::start(3);
     commands(&group, "by three", 10).await;
     group.settle().await;
@@ -97,20 +97,20 @@ async fn a_new_disk_comes_back_without_a_member_that_is_lost_for_good_if_somebod
         group.crash(id).await;
     }
     wipe(&group, 1);
-    group.run(1);
-    group.run(2);
-    no_leader(&group).await;
-    let refused = group.node(2).leave_out_the_missing().unwrap_err();
-    assert!(refused.to_string().contains("waits for no member"), "{refused}");
-    group.node(1).leave_out_the_missing().unwrap();
+    group.start_node(1);
+    group.start_node(2);
+    assert_no_leader(&group).await;
+    let rejected = group.node(2).skip_missing_members().unwrap_err();
+    assert!(rejected.to_string().contains("waits for no member"), "{rejected}");
+    group.node(1).skip_missing_members().unwrap();
     commands(&group, "by two", 3).await;
     assert_eq!(group.settle().await.commands.len(), 13);
-    until_all_are_whole(&group).await;
+    wait_until_unfenced(&group).await;
 }
 
 /// S6: a node of another cluster, with the same group name and at the same address.
 #[tokio::test]
-async fn a_disk_of_another_group_of_the_same_name_is_refused_in_words() {
+async fn a_disk_from_another_group_with_the_same_name_raises_alarms() {
     let (mut group, mut other) = (Group::start(3), Group::start(3));
     commands(&group, "ours", 5).await;
     commands(&other, "theirs", 9).await;
@@ -120,15 +120,15 @@ async fn a_disk_of_another_group_of_the_same_name_is_refused_in_words() {
     other.crash(3).await;
     wipe(&group, 3);
     copy_dir(other.dir(3), group.dir(3));
-    group.run(3);
+    group.start_node(3);
     wait_for("words on both sides", || {
         let views: Vec<_> = group.running().into_iter().map(|id| group.view(id)).collect();
-        let say = views.iter().filter(|view| {
+        let with_alarm = views.iter().filter(|view| {
             view.alarms
                 .iter()
                 .any(|alarm| alarm.contains("belong to different groups") || alarm.contains("two groups"))
         });
-        if say.count() == 3 { Ok(()) } else { Err(views) }
+        if with_alarm.count() == 3 { Ok(()) } else { Err(views) }
     })
     .await;
     assert_eq!(group.recorder(3).commands().len(), 9, "nothing was taken in");
@@ -138,31 +138,31 @@ async fn a_disk_of_another_group_of_the_same_name_is_refused_in_words() {
 
 /// S5: what the model shows, on real nodes: alone with a new disk, a leader acknowledges nothing.
 #[tokio::test]
-async fn a_new_disk_acknowledges_nothing_before_it_has_heard_every_member() {
+async fn a_new_disk_acknowledges_nothing_until_every_member_has_reported() {
     let mut group = Group::start(3);
     commands(&group, "early", 5).await;
     group.settle().await;
     let leader = group.leader().await;
-    let [wiped, away] = [leader % 3 + 1, (leader + 1) % 3 + 1];
-    group.crash(away).await;
+    let [wiped, down] = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    group.crash(down).await;
     group.crash(wiped).await;
     wipe(&group, wiped);
-    group.run(wiped);
+    group.start_node(wiped);
     let node = group.node(leader);
     let proposal = node.propose(Proposal::command(Bytes::from("by one and a new disk")));
-    let outcome = timeout(LONG, proposal).await;
+    let outcome = timeout(NO_PROGRESS_TIMEOUT, proposal).await;
     assert!(!matches!(outcome, Ok(Ok(_))), "{outcome:?}");
     assert!(group.view(wiped).fenced);
-    group.run(away);
+    group.start_node(down);
     group.command("by all").await;
-    until_all_are_whole(&group).await;
+    wait_until_unfenced(&group).await;
     let commands = group.settle().await.commands;
     assert_eq!(commands.last().unwrap().1, b"by all");
 }
 
 /// Puts the files of `from` over those of a node, in place, as a snapshot of a virtual machine does: nothing on the
 /// disk itself tells.
-fn put_back(group: &Group, id: NodeId, from: &std::path::Path) {
+fn roll_back(group: &Group, id: NodeId, from: &std::path::Path) {
     for name in ["raft", "commitlog", "checkpoints"] {
         let (from, to) = (from.join(name), group.dir(id).join(name));
         if name != "raft" {
@@ -174,34 +174,36 @@ fn put_back(group: &Group, id: NodeId, from: &std::path::Path) {
 
 /// S4: a disk that is put back to an older state.
 #[tokio::test]
-async fn a_disk_that_was_put_back_is_seen_told_fenced_and_filled_again() {
+async fn a_rolled_back_disk_is_detected_fenced_and_refilled() {
     let mut group = Group::start(3);
     commands(&group, "early", 20).await;
     group.settle().await;
     let leader = group.leader().await;
-    let [behind, back] = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    let [behind, victim] = [leader % 3 + 1, (leader + 1) % 3 + 1];
     group.crash(behind).await;
-    group.crash(back).await;
-    let kept = tempfile::tempdir().unwrap();
-    copy_dir(group.dir(back), kept.path());
-    group.run(back);
+    group.crash(victim).await;
+    let backup = tempfile::tempdir().unwrap();
+    copy_dir(group.dir(victim), backup.path());
+    group.start_node(victim);
     commands(&group, "late", 20).await;
-    group.shut_down(back).await;
-    put_back(&group, back, kept.path());
-    group.run(back);
+    group.shut_down(victim).await;
+    roll_back(&group, victim, backup.path());
+    group.start_node(victim);
     wait_for("the node to be told", || {
-        let view = group.view(back);
-        let is_told = view.alarms.iter().any(|alarm| alarm.contains("put back to an older state"));
-        if is_told && view.fenced { Ok(()) } else { Err(view) }
+        let view = group.view(victim);
+        let has_alarm = view.alarms.iter().any(|alarm| alarm.contains("put back to an older state"));
+        if has_alarm && view.fenced { Ok(()) } else { Err(view) }
     })
     .await;
     // It counts for nothing before everybody was heard.
     let node = group.node(leader);
-    let outcome = timeout(LONG, node.propose(Proposal::command(Bytes::from("by one and an old disk")))).await;
+    let outcome =
+        timeout(NO_PROGRESS_TIMEOUT, node.propose(Proposal::command(Bytes::from("by one and an old disk"))))
+            .await;
     assert!(!matches!(outcome, Ok(Ok(_))), "{outcome:?}");
-    group.run(behind);
+    group.start_node(behind);
     group.command("by all").await;
-    until_all_are_whole(&group).await;
+    wait_until_unfenced(&group).await;
     let state = group.settle().await;
     let late = state.commands.iter().filter(|(_, command)| command.starts_with(b"late")).count();
     assert_eq!(late, 20, "acknowledged and lost");
@@ -209,29 +211,33 @@ async fn a_disk_that_was_put_back_is_seen_told_fenced_and_filled_again() {
 
 /// S4: a directory that is restored from a copy, while the only node that knows better is dead.
 #[tokio::test]
-async fn a_copied_directory_elects_nobody_with_a_node_that_lags() {
+async fn a_copied_directory_and_a_lagging_node_elect_no_leader() {
     let mut group = Group::start(3);
     commands(&group, "early", 20).await;
     group.settle().await;
     let leader = group.leader().await;
-    let [behind, back] = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    let [behind, victim] = [leader % 3 + 1, (leader + 1) % 3 + 1];
     group.crash(behind).await;
-    group.crash(back).await;
-    let kept = tempfile::tempdir().unwrap();
-    copy_dir(group.dir(back), kept.path());
-    group.run(back);
+    group.crash(victim).await;
+    let backup = tempfile::tempdir().unwrap();
+    copy_dir(group.dir(victim), backup.path());
+    group.start_node(victim);
     commands(&group, "late", 20).await;
-    group.crash(back).await;
+    group.crash(victim).await;
     group.crash(leader).await;
-    wipe(&group, back);
-    copy_dir(kept.path(), group.dir(back));
-    group.run(back);
-    group.run(behind);
-    no_leader(&group).await;
-    assert!(group.view(back).alarms.iter().any(|alarm| alarm.contains("copied")), "{:?}", group.view(back));
-    group.run(leader);
+    wipe(&group, victim);
+    copy_dir(backup.path(), group.dir(victim));
+    group.start_node(victim);
+    group.start_node(behind);
+    assert_no_leader(&group).await;
+    assert!(
+        group.view(victim).alarms.iter().any(|alarm| alarm.contains("copied")),
+        "{:?}",
+        group.view(victim)
+    );
+    group.start_node(leader);
     group.command("by all").await;
-    until_all_are_whole(&group).await;
+    wait_until_unfenced(&group).await;
     assert_eq!(group.settle().await.commands.len(), 41);
 }
 
@@ -253,16 +259,16 @@ async fn a_new_disk_with_a_shortened_list_of_members_does_not_make_the_group_sma
     group.crash(3).await;
     wipe(&group, 1);
     is_short.store(true, Ordering::Relaxed);
-    group.run(1);
-    group.run(2);
-    no_leader(&group).await;
+    group.start_node(1);
+    group.start_node(2);
+    assert_no_leader(&group).await;
     assert!(group.view(1).fenced, "{:?}", group.view(1));
     for id in [1, 2] {
         group.crash(id).await;
     }
     is_short.store(false, Ordering::Relaxed);
     for id in [1, 2, 3] {
-        group.run(id);
+        group.start_node(id);
     }
     group.command("by all again").await;
     assert_eq!(group.settle().await.commands.len(), 11);

@@ -4,11 +4,11 @@
 #![expect(clippy::result_large_err, reason = "what was seen instead is for the reader of a failure")]
 
 mod damage;
+mod dead_leader;
+mod dead_leader_model;
 mod disk;
 mod election;
 mod fence;
-mod gone;
-mod gone_model;
 mod group;
 mod halt;
 mod identity;

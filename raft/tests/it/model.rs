@@ -15,7 +15,7 @@ const MAJORITY: usize = NODES / 2 + 1;
 
 /// What a node may do before it has heard every member.
 #[derive(Clone, Copy, Debug)]
-struct AtOnce {
+struct Permissions {
     acknowledge: bool,
     vote: bool,
 }
@@ -25,22 +25,22 @@ struct AtOnce {
 #[derive(Clone, Copy, Debug)]
 struct Rules {
     /// Its log, term and vote are gone.
-    newborn: AtOnce,
+    new_disk: Permissions,
     /// The end of its log is gone.
-    forgetful: AtOnce,
+    lost_tail: Permissions,
 }
 
 /// The rules of `raft::fence`.
 const OURS: Rules = Rules {
-    newborn: AtOnce { acknowledge: false, vote: false },
-    forgetful: AtOnce { acknowledge: true, vote: false },
+    new_disk: Permissions { acknowledge: false, vote: false },
+    lost_tail: Permissions { acknowledge: true, vote: false },
 };
 
 /// One entry, known by who made it in which term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Entry {
     term: u8,
-    by: usize,
+    proposer: usize,
 }
 
 /// Term and length of a log: the greater one is more up to date (Raft paper, 5.4.1).
@@ -54,12 +54,12 @@ enum Role {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Standing {
-    Whole,
+enum DiskState {
+    Intact,
     /// Log, term and vote are gone.
-    Newborn,
+    New,
     /// The end of the log is gone.
-    Forgetful,
+    LostTail,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -68,9 +68,9 @@ struct Node {
     voted_for: Option<usize>,
     log: Vec<Entry>,
     role: Role,
-    standing: Standing,
+    disk: DiskState,
     /// What the others told since the disk was lost.
-    heard: [Option<(End, u8)>; NODES],
+    report: [Option<(End, u8)>; NODES],
 }
 
 impl Node {
@@ -79,35 +79,35 @@ impl Node {
     }
 
     /// The highest end and term of all others, once all of them were heard.
-    fn heard_all(&self, this: usize) -> Option<(End, u8)> {
-        let others = (0..NODES).filter(|node| *node != this);
-        others.map(|node| self.heard[node]).try_fold(((0, 0), 0), |(end, term), heard| {
-            heard.map(|(other_end, other_term)| (end.max(other_end), term.max(other_term)))
+    fn reported_bound(&self, own_id: usize) -> Option<(End, u8)> {
+        let others = (0..NODES).filter(|node| *node != own_id);
+        others.map(|node| self.report[node]).try_fold(((0, 0), 0), |(end, term), reports| {
+            reports.map(|(other_end, other_term)| (end.max(other_end), term.max(other_term)))
         })
     }
 
-    fn may_acknowledge(&self, this: usize, term: u8, rules: Rules) -> bool {
-        match self.standing {
-            Standing::Whole => true,
-            Standing::Forgetful if rules.forgetful.acknowledge => true,
-            Standing::Newborn if rules.newborn.acknowledge => true,
-            _ => self.heard_all(this).is_some_and(|(_, heard_term)| term >= heard_term),
+    fn may_acknowledge(&self, own_id: usize, term: u8, rules: Rules) -> bool {
+        match self.disk {
+            DiskState::Intact => true,
+            DiskState::LostTail if rules.lost_tail.acknowledge => true,
+            DiskState::New if rules.new_disk.acknowledge => true,
+            _ => self.reported_bound(own_id).is_some_and(|(_, reported_term)| term >= reported_term),
         }
     }
 
-    fn may_vote(&self, this: usize, term: u8, end: End, rules: Rules) -> bool {
-        match self.standing {
-            Standing::Whole => true,
-            Standing::Forgetful if rules.forgetful.vote => true,
-            Standing::Newborn if rules.newborn.vote => true,
+    fn may_vote(&self, own_id: usize, term: u8, end: End, rules: Rules) -> bool {
+        match self.disk {
+            DiskState::Intact => true,
+            DiskState::LostTail if rules.lost_tail.vote => true,
+            DiskState::New if rules.new_disk.vote => true,
             _ => self
-                .heard_all(this)
-                .is_some_and(|(heard_end, heard_term)| end >= heard_end && term > heard_term),
+                .reported_bound(own_id)
+                .is_some_and(|(reported_end, reported_term)| end >= reported_end && term > reported_term),
         }
     }
 
     /// Takes over a term at least as high as its own.
-    fn see_term(&mut self, term: u8) {
+    fn observe_term(&mut self, term: u8) {
         if term > self.term {
             (self.term, self.voted_for, self.role) = (term, None, Role::Follower);
         }
@@ -127,7 +127,7 @@ struct State {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Step {
     Campaign(usize),
-    AskVote {
+    RequestVote {
         candidate: usize,
         voter: usize,
     },
@@ -140,12 +140,12 @@ enum Step {
     Commit(usize),
     LoseDisk(usize),
     LoseTail(usize),
-    Hear {
-        who: usize,
+    Report {
+        to: usize,
         from: usize,
     },
     /// It has what a leader of its term has committed.
-    BecomeWhole {
+    CatchUp {
         leader: usize,
         node: usize,
     },
@@ -154,7 +154,7 @@ enum Step {
 struct Disks {
     rules: Rules,
     /// Also the end of a log alone may be lost.
-    tails: bool,
+    may_lose_tail: bool,
     losses_max: u8,
 }
 
@@ -180,15 +180,15 @@ impl Model for Disks {
             voted_for: None,
             log: Vec::new(),
             role: Role::Follower,
-            standing: Standing::Whole,
-            heard: [None; NODES],
+            disk: DiskState::Intact,
+            report: [None; NODES],
         };
         let acknowledged = vec![None; LOG_MAX];
         vec![State { nodes: vec![node; NODES], acknowledged, contradicted: false, losses: 0 }]
     }
 
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {
-        let all_whole = state.nodes.iter().all(|node| node.standing == Standing::Whole);
+        let all_intact = state.nodes.iter().all(|node| node.disk == DiskState::Intact);
         for (id, node) in state.nodes.iter().enumerate() {
             let others = (0..NODES).filter(|other| *other != id);
             if node.term < TERM_MAX && node.may_vote(id, node.term + 1, node.end(), self.rules) {
@@ -201,7 +201,7 @@ impl Model for Disks {
                         others
                             .clone()
                             .filter(|voter| !votes[*voter])
-                            .map(|voter| Step::AskVote { candidate: id, voter }),
+                            .map(|voter| Step::RequestVote { candidate: id, voter }),
                     );
                 }
                 Role::Leader { .. } => {
@@ -211,16 +211,16 @@ impl Model for Disks {
                     steps.extend(others.clone().map(|follower| Step::Append { leader: id, follower }));
                     if Self::committed(node) > 0 {
                         steps.push(Step::Commit(id));
-                        steps.extend((0..NODES).map(|node| Step::BecomeWhole { leader: id, node }));
+                        steps.extend((0..NODES).map(|node| Step::CatchUp { leader: id, node }));
                     }
                 }
             }
-            if node.standing != Standing::Whole && node.heard_all(id).is_none() {
-                steps.extend(others.map(|from| Step::Hear { who: id, from }));
+            if node.disk != DiskState::Intact && node.reported_bound(id).is_none() {
+                steps.extend(others.map(|from| Step::Report { to: id, from }));
             }
-            if all_whole && state.losses < self.losses_max {
+            if all_intact && state.losses < self.losses_max {
                 steps.push(Step::LoseDisk(id));
-                if self.tails && !node.log.is_empty() {
+                if self.may_lose_tail && !node.log.is_empty() {
                     steps.push(Step::LoseTail(id));
                 }
             }
@@ -236,13 +236,13 @@ impl Model for Disks {
                 votes[id] = true;
                 (node.term, node.voted_for, node.role) = (node.term + 1, Some(id), Role::Candidate { votes });
             }
-            Step::AskVote { candidate, voter } => {
+            Step::RequestVote { candidate, voter } => {
                 let (term, end) = (before.nodes[candidate].term, before.nodes[candidate].end());
                 let node = &mut state.nodes[voter];
                 if term < node.term || !node.may_vote(voter, term, end, self.rules) {
                     return None;
                 }
-                node.see_term(term);
+                node.observe_term(term);
                 if end < node.end() || node.voted_for.is_some_and(|id| id != candidate) {
                     return (state != *before).then_some(state);
                 }
@@ -259,7 +259,7 @@ impl Model for Disks {
             }
             Step::Propose(id) => {
                 let node = &mut state.nodes[id];
-                node.log.push(Entry { term: node.term, by: id });
+                node.log.push(Entry { term: node.term, proposer: id });
                 if let Role::Leader { matched } = &mut node.role {
                     matched[id] = node.log.len();
                 }
@@ -270,7 +270,7 @@ impl Model for Disks {
                 if term < node.term || !node.may_acknowledge(follower, term, self.rules) {
                     return None;
                 }
-                node.see_term(term);
+                node.observe_term(term);
                 node.role = Role::Follower;
                 let length = log.len();
                 node.log = log;
@@ -280,8 +280,8 @@ impl Model for Disks {
             }
             Step::Commit(id) => {
                 let committed = Self::committed(&before.nodes[id]);
-                for (place, entry) in before.nodes[id].log[..committed].iter().enumerate() {
-                    let known = state.acknowledged[place].get_or_insert(*entry);
+                for (index, entry) in before.nodes[id].log[..committed].iter().enumerate() {
+                    let known = state.acknowledged[index].get_or_insert(*entry);
                     state.contradicted |= known != entry;
                 }
             }
@@ -291,33 +291,33 @@ impl Model for Disks {
                     voted_for: None,
                     log: Vec::new(),
                     role: Role::Follower,
-                    standing: Standing::Newborn,
-                    heard: [None; NODES],
+                    disk: DiskState::New,
+                    report: [None; NODES],
                 };
                 state.losses += 1;
             }
             Step::LoseTail(id) => {
                 let node = &mut state.nodes[id];
                 node.log.pop();
-                (node.role, node.standing, node.heard) = (Role::Follower, Standing::Forgetful, [None; NODES]);
+                (node.role, node.disk, node.report) = (Role::Follower, DiskState::LostTail, [None; NODES]);
                 state.losses += 1;
             }
-            Step::Hear { who, from } => {
-                let told = (before.nodes[from].end(), before.nodes[from].term);
-                state.nodes[who].heard[from] = Some(told);
+            Step::Report { to, from } => {
+                let report = (before.nodes[from].end(), before.nodes[from].term);
+                state.nodes[to].report[from] = Some(report);
             }
-            Step::BecomeWhole { leader, node } => {
+            Step::CatchUp { leader, node } => {
                 let (leader, node) = (&before.nodes[leader], (node, &before.nodes[node]));
                 let committed = Self::committed(leader);
                 let (id, node) = node;
                 let has_all = node.log.len() >= committed && node.log[..committed] == leader.log[..committed];
-                let has_heard = node.standing == Standing::Forgetful
-                    || self.rules.newborn.acknowledge
-                    || node.heard_all(id).is_some();
-                if node.standing == Standing::Whole || node.term != leader.term || !has_all || !has_heard {
+                let has_reports = node.disk == DiskState::LostTail
+                    || self.rules.new_disk.acknowledge
+                    || node.reported_bound(id).is_some();
+                if node.disk == DiskState::Intact || node.term != leader.term || !has_all || !has_reports {
                     return None;
                 }
-                (state.nodes[id].standing, state.nodes[id].heard) = (Standing::Whole, [None; NODES]);
+                (state.nodes[id].disk, state.nodes[id].report) = (DiskState::Intact, [None; NODES]);
             }
         }
         (state != *before).then_some(state)
@@ -334,7 +334,7 @@ impl Model for Disks {
                     let acknowledged = state.acknowledged.iter().flatten().count();
                     state.losses == 1
                         && acknowledged == LOG_MAX
-                        && state.nodes.iter().all(|node| node.standing == Standing::Whole)
+                        && state.nodes.iter().all(|node| node.disk == DiskState::Intact)
                 },
             ),
         ]
@@ -342,8 +342,8 @@ impl Model for Disks {
 }
 
 /// Searches everything, and says which step by step path contradicts an acknowledgement, if any does.
-fn contradiction(rules: Rules, tails: bool) -> Option<Vec<Step>> {
-    let checker = Disks { rules, tails, losses_max: 1 }.checker().threads(2).spawn_bfs().join();
+fn contradiction(rules: Rules, may_lose_tail: bool) -> Option<Vec<Step>> {
+    let checker = Disks { rules, may_lose_tail, losses_max: 1 }.checker().threads(2).spawn_bfs().join();
     println!("{rules:?}: {} states", checker.unique_state_count());
     let path =
         checker.discovery("one entry is acknowledged for one place").map(stateright::Path::into_actions);
@@ -355,8 +355,9 @@ fn contradiction(rules: Rules, tails: bool) -> Option<Vec<Step>> {
 
 /// S5, and that the search would see it.
 #[test]
-fn a_newborn_that_acknowledges_before_it_has_heard_everybody_contradicts_an_acknowledgement() {
-    let path = contradiction(Rules { newborn: AtOnce { acknowledge: true, ..OURS.newborn }, ..OURS }, false);
+fn a_new_disk_that_acknowledges_too_early_is_unsafe() {
+    let path =
+        contradiction(Rules { new_disk: Permissions { acknowledge: true, ..OURS.new_disk }, ..OURS }, false);
     println!("{path:#?}");
     assert!(
         path.expect("the rules of before are known to fail")
@@ -366,18 +367,22 @@ fn a_newborn_that_acknowledges_before_it_has_heard_everybody_contradicts_an_ackn
 }
 
 #[test]
-fn a_newborn_that_votes_before_it_has_heard_everybody_contradicts_an_acknowledgement() {
-    assert!(contradiction(Rules { newborn: AtOnce { vote: true, ..OURS.newborn }, ..OURS }, false).is_some());
-}
-
-#[test]
-fn a_node_that_lost_the_end_of_its_log_and_votes_contradicts_an_acknowledgement() {
+fn a_new_disk_that_votes_too_early_is_unsafe() {
     assert!(
-        contradiction(Rules { forgetful: AtOnce { vote: true, ..OURS.forgetful }, ..OURS }, true).is_some()
+        contradiction(Rules { new_disk: Permissions { vote: true, ..OURS.new_disk }, ..OURS }, false)
+            .is_some()
     );
 }
 
 #[test]
-fn our_rules_contradict_nothing() {
+fn a_node_that_lost_its_tail_and_votes_too_early_is_unsafe() {
+    assert!(
+        contradiction(Rules { lost_tail: Permissions { vote: true, ..OURS.lost_tail }, ..OURS }, true)
+            .is_some()
+    );
+}
+
+#[test]
+fn the_fence_rules_are_safe() {
     assert_eq!(contradiction(OURS, true), None);
 }

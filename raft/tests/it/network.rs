@@ -34,56 +34,58 @@ async fn random_bytes_on_the_peer_port_change_nothing() {
 }
 
 /// A group whose node 3 comes back, with an empty directory and another configuration.
-async fn group_with_an_odd_one(adjust: impl Fn(&mut raft::NodeConfig) + Send + Sync + 'static) -> Group {
-    let is_odd = Arc::new(AtomicBool::new(false));
-    let odd = Arc::clone(&is_odd);
+async fn group_with_misconfigured_node(
+    adjust: impl Fn(&mut raft::NodeConfig) + Send + Sync + 'static,
+) -> Group {
+    let is_misconfigured = Arc::new(AtomicBool::new(false));
+    let flag = Arc::clone(&is_misconfigured);
     let mut group = Group::start_with(3, move |config| {
-        if config.node_id == 3 && odd.load(Ordering::Relaxed) {
+        if config.node_id == 3 && flag.load(Ordering::Relaxed) {
             adjust(config);
         }
     });
     group.command("with it").await;
     group.crash(3).await;
     wipe(&group, 3);
-    is_odd.store(true, Ordering::Relaxed);
-    group.run(3);
+    is_misconfigured.store(true, Ordering::Relaxed);
+    group.start_node(3);
     group.command("without it").await;
     wait_for("the odd one to be refused in words", || {
         let view = group.view(3);
         if view.alarms.iter().any(|alarm| alarm.contains("refused this node")) { Ok(()) } else { Err(view) }
     })
     .await;
-    let stranger = group.view(3);
-    assert!(stranger.leader.is_none() && stranger.applied_index == 0, "{stranger:?}");
-    assert!(stranger.peers.iter().all(|peer| peer.last_contact_ms.is_none()), "{stranger:?}");
+    let view = group.view(3);
+    assert!(view.leader.is_none() && view.applied_index == 0, "{view:?}");
+    assert!(view.peers.iter().all(|peer| peer.last_contact_ms.is_none()), "{view:?}");
     group
 }
 
 #[tokio::test]
-async fn a_node_with_other_segments_is_refused() {
-    let group = group_with_an_odd_one(|config| config.segment_bytes = 2 << 20).await;
-    let alarms = refusals(&group);
+async fn a_node_with_a_different_segment_size_is_rejected() {
+    let group = group_with_misconfigured_node(|config| config.segment_bytes = 2 << 20).await;
+    let alarms = rejection_alarms(&group);
     assert!(alarms.iter().all(|alarm| alarm.contains("segments of 2097152 bytes")), "{alarms:?}");
 }
 
 #[tokio::test]
-async fn a_node_of_another_group_is_refused() {
-    let group = group_with_an_odd_one(|config| config.group = "another".into()).await;
-    let alarms = refusals(&group);
+async fn a_node_of_another_group_is_rejected() {
+    let group = group_with_misconfigured_node(|config| config.group = "another".into()).await;
+    let alarms = rejection_alarms(&group);
     assert!(alarms.iter().all(|alarm| alarm.contains("group another, this is group group")), "{alarms:?}");
 }
 
 /// Of the stranger's alarms, those that are not about waiting for members.
-fn refusals(group: &Group) -> Vec<String> {
+fn rejection_alarms(group: &Group) -> Vec<String> {
     let alarms = group.view(3).alarms.into_iter();
-    let refusals: Vec<_> = alarms.filter(|alarm| !alarm.starts_with("waits for")).collect();
-    assert!(!refusals.is_empty());
-    refusals
+    let rejections: Vec<_> = alarms.filter(|alarm| !alarm.starts_with("waits for")).collect();
+    assert!(!rejections.is_empty());
+    rejections
 }
 
 /// S19: with a secret, nobody is heard who does not know it.
 #[tokio::test]
-async fn a_node_without_the_groups_secret_is_not_heard_and_told_why() {
+async fn a_node_with_the_wrong_secret_is_rejected_and_raises_an_alarm() {
     const SECRET: &str = "three banks of oars, pulling together";
     let knows = Arc::new(AtomicBool::new(true));
     let known = Arc::clone(&knows);
@@ -99,41 +101,41 @@ async fn a_node_without_the_groups_secret_is_not_heard_and_told_why() {
     group.settle().await;
     group.crash(3).await;
     knows.store(false, Ordering::Relaxed);
-    group.run(3);
+    group.start_node(3);
     group.command("two know it").await;
     wait_for("words about the secret", || {
         let view = group.view(3);
-        let is_told = view.alarms.iter().filter(|alarm| alarm.contains("peerSecret")).count() == 2;
-        if is_told && view.leader.is_none() { Ok(()) } else { Err(view) }
+        let has_alarms = view.alarms.iter().filter(|alarm| alarm.contains("peerSecret")).count() == 2;
+        if has_alarms && view.leader.is_none() { Ok(()) } else { Err(view) }
     })
     .await;
     assert_eq!(group.recorder(3).commands().len(), 1);
     group.crash(3).await;
     knows.store(true, Ordering::Relaxed);
-    group.run(3);
+    group.start_node(3);
     assert_eq!(group.settle().await.commands.len(), 2);
 }
 
 /// One node after the other gets the secret, and then lets in only those that have it. The group works all the time.
 #[tokio::test]
 async fn a_running_group_gets_a_secret_node_by_node() {
-    const HAS_IT: u8 = 1;
-    const INSISTS: u8 = 2;
+    const OPTIONAL: u8 = 1;
+    const REQUIRED: u8 = 2;
     let phases: Arc<[AtomicU8; 4]> = Arc::default();
     let known = Arc::clone(&phases);
     let mut group = Group::start_with(3, move |config| {
         let phase = known[config.node_id as usize].load(Ordering::Relaxed);
-        config.peer_secret = (phase >= HAS_IT).then(|| raft::PeerSecret::new("three banks of oars"));
-        config.peer_secret_is_optional = phase == HAS_IT;
+        config.peer_secret = (phase >= OPTIONAL).then(|| raft::PeerSecret::new("three banks of oars"));
+        config.peer_secret_is_optional = phase == OPTIONAL;
     });
     group.command("without a secret").await;
     group.settle().await;
     let mut commands = 1;
-    for phase in [HAS_IT, INSISTS] {
+    for phase in [OPTIONAL, REQUIRED] {
         for node in 1..=3 {
             group.crash(node).await;
             phases[node as usize].store(phase, Ordering::Relaxed);
-            group.run(node);
+            group.start_node(node);
             group.command(&format!("phase {phase}, node {node}")).await;
             commands += 1;
             assert_eq!(group.settle().await.commands.len(), commands);

@@ -2,11 +2,11 @@
 
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
-use platform::mutants::plant;
+use platform::mutants::inject;
 use raft::{Node, NodeConfig, Priority, Proposal, ProposeError, StartError};
 use std::sync::Arc;
 use std::time::Duration;
-use store::EFFECT_HEAD_BYTES;
+use store::EFFECT_OVERHEAD_BYTES;
 use store::codec::FEATURE_LEVEL;
 
 use crate::disk::TestDisk;
@@ -14,18 +14,18 @@ use crate::group::{Echo, Group, Recorder};
 use crate::units::unit;
 
 #[tokio::test]
-async fn it_leads_itself_and_remembers_over_clean_and_unclean_ends() {
+async fn a_single_node_keeps_its_state_across_shutdowns_and_crashes() {
     let mut group = Group::start(1);
     let receipt = group.command("one").await;
     assert_eq!((&receipt.reply.values[0][..], receipt.term), (&b"did one"[..], 1));
     let read = group.node(1).read_index(Duration::from_secs(5)).await.unwrap();
     assert!(read.log_index >= receipt.log_index && read.leader == 1);
     group.shut_down(1).await;
-    group.run(1);
+    group.start_node(1);
     group.command("two").await;
     assert_eq!(group.recorder(1).commands(), [b"one".to_vec(), b"two".to_vec()]);
     group.crash(1).await;
-    group.run(1);
+    group.start_node(1);
     let receipt = group.command("three").await;
     assert_eq!(receipt.term, 3);
     assert_eq!(group.recorder(1).commands(), [b"one".to_vec(), b"two".to_vec(), b"three".to_vec()]);
@@ -61,16 +61,16 @@ async fn merged_proposals_each_get_their_own_units_in_order() {
 }
 
 #[tokio::test]
-async fn what_is_too_large_is_refused_and_a_stopped_node_says_so() {
+async fn oversized_proposals_and_proposals_to_a_stopped_node_fail() {
     let group = Group::start(1);
     group.leader().await;
     let node = group.node(1);
     // A command takes its head too from then on.
     node.views().wait_for(|view| view.group_feature_level == FEATURE_LEVEL).await.unwrap();
-    let (limit, record_bytes_max) = (512 << 10, (512 << 10) - EFFECT_HEAD_BYTES);
+    let (limit, record_bytes_max) = (512 << 10, (512 << 10) - EFFECT_OVERHEAD_BYTES);
     let large = Bytes::from(vec![7; record_bytes_max + 1]);
-    let refused = node.propose(Proposal::command(large)).await;
-    assert_eq!(refused, Err(ProposeError::TooLarge { bytes: limit + 1, limit }));
+    let rejected = node.propose(Proposal::command(large)).await;
+    assert_eq!(rejected, Err(ProposeError::TooLarge { bytes: limit + 1, limit }));
     node.propose(Proposal::command(Bytes::from(vec![7; record_bytes_max]))).await.unwrap();
     node.shutdown().await.unwrap();
     node.shutdown().await.unwrap();
@@ -79,34 +79,34 @@ async fn what_is_too_large_is_refused_and_a_stopped_node_says_so() {
 }
 
 /// How many proposals of 256 KiB a node takes while its disk hangs, of at most 400.
-async fn taken_by_a_hanging_disk(fault: Option<&'static str>) -> usize {
+async fn accepted_while_disk_hangs(mutant: Option<&'static str>) -> usize {
     let disk = TestDisk::booted(1);
     let group = Group::start_on(std::slice::from_ref(&disk));
     group.leader().await;
     let (node, record) = (group.node(1), Bytes::from(vec![7; 256 << 10]));
     disk.hang(true);
-    let _planted = fault.map(plant);
-    let mut taken = Vec::new();
-    while taken.len() < 400 {
+    let _mutant = mutant.map(inject);
+    let mut accepted = Vec::new();
+    while accepted.len() < 400 {
         let mut proposed = Box::pin(node.propose(Proposal::command(record.clone())));
         match (&mut proposed).now_or_never() {
             Some(outcome) => {
                 assert_eq!(outcome, Err(ProposeError::Overloaded));
                 break;
             }
-            None => taken.push(proposed),
+            None => accepted.push(proposed),
         }
     }
     disk.hang(false);
-    taken.len()
+    accepted.len()
 }
 
 /// What a disk does not take must not fill the memory instead.
 #[tokio::test]
-async fn a_node_whose_disk_hangs_takes_only_so_much() {
-    let taken = taken_by_a_hanging_disk(None).await;
-    assert!((200..=256).contains(&taken), "{taken} proposals, 64 MiB are 256");
-    assert_eq!(taken_by_a_hanging_disk(Some("no-backpressure")).await, 400, "the harness is alive");
+async fn a_hanging_disk_causes_backpressure() {
+    let accepted = accepted_while_disk_hangs(None).await;
+    assert!((200..=256).contains(&accepted), "{accepted} proposals, 64 MiB are 256");
+    assert_eq!(accepted_while_disk_hangs(Some("no-backpressure")).await, 400, "the harness is alive");
 }
 
 #[tokio::test]
@@ -134,7 +134,7 @@ async fn a_burst_stops_short_of_the_expected_end_of_the_disk() {
     let proposal = || Proposal::units(BytesMut::from(&unit("topic", 0, &[7; 5_000])[..]), 1);
     let burst: Vec<_> = (0..100).map(|_| node.propose(proposal())).collect();
     let outcomes = futures_util::future::join_all(burst).await;
-    assert!(outcomes[0].is_ok() && matches!(outcomes[99], Err(ProposeError::NoRoom { .. })));
+    assert!(outcomes[0].is_ok() && matches!(outcomes[99], Err(ProposeError::NoSpace { .. })));
     assert!(node.log().ends().appended.plus(30_000) <= end);
     node.set_capacity_end(Some(node.log().ends().appended));
     node.propose(proposal().with_priority(Priority::Release)).await.unwrap();

@@ -46,7 +46,7 @@ impl Proxy {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_hangs_holds_up_neither_the_group_nor_its_purges() {
+async fn a_hung_follower_blocks_neither_commits_nor_purges() {
     let group = Group::start(3);
     group.command("before").await;
     let leader = group.leader().await;

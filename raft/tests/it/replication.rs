@@ -8,23 +8,23 @@ use bytes::Bytes;
 use platform::Platform;
 use raft::{BoxFuture, CallError, Node, NodeId, PeerHandler, Proposal};
 
-use crate::group::{Echo, Group, PATIENCE, Recorder, wait_for};
+use crate::group::{Echo, Group, Recorder, TIMEOUT, wait_for};
 
 #[tokio::test]
-async fn a_follower_that_was_away_catches_up() {
+async fn a_restarted_follower_catches_up() {
     let mut group = Group::start(3);
     let leader = group.leader().await;
-    let away = group.running().into_iter().find(|id| *id != leader).unwrap();
-    group.crash(away).await;
+    let lagging = group.running().into_iter().find(|id| *id != leader).unwrap();
+    group.crash(lagging).await;
     for n in 0..300 {
         group.command(&format!("command {n}")).await;
     }
-    group.run(away);
+    group.start_node(lagging);
     assert_eq!(group.settle().await.commands.len(), 300);
 }
 
 #[tokio::test]
-async fn what_only_a_dead_leader_had_is_cut_from_its_log() {
+async fn an_old_leaders_uncommitted_entries_are_truncated() {
     let mut group = Group::start(3);
     group.command("kept").await;
     group.settle().await;
@@ -49,10 +49,10 @@ async fn what_only_a_dead_leader_had_is_cut_from_its_log() {
         assert!(outcome.await.is_err(), "acknowledged without a majority");
     }
     for id in &others {
-        group.run(*id);
+        group.start_node(*id);
     }
     group.command("instead").await;
-    group.run(old);
+    group.start_node(old);
     let state = group.settle().await;
     let commands: Vec<_> = state.commands.into_iter().map(|(_, command)| command).collect();
     assert_eq!(commands, [b"kept".to_vec(), b"instead".to_vec()]);
@@ -62,25 +62,27 @@ async fn what_only_a_dead_leader_had_is_cut_from_its_log() {
 async fn applications_call_each_other() {
     let group = Group::start(3);
     group.leader().await;
-    let within = std::time::Duration::from_secs(5);
-    let answer = group.node(1).call_peer(3, "hello".into(), within).await.unwrap();
-    assert_eq!(answer, "1 said hello");
-    assert_eq!(group.node(2).about(3).unwrap(), "node 3");
+    let time_limit = std::time::Duration::from_secs(5);
+    let response = group.node(1).call_peer(3, "hello".into(), time_limit).await.unwrap();
+    assert_eq!(response, "1 said hello");
+    assert_eq!(group.node(2).peer_metadata(3).unwrap(), "node 3");
     let calls = (0..500).map(|n| {
         let node = group.node(2);
-        tokio::spawn(async move { (n, node.call_peer(1, Bytes::from(n.to_string()), within).await.unwrap()) })
+        tokio::spawn(
+            async move { (n, node.call_peer(1, Bytes::from(n.to_string()), time_limit).await.unwrap()) },
+        )
     });
     for call in calls.collect::<Vec<_>>() {
-        let (n, answer) = call.await.unwrap();
-        assert_eq!(answer, format!("2 said {n}"));
+        let (n, response) = call.await.unwrap();
+        assert_eq!(response, format!("2 said {n}"));
     }
-    assert!(group.node(1).call_peer(9, Bytes::new(), within).await.is_err());
+    assert!(group.node(1).call_peer(9, Bytes::new(), time_limit).await.is_err());
 }
 
 /// Notes what arrives, and never answers a call that says "wait".
 #[derive(Clone, Default)]
 struct Arrivals {
-    answered: Arc<Mutex<Vec<Bytes>>>,
+    received: Arc<Mutex<Vec<Bytes>>>,
     waiting: Arc<AtomicUsize>,
 }
 
@@ -90,28 +92,28 @@ impl PeerHandler for Arrivals {
             self.waiting.fetch_add(1, Ordering::Relaxed);
             return Box::pin(std::future::pending());
         }
-        self.answered.lock().unwrap().push(request.clone());
+        self.received.lock().unwrap().push(request.clone());
         Box::pin(async move { request })
     }
 }
 
 #[tokio::test]
-async fn calls_in_order_arrive_in_order_and_wait_for_no_others() {
+async fn ordered_calls_arrive_in_order_and_are_not_blocked_by_other_calls() {
     const WAITING: usize = 256; // as many as are taken from one connection at a time
     let group = Group::stopped(2);
     let caller = Node::start(group.config(1), Platform::os(), Recorder::default(), Arc::new(Echo)).unwrap();
-    let nobody = caller.call_in_order(2, vec!["too early".into()], PATIENCE).await;
-    assert!(matches!(nobody, Err(CallError::NotSent { node: 2, .. })), "{nobody:?}");
+    let too_early = caller.call_ordered(2, vec!["too early".into()], TIMEOUT).await;
+    assert!(matches!(too_early, Err(CallError::NotSent { node: 2, .. })), "{too_early:?}");
 
     let arrivals = Arrivals::default();
     for run in 0..2 {
-        let called =
+        let callee =
             Node::start(group.config(2), Platform::os(), Recorder::default(), Arc::new(arrivals.clone()))
                 .unwrap();
         let waiting: Vec<_> = (0..WAITING)
             .map(|_| {
                 let node = caller.clone();
-                tokio::spawn(async move { node.call_peer(2, "wait".into(), PATIENCE).await })
+                tokio::spawn(async move { node.call_peer(2, "wait".into(), TIMEOUT).await })
             })
             .collect();
         wait_for("all of them to arrive", || {
@@ -120,7 +122,7 @@ async fn calls_in_order_arrive_in_order_and_wait_for_no_others() {
         })
         .await;
         let behind = caller.call_peer(2, "behind them".into(), Duration::from_millis(300)).await;
-        assert!(matches!(behind, Err(CallError::NoAnswer { .. })), "{behind:?}");
+        assert!(matches!(behind, Err(CallError::NoResponse { .. })), "{behind:?}");
 
         let numbers: Vec<String> = (0..1000).map(|n| format!("run {run} call {n}")).collect();
         let calls: Vec<_> = numbers
@@ -128,20 +130,20 @@ async fn calls_in_order_arrive_in_order_and_wait_for_no_others() {
             .map(|number| {
                 let (head, rest) = number.split_at(5);
                 let parts = vec![Bytes::from(head.to_owned()), Bytes::new(), Bytes::from(rest.to_owned())];
-                caller.call_in_order(2, parts, PATIENCE)
+                caller.call_ordered(2, parts, TIMEOUT)
             })
             .collect();
         // The place is taken at the call, so it does not matter who is awaited first.
         for (call, number) in calls.into_iter().zip(&numbers).rev() {
             assert_eq!(call.await.unwrap(), *number);
         }
-        assert_eq!(std::mem::take(&mut *arrivals.answered.lock().unwrap()), numbers);
-        called.crash().await;
+        assert_eq!(std::mem::take(&mut *arrivals.received.lock().unwrap()), numbers);
+        callee.crash().await;
         for call in waiting {
-            assert!(matches!(call.await.unwrap(), Err(CallError::NoAnswer { .. })));
+            assert!(matches!(call.await.unwrap(), Err(CallError::NoResponse { .. })));
         }
     }
-    let unknown = caller.call_in_order(9, Vec::new(), PATIENCE).await;
+    let unknown = caller.call_ordered(9, Vec::new(), TIMEOUT).await;
     assert!(matches!(unknown, Err(CallError::UnknownPeer(9))), "{unknown:?}");
     caller.crash().await;
 }

@@ -41,29 +41,29 @@ async fn purge_two_segments(group: &Group, id: u64) {
 async fn a_follower_beyond_the_purge_point_gets_a_snapshot_and_then_the_log() {
     let mut group = Group::start(3);
     let leader = group.leader().await;
-    let away = group.running().into_iter().find(|id| *id != leader).unwrap();
+    let lagging = group.running().into_iter().find(|id| *id != leader).unwrap();
     fill(&group, "before", 3).await;
     group.settle().await;
-    group.crash(away).await;
+    group.crash(lagging).await;
     fill(&group, "during", 40).await;
     for id in group.running() {
         purge_two_segments(&group, id).await;
     }
-    group.run(away);
+    group.start_node(lagging);
     let state = group.settle().await;
     assert_eq!(state.commands.len(), 43);
-    assert_eq!(group.recorder(away).state().installs, 1);
-    assert_eq!(group.node(away).log().ends().min, CommitlogOffset(2 << 20));
+    assert_eq!(group.recorder(lagging).state().installs, 1);
+    assert_eq!(group.node(lagging).log().ends().min, CommitlogOffset(2 << 20));
     // And what it has it keeps.
-    group.crash(away).await;
+    group.crash(lagging).await;
     fill(&group, "after", 2).await;
-    group.run(away);
+    group.start_node(lagging);
     assert_eq!(group.settle().await.commands.len(), 45);
 }
 
 /// A boundary's checkpoint is read only then: one that had rotted ended the node, at every try to make room.
 #[tokio::test]
-async fn a_damaged_checkpoint_keeps_no_segments_and_ends_nobody() {
+async fn a_purge_skips_a_damaged_checkpoint() {
     let group = Group::start(1);
     fill(&group, "some", 45).await;
     let node = group.node(1);
@@ -106,21 +106,21 @@ async fn a_purged_log_restarts_where_it_was() {
     purge_two_segments(&group, 1).await;
     group.node(1).checkpoint_now().await.unwrap();
     group.crash(1).await;
-    group.run(1);
+    group.start_node(1);
     group.leader().await;
     let after = group.recorder(1).state();
     assert_eq!(before.commands, after.commands);
     assert_eq!(group.node(1).log().ends().min, CommitlogOffset(2 << 20));
     group.command("more").await;
-    let nothing = group.node(1).purge_before(CommitlogOffset(1 << 20)).await.unwrap();
-    assert_eq!(nothing, CommitlogOffset(2 << 20));
+    let unchanged = group.node(1).purge_before(CommitlogOffset(1 << 20)).await.unwrap();
+    assert_eq!(unchanged, CommitlogOffset(2 << 20));
     assert_eq!(Bytes::from(group.recorder(1).commands().pop().unwrap()), "more");
 }
 
 /// What was purged lives on in checkpoints alone: a state without it was taken for whole. The log stays as it is, since nobody
 /// knows whether the other nodes are better off.
 #[tokio::test]
-async fn a_node_without_a_whole_checkpoint_of_what_was_purged_says_so_and_drops_nothing() {
+async fn a_purged_log_without_an_intact_checkpoint_fails_to_start_and_is_kept() {
     for count in [1, 3] {
         let mut group = Group::start(count);
         fill(&group, "some", 45).await;

@@ -22,14 +22,16 @@ async fn under_load_no_proposal_fails_because_of_a_transfer() {
             let (nodes, stop) = (nodes.clone(), Arc::clone(&stop));
             tokio::spawn(async move {
                 let mut sent = Vec::new();
-                let mut at = 0;
+                let mut target = 0;
                 while !stop.load(Ordering::Relaxed) {
                     let command = format!("task {task} command {}", sent.len());
                     // Again only where it was certainly not proposed; anything else is a failure.
                     loop {
-                        match nodes[at].propose(Proposal::command(Bytes::from(command.clone()))).await {
+                        match nodes[target].propose(Proposal::command(Bytes::from(command.clone()))).await {
                             Ok(_) => break,
-                            Err(ProposeError::NotLeader { leader: Some(leader) }) => at = leader as usize - 1,
+                            Err(ProposeError::NotLeader { leader: Some(leader) }) => {
+                                target = leader as usize - 1
+                            }
                             Err(ProposeError::NotLeader { leader: None }) => tokio::task::yield_now().await,
                             Err(error) => panic!("{command}: {error}"),
                         }
@@ -63,7 +65,7 @@ async fn under_load_no_proposal_fails_because_of_a_transfer() {
 }
 
 #[tokio::test]
-async fn a_node_that_cannot_lead_yet_is_waited_for() {
+async fn a_transfer_waits_until_the_target_is_eligible() {
     let mut group = Group::start(3);
     group.command("before").await;
     let leader = group.leader().await;
@@ -72,7 +74,7 @@ async fn a_node_that_cannot_lead_yet_is_waited_for() {
     group.crash(to).await;
     // With a new directory it may have forgotten entries: it leads nobody before it has caught up.
     OsDisk.remove_dir_all(group.dir(to)).unwrap();
-    group.run(to);
+    group.start_node(to);
     group.node(leader).transfer_leader(to, Duration::from_secs(10)).await.unwrap();
     wait_for(
         "the chosen node to lead",
@@ -83,36 +85,39 @@ async fn a_node_that_cannot_lead_yet_is_waited_for() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_not_there_is_no_reason_to_give_up_the_lead() {
+async fn a_transfer_to_a_dead_node_leaves_the_leader_in_place() {
     let mut group = Group::start(3);
     group.command("before").await;
     let leader = group.leader().await;
     let term = group.view(leader).term;
     let gone = leader % 3 + 1;
     group.crash(gone).await;
-    let refused = group.node(leader).transfer_leader(gone, Duration::from_millis(500)).await;
+    let rejected = group.node(leader).transfer_leader(gone, Duration::from_millis(500)).await;
     assert!(
-        matches!(&refused, Err(ChangeError::Refused(why)) if why.contains(&format!("n{} ", gone - 1))),
-        "{refused:?}"
+        matches!(&rejected, Err(ChangeError::Rejected(reason)) if reason.contains(&format!("n{} ", gone - 1))),
+        "{rejected:?}"
     );
     group.command("after").await;
     assert_eq!((group.leader().await, group.view(leader).term), (leader, term));
 }
 
 #[tokio::test]
-async fn a_node_that_is_not_fit_to_lead_is_not_handed_the_lead_and_says_why() {
+async fn an_unfit_node_declines_leadership_with_its_reason() {
     let group = Group::start(3);
     group.command("before").await;
     let leader = group.leader().await;
     let term = group.view(leader).term;
     let full = leader % 3 + 1;
     group.node(full).set_unfit(Some("its disk is full".into()));
-    let would = group.node(leader).may_lead(full, Duration::from_secs(10)).await;
-    assert!(matches!(&would, Err(why) if why.reason.contains("its disk is full")), "{would:?}");
-    let refused = group.node(leader).transfer_leader(full, Duration::from_millis(500)).await;
+    let eligibility = group.node(leader).may_lead(full, Duration::from_secs(10)).await;
     assert!(
-        matches!(&refused, Err(ChangeError::Refused(why)) if why.contains("its disk is full")),
-        "{refused:?}"
+        matches!(&eligibility, Err(reason) if reason.reason.contains("its disk is full")),
+        "{eligibility:?}"
+    );
+    let rejected = group.node(leader).transfer_leader(full, Duration::from_millis(500)).await;
+    assert!(
+        matches!(&rejected, Err(ChangeError::Rejected(reason)) if reason.contains("its disk is full")),
+        "{rejected:?}"
     );
     assert_eq!((group.leader().await, group.view(leader).term), (leader, term));
     group.node(full).set_unfit(None);

@@ -37,7 +37,7 @@ pub fn walk(mut payload: &[u8]) -> Vec<Unit> {
     let mut units = Vec::new();
     while payload.has_remaining() {
         let unit_bytes = (&payload[..4]).get_u32() as usize;
-        let (unit, behind) = payload.split_at(unit_bytes);
+        let (unit, rest) = payload.split_at(unit_bytes);
         let body_bytes = (&unit[BODY_BYTES_AT..]).get_u32() as usize;
         let topic = &unit[BODY_BYTES_AT + 4 + body_bytes..];
         units.push(Unit {
@@ -47,7 +47,7 @@ pub fn walk(mut payload: &[u8]) -> Vec<Unit> {
             commitlog_offset: (&unit[COMMITLOG_OFFSET_AT..]).get_u64(),
             store_timestamp_ms: (&unit[STORE_TIMESTAMP_AT..]).get_u64(),
         });
-        payload = behind;
+        payload = rest;
     }
     units
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec::{CodecError, Record};
 use crate::sync;
 use crate::{CommitlogOffset, LogPoint};
-use sections::Place;
+use sections::FileHeader;
 pub use sections::{SectionWriter, Sections};
 
 /// What sealing needs to know of all earlier entries.
@@ -46,7 +46,7 @@ pub struct Checkpoint {
 
 /// Why a checkpoint is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keep {
+pub enum CheckpointKind {
     /// To restart from; the newest two of all are kept.
     Newest,
     /// Because it stands between two segments; kept until a later boundary is purged.
@@ -63,7 +63,7 @@ pub struct CheckpointInfo {
     /// Where that entry ends, or where the next one begins.
     pub next_offset: CommitlogOffset,
     /// Why it is kept.
-    pub keep: Keep,
+    pub kind: CheckpointKind,
 }
 
 /// Why checkpoints could not be read or written.
@@ -79,7 +79,7 @@ pub enum CheckpointError {
     },
     /// A file that is whole, and that this build cannot read.
     #[error("checkpoint after {last}: {source}")]
-    Foreign {
+    Unsupported {
         /// The last entry whose effect is in it.
         last: LogPoint,
         /// What is not known.
@@ -88,40 +88,40 @@ pub enum CheckpointError {
 }
 
 /// How many of the newest are kept whatever they are for.
-const NEWEST_KEPT: usize = 2;
+const RETAINED_COUNT: usize = 2;
 
 /// Where checkpoints are written and received before they have a name. Clones are of the same directory.
 #[derive(Clone)]
 pub struct CheckpointDir {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    written: Arc<AtomicU64>,
+    next_temp_id: Arc<AtomicU64>,
 }
 
 /// A whole checkpoint on disk that has no name yet. Dropped without one it is gone.
-pub struct Unnamed {
+pub struct StagedCheckpoint {
     /// What it is.
     pub checkpoint: Checkpoint,
-    file: Temporary,
+    file: TempFile,
 }
 
 /// A checkpoint that is being received from another node. Dropped before its end it is gone.
-pub struct Receiving {
-    file: Temporary,
+pub struct IncomingCheckpoint {
+    file: TempFile,
     bytes: u64,
 }
 
 /// A file that goes with its owner.
-struct Temporary {
+struct TempFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     file: Arc<dyn DiskFile>,
-    is_named: bool,
+    is_published: bool,
 }
 
-impl Drop for Temporary {
+impl Drop for TempFile {
     fn drop(&mut self) {
-        if !self.is_named
+        if !self.is_published
             && let Err(error) = self.disk.remove_file(&self.path)
         {
             // The next start removes it.
@@ -149,45 +149,48 @@ impl CheckpointDir {
         next_offset: CommitlogOffset,
         seal: &SealState,
         write: impl FnOnce(&mut SectionWriter) -> io::Result<()>,
-    ) -> Result<Unnamed, CheckpointError> {
+    ) -> Result<StagedCheckpoint, CheckpointError> {
         let file = self.create()?;
-        let place = Place { last, next_offset };
-        let written = SectionWriter::new(Arc::clone(&file.file), &place).and_then(|mut writer| {
+        let header = FileHeader { last, next_offset };
+        let written = SectionWriter::new(Arc::clone(&file.file), &header).and_then(|mut writer| {
             writer.put(seal)?;
             write(&mut writer)?;
-            writer.end()
+            writer.finish()
         });
         // What was written is held against what is read before anything relies on it.
         let read = written.and_then(|()| Sections::open(Arc::clone(&file.file)));
         let (_, sections) = read.map_err(io_at(&file.path))?;
-        Ok(Unnamed { checkpoint: Checkpoint { last, next_offset, seal: seal.clone(), sections }, file })
+        Ok(StagedCheckpoint {
+            checkpoint: Checkpoint { last, next_offset, seal: seal.clone(), sections },
+            file,
+        })
     }
 
     /// Begins to receive a checkpoint from another node.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn receive(&self) -> Result<Receiving, CheckpointError> {
-        Ok(Receiving { file: self.create()?, bytes: 0 })
+    pub fn receive(&self) -> Result<IncomingCheckpoint, CheckpointError> {
+        Ok(IncomingCheckpoint { file: self.create()?, bytes: 0 })
     }
 
-    fn create(&self) -> Result<Temporary, CheckpointError> {
-        let number = self.written.fetch_add(1, Ordering::Relaxed);
+    fn create(&self) -> Result<TempFile, CheckpointError> {
+        let number = self.next_temp_id.fetch_add(1, Ordering::Relaxed);
         let path = self.dir.join(format!("{number}.writing"));
         let file = self.disk.open(&path, OpenMode::Create).map_err(io_at(&path))?;
-        let temporary = Temporary { disk: Arc::clone(&self.disk), path, file, is_named: false };
+        let temporary = TempFile { disk: Arc::clone(&self.disk), path, file, is_published: false };
         temporary.file.set_len(0).map_err(io_at(&temporary.path))?;
         Ok(temporary)
     }
 }
 
-impl Receiving {
+impl IncomingCheckpoint {
     /// Takes in the bytes behind those that are there.
     ///
     /// # Errors
     /// If the disk fails.
     pub fn append(&mut self, bytes: &[u8]) -> Result<(), CheckpointError> {
-        let Temporary { path, file, .. } = &self.file;
+        let TempFile { path, file, .. } = &self.file;
         file.write_all_at(&[io::IoSlice::new(bytes)], self.bytes).map_err(io_at(path))?;
         self.bytes += bytes.len() as u64;
         Ok(())
@@ -202,16 +205,16 @@ impl Receiving {
     ///
     /// # Errors
     /// If the disk fails, or it is damaged, or this build cannot read it; then nothing is left of it.
-    pub fn finish(self) -> Result<Unnamed, CheckpointError> {
-        let Temporary { path, file, .. } = &self.file;
+    pub fn finish(self) -> Result<StagedCheckpoint, CheckpointError> {
+        let TempFile { path, file, .. } = &self.file;
         let synced = file.set_len(self.bytes).and_then(|()| file.sync_data());
         let checkpoint = synced.and_then(|()| read(Arc::clone(file))).map_err(io_at(path))?;
-        Ok(Unnamed { checkpoint, file: self.file })
+        Ok(StagedCheckpoint { checkpoint, file: self.file })
     }
 }
 
 fn read(file: Arc<dyn DiskFile>) -> io::Result<Checkpoint> {
-    let (Place { last, next_offset }, sections) = Sections::open(file)?;
+    let (FileHeader { last, next_offset }, sections) = Sections::open(file)?;
     let seal = sections.read::<SealState>()?;
     let seal = seal.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "there is no seal state"))?;
     Ok(Checkpoint { last, next_offset, seal, sections })
@@ -219,11 +222,11 @@ fn read(file: Arc<dyn DiskFile>) -> io::Result<Checkpoint> {
 
 /// The directory of checkpoints. Who asks what there is waits for no disk.
 pub struct Checkpoints {
-    at: CheckpointDir,
+    directory: CheckpointDir,
     /// Oldest first.
-    known: Mutex<Vec<CheckpointInfo>>,
-    /// Held while files come and go, and taken before `known`.
-    work: Mutex<()>,
+    catalog: Mutex<Vec<CheckpointInfo>>,
+    /// Held while files come and go, and taken before `catalog`.
+    file_ops: Mutex<()>,
 }
 
 impl Checkpoints {
@@ -237,27 +240,27 @@ impl Checkpoints {
         if let Some(parent) = dir.parent().filter(|parent| disk.exists(parent)) {
             disk.sync_dir(parent).map_err(io_at(parent))?;
         }
-        let mut known = Vec::new();
+        let mut catalog = Vec::new();
         for path in disk.list(&dir).map_err(io_at(&dir))? {
-            match info_of(&path) {
-                Some(info) => known.push(info),
+            match parse_file_name(&path) {
+                Some(info) => catalog.push(info),
                 None => disk.remove_file(&path).map_err(io_at(&path))?,
             }
         }
-        known.sort_by_key(|info| info.last.log_index);
+        catalog.sort_by_key(|info| info.last.log_index);
         disk.sync_dir(&dir).map_err(io_at(&dir))?; // of a process killed before it could
-        let at = CheckpointDir { disk, dir, written: Arc::default() };
-        Ok(Self { at, known: Mutex::new(known), work: Mutex::default() })
+        let directory = CheckpointDir { disk, dir, next_temp_id: Arc::default() };
+        Ok(Self { directory, catalog: Mutex::new(catalog), file_ops: Mutex::default() })
     }
 
     /// For writing and receiving them without holding on to all of this.
     pub fn dir(&self) -> CheckpointDir {
-        self.at.clone()
+        self.directory.clone()
     }
 
     /// All of them, oldest first.
     pub fn list(&self) -> Vec<CheckpointInfo> {
-        self.known().clone()
+        self.catalog().clone()
     }
 
     /// Reads the checkpoint after `last` through; `None` if there is none or it is damaged.
@@ -270,12 +273,12 @@ impl Checkpoints {
 
     /// The file of the checkpoint after `last`, to be read without holding on to all of this.
     pub fn find(&self, last: LogPoint) -> Option<CheckpointFile> {
-        let info = self.known().iter().find(|info| info.last == last).copied()?;
-        Some(CheckpointFile { disk: Arc::clone(&self.at.disk), path: self.path_of(&info), last })
+        let info = self.catalog().iter().find(|info| info.last == last).copied()?;
+        Some(CheckpointFile { disk: Arc::clone(&self.directory.disk), path: self.path_of(&info), last })
     }
 
-    fn known(&self) -> MutexGuard<'_, Vec<CheckpointInfo>> {
-        sync::lock(&self.known)
+    fn catalog(&self) -> MutexGuard<'_, Vec<CheckpointInfo>> {
+        sync::lock(&self.catalog)
     }
 
     /// Gives one its name; on disk on return. The log must be on disk through its last entry before, unless it was
@@ -283,30 +286,34 @@ impl Checkpoints {
     ///
     /// # Errors
     /// If the disk fails; what was there before still is.
-    pub fn name(&self, unnamed: Unnamed, keep: Keep) -> Result<Checkpoint, CheckpointError> {
-        let Unnamed { checkpoint, mut file } = unnamed;
+    pub fn publish(
+        &self,
+        staged: StagedCheckpoint,
+        kind: CheckpointKind,
+    ) -> Result<Checkpoint, CheckpointError> {
+        let StagedCheckpoint { checkpoint, mut file } = staged;
         let Checkpoint { last, next_offset, .. } = checkpoint;
-        let _work = sync::lock(&self.work);
-        let before = self.known().iter().find(|info| info.last == last).copied();
-        let keep = match before {
-            Some(before) if keep == Keep::Newest => before.keep,
-            _ => keep,
+        let _file_ops = sync::lock(&self.file_ops);
+        let existing = self.catalog().iter().find(|info| info.last == last).copied();
+        let kind = match existing {
+            Some(existing) if kind == CheckpointKind::Newest => existing.kind,
+            _ => kind,
         };
-        let info = CheckpointInfo { last, next_offset, keep };
+        let info = CheckpointInfo { last, next_offset, kind };
         let path = self.path_of(&info);
-        self.at.disk.rename(&file.path, &path).map_err(io_at(&path))?;
-        file.is_named = true;
-        self.at.disk.sync_dir(&self.at.dir).map_err(io_at(&self.at.dir))?;
-        if let Some(before) = before {
-            let old = self.path_of(&before);
+        self.directory.disk.rename(&file.path, &path).map_err(io_at(&path))?;
+        file.is_published = true;
+        self.directory.disk.sync_dir(&self.directory.dir).map_err(io_at(&self.directory.dir))?;
+        if let Some(existing) = existing {
+            let old = self.path_of(&existing);
             if old != path {
-                self.at.disk.remove_file(&old).map_err(io_at(&old))?;
+                self.directory.disk.remove_file(&old).map_err(io_at(&old))?;
             }
         }
-        let mut known = self.known();
-        known.retain(|info| info.last != last);
-        known.push(info);
-        known.sort_by_key(|info| info.last.log_index);
+        let mut catalog = self.catalog();
+        catalog.retain(|info| info.last != last);
+        catalog.push(info);
+        catalog.sort_by_key(|info| info.last.log_index);
         Ok(checkpoint)
     }
 
@@ -315,7 +322,7 @@ impl Checkpoints {
     /// # Errors
     /// If the disk fails.
     pub fn remove(&self, last: LogPoint) -> Result<(), CheckpointError> {
-        let _work = sync::lock(&self.work);
+        let _file_ops = sync::lock(&self.file_ops);
         self.remove_all(|info| info.last == last)
     }
 
@@ -325,44 +332,44 @@ impl Checkpoints {
     /// # Errors
     /// If the disk fails.
     pub fn prune(&self, purged: Option<LogPoint>) -> Result<(), CheckpointError> {
-        let _work = sync::lock(&self.work);
-        let newest: Vec<_> = self.known().iter().rev().take(NEWEST_KEPT).map(|info| info.last).collect();
-        let needed = |info: &CheckpointInfo| match (purged, info.keep) {
+        let _file_ops = sync::lock(&self.file_ops);
+        let newest: Vec<_> = self.catalog().iter().rev().take(RETAINED_COUNT).map(|info| info.last).collect();
+        let needed = |info: &CheckpointInfo| match (purged, info.kind) {
             (Some(purged), _) if info.last == purged => true,
-            (Some(purged), Keep::Boundary) => info.last.log_index > purged.log_index,
-            (None, Keep::Boundary) => true,
-            (_, Keep::Newest | Keep::Installed) => false,
+            (Some(purged), CheckpointKind::Boundary) => info.last.log_index > purged.log_index,
+            (None, CheckpointKind::Boundary) => true,
+            (_, CheckpointKind::Newest | CheckpointKind::Installed) => false,
         };
         self.remove_all(|info| !newest.contains(&info.last) && !needed(info))
     }
 
     /// Nobody finds them from here on; a file that cannot be removed is removed at the next try.
     fn remove_all(&self, is_garbage: impl Fn(&CheckpointInfo) -> bool) -> Result<(), CheckpointError> {
-        let garbage: Vec<_> = self.known().extract_if(.., |info| is_garbage(info)).collect();
-        for (at, info) in garbage.iter().enumerate() {
+        let garbage: Vec<_> = self.catalog().extract_if(.., |info| is_garbage(info)).collect();
+        for (index, info) in garbage.iter().enumerate() {
             let path = self.path_of(info);
-            if let Err(error) = self.at.disk.remove_file(&path) {
-                let mut known = self.known();
-                known.extend_from_slice(&garbage[at..]);
-                known.sort_by_key(|info| info.last.log_index);
+            if let Err(error) = self.directory.disk.remove_file(&path) {
+                let mut catalog = self.catalog();
+                catalog.extend_from_slice(&garbage[index..]);
+                catalog.sort_by_key(|info| info.last.log_index);
                 return Err(io_at(&path)(error));
             }
         }
         if garbage.is_empty() {
             return Ok(());
         }
-        self.at.disk.sync_dir(&self.at.dir).map_err(io_at(&self.at.dir))
+        self.directory.disk.sync_dir(&self.directory.dir).map_err(io_at(&self.directory.dir))
     }
 
     /// The index, the term and the offset in the name, so that a directory tells what is there.
     fn path_of(&self, info: &CheckpointInfo) -> PathBuf {
-        let CheckpointInfo { last, next_offset, keep } = info;
-        let keep = match keep {
-            Keep::Newest => "newest",
-            Keep::Boundary => "boundary",
-            Keep::Installed => "installed",
+        let CheckpointInfo { last, next_offset, kind } = info;
+        let kind = match kind {
+            CheckpointKind::Newest => "newest",
+            CheckpointKind::Boundary => "boundary",
+            CheckpointKind::Installed => "installed",
         };
-        self.at.dir.join(format!("{:020}-{}-{}.{keep}", last.log_index, last.term, next_offset))
+        self.directory.dir.join(format!("{:020}-{}-{}.{kind}", last.log_index, last.term, next_offset))
     }
 }
 
@@ -373,15 +380,15 @@ impl CheckpointFile {
     /// If the disk fails, or another build wrote it.
     pub fn load(self) -> Result<Option<Checkpoint>, CheckpointError> {
         let Self { disk, path, last } = self;
-        let damaged = |what: &dyn std::fmt::Display| {
-            tracing::warn!(path = %path.display(), %what, "damaged checkpoint, passed over");
+        let damaged = |reason: &dyn std::fmt::Display| {
+            tracing::warn!(path = %path.display(), %reason, "damaged checkpoint, passed over");
             Ok(None)
         };
         match disk.open(&path, OpenMode::Read).and_then(read) {
             Ok(checkpoint) if checkpoint.last == last => Ok(Some(checkpoint)),
             Ok(other) => damaged(&format_args!("it is after {}", other.last)),
-            Err(error) => match foreign(&error) {
-                Some(source) => Err(CheckpointError::Foreign { last, source }),
+            Err(error) => match unsupported_cause(&error) {
+                Some(source) => Err(CheckpointError::Unsupported { last, source }),
                 None if is_damage(&error) => damaged(&error),
                 None => Err(io_at(&path)(error)),
             },
@@ -389,25 +396,25 @@ impl CheckpointFile {
     }
 }
 
-fn info_of(path: &Path) -> Option<CheckpointInfo> {
+fn parse_file_name(path: &Path) -> Option<CheckpointInfo> {
     let name = path.file_name()?.to_str()?;
-    let (numbers, keep) = name.split_once('.')?;
-    let keep = match keep {
-        "newest" => Keep::Newest,
-        "boundary" => Keep::Boundary,
-        "installed" => Keep::Installed,
+    let (numbers, kind) = name.split_once('.')?;
+    let kind = match kind {
+        "newest" => CheckpointKind::Newest,
+        "boundary" => CheckpointKind::Boundary,
+        "installed" => CheckpointKind::Installed,
         _ => return None,
     };
     let mut numbers = numbers.split('-').map(str::parse);
     let mut next = || numbers.next()?.ok();
     let (log_index, term, next_offset) = (next()?, next()?, CommitlogOffset(next()?));
-    Some(CheckpointInfo { last: LogPoint { term, log_index }, next_offset, keep })
+    Some(CheckpointInfo { last: LogPoint { term, log_index }, next_offset, kind })
 }
 
 /// What this build cannot read, if that is what is wrong.
-fn foreign(error: &io::Error) -> Option<CodecError> {
+fn unsupported_cause(error: &io::Error) -> Option<CodecError> {
     let error = error.get_ref()?.downcast_ref::<CodecError>()?;
-    error.is_foreign().then(|| error.clone())
+    error.is_unsupported().then(|| error.clone())
 }
 
 /// Whether the bytes are wrong, rather than the disk refusing them.
@@ -425,7 +432,7 @@ mod tests {
     use crate::testing::{golden, seal_sample};
 
     #[test]
-    fn the_bytes_of_a_seal_state_stay_what_they_are() {
+    fn seal_state_encoding_is_stable() {
         golden(&[seal_sample()], &[]);
     }
 }

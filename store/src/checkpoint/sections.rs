@@ -13,23 +13,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use platform::DiskFile;
 use serde::{Deserialize, Serialize};
 
-use crate::codec::{self, CodecError, RECORD_HEAD_BYTES, Record};
+use crate::codec::{self, CodecError, RECORD_HEADER_BYTES, Record};
 use crate::{CommitlogOffset, LogPoint};
 
 /// Bytes of a piece.
-const PIECE_BYTES: usize = 1 << 20;
-const PIECE_HEAD_BYTES: usize = size_of::<u32>() + size_of::<u32>();
+const CHUNK_BYTES: usize = 1 << 20;
+const CHUNK_HEADER_BYTES: usize = size_of::<u32>() + size_of::<u32>();
 
 /// Begins the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Place {
+pub(super) struct FileHeader {
     /// The last entry whose effect is in it.
     pub(super) last: LogPoint,
     /// Where that entry ends, or where the next one begins.
     pub(super) next_offset: CommitlogOffset,
 }
 
-impl Record for Place {
+impl Record for FileHeader {
     const KIND: u16 = 0x0105;
     const NAME: &'static str = "checkpoint";
     const BYTES_MAX: usize = 512;
@@ -37,14 +37,14 @@ impl Record for Place {
 
 /// Begins a section.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct SectionHead {
+struct SectionHeader {
     kind: u16,
     version: u16,
     /// What its kind is called, for a build that does not know it.
     name: String,
 }
 
-impl Record for SectionHead {
+impl Record for SectionHeader {
     const KIND: u16 = 0x0109;
     const NAME: &'static str = "section";
     const BYTES_MAX: usize = 512;
@@ -52,13 +52,13 @@ impl Record for SectionHead {
 
 /// Ends the file: without it, it was not written to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct End {
+struct FileFooter {
     sections: u32,
     /// Of all that stands before it.
     bytes: u64,
 }
 
-impl Record for End {
+impl Record for FileFooter {
     const KIND: u16 = 0x010a;
     const NAME: &'static str = "checkpoint-end";
     const BYTES_MAX: usize = 512;
@@ -67,9 +67,9 @@ impl Record for End {
 /// Where a section lies in its file.
 #[derive(Debug)]
 struct Section {
-    head: SectionHead,
+    header: SectionHeader,
     /// Of its first piece.
-    at: u64,
+    position: u64,
     /// Without the heads of its pieces.
     bytes: u64,
     /// Somebody knew what it is.
@@ -79,14 +79,14 @@ struct Section {
 /// Writes the file of a checkpoint, section by section.
 pub struct SectionWriter {
     file: Arc<dyn DiskFile>,
-    at: u64,
+    position: u64,
     sections: u32,
 }
 
 impl SectionWriter {
-    pub(super) fn new(file: Arc<dyn DiskFile>, place: &Place) -> io::Result<Self> {
-        let mut writer = Self { file, at: 0, sections: 0 };
-        writer.record(place)?;
+    pub(super) fn new(file: Arc<dyn DiskFile>, file_header: &FileHeader) -> io::Result<Self> {
+        let mut writer = Self { file, position: 0, sections: 0 };
+        writer.write_record(file_header)?;
         Ok(writer)
     }
 
@@ -95,89 +95,90 @@ impl SectionWriter {
     /// # Errors
     /// If the disk fails, or the table cannot be written.
     pub fn put<R: Record>(&mut self, table: &R) -> io::Result<()> {
-        self.record(&SectionHead { kind: R::KIND, version: R::VERSION, name: R::NAME.to_owned() })?;
-        let mut pieces = PieceWriter { to: self, piece: Vec::with_capacity(PIECE_BYTES) };
-        codec::write_body(table, &mut pieces)?;
-        pieces.flush()?;
-        let end = piece_head(&[]);
+        self.write_record(&SectionHeader { kind: R::KIND, version: R::VERSION, name: R::NAME.to_owned() })?;
+        let mut chunks = ChunkWriter { writer: self, chunk: Vec::with_capacity(CHUNK_BYTES) };
+        codec::write_body(table, &mut chunks)?;
+        chunks.flush()?;
+        let end = chunk_header(&[]);
         self.append(&[IoSlice::new(&end)])?;
         self.sections += 1;
         Ok(())
     }
 
-    pub(super) fn end(mut self) -> io::Result<()> {
-        self.record(&End { sections: self.sections, bytes: self.at })?;
-        self.file.set_len(self.at)?;
+    pub(super) fn finish(mut self) -> io::Result<()> {
+        self.write_record(&FileFooter { sections: self.sections, bytes: self.position })?;
+        self.file.set_len(self.position)?;
         self.file.sync_data()
     }
 
-    fn record<R: Record>(&mut self, record: &R) -> io::Result<()> {
-        let bytes = codec::encode(record)?;
+    fn write_record<R: Record>(&mut self, write_record: &R) -> io::Result<()> {
+        let bytes = codec::encode(write_record)?;
         self.append(&[IoSlice::new(&bytes)])
     }
 
     fn append(&mut self, bytes: &[IoSlice<'_>]) -> io::Result<()> {
-        self.file.write_all_at(bytes, self.at)?;
-        self.at += bytes.iter().map(|part| part.len() as u64).sum::<u64>();
+        self.file.write_all_at(bytes, self.position)?;
+        self.position += bytes.iter().map(|part| part.len() as u64).sum::<u64>();
         Ok(())
     }
 }
 
 /// Gathers a section into pieces.
-struct PieceWriter<'w> {
-    to: &'w mut SectionWriter,
-    piece: Vec<u8>,
+struct ChunkWriter<'w> {
+    writer: &'w mut SectionWriter,
+    chunk: Vec<u8>,
 }
 
-impl Write for PieceWriter<'_> {
+impl Write for ChunkWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = bytes.len().min(PIECE_BYTES - self.piece.len());
-        self.piece.extend_from_slice(&bytes[..taken]);
-        if self.piece.len() == PIECE_BYTES {
+        let consumed = bytes.len().min(CHUNK_BYTES - self.chunk.len());
+        self.chunk.extend_from_slice(&bytes[..consumed]);
+        if self.chunk.len() == CHUNK_BYTES {
             self.flush()?;
         }
-        Ok(taken)
+        Ok(consumed)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if !self.piece.is_empty() {
-            let head = piece_head(&self.piece);
-            self.to.append(&[IoSlice::new(&head), IoSlice::new(&self.piece)])?;
-            self.piece.clear();
+        if !self.chunk.is_empty() {
+            let header = chunk_header(&self.chunk);
+            self.writer.append(&[IoSlice::new(&header), IoSlice::new(&self.chunk)])?;
+            self.chunk.clear();
         }
         Ok(())
     }
 }
 
-fn piece_head(piece: &[u8]) -> [u8; PIECE_HEAD_BYTES] {
-    let bytes = (piece.len() as u32).to_be_bytes();
-    let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes), piece).to_be_bytes();
-    let mut head = [0; PIECE_HEAD_BYTES];
-    head[..bytes.len()].copy_from_slice(&bytes);
-    head[bytes.len()..].copy_from_slice(&crc);
-    head
+fn chunk_header(chunk: &[u8]) -> [u8; CHUNK_HEADER_BYTES] {
+    let bytes = (chunk.len() as u32).to_be_bytes();
+    let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes), chunk).to_be_bytes();
+    let mut header = [0; CHUNK_HEADER_BYTES];
+    header[..bytes.len()].copy_from_slice(&bytes);
+    header[bytes.len()..].copy_from_slice(&crc);
+    header
 }
 
-/// The piece at `at` in `piece`, verified. Returns where the next one begins.
-fn read_piece(file: &dyn DiskFile, at: u64, end: u64, piece: &mut Vec<u8>) -> io::Result<u64> {
-    let damaged = |what: &str| io::Error::new(io::ErrorKind::InvalidData, format!("{what} at byte {at}"));
-    let body_at = at + PIECE_HEAD_BYTES as u64;
-    if body_at > end {
+/// The piece at `position` in `chunk`, verified. Returns where the next one begins.
+fn read_chunk(file: &dyn DiskFile, position: u64, end: u64, chunk: &mut Vec<u8>) -> io::Result<u64> {
+    let damaged =
+        |reason: &str| io::Error::new(io::ErrorKind::InvalidData, format!("{reason} at byte {position}"));
+    let body_position = position + CHUNK_HEADER_BYTES as u64;
+    if body_position > end {
         return Err(damaged("a piece is cut short"));
     }
-    let mut head = [0; PIECE_HEAD_BYTES];
-    file.read_exact_at(&mut head, at)?;
-    let [n0, n1, n2, n3, ..] = head;
+    let mut header = [0; CHUNK_HEADER_BYTES];
+    file.read_exact_at(&mut header, position)?;
+    let [n0, n1, n2, n3, ..] = header;
     let bytes = u32::from_be_bytes([n0, n1, n2, n3]) as usize;
-    if bytes > PIECE_BYTES || body_at + bytes as u64 > end {
+    if bytes > CHUNK_BYTES || body_position + bytes as u64 > end {
         return Err(damaged("a piece is too long"));
     }
-    piece.resize(bytes, 0);
-    file.read_exact_at(piece, body_at)?;
-    if piece_head(piece) != head {
+    chunk.resize(bytes, 0);
+    file.read_exact_at(chunk, body_position)?;
+    if chunk_header(chunk) != header {
         return Err(damaged("a piece is damaged"));
     }
-    Ok(body_at + bytes as u64)
+    Ok(body_position + bytes as u64)
 }
 
 /// The sections of a file that was read through once and found whole. Its handle outlives the file's name.
@@ -200,7 +201,7 @@ impl PartialEq for Sections {
     /// The same kinds, versions and lengths.
     fn eq(&self, other: &Self) -> bool {
         let shape = |of: &Self| -> Vec<_> {
-            of.sections().iter().map(|section| (section.head.clone(), section.bytes)).collect()
+            of.sections().iter().map(|section| (section.header.clone(), section.bytes)).collect()
         };
         shape(self) == shape(other)
     }
@@ -208,29 +209,29 @@ impl PartialEq for Sections {
 
 impl Sections {
     /// Reads a file through and verifies all of it; nothing but one piece is in memory.
-    pub(super) fn open(file: Arc<dyn DiskFile>) -> io::Result<(Place, Self)> {
+    pub(super) fn open(file: Arc<dyn DiskFile>) -> io::Result<(FileHeader, Self)> {
         let bytes = file.len()?;
-        let mut at = 0;
-        let place = read_record::<Place>(&*file, &mut at, bytes)?;
+        let mut position = 0;
+        let file_header = read_record::<FileHeader>(&*file, &mut position, bytes)?;
         let mut sections = Vec::new();
-        let mut piece = Vec::new();
+        let mut chunk = Vec::new();
         loop {
-            let begin = at;
-            if is_kind::<End>(&*file, at, bytes)? {
-                let end = read_record::<End>(&*file, &mut at, bytes)?;
-                if end.bytes != begin || end.sections as usize != sections.len() || at != bytes {
+            let begin = position;
+            if is_kind::<FileFooter>(&*file, position, bytes)? {
+                let end = read_record::<FileFooter>(&*file, &mut position, bytes)?;
+                if end.bytes != begin || end.sections as usize != sections.len() || position != bytes {
                     return Err(io::Error::new(io::ErrorKind::InvalidData, "the file has another end"));
                 }
-                return Ok((place, Self(Some(Arc::new(Inner { file, bytes, sections })))));
+                return Ok((file_header, Self(Some(Arc::new(Inner { file, bytes, sections })))));
             }
-            let head = read_record::<SectionHead>(&*file, &mut at, bytes)?;
-            let mut section = Section { head, at, bytes: 0, is_read: AtomicBool::new(false) };
+            let header = read_record::<SectionHeader>(&*file, &mut position, bytes)?;
+            let mut section = Section { header, position, bytes: 0, is_read: AtomicBool::new(false) };
             loop {
-                at = read_piece(&*file, at, bytes, &mut piece)?;
-                if piece.is_empty() {
+                position = read_chunk(&*file, position, bytes, &mut chunk)?;
+                if chunk.is_empty() {
                     break;
                 }
-                section.bytes += piece.len() as u64;
+                section.bytes += chunk.len() as u64;
             }
             sections.push(section);
         }
@@ -246,18 +247,18 @@ impl Sections {
     /// If the disk fails, or it has a version that this build does not read.
     pub fn read<R: Record>(&self) -> io::Result<Option<R>> {
         let Some(inner) = &self.0 else { return Ok(None) };
-        let Some(section) = inner.sections.iter().find(|section| section.head.kind == R::KIND) else {
+        let Some(section) = inner.sections.iter().find(|section| section.header.kind == R::KIND) else {
             return Ok(None);
         };
         section.is_read.store(true, Ordering::Relaxed);
-        let (found, name) = (section.head.version, R::NAME);
-        let mut reader = PieceReader {
+        let (found, name) = (section.header.version, R::NAME);
+        let mut reader = ChunkReader {
             file: &*inner.file,
-            at: section.at,
+            position: section.position,
             end: inner.bytes,
-            piece: Vec::new(),
-            taken: 0,
-            is_over: false,
+            chunk: Vec::new(),
+            consumed: 0,
+            is_finished: false,
         };
         if found == R::VERSION {
             let table = codec::read_body(&mut reader, section.bytes)?;
@@ -279,7 +280,7 @@ impl Sections {
     /// The names and kinds of the sections that nobody has read: this build does not know what they are.
     pub fn unread(&self) -> Vec<(String, u16)> {
         let unread = self.sections().iter().filter(|section| !section.is_read.load(Ordering::Relaxed));
-        unread.map(|section| (section.head.name.clone(), section.head.kind)).collect()
+        unread.map(|section| (section.header.name.clone(), section.header.kind)).collect()
     }
 
     /// Bytes of the whole file.
@@ -291,56 +292,56 @@ impl Sections {
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn read_file(&self, at: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
+    pub fn read_file(&self, position: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
         let Some(inner) = &self.0 else { return Ok(Vec::new()) };
-        let bytes = inner.bytes.saturating_sub(at).min(bytes_max as u64);
+        let bytes = inner.bytes.saturating_sub(position).min(bytes_max as u64);
         let mut part = vec![0; bytes as usize];
-        inner.file.read_exact_at(&mut part, at)?;
+        inner.file.read_exact_at(&mut part, position)?;
         Ok(part)
     }
 }
 
 /// The bytes of a section, piece by piece.
-struct PieceReader<'f> {
+struct ChunkReader<'f> {
     file: &'f dyn DiskFile,
-    at: u64,
+    position: u64,
     end: u64,
-    piece: Vec<u8>,
-    taken: usize,
-    is_over: bool,
+    chunk: Vec<u8>,
+    consumed: usize,
+    is_finished: bool,
 }
 
-impl Read for PieceReader<'_> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        if self.taken == self.piece.len() && !self.is_over {
-            self.at = read_piece(self.file, self.at, self.end, &mut self.piece)?;
-            self.taken = 0;
-            self.is_over = self.piece.is_empty();
+impl Read for ChunkReader<'_> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        if self.consumed == self.chunk.len() && !self.is_finished {
+            self.position = read_chunk(self.file, self.position, self.end, &mut self.chunk)?;
+            self.consumed = 0;
+            self.is_finished = self.chunk.is_empty();
         }
-        let bytes = into.len().min(self.piece.len() - self.taken);
-        into[..bytes].copy_from_slice(&self.piece[self.taken..self.taken + bytes]);
-        self.taken += bytes;
+        let bytes = buf.len().min(self.chunk.len() - self.consumed);
+        buf[..bytes].copy_from_slice(&self.chunk[self.consumed..self.consumed + bytes]);
+        self.consumed += bytes;
         Ok(bytes)
     }
 }
 
-fn is_kind<R: Record>(file: &dyn DiskFile, at: u64, end: u64) -> io::Result<bool> {
+fn is_kind<R: Record>(file: &dyn DiskFile, position: u64, end: u64) -> io::Result<bool> {
     let mut kind = [0; size_of::<u16>()];
-    if at + kind.len() as u64 > end {
+    if position + kind.len() as u64 > end {
         return Ok(false);
     }
-    file.read_exact_at(&mut kind, at)?;
+    file.read_exact_at(&mut kind, position)?;
     Ok(u16::from_be_bytes(kind) == R::KIND)
 }
 
-/// The small record at `at`, which is moved behind it.
-fn read_record<R: Record>(file: &dyn DiskFile, at: &mut u64, end: u64) -> io::Result<R> {
-    let bytes = end.saturating_sub(*at).min(R::BYTES_MAX.max(RECORD_HEAD_BYTES) as u64) as usize;
+/// The small record at `position`, which is moved behind it.
+fn read_record<R: Record>(file: &dyn DiskFile, position: &mut u64, end: u64) -> io::Result<R> {
+    let bytes = end.saturating_sub(*position).min(R::BYTES_MAX.max(RECORD_HEADER_BYTES) as u64) as usize;
     let mut buf = vec![0; bytes];
-    file.read_exact_at(&mut buf, *at)?;
+    file.read_exact_at(&mut buf, *position)?;
     let mut rest = buf.as_slice();
-    let record = codec::decode_first(&mut rest)?;
-    *at += (bytes - rest.len()) as u64;
+    let record = codec::decode_prefix(&mut rest)?;
+    *position += (bytes - rest.len()) as u64;
     Ok(record)
 }
 
@@ -356,23 +357,23 @@ mod tests {
     use crate::{Checkpoints, SealState};
 
     #[test]
-    fn the_bytes_around_sections_stay_what_they_are() {
+    fn framing_records_encoding_is_stable() {
         let last = LogPoint { term: 3, log_index: 700 };
-        golden(&[Place { last, next_offset: CommitlogOffset(4096) }], &[]);
-        golden(&[SectionHead { kind: 0x0301, version: 2, name: "topics".into() }], &[]);
-        golden(&[End { sections: 3, bytes: 4096 }], &[]);
+        golden(&[FileHeader { last, next_offset: CommitlogOffset(4096) }], &[]);
+        golden(&[SectionHeader { kind: 0x0301, version: 2, name: "topics".into() }], &[]);
+        golden(&[FileFooter { sections: 3, bytes: 4096 }], &[]);
     }
 
     /// S16: a table far above one piece is written and read piece by piece, and whatever is wrong with it is found.
     #[test]
-    fn a_table_of_many_pieces_comes_back_and_a_damaged_or_unknown_one_is_told() {
+    fn large_table_round_trips_and_corruption_is_detected() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new());
         let checkpoints = Checkpoints::open(Arc::clone(&disk), "/c").unwrap();
         let (last, next_offset) = (LogPoint { term: 1, log_index: 5 }, CommitlogOffset(4096));
-        let table: Vec<u8> = (0..3 << 20).map(|at: u32| (at % 251) as u8).collect();
+        let table: Vec<u8> = (0..3 << 20).map(|position: u32| (position % 251) as u8).collect();
         let written = checkpoints.dir().write(last, next_offset, &SealState::default(), |sections| {
             sections.put(&Blob(table.clone()))?;
-            sections.put(&SectionHead { kind: 1, version: 1, name: "any".into() })
+            sections.put(&SectionHeader { kind: 1, version: 1, name: "any".into() })
         });
         let sections = written.unwrap().checkpoint.sections;
         assert_eq!(sections.read::<Blob>().unwrap(), Some(Blob(table)));
@@ -384,18 +385,18 @@ mod tests {
         );
         let whole = sections.read_file(0, usize::MAX).unwrap();
         let receive = |bytes: &[u8]| {
-            let mut receiving = checkpoints.dir().receive().unwrap();
-            for piece in bytes.chunks(1 << 20) {
-                receiving.append(piece).unwrap();
+            let mut incoming = checkpoints.dir().receive().unwrap();
+            for chunk in bytes.chunks(1 << 20) {
+                incoming.append(chunk).unwrap();
             }
-            receiving.finish().map(|unnamed| unnamed.checkpoint.last)
+            incoming.finish().map(|staged| staged.checkpoint.last)
         };
         assert_eq!(receive(&whole).unwrap(), last);
-        for at in (0..whole.len()).step_by(100_003).chain([whole.len() - 1]) {
+        for position in (0..whole.len()).step_by(100_003).chain([whole.len() - 1]) {
             let mut damaged = whole.clone();
-            damaged[at] ^= 0x10;
+            damaged[position] ^= 0x10;
             receive(&damaged).expect_err("a damaged byte");
-            receive(&whole[..at]).expect_err("a file cut short");
+            receive(&whole[..position]).expect_err("a file cut short");
         }
         receive(&[&whole[..], b"x"].concat()).expect_err("something behind its end");
         assert!(disk.list(Path::new("/c")).unwrap().is_empty(), "what has no name does not stay");

@@ -6,7 +6,7 @@
 use std::fmt::Debug;
 use std::path::Path;
 
-use super::{Record, decode_first, encode_into};
+use super::{Record, decode_prefix, encode_into};
 
 /// Holds `newest`, the samples of today's version, against the golden bytes in `dir`, and reads the golden bytes
 /// of every version in `old` as what they stood for.
@@ -19,19 +19,19 @@ use super::{Record, decode_first, encode_into};
 pub fn check<R: Record + PartialEq + Debug>(dir: &Path, newest: &[R], old: &[(u16, &[R])]) {
     let name = R::NAME;
     let path = |version: u16| dir.join(format!("{name}-v{version}.bin"));
-    let mut today = Vec::new();
+    let mut current = Vec::new();
     for sample in newest {
-        encode_into(sample, &mut today).expect("a sample fits its limit");
+        encode_into(sample, &mut current).expect("a sample fits its limit");
     }
     let file = path(R::VERSION);
     if std::env::var_os("TRIREME_WRITE_GOLDEN").is_some() && !file.exists() {
         std::fs::create_dir_all(dir).expect("testdata can be made");
-        std::fs::write(&file, &today).expect("golden bytes can be written");
+        std::fs::write(&file, &current).expect("golden bytes can be written");
     }
     let versions = old.iter().copied().chain([(R::VERSION, newest)]);
-    let told: Vec<u16> = versions.clone().map(|(version, _)| version).collect();
-    let wanted: Vec<u16> = (R::OLDEST..=R::VERSION).collect();
-    assert_eq!(told, wanted, "{name}: every version that is read has its samples, in order");
+    let supplied: Vec<u16> = versions.clone().map(|(version, _)| version).collect();
+    let expected: Vec<u16> = (R::OLDEST..=R::VERSION).collect();
+    assert_eq!(supplied, expected, "{name}: every version that is read has its samples, in order");
     for (version, samples) in versions {
         let file = path(version);
         let golden = std::fs::read(&file).unwrap_or_else(|error| {
@@ -39,13 +39,13 @@ pub fn check<R: Record + PartialEq + Debug>(dir: &Path, newest: &[R], old: &[(u1
         });
         let mut rest = golden.as_slice();
         for sample in samples {
-            let read: R = decode_first(&mut rest)
+            let read: R = decode_prefix(&mut rest)
                 .unwrap_or_else(|error| panic!("{name} version {version} is not read any more: {error}"));
             assert_eq!(read, *sample, "{name} version {version} does not stand for what it stood for");
         }
         assert!(rest.is_empty(), "{name} version {version}: {} golden bytes are left over", rest.len());
         assert!(
-            version != R::VERSION || golden == today,
+            version != R::VERSION || golden == current,
             "{name} is not written as it was: raise the version of {name}, keep the reader of the old one, and \
              add its golden bytes"
         );

@@ -6,19 +6,19 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use super::entry::verify_crc;
-use super::entry::{Draft, Pending, StoredEntry};
+use super::entry::{DraftEntry, PendingEntry, StoredEntry};
 use super::error::AppendError;
-use super::flush::Done;
-use super::flush::Job;
+use super::flush::FlushCallback;
+use super::flush::FlushJob;
 use super::layout::{
-    ALIGN_BYTES, CHECKED_AT, CRC_AT, ENTRY_HEAD_BYTES, FILLER_HEAD_BYTES, FILLER_MAGIC, FLAG_EFFECTS,
-    entry_bytes_for, place,
+    ALIGN_BYTES, CHECKED_AT, CRC_AT, ENTRY_HEADER_BYTES, FILLER_HEADER_BYTES, FILLER_MAGIC, FLAG_EFFECTS,
+    entry_bytes_for, entry_offset,
 };
-use super::layout::{EntryHead, EntryKind};
+use super::layout::{EntryHeader, EntryKind};
 use super::log::CommitLog;
 use super::options::FlushMode;
 use super::recent;
-use super::shared::Part;
+use super::shared::IndexedSegment;
 use crate::log_index::{SegmentIndex, encode_sidecar};
 use crate::segment::Segment;
 use crate::{CommitlogOffset, LogPoint, sync};
@@ -26,12 +26,12 @@ use crate::{CommitlogOffset, LogPoint, sync};
 const PAD: [u8; ALIGN_BYTES as usize] = [0; ALIGN_BYTES as usize];
 
 /// With less left than this, and with less than half a segment, the next segment must be there.
-const ROOM_AHEAD_BYTES: u64 = 128 << 20;
+const PREALLOCATE_AHEAD_BYTES: u64 = 128 << 20;
 
 /// Entries that have a place, and are not written yet.
 struct Batch {
-    heads: Vec<EntryHead>,
-    images: Vec<Image>,
+    headers: Vec<EntryHeader>,
+    encoded: Vec<EntryBytes>,
     /// Segments that the log rolls into, in order.
     rolled: Vec<Arc<Segment>>,
     /// Where the log ends behind the last of them.
@@ -40,12 +40,12 @@ struct Batch {
 }
 
 /// The bytes of one entry.
-enum Image {
+enum EntryBytes {
     Sealed(Bytes),
-    Draft { head: [u8; ENTRY_HEAD_BYTES], parts: Vec<BytesMut>, pad: usize },
+    Draft { header: [u8; ENTRY_HEADER_BYTES], parts: Vec<BytesMut>, pad: usize },
 }
 
-impl Image {
+impl EntryBytes {
     /// In one piece.
     fn into_bytes(self) -> Bytes {
         if let Self::Sealed(bytes) = self {
@@ -59,8 +59,8 @@ impl Image {
     fn push_to<'a>(&'a self, slices: &mut Vec<IoSlice<'a>>) {
         match self {
             Self::Sealed(bytes) => slices.push(IoSlice::new(bytes)),
-            Self::Draft { head, parts, pad } => {
-                slices.push(IoSlice::new(head));
+            Self::Draft { header, parts, pad } => {
+                slices.push(IoSlice::new(header));
                 slices.extend(parts.iter().map(|part| IoSlice::new(part)));
                 if *pad > 0 {
                     slices.push(IoSlice::new(&PAD[..*pad]));
@@ -73,54 +73,56 @@ impl Image {
 impl CommitLog {
     pub(super) fn append_all(
         &mut self,
-        entries: Vec<Pending>,
-        done: Done,
-    ) -> Result<Vec<EntryHead>, AppendError> {
-        let began = self.clock.monotonic();
+        entries: Vec<PendingEntry>,
+        done: FlushCallback,
+    ) -> Result<Vec<EntryHeader>, AppendError> {
+        let started = self.clock.monotonic();
         match self.try_append(entries) {
-            Ok((heads, mut job)) => {
-                let told_now = match self.options.flush {
+            Ok((headers, mut job)) => {
+                let immediate = match self.options.flush {
                     FlushMode::Sync => {
-                        (job.done, job.began) = (Some(done), Some(began));
+                        (job.done, job.started) = (Some(done), Some(started));
                         None
                     }
                     FlushMode::Async { .. } => {
-                        self.shared.appended_in(self.clock.monotonic().saturating_sub(began));
+                        self.shared.record_append_time(self.clock.monotonic().saturating_sub(started));
                         Some(done)
                     }
                 };
                 self.flusher.submit(job);
-                if let Some(done) = told_now {
+                if let Some(done) = immediate {
                     done(self.shared.check());
                 }
-                Ok(heads)
+                Ok(headers)
             }
             Err(error) => {
-                let mut job = Job::barrier(self.appended(), done);
+                let mut job = FlushJob::barrier(self.appended(), done);
                 job.needs_sync = false;
-                job.failed = Some(io::Error::other(error.to_string()));
+                job.error = Some(io::Error::other(error.to_string()));
                 self.flusher.submit(job);
                 Err(error)
             }
         }
     }
 
-    fn try_append(&mut self, entries: Vec<Pending>) -> Result<(Vec<EntryHead>, Job), AppendError> {
+    fn try_append(
+        &mut self,
+        entries: Vec<PendingEntry>,
+    ) -> Result<(Vec<EntryHeader>, FlushJob), AppendError> {
         if let Some(reason) = self.shared.failure() {
             return Err(AppendError::Stopped { reason: reason.to_owned() });
         }
-        let numbers =
-            |entry: &Pending| matches!(entry, Pending::Draft(draft) if draft.kind == EntryKind::Units);
-        if entries.iter().any(numbers) {
-            self.recount().map_err(|log_index| AppendError::Uncounted { log_index })?;
+        let needs_queue_offsets = |entry: &PendingEntry| matches!(entry, PendingEntry::Draft(draft) if draft.kind == EntryKind::Units);
+        if entries.iter().any(needs_queue_offsets) {
+            self.rebuild_offsets().map_err(|log_index| AppendError::OffsetsUnknown { log_index })?;
         }
-        let mut batch = self.begin_batch();
-        let new_from = batch.last.map_or(0, |last| last.log_index + 1);
+        let mut batch = self.start_batch();
+        let first_new_index = batch.last.map_or(0, |last| last.log_index + 1);
         for entry in entries {
-            if let Err(error) = self.place_entry(&mut batch, entry) {
-                self.sealer.undo_from(new_from);
+            if let Err(error) = self.add_entry(&mut batch, entry) {
+                self.sealer.undo_from(first_new_index);
                 if let Some(unused) = batch.rolled.into_iter().next() {
-                    self.helper.give_back(unused);
+                    self.maintenance.put_back(unused);
                 }
                 return Err(error);
             }
@@ -132,11 +134,11 @@ impl CommitLog {
         Ok(self.publish(batch))
     }
 
-    fn begin_batch(&self) -> Batch {
+    fn start_batch(&self) -> Batch {
         let state = sync::read(&self.shared.state);
         Batch {
-            heads: Vec::new(),
-            images: Vec::new(),
+            headers: Vec::new(),
+            encoded: Vec::new(),
             rolled: Vec::new(),
             end: state.appended,
             last: state.last,
@@ -144,21 +146,21 @@ impl CommitLog {
     }
 
     /// Finds the entry's place and makes its bytes. Whatever fails here has not touched the disk's entries.
-    fn place_entry(&mut self, batch: &mut Batch, entry: Pending) -> Result<(), AppendError> {
+    fn add_entry(&mut self, batch: &mut Batch, entry: PendingEntry) -> Result<(), AppendError> {
         let entry_bytes = entry.entry_bytes();
         let limit = self.options.segment_bytes.min(u64::from(u32::MAX));
         if entry_bytes > limit {
             return Err(AppendError::TooLarge { bytes: entry_bytes, limit });
         }
-        let offset = place(batch.end, entry_bytes, self.options.segment_bytes);
-        let (head, image) = match entry {
-            Pending::Draft(draft) => {
+        let offset = entry_offset(batch.end, entry_bytes, self.options.segment_bytes);
+        let (header, bytes_of_entry) = match entry {
+            PendingEntry::Draft(draft) => {
                 self.assert_follows(batch.last, LogPoint { term: draft.term, log_index: draft.log_index });
                 self.seal(draft, offset, entry_bytes)?
             }
-            Pending::Sealed(stored) => {
+            PendingEntry::Sealed(stored) => {
                 self.verify(&stored, batch.last, offset)?;
-                (stored.head, Image::Sealed(stored.bytes))
+                (stored.header, EntryBytes::Sealed(stored.bytes))
             }
         };
         let tail_limit = match batch.rolled.last() {
@@ -167,29 +169,29 @@ impl CommitLog {
         };
         if offset >= tail_limit {
             let base = offset - offset % self.options.segment_bytes;
-            let segment = self.helper.take(base).map_err(|source| AppendError::Segment {
+            let segment = self.maintenance.take(base).map_err(|source| AppendError::Segment {
                 path: Segment::path_in(&self.shared.dir, base),
                 source,
             })?;
             batch.rolled.push(segment);
         }
-        batch.end = head.end().0;
-        batch.last = Some(head.point());
-        batch.heads.push(head);
-        batch.images.push(image);
+        batch.end = header.end().0;
+        batch.last = Some(header.point());
+        batch.headers.push(header);
+        batch.encoded.push(bytes_of_entry);
         Ok(())
     }
 
     fn seal(
         &mut self,
-        draft: Draft,
+        draft: DraftEntry,
         offset: u64,
         entry_bytes: u64,
-    ) -> Result<(EntryHead, Image), AppendError> {
-        let Draft { log_index, term, kind, unit_count, payload: mut parts, effects } = draft;
+    ) -> Result<(EntryHeader, EntryBytes), AppendError> {
+        let DraftEntry { log_index, term, kind, unit_count, payload: mut parts, effects } = draft;
         assert!(effects.is_empty() || kind == EntryKind::Units, "effects in an entry of kind {kind:?}");
         if kind == EntryKind::Units {
-            let at = offset + ENTRY_HEAD_BYTES as u64;
+            let at = offset + ENTRY_HEADER_BYTES as u64;
             let now_ms = self.clock.wall_ms();
             self.sealer
                 .seal(log_index, &mut parts, at, unit_count, now_ms)
@@ -201,7 +203,7 @@ impl CommitLog {
             parts.push(effects.into_bytes());
         }
         let payload_bytes: usize = parts.iter().map(BytesMut::len).sum();
-        let head = EntryHead {
+        let header = EntryHeader {
             kind,
             flags,
             log_index,
@@ -211,15 +213,15 @@ impl CommitLog {
             payload_bytes: payload_bytes as u32,
             entry_bytes: entry_bytes as u32,
         };
-        let pad = entry_bytes as usize - ENTRY_HEAD_BYTES - payload_bytes;
-        let mut bytes = head.to_bytes();
+        let pad = entry_bytes as usize - ENTRY_HEADER_BYTES - payload_bytes;
+        let mut bytes = header.to_bytes();
         let mut crc = crc32c::crc32c(&bytes[CHECKED_AT..]);
         for part in &parts {
             crc = crc32c::crc32c_append(crc, part);
         }
         crc = crc32c::crc32c_append(crc, &PAD[..pad]);
         bytes[CRC_AT..CHECKED_AT].copy_from_slice(&crc.to_be_bytes());
-        Ok((head, Image::Draft { head: bytes, parts, pad }))
+        Ok((header, EntryBytes::Draft { header: bytes, parts, pad }))
     }
 
     fn verify(
@@ -228,31 +230,31 @@ impl CommitLog {
         last: Option<LogPoint>,
         offset: u64,
     ) -> Result<(), AppendError> {
-        let StoredEntry { head, bytes } = stored;
-        let log_index = head.log_index;
+        let StoredEntry { header, bytes } = stored;
+        let log_index = header.log_index;
         assert!(
-            bytes.len() == head.entry_bytes as usize,
+            bytes.len() == header.entry_bytes as usize,
             "a stored entry of {} bytes has {}",
-            head.entry_bytes,
+            header.entry_bytes,
             bytes.len()
         );
         verify_crc(bytes).map_err(|source| AppendError::Entry { log_index, source })?;
         if let Some(last) = last
-            && (head.term < last.term || !self.may_follow(last, log_index))
+            && (header.term < last.term || !self.may_follow(last, log_index))
         {
-            return Err(AppendError::Order { found: head.point(), last });
+            return Err(AppendError::Order { found: header.point(), last });
         }
-        if head.offset.0 != offset {
+        if header.offset.0 != offset {
             let expected = CommitlogOffset(offset);
-            return Err(AppendError::Place { log_index, found: head.offset, expected });
+            return Err(AppendError::Offset { log_index, found: header.offset, expected });
         }
         // Over a hole the leader's numbers are taken as they are.
-        if head.kind == EntryKind::Units && self.recount.is_none() {
-            let wrong = |source| AppendError::Entry { log_index, source };
-            stored.effects().map_err(wrong)?;
-            let units = stored.units().map_err(wrong)?;
+        if header.kind == EntryKind::Units && self.rebuild.is_none() {
+            let invalid = |source| AppendError::Entry { log_index, source };
+            stored.effects().map_err(invalid)?;
+            let units = stored.units().map_err(invalid)?;
             self.sealer
-                .observe(log_index, &units, offset + ENTRY_HEAD_BYTES as u64, head.unit_count)
+                .verify_sealed(log_index, &units, offset + ENTRY_HEADER_BYTES as u64, header.unit_count)
                 .map_err(|source| AppendError::Units { log_index, source })?;
         }
         Ok(())
@@ -281,26 +283,26 @@ impl CommitLog {
             (Arc::clone(&state.tail().segment), state.appended)
         };
         let mut rolled = batch.rolled.iter();
-        let mut slices: Vec<IoSlice<'_>> = Vec::with_capacity(4 * batch.images.len());
+        let mut slices: Vec<IoSlice<'_>> = Vec::with_capacity(4 * batch.encoded.len());
         let mut fillers = Vec::new(); // made first, for the slices borrow them
         for next in &batch.rolled {
-            let before = batch.heads.iter().rev().map(EntryHead::end).find(|end| end.0 <= next.base());
+            let before = batch.headers.iter().rev().map(EntryHeader::end).find(|end| end.0 <= next.base());
             fillers.push(filler(before.map_or(end, |end| end.0), next.base()));
         }
         let mut fillers = fillers.iter();
         let mut start = end;
-        for (head, image) in batch.heads.iter().zip(&batch.images) {
-            if head.offset.0 >= segment.limit() {
+        for (header, image) in batch.headers.iter().zip(&batch.encoded) {
+            if header.offset.0 >= segment.limit() {
                 let filler = fillers.next().expect("one a roll");
                 slices.extend(filler.as_ref().map(|filler| IoSlice::new(filler)));
                 write(&segment, start, &slices)?;
                 slices.clear();
                 segment = Arc::clone(rolled.next().expect("a segment was taken for every roll"));
-                start = head.offset.0;
+                start = header.offset.0;
             }
-            assert!(head.offset.0 >= end, "entry at {} overlaps the one that ends at {end}", head.offset);
+            assert!(header.offset.0 >= end, "entry at {} overlaps the one that ends at {end}", header.offset);
             image.push_to(&mut slices);
-            end = head.end().0;
+            end = header.end().0;
         }
         write(&segment, start, &slices)
     }
@@ -309,17 +311,20 @@ impl CommitLog {
     /// way, so that a full disk is known before an append needs it.
     pub(super) fn prepare_next(&self, tail: &Segment, end: u64) {
         let bytes = self.options.segment_bytes;
-        if tail.limit() - end < (bytes / 2).max(ROOM_AHEAD_BYTES.min(bytes)) || bytes <= ROOM_AHEAD_BYTES {
-            self.helper.prepare(tail.limit());
+        if tail.limit() - end < (bytes / 2).max(PREALLOCATE_AHEAD_BYTES.min(bytes))
+            || bytes <= PREALLOCATE_AHEAD_BYTES
+        {
+            self.maintenance.prepare(tail.limit());
         }
     }
 
     /// Makes written entries readable.
-    fn publish(&mut self, batch: Batch) -> (Vec<EntryHead>, Job) {
-        let Batch { heads, images, rolled, end, last } = batch;
-        for (head, image) in heads.iter().zip(images) {
-            if head.kind == EntryKind::Units && recent::ENTRY_BYTES.contains(&head.entry_bytes) {
-                sync::lock(&self.shared.recent).push(StoredEntry { head: *head, bytes: image.into_bytes() });
+    fn publish(&mut self, batch: Batch) -> (Vec<EntryHeader>, FlushJob) {
+        let Batch { headers, encoded, rolled, end, last } = batch;
+        for (header, image) in headers.iter().zip(encoded) {
+            if header.kind == EntryKind::Units && recent::ENTRY_BYTES.contains(&header.entry_bytes) {
+                sync::lock(&self.shared.recent)
+                    .push(StoredEntry { header: *header, bytes: image.into_bytes() });
             }
         }
         let mut rolled = rolled.into_iter();
@@ -330,56 +335,56 @@ impl CommitLog {
             let mut state = sync::write(&self.shared.state);
             before = state.appended;
             written.push(Arc::clone(&state.tail().segment));
-            for head in &heads {
-                if head.offset.0 >= state.tail().segment.limit() {
+            for header in &headers {
+                if header.offset.0 >= state.tail().segment.limit() {
                     let segment = rolled.next().expect("a segment was taken for every roll");
                     written.push(Arc::clone(&segment));
                     sidecars.extend(seal_tail(state.segments.back_mut().expect("a log has a segment")));
                     let index = SegmentIndex::new(segment.base());
                     tracing::info!(base = segment.base(), "new segment");
-                    state.segments.push_back(Part { segment, index });
+                    state.segments.push_back(IndexedSegment { segment, index });
                 }
-                state.segments.back_mut().expect("a log has a segment").index.push(head);
+                state.segments.back_mut().expect("a log has a segment").index.push(header);
             }
             state.appended = end;
             state.last = last;
         }
         let tail = Arc::clone(written.last().expect("it has the old tail at least"));
-        self.helper.written(&tail, before, end);
+        self.maintenance.on_written(&tail, before, end);
         self.prepare_next(&tail, end);
         let needs_sync = self.options.flush == FlushMode::Sync;
-        (heads, Job { written, began: None, end, needs_sync, done: None, failed: None, sidecars })
+        (headers, FlushJob { written, started: None, end, needs_sync, done: None, error: None, sidecars })
     }
 }
 
 /// Base and sidecar of a segment that takes no more entries; `None` if it has none.
-pub(super) fn seal_tail(part: &mut Part) -> Option<(u64, Vec<u8>)> {
+pub(super) fn seal_tail(part: &mut IndexedSegment) -> Option<(u64, Vec<u8>)> {
     part.index.first()?;
     part.index.seal();
     Some((part.segment.base(), encode_sidecar(part.segment.base(), &part.index)?))
 }
 
-impl Pending {
+impl PendingEntry {
     fn entry_bytes(&self) -> u64 {
         match self {
             Self::Draft(draft) => {
                 let units: u64 = draft.payload.iter().map(|part| part.len() as u64).sum();
                 entry_bytes_for(units + draft.effects.bytes())
             }
-            Self::Sealed(stored) => u64::from(stored.head.entry_bytes),
+            Self::Sealed(stored) => u64::from(stored.header.entry_bytes),
         }
     }
 }
 
 /// What ends a segment that no further entry fits in; `None` if it is full to the last byte.
-fn filler(end: u64, next_base: u64) -> Option<[u8; FILLER_HEAD_BYTES]> {
-    let left = next_base - end;
-    if left == 0 {
+fn filler(end: u64, next_base: u64) -> Option<[u8; FILLER_HEADER_BYTES]> {
+    let remaining = next_base - end;
+    if remaining == 0 {
         return None;
     }
-    let mut filler = [0; FILLER_HEAD_BYTES];
+    let mut filler = [0; FILLER_HEADER_BYTES];
     filler[..4].copy_from_slice(&FILLER_MAGIC.to_be_bytes());
-    filler[4..].copy_from_slice(&(left as u32).to_be_bytes());
+    filler[4..].copy_from_slice(&(remaining as u32).to_be_bytes());
     Some(filler)
 }
 

@@ -24,8 +24,8 @@ fn append(log: &mut CommitLog, log_index: u64, term: u64, body_bytes: usize) {
 /// The indexes of the entries in memory from `first` on, each compared with the file.
 fn recent(log: &CommitLog, first: u64, bytes_max: u64) -> Vec<u64> {
     let entries = log.reader().recent_entries(first..u64::MAX, bytes_max);
-    assert!(entries.iter().all(|entry| entry.bytes == stored(log, entry.head.log_index).1));
-    entries.iter().map(|entry| entry.head.log_index).collect()
+    assert!(entries.iter().all(|entry| entry.bytes == stored(log, entry.header.log_index).1));
+    entries.iter().map(|entry| entry.header.log_index).collect()
 }
 
 #[test]

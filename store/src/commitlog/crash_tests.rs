@@ -8,11 +8,11 @@ use bytes::BytesMut;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::{CommitLog, Draft, EffectList, EntryKind, FlushMode, Pending};
+use super::{CommitLog, DraftEntry, EffectList, EntryKind, FlushMode, PendingEntry};
 use crate::LogPoint;
-use crate::checkpoint::{Checkpoints, Keep, SealState};
+use crate::checkpoint::{CheckpointKind, Checkpoints, SealState};
 use crate::sim::SimDisk;
-use crate::testing::{self, Told};
+use crate::testing::{self, CallbackLog};
 
 /// What the log should hold.
 #[derive(Clone, Default)]
@@ -48,7 +48,7 @@ impl Model {
         ends.into_iter().map(|((topic, queue_id), next)| (topic, queue_id, next)).collect()
     }
 
-    fn draw(&self, rng: &mut StdRng, index: usize) -> Entry {
+    fn random_entry(&self, rng: &mut StdRng, index: usize) -> Entry {
         let point = LogPoint { term: self.term, log_index: index as u64 };
         match rng.random_range(0..8) {
             0 => Entry { point, kind: EntryKind::Blank, units: Vec::new(), payload: Vec::new() },
@@ -72,7 +72,7 @@ impl Model {
 }
 
 impl Entry {
-    fn draft(&self) -> Draft {
+    fn draft(&self) -> DraftEntry {
         let payload: Vec<BytesMut> = match self.kind {
             EntryKind::Units => {
                 let unit =
@@ -85,7 +85,7 @@ impl Entry {
         if self.kind == EntryKind::Units && !self.payload.is_empty() {
             effects.push(0, self.units.len() as u32, &self.payload);
         }
-        Draft {
+        DraftEntry {
             log_index: self.point.log_index,
             term: self.point.term,
             kind: self.kind,
@@ -97,7 +97,7 @@ impl Entry {
 }
 
 /// One random life of a log, until the power goes off. `Err` says that it has.
-fn live(
+fn run_workload(
     log: &mut CommitLog,
     checkpoints: &mut Checkpoints,
     model: &mut Model,
@@ -110,13 +110,13 @@ fn live(
             0..10 => {
                 let count = rng.random_range(1..4);
                 let first = model.entries.len() + 1;
-                let new: Vec<_> = (0..count).map(|n| model.draw(rng, first + n)).collect();
+                let new: Vec<_> = (0..count).map(|n| model.random_entry(rng, first + n)).collect();
                 model.entries.extend(new.iter().cloned());
-                let told = Told::default();
-                let pending = new.iter().map(|entry| Pending::Draft(entry.draft())).collect();
-                log.append(pending, told.done(0)).map_err(drop)?;
-                assert_eq!(told.all().len(), 1, "a callback for every append");
-                if !told.all()[0].1 {
+                let results = CallbackLog::default();
+                let pending = new.iter().map(|entry| PendingEntry::Draft(entry.draft())).collect();
+                log.append(pending, results.done(0)).map_err(drop)?;
+                assert_eq!(results.all().len(), 1, "a callback for every append");
+                if !results.all()[0].1 {
                     return Err(());
                 }
                 if is_sync {
@@ -124,9 +124,9 @@ fn live(
                 }
             }
             10..12 => {
-                let (done, told) = testing::done();
+                let (done, results) = testing::done();
                 log.flush_barrier(done);
-                told.recv().unwrap().map_err(drop)?;
+                results.recv().unwrap().map_err(drop)?;
                 model.durable = model.entries.len();
             }
             12..15 => {
@@ -163,15 +163,15 @@ fn checkpoint_at(
     model: &mut Model,
     at: usize,
 ) -> Result<(), ()> {
-    let (done, told) = testing::done();
+    let (done, results) = testing::done();
     log.flush_barrier(done);
-    told.recv().unwrap().map_err(drop)?;
+    results.recv().unwrap().map_err(drop)?;
     model.durable = model.entries.len();
-    let place = log.reader().position(at as u64).unwrap().unwrap();
+    let position = log.reader().position(at as u64).unwrap().unwrap();
     let seal = SealState { queue_ends: model.ends(at), last_store_timestamp_ms: testing::START_MS };
-    let next_offset = place.offset.plus(u64::from(place.entry_bytes));
-    let written = testing::checkpoint(checkpoints, place.point, next_offset, &seal, &at.to_be_bytes());
-    checkpoints.name(written.map_err(drop)?, Keep::Newest).map(drop).map_err(drop)
+    let next_offset = position.offset.plus(u64::from(position.entry_bytes));
+    let written = testing::checkpoint(checkpoints, position.point, next_offset, &seal, &at.to_be_bytes());
+    checkpoints.publish(written.map_err(drop)?, CheckpointKind::Newest).map(drop).map_err(drop)
 }
 
 /// Opens the log, compares it with the model, and makes the model agree with what may differ.
@@ -200,13 +200,13 @@ fn check(disk: &SimDisk, flush: FlushMode, model: &mut Model) -> (CommitLog, Che
     assert_eq!(found.len(), last - purged, "entries from {purged} to {last}");
     for (entry, stored) in model.entries[purged..].iter().zip(&found) {
         stored.verify().unwrap();
-        assert_eq!((stored.head.point(), stored.head.kind), (entry.point, entry.kind));
+        assert_eq!((stored.header.point(), stored.header.kind), (entry.point, entry.kind));
         if entry.kind == EntryKind::Units {
             let effects = stored.effects().unwrap();
             let records: Vec<_> = effects.iter().map(|effect| effect.record.as_ref()).collect();
-            let wanted: Vec<_> =
+            let expected: Vec<_> =
                 Some(&*entry.payload).filter(|payload| !payload.is_empty()).into_iter().collect();
-            assert_eq!(records, wanted);
+            assert_eq!(records, expected);
         } else {
             assert_eq!(stored.payload(), entry.payload);
         }
@@ -224,7 +224,7 @@ fn check(disk: &SimDisk, flush: FlushMode, model: &mut Model) -> (CommitLog, Che
 }
 
 /// Lives, is cut at every step, recovers; then twice more.
-fn cut_everywhere(seed: u64, flush: FlushMode, ending: Ending) {
+fn crash_at_every_step(seed: u64, flush: FlushMode, crash_kind: CrashKind) {
     let mut total = None;
     let mut cut = 1;
     while total.is_none_or(|total| cut <= total) {
@@ -235,24 +235,24 @@ fn cut_everywhere(seed: u64, flush: FlushMode, ending: Ending) {
             // A cut while the log is opened must not hurt either.
             if round > 0 {
                 let cut_rng = rng.random_range(0..30);
-                disk.cut_after(cut_rng);
+                disk.cut_power_after(cut_rng);
                 let (platform, _) = testing::platform(Arc::new(disk.clone()));
                 drop(testing::open(&platform, flush));
-                disk = after(&disk, ending, &mut rng);
+                disk = restart(&disk, crash_kind, &mut rng);
             }
             let (mut log, mut checkpoints) = check(&disk, flush, &mut model);
             let before = disk.steps();
             if round == 0 {
-                disk.cut_after(cut as u64);
+                disk.cut_power_after(cut as u64);
             } else {
-                disk.cut_after(rng.random_range(1..60));
+                disk.cut_power_after(rng.random_range(1..60));
             }
-            let lived = live(&mut log, &mut checkpoints, &mut model, &mut rng, 40);
-            if round == 0 && lived.is_ok() {
+            let outcome = run_workload(&mut log, &mut checkpoints, &mut model, &mut rng, 40);
+            if round == 0 && outcome.is_ok() {
                 total = Some((disk.steps() - before) as usize);
             }
             drop(log);
-            disk = after(&disk, ending, &mut rng);
+            disk = restart(&disk, crash_kind, &mut rng);
         }
         check(&disk, flush, &mut model);
         cut += 1;
@@ -261,42 +261,42 @@ fn cut_everywhere(seed: u64, flush: FlushMode, ending: Ending) {
 
 /// How lives end.
 #[derive(Clone, Copy)]
-enum Ending {
+enum CrashKind {
     PowerLoss,
     Kill,
     Either,
 }
 
-fn after(disk: &SimDisk, ending: Ending, rng: &mut StdRng) -> SimDisk {
-    let is_kill = match ending {
-        Ending::PowerLoss => false,
-        Ending::Kill => true,
-        Ending::Either => rng.random(),
+fn restart(disk: &SimDisk, crash_kind: CrashKind, rng: &mut StdRng) -> SimDisk {
+    let is_kill = match crash_kind {
+        CrashKind::PowerLoss => false,
+        CrashKind::Kill => true,
+        CrashKind::Either => rng.random(),
     };
     if is_kill { disk.kill(rng.random()) } else { disk.crash(rng.random()) }
 }
 
-fn cut_with_seeds(first: u64, ending: Ending) {
+fn crash_with_seeds(first: u64, crash_kind: CrashKind) {
     let first = testing::seed(first);
     for seed in first..first + 10 {
         println!("seed {seed}");
         for flush in [FlushMode::Sync, FlushMode::Async { interval_ms: 500 }] {
-            cut_everywhere(seed, flush, ending);
+            crash_at_every_step(seed, flush, crash_kind);
         }
     }
 }
 
 #[test]
-fn no_loss_of_power_loses_a_durable_entry_or_changes_one() {
-    cut_with_seeds(1, Ending::PowerLoss);
+fn durable_entries_survive_power_loss() {
+    crash_with_seeds(1, CrashKind::PowerLoss);
 }
 
 #[test]
-fn no_kill_loses_an_entry_that_was_written() {
-    cut_with_seeds(4000, Ending::Kill);
+fn written_entries_survive_a_kill() {
+    crash_with_seeds(4000, CrashKind::Kill);
 }
 
 #[test]
-fn no_loss_of_power_after_a_kill_loses_what_was_found_after_the_kill() {
-    cut_with_seeds(200, Ending::Either);
+fn entries_recovered_after_a_kill_survive_power_loss() {
+    crash_with_seeds(200, CrashKind::Either);
 }

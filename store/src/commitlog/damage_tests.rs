@@ -11,14 +11,14 @@ use platform::{Disk, OpenMode, OsDisk, Platform};
 use super::tests::{SYNC, draft, fill, overwrite, reopen, segment_path, stored, written};
 use super::*;
 use crate::CommitlogOffset;
-use crate::checkpoint::{Checkpoints, Keep, SealState};
+use crate::checkpoint::{CheckpointKind, Checkpoints, SealState};
 use crate::sim::SimDisk;
 use crate::sync;
 use crate::testing::{self, command, ignore, open, platform, unit, units};
 
 /// The older record spoke of segments that were gone, and the log could not be opened.
 #[test]
-fn a_purged_log_begins_where_it_did_after_the_loss_of_either_slot() {
+fn log_start_survives_the_loss_of_either_purge_slot() {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, ..) = open(&platform, SYNC).unwrap();
@@ -31,7 +31,7 @@ fn a_purged_log_begins_where_it_did_after_the_loss_of_either_slot() {
     log.close().unwrap();
     for slot in [0, 4096] {
         let disk = disk.crash(5);
-        disk.rot(Path::new("/log/purge"), slot + 9);
+        disk.corrupt(Path::new("/log/purge"), slot + 9);
         let (log, recovery) = reopen_with_peers(&disk).unwrap();
         assert_eq!((log.reader().ends().min, recovery.purged), (min, Some(purged)));
     }
@@ -40,7 +40,7 @@ fn a_purged_log_begins_where_it_did_after_the_loss_of_either_slot() {
 /// Below a checkpoint payloads are not read at the start. A term was believed there that a bit had changed: the log was cut
 /// behind it, and its last entry counted for more than all that the others had.
 #[test]
-fn a_changed_term_below_a_checkpoint_is_not_believed() {
+fn corrupt_term_below_a_checkpoint_is_detected() {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, _, checkpoints) = open(&platform, SYNC).unwrap();
@@ -49,23 +49,23 @@ fn a_changed_term_below_a_checkpoint_is_not_believed() {
         // Of the members the checkpoint knows, whatever becomes of these.
         let kind = if [1, 20, 21].contains(&n) { EntryKind::Membership } else { EntryKind::Command };
         let term = if n <= 20 { 1 } else { 0x41 };
-        log.append(draft(Draft { kind, ..command(n, term, b"a") }), ignore()).unwrap();
+        log.append(draft(DraftEntry { kind, ..command(n, term, b"a") }), ignore()).unwrap();
     }
     log.set_committed(40).unwrap();
     let last = stored(&log, 40);
     let next_offset = CommitlogOffset(last.0 + last.1.len() as u64);
     let point = log.reader().last().unwrap();
-    let unnamed = testing::checkpoint(&checkpoints, point, next_offset, &SealState::default(), b"").unwrap();
-    checkpoints.name(unnamed, Keep::Newest).unwrap();
-    let places: Vec<u64> = (1..=40).map(|n| stored(&log, n).0).collect();
+    let staged = testing::checkpoint(&checkpoints, point, next_offset, &SealState::default(), b"").unwrap();
+    checkpoints.publish(staged, CheckpointKind::Newest).unwrap();
+    let positions: Vec<u64> = (1..=40).map(|n| stored(&log, n).0).collect();
     log.close().unwrap();
     for n in [1, 2, 19, 20, 21, 22, 39, 40] {
-        for at in 0..ENTRY_HEAD_BYTES {
+        for at in 0..ENTRY_HEADER_BYTES {
             let disk = disk.crash(3);
-            disk.rot(&segment_path(0), places[n - 1] as usize + at);
+            disk.corrupt(&segment_path(0), positions[n - 1] as usize + at);
             let (log, recovery) = reopen_with_peers(&disk).unwrap();
-            let told = (recovery.last, recovery.cut_bytes, recovery.maybe_forgot);
-            assert_eq!(told, (Some(point), 0, false), "entry {n}, byte {at}");
+            let result = (recovery.last, recovery.truncated_bytes, recovery.may_have_lost_data);
+            assert_eq!(result, (Some(point), 0, false), "entry {n}, byte {at}");
             let of_term = |log_index| log.reader().point(log_index).unwrap().term;
             assert_eq!([20, 21].map(of_term), [1, 0x41], "entry {n}, byte {at}");
         }
@@ -74,7 +74,7 @@ fn a_changed_term_below_a_checkpoint_is_not_believed() {
 
 /// S2: messages, then more commands than retention ever looked at, until the segment is sealed.
 #[test]
-fn the_age_of_a_segment_is_that_of_its_last_message_however_far_back_it_is() {
+fn segment_age_comes_from_its_last_message() {
     let disk = SimDisk::new();
     let (platform, clock) = platform(Arc::new(disk.clone()));
     let mut options = testing::options("/log", SYNC);
@@ -97,7 +97,7 @@ fn the_age_of_a_segment_is_that_of_its_last_message_however_far_back_it_is() {
 
     let (at, _) = stored(&log, 3);
     sync::lock(&log.shared.last_stored_ms).clear();
-    overwrite(&disk, 0, at + ENTRY_HEAD_BYTES as u64 + 60, b"rot");
+    overwrite(&disk, 0, at + ENTRY_HEADER_BYTES as u64 + 60, b"rot");
     let unknown = log.reader().last_stored_ms(&segments[0]);
     assert!(matches!(unknown, Err(ReadError::Damaged { log_index: 3, .. })), "{unknown:?}");
 }
@@ -114,7 +114,7 @@ fn reopen_with_peers(disk: &SimDisk) -> Result<(CommitLog, Recovery), OpenError>
 
 /// S3: `ends` is written without a sync, so after a loss of power it may be as old as it likes.
 #[test]
-fn a_bad_entry_below_what_was_reported_durable_is_a_hole_that_is_kept_and_never_a_torn_tail() {
+fn bad_entry_below_the_durable_mark_is_a_hole() {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, ..) = open(&platform, SYNC).unwrap();
@@ -123,7 +123,7 @@ fn a_bad_entry_below_what_was_reported_durable_is_a_hole_that_is_kept_and_never_
     ends.read_exact_at(&mut old_ends, 0).unwrap();
     fill(&mut log, 1, 100);
     log.set_committed(99).unwrap();
-    let places: Vec<(u64, Bytes)> = (1..=100).map(|n| stored(&log, n)).collect();
+    let positions: Vec<(u64, Bytes)> = (1..=100).map(|n| stored(&log, n)).collect();
     drop(log);
     let crashed = || {
         let disk = disk.crash(7);
@@ -133,41 +133,41 @@ fn a_bad_entry_below_what_was_reported_durable_is_a_hole_that_is_kept_and_never_
         disk
     };
     let (_, recovery) = reopen_with_peers(&crashed()).unwrap();
-    assert_eq!((recovery.last.unwrap().log_index, recovery.maybe_forgot), (100, false));
-    let whole = reopen(&crashed(), SYNC).unwrap().0.reader().digest(1, 100).unwrap();
+    assert_eq!((recovery.last.unwrap().log_index, recovery.may_have_lost_data), (100, false));
+    let original = reopen(&crashed(), SYNC).unwrap().0.reader().digest(1, 100).unwrap();
     for n in [1, 40, 98, 99] {
         for at in [2, 9, 30, 60] {
             let disk = crashed();
-            let offset = places[n - 1].0;
-            disk.rot(&segment_path(offset / 4096 * 4096), (offset % 4096) as usize + at);
+            let offset = positions[n - 1].0;
+            disk.corrupt(&segment_path(offset / 4096 * 4096), (offset % 4096) as usize + at);
             let alone = reopen(&disk.kill(0), SYNC).err().unwrap();
             assert!(matches!(alone, OpenError::DamagedBelowFlushed { .. }), "{alone}");
-            let mended = disk.kill(0);
-            let (mut log, recovery) = reopen_with_peers(&mended).unwrap();
+            let repaired = disk.kill(0);
+            let (mut log, recovery) = reopen_with_peers(&repaired).unwrap();
             // Nothing behind it is cut, so nothing was forgotten.
             let reader = log.reader();
             assert_eq!(recovery.last.map_or(0, |last| last.log_index), 100, "entry {n}, byte {at}");
-            assert!(!recovery.maybe_forgot && recovery.cut_bytes == 0, "entry {n}, byte {at}");
+            assert!(!recovery.may_have_lost_data && recovery.truncated_bytes == 0, "entry {n}, byte {at}");
             let damage = reader.damage();
             if at == 9 || at == 60 {
                 assert_eq!(damage.len(), 1, "entry {n}, byte {at}");
                 assert_eq!(
-                    reader.missing(&damage[0].stretch),
+                    reader.missing_entries(&damage[0].range),
                     [(n as u64, n as u64 + 1)],
                     "entry {n}, byte {at}"
                 );
                 reader.entries(n as u64..n as u64 + 1, 1).unwrap()[0].verify().unwrap_err();
                 // It follows a leader meanwhile, and numbers messages itself once it is mended.
                 log.append(draft(command(101, 1, b"a")), ignore()).unwrap();
-                let numbers = draft(units(102, 1, vec![unit("T", 0, b"b", "", 0)]));
-                let refused = log.append(numbers, ignore()).err().unwrap();
+                let messages = draft(units(102, 1, vec![unit("T", 0, b"b", "", 0)]));
+                let error = log.append(messages, ignore()).err().unwrap();
                 assert!(
-                    matches!(refused, AppendError::Uncounted { log_index } if log_index == n as u64),
-                    "{refused}"
+                    matches!(error, AppendError::OffsetsUnknown { log_index } if log_index == n as u64),
+                    "{error}"
                 );
-                assert!(reader.repair(&damage[0].stretch, &[places[n - 1].1.clone()]).unwrap().is_empty());
-                let numbers = draft(units(102, 1, vec![unit("T", 0, b"b", "", 0)]));
-                log.append(numbers, ignore()).unwrap();
+                assert!(reader.repair(&damage[0].range, &[positions[n - 1].1.clone()]).unwrap().is_empty());
+                let messages = draft(units(102, 1, vec![unit("T", 0, b"b", "", 0)]));
+                log.append(messages, ignore()).unwrap();
             } else {
                 assert_eq!(
                     damage,
@@ -175,23 +175,23 @@ fn a_bad_entry_below_what_was_reported_durable_is_a_hole_that_is_kept_and_never_
                     "the header of entry {n}, byte {at}, follows from its place and checksum"
                 );
             }
-            assert_eq!(reader.digest(1, 100).unwrap(), whole, "entry {n}, byte {at}");
+            assert_eq!(reader.digest(1, 100).unwrap(), original, "entry {n}, byte {at}");
             drop(log);
-            let (_, recovery) = reopen_with_peers(&mended.crash(1)).unwrap();
-            assert!(recovery.last.unwrap().log_index >= 100 && !recovery.maybe_forgot);
+            let (_, recovery) = reopen_with_peers(&repaired.crash(1)).unwrap();
+            assert!(recovery.last.unwrap().log_index >= 100 && !recovery.may_have_lost_data);
         }
     }
     // The last one is proved by nothing yet: it may have been torn.
     let disk = crashed();
-    let offset = places[99].0;
-    disk.rot(&segment_path(offset / 4096 * 4096), (offset % 4096) as usize + 60);
+    let offset = positions[99].0;
+    disk.corrupt(&segment_path(offset / 4096 * 4096), (offset % 4096) as usize + 60);
     let (_, recovery) = reopen_with_peers(&disk).unwrap();
-    assert_eq!((recovery.last.unwrap().log_index, recovery.maybe_forgot), (99, false));
+    assert_eq!((recovery.last.unwrap().log_index, recovery.may_have_lost_data), (99, false));
 }
 
 /// S3: what is proved follows a truncation, and is proved without another append once the log is idle.
 #[test]
-fn what_is_proved_goes_back_with_a_truncation_and_forward_when_the_log_is_idle() {
+fn durable_mark_follows_truncation_and_advances_when_idle() {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, ..) = open(&platform, SYNC).unwrap();
@@ -199,20 +199,20 @@ fn what_is_proved_goes_back_with_a_truncation_and_forward_when_the_log_is_idle()
     log.truncate_after(Some(30)).unwrap();
     drop(log);
     let (_, recovery) = reopen_with_peers(&disk.crash(0)).unwrap();
-    assert_eq!((recovery.last.unwrap().log_index, recovery.maybe_forgot), (30, false));
+    assert_eq!((recovery.last.unwrap().log_index, recovery.may_have_lost_data), (30, false));
 
     let dir = tempfile::tempdir().unwrap();
     let platform = Platform { disk: Arc::new(OsDisk), ..Platform::os() };
     let mut checkpoints = Checkpoints::open(Arc::new(OsDisk), dir.path().join("checkpoints")).unwrap();
     let options = LogOptions { segment_bytes: 1 << 20, ..LogOptions::new(dir.path()) };
     let (mut log, _) = CommitLog::open(&platform, options, &mut checkpoints).unwrap();
-    let (done, told) = testing::done();
+    let (done, result) = testing::done();
     log.append(draft(command(1, 1, b"alone")), done).unwrap();
-    told.recv().unwrap().unwrap();
+    result.recv().unwrap().unwrap();
     let segment = Arc::clone(&sync::read(&log.shared.state).tail().segment);
     let end = log.reader().ends().appended.0;
     let deadline = platform.clock.monotonic() + std::time::Duration::from_secs(20);
-    while evidence::Evidence::read(&segment).unwrap().is_none_or(|proved| proved.flushed < end) {
+    while durable_mark::DurableMark::read(&segment).unwrap().is_none_or(|mark| mark.flushed < end) {
         assert!(platform.clock.monotonic() < deadline, "not proved up to {end}");
         std::thread::yield_now();
     }
@@ -230,10 +230,11 @@ fn a_damaged_slot_fences_and_the_fence_outlives_the_slot() {
         let path = Path::new("/log").join(name);
         for slot in [0, 4096] {
             let damaged = disk.kill(0);
-            damaged.rot(&path, slot + 5);
-            let fenced = |disk: &SimDisk| reopen(disk, SYNC).map(|(_, recovery, _)| recovery.maybe_forgot);
-            let whole = !fenced(&disk.kill(0)).unwrap();
-            assert!(whole, "{name} as it was");
+            damaged.corrupt(&path, slot + 5);
+            let fenced =
+                |disk: &SimDisk| reopen(disk, SYNC).map(|(_, recovery, _)| recovery.may_have_lost_data);
+            let original = !fenced(&disk.kill(0)).unwrap();
+            assert!(original, "{name} as it was");
             match fenced(&damaged) {
                 Ok(is_fenced) => assert!(is_fenced, "{name}, slot at {slot}"),
                 // An old purge point names entries that are gone: refused, in words.
@@ -248,7 +249,7 @@ fn a_damaged_slot_fences_and_the_fence_outlives_the_slot() {
 
 /// S17: every byte of a sealed segment's entries, headers included, is mended with what another node has.
 #[test]
-fn a_damaged_stretch_is_found_by_the_scrub_and_written_anew_with_another_nodes_bytes() {
+fn scrub_finds_damage_and_a_replica_repairs_it() {
     let make = || {
         let disk = SimDisk::new();
         let (platform, _) = platform(Arc::new(disk.clone()));
@@ -271,45 +272,46 @@ fn a_damaged_stretch_is_found_by_the_scrub_and_written_anew_with_another_nodes_b
         reader.damage()
     };
     assert_eq!(scrub(), []);
-    let whole = reader.digest(1, 60).unwrap();
+    let original = reader.digest(1, 60).unwrap();
     let sealed = reader.segments().iter().filter(|segment| segment.is_sealed).count();
     assert!(sealed >= 3);
     let (offset, bytes) = stored(&log, 5);
     for at in [0, 5, 9, 14, 20, 29, 37, 45, 60, bytes.len() as u64 - 10] {
-        disk.rot(&segment_path(0), (offset + at) as usize);
+        disk.corrupt(&segment_path(0), (offset + at) as usize);
         let damage = scrub();
         assert_eq!(damage.len(), 1, "byte {at}: {damage:?}");
-        let stretch = damage[0].stretch;
-        assert!(stretch.start.0 <= offset && offset < stretch.end.0);
-        reader.stretch(&stretch).unwrap_err();
-        assert_eq!(reader.missing(&stretch), [(5, 6)], "byte {at}: those around it are intact");
+        let range = damage[0].range;
+        assert!(range.start.0 <= offset && offset < range.end.0);
+        reader.read_verified(&range).unwrap_err();
+        assert_eq!(reader.missing_entries(&range), [(5, 6)], "byte {at}: those around it are intact");
         let entry =
             reader.entry_at_offset(CommitlogOffset(offset + bytes.len() as u64 + 60)).unwrap().unwrap();
-        assert_eq!((entry.head.log_index, entry.verify()), (6, Ok(())), "byte {at}: as is the next one");
-        let fetched = other.reader().intact(stretch.first_index, stretch.next_index);
-        assert_eq!(fetched.len() as u64, stretch.next_index - stretch.first_index);
-        let mut unfit = fetched.clone();
-        let five = (5 - stretch.first_index) as usize;
-        unfit[five] = fetched[five].iter().enumerate().map(|(at, byte)| byte ^ u8::from(at == 70)).collect();
-        assert_eq!(reader.repair(&stretch, &unfit).unwrap(), [(5, 6)]);
+        assert_eq!((entry.header.log_index, entry.verify()), (6, Ok(())), "byte {at}: as is the next one");
+        let fetched = other.reader().read_intact(range.first_index, range.next_index);
+        assert_eq!(fetched.len() as u64, range.next_index - range.first_index);
+        let mut corrupted = fetched.clone();
+        let five = (5 - range.first_index) as usize;
+        corrupted[five] =
+            fetched[five].iter().enumerate().map(|(at, byte)| byte ^ u8::from(at == 70)).collect();
+        assert_eq!(reader.repair(&range, &corrupted).unwrap(), [(5, 6)]);
         assert_eq!(reader.damage().len(), 1);
-        assert!(reader.repair(&stretch, &fetched).unwrap().is_empty());
-        assert_eq!((scrub(), reader.digest(1, 60).unwrap()), (Vec::new(), whole), "byte {at}");
+        assert!(reader.repair(&range, &fetched).unwrap().is_empty());
+        assert_eq!((scrub(), reader.digest(1, 60).unwrap()), (Vec::new(), original), "byte {at}");
     }
     // Damaged on every copy: nobody gives it, and nothing is written over it.
-    disk.rot(&segment_path(0), offset as usize + 60);
+    disk.corrupt(&segment_path(0), offset as usize + 60);
     assert!(matches!(reader.digest(1, 60), Err(ReadError::Damaged { log_index: 5, .. })));
     assert_eq!(reader.damage().len(), 1, "a reader that tests a checksum tells of it as well");
-    reader.note_damage(CommitlogOffset(log.reader().ends().appended.0 - 8), "intact all the same");
+    reader.report_damage(CommitlogOffset(log.reader().ends().appended.0 - 8), "intact all the same");
     assert_eq!(reader.damage().len(), 1);
-    assert!(!reader.damage()[0].is_everywhere);
-    reader.note_everywhere(&reader.damage()[0].stretch, true);
-    assert!(reader.damage()[0].is_everywhere);
+    assert!(!reader.damage()[0].is_lost);
+    reader.set_lost(&reader.damage()[0].range, true);
+    assert!(reader.damage()[0].is_lost);
 }
 
 /// G15: many bad entries, single ones and neighbours, at the ends of segments and of terms: what is intact is kept.
 #[test]
-fn holes_are_kept_wherever_they_are_and_filled_from_a_log_without_them() {
+fn random_holes_are_kept_and_repaired() {
     let mut rng = <rand::rngs::StdRng as rand::SeedableRng>::seed_from_u64(testing::seed(15));
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
@@ -319,43 +321,43 @@ fn holes_are_kept_wherever_they_are_and_filled_from_a_log_without_them() {
     }
     log.set_committed(150).unwrap();
     let reader = log.reader();
-    let whole = reader.digest(1, 200).unwrap();
-    let places: Vec<(u64, Bytes)> = (1..=200).map(|n| stored(&log, n)).collect();
+    let original = reader.digest(1, 200).unwrap();
+    let positions: Vec<(u64, Bytes)> = (1..=200).map(|n| stored(&log, n)).collect();
     for round in 0..40 {
         let damaged = disk.kill(0);
         for _ in 0..rand::Rng::random_range(&mut rng, 1..6) {
             let n = rand::Rng::random_range(&mut rng, 1..200_usize);
-            let (offset, bytes) = &places[n - 1];
+            let (offset, bytes) = &positions[n - 1];
             let at = rand::Rng::random_range(&mut rng, 0..bytes.len());
-            damaged.rot(&segment_path(offset - offset % 4096), (offset % 4096) as usize + at);
+            damaged.corrupt(&segment_path(offset - offset % 4096), (offset % 4096) as usize + at);
         }
         let (found, recovery) = reopen_with_peers(&damaged).unwrap();
         let found_reader = found.reader();
-        if recovery.maybe_forgot {
+        if recovery.may_have_lost_data {
             // Two neighbours where a term changes, or the like: cut, and fenced.
-            assert!(recovery.cut_bytes > 0 || recovery.last.unwrap().log_index < 200, "round {round}");
+            assert!(recovery.truncated_bytes > 0 || recovery.last.unwrap().log_index < 200, "round {round}");
             continue;
         }
         assert_eq!(recovery.last.unwrap().log_index, 200, "round {round}");
         for damage in found_reader.damage() {
-            let given = reader.intact(damage.stretch.first_index, damage.stretch.next_index);
+            let fetched = reader.read_intact(damage.range.first_index, damage.range.next_index);
             assert_eq!(
-                found_reader.repair(&damage.stretch, &given).unwrap(),
+                found_reader.repair(&damage.range, &fetched).unwrap(),
                 [],
                 "round {round}: {damage:?}"
             );
         }
         assert_eq!(found_reader.damage(), [], "round {round}");
-        assert_eq!(found_reader.digest(1, 200).unwrap(), whole, "round {round}");
+        assert_eq!(found_reader.digest(1, 200).unwrap(), original, "round {round}");
         for n in 1..=200 {
-            assert_eq!(found_reader.position(n).unwrap().unwrap().offset.0, places[n as usize - 1].0);
+            assert_eq!(found_reader.position(n).unwrap().unwrap().offset.0, positions[n as usize - 1].0);
         }
     }
 }
 
 /// G15: zeros over several entries, as a disk that lost a page gives them: the log opens, whatever is behind them.
 #[test]
-fn a_log_opens_over_zeros_wherever_they_are() {
+fn log_opens_despite_zeroed_ranges() {
     let mut rng = <rand::rngs::StdRng as rand::SeedableRng>::seed_from_u64(testing::seed(16));
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
@@ -365,29 +367,29 @@ fn a_log_opens_over_zeros_wherever_they_are() {
     }
     log.set_committed(190).unwrap();
     let reader = log.reader();
-    let whole = reader.digest(1, 200).unwrap();
-    let places: Vec<u64> = (1..=200).map(|n| stored(&log, n).0).collect();
+    let original = reader.digest(1, 200).unwrap();
+    let positions: Vec<u64> = (1..=200).map(|n| stored(&log, n).0).collect();
     for round in 0..60 {
         let damaged = disk.kill(0);
-        let from = places[rand::Rng::random_range(&mut rng, 2..198_usize)];
+        let from = positions[rand::Rng::random_range(&mut rng, 2..198_usize)];
         let bytes = rand::Rng::random_range(&mut rng, 20..700).min(4096 - from % 4096);
         overwrite(&damaged, from - from % 4096, from % 4096 + 13, &vec![0; bytes as usize - 13]);
         let (found, recovery) =
             reopen_with_peers(&damaged).unwrap_or_else(|error| panic!("round {round}: {error}"));
-        if recovery.maybe_forgot {
+        if recovery.may_have_lost_data {
             continue; // cut, and fenced
         }
         for damage in found.reader().damage() {
-            let given = reader.intact(damage.stretch.first_index, damage.stretch.next_index);
-            assert_eq!(found.reader().repair(&damage.stretch, &given).unwrap(), [], "round {round}");
+            let fetched = reader.read_intact(damage.range.first_index, damage.range.next_index);
+            assert_eq!(found.reader().repair(&damage.range, &fetched).unwrap(), [], "round {round}");
         }
-        assert_eq!(found.reader().digest(1, 200).unwrap(), whole, "round {round}");
+        assert_eq!(found.reader().digest(1, 200).unwrap(), original, "round {round}");
     }
 }
 
 /// G15: of a stretch that is damaged on every node at another place, each gives what it has.
 #[test]
-fn what_is_damaged_elsewhere_on_each_node_is_mended_entry_by_entry() {
+fn replicas_with_different_damage_repair_each_other() {
     let make = || {
         let disk = SimDisk::new();
         let (platform, _) = platform(Arc::new(disk.clone()));
@@ -399,11 +401,11 @@ fn what_is_damaged_elsewhere_on_each_node_is_mended_entry_by_entry() {
         (disk, log)
     };
     let logs = [make(), make(), make()];
-    let whole = logs[0].1.reader().digest(1, 60).unwrap();
+    let original = logs[0].1.reader().digest(1, 60).unwrap();
     // One stretch is a whole segment here; each node lacks another entry of it, and all lack number 7.
-    for ((disk, log), lacks) in logs.iter().zip([&[2, 3, 7][..], &[5, 7], &[7, 8]]) {
-        for n in lacks {
-            disk.rot(&segment_path(0), stored(log, *n).0 as usize + 1);
+    for ((disk, log), missing_indexes) in logs.iter().zip([&[2, 3, 7][..], &[5, 7], &[7, 8]]) {
+        for n in missing_indexes {
+            disk.corrupt(&segment_path(0), stored(log, *n).0 as usize + 1);
         }
     }
     let readers = logs.each_ref().map(|(_, log)| log.reader());
@@ -411,10 +413,10 @@ fn what_is_damaged_elsewhere_on_each_node_is_mended_entry_by_entry() {
         reader.scrub(CommitlogOffset(0), 4096);
         let damage = reader.damage();
         assert_eq!(damage.len(), 1, "{damage:?}");
-        let mut missing = reader.missing(&damage[0].stretch);
+        let mut missing = reader.missing_entries(&damage[0].range);
         for other in &readers {
-            let given = other.intact(damage[0].stretch.first_index, damage[0].stretch.next_index);
-            missing = reader.repair(&damage[0].stretch, &given).unwrap();
+            let fetched = other.read_intact(damage[0].range.first_index, damage[0].range.next_index);
+            missing = reader.repair(&damage[0].range, &fetched).unwrap();
         }
         assert_eq!(missing, [(7, 8)]);
         assert_eq!(reader.entries(1..7, 1 << 20).unwrap().len(), 6);
@@ -422,16 +424,16 @@ fn what_is_damaged_elsewhere_on_each_node_is_mended_entry_by_entry() {
         reader.entries(7..8, 1 << 20).unwrap_err();
     }
     let (other, _) = make();
-    let (given, _) = (reopen(&other.kill(0), SYNC).unwrap().0.reader().intact(7, 8), other);
+    let (fetched, _) = (reopen(&other.kill(0), SYNC).unwrap().0.reader().read_intact(7, 8), other);
     for reader in &readers {
-        assert!(reader.repair(&reader.damage()[0].stretch, &given).unwrap().is_empty());
-        assert_eq!((reader.damage(), reader.digest(1, 60).unwrap()), (Vec::new(), whole));
+        assert!(reader.repair(&reader.damage()[0].range, &fetched).unwrap().is_empty());
+        assert_eq!((reader.damage(), reader.digest(1, 60).unwrap()), (Vec::new(), original));
     }
 }
 
 /// A header that cannot be read where a commit, a purge or a truncation has to know a place does not stop the log.
 #[test]
-fn a_damaged_header_does_not_stop_the_owner_of_the_log() {
+fn corrupt_header_does_not_stop_the_writer() {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, ..) = open(&platform, SYNC).unwrap();
@@ -441,7 +443,7 @@ fn a_damaged_header_does_not_stop_the_owner_of_the_log() {
     let at = |log: &CommitLog, n| (stored(log, n).0 % 4096) as usize;
     // In the middle of a sealed segment, where entries are found by walking, and in the last one.
     let middle = sealed.last.log_index / 2;
-    disk.rot(&segment_path(0), at(&log, middle) + 1);
+    disk.corrupt(&segment_path(0), at(&log, middle) + 1);
     log.set_committed(middle + 1).unwrap();
     let committed = log.committed().map_or(0, |committed| committed.log_index);
     assert!(committed <= middle + 1, "it may lag, and is not wrong: {committed}");
@@ -450,7 +452,7 @@ fn a_damaged_header_does_not_stop_the_owner_of_the_log() {
     let tail = reader.segments().last().unwrap().base.0;
     for n in [97, 98] {
         let offset = reader.position(n).unwrap().unwrap().offset.0;
-        disk.rot(&segment_path(tail), (offset % 4096) as usize + 1);
+        disk.corrupt(&segment_path(tail), (offset % 4096) as usize + 1);
     }
     log.set_committed(97).unwrap();
     assert_eq!(log.committed().unwrap().log_index, 97);
@@ -459,7 +461,7 @@ fn a_damaged_header_does_not_stop_the_owner_of_the_log() {
     assert_eq!(reader.last().unwrap().log_index, 100);
     let second = reader.segments()[1].first.log_index;
     let offset = reader.position(second).unwrap().unwrap().offset.0;
-    disk.rot(&segment_path(offset - offset % 4096), 1);
+    disk.corrupt(&segment_path(offset - offset % 4096), 1);
     log.purge_to(reader.point(second - 1).unwrap()).unwrap();
     assert_eq!(reader.ends().min.0, offset);
     assert_eq!(
@@ -471,17 +473,17 @@ fn a_damaged_header_does_not_stop_the_owner_of_the_log() {
 
 /// S24: the next segment is made ahead, so a full disk is known while the log still takes what is on its way.
 #[test]
-fn a_full_disk_is_told_before_an_append_needs_it_and_forgotten_when_there_is_room() {
+fn full_disk_is_detected_early_and_clears_when_space_returns() {
     let disk = SimDisk::new();
     let platform = Platform { disk: Arc::new(disk.clone()), ..Platform::os() };
     let mut checkpoints = Checkpoints::open(Arc::clone(&platform.disk), "/log/checkpoints").unwrap();
-    let options = LogOptions { helpers: Helpers::Threads, ..testing::options("/log", SYNC) };
+    let options = LogOptions { worker_mode: WorkerMode::Threads, ..testing::options("/log", SYNC) };
     let (mut log, _) = CommitLog::open(&platform, options, &mut checkpoints).unwrap();
     let reader = log.reader();
     let deadline = platform.clock.monotonic() + std::time::Duration::from_secs(30);
-    let wait = |what: &str, is_met: &dyn Fn() -> bool| {
+    let wait = |condition: &str, is_met: &dyn Fn() -> bool| {
         while !is_met() {
-            assert!(platform.clock.monotonic() < deadline, "{what}");
+            assert!(platform.clock.monotonic() < deadline, "{condition}");
             std::thread::yield_now();
         }
     };
@@ -495,16 +497,16 @@ fn a_full_disk_is_told_before_an_append_needs_it_and_forgotten_when_there_is_roo
     };
     fill(&mut log, 1, 1);
     roll(&mut log);
-    wait("no room", &|| reader.room_left().is_some());
-    let left = reader.room_left().unwrap();
+    wait("no room", &|| reader.remaining_capacity().is_some());
+    let left = reader.remaining_capacity().unwrap();
     assert!(left > 3_000, "{left} bytes are left for what is on its way");
     fill(&mut log, 1, 10);
-    assert!(reader.room_left().unwrap() < left);
+    assert!(reader.remaining_capacity().unwrap() < left);
     let next = reader.last().unwrap().log_index + 1;
     let too_much = log.append(draft(command(next, 1, &[0; 3_500])), ignore());
     assert!(matches!(too_much, Err(AppendError::Segment { .. })), "{too_much:?}");
     disk.set_capacity(None);
-    wait("room again, without anybody's doing", &|| reader.room_left().is_none());
+    wait("room again, without anybody's doing", &|| reader.remaining_capacity().is_none());
     roll(&mut log);
     let last = reader.last().unwrap();
     log.close().unwrap();
@@ -513,15 +515,15 @@ fn a_full_disk_is_told_before_an_append_needs_it_and_forgotten_when_there_is_roo
 
 /// Issue 8, part 4: after a failed sync the page cache holds what the disk does not.
 #[test]
-fn what_a_failed_sync_left_in_the_cache_is_written_again_at_the_next_start() {
+fn recovery_rewrites_pages_after_a_failed_sync() {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, ..) = open(&platform, SYNC).unwrap();
     fill(&mut log, 1, 30);
     disk.fail_sync_after(0);
-    let (done, told) = testing::done();
+    let (done, result) = testing::done();
     log.append(draft(command(31, 1, b"not on disk")), done).unwrap();
-    told.recv().unwrap().unwrap_err();
+    result.recv().unwrap().unwrap_err();
     drop(log);
     let disk = disk.kill(0);
     let last = reopen(&disk, SYNC).unwrap().1.last.unwrap().log_index;

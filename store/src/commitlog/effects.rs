@@ -18,7 +18,7 @@ const RECORD_AT: usize = RECORD_BYTES_AT + size_of::<u32>();
 const TRAILER_BYTES: usize = size_of::<u32>();
 
 /// Bytes of an effect besides its record, and of the list besides its effects: no list takes more for one effect.
-pub const EFFECT_HEAD_BYTES: usize = RECORD_AT + TRAILER_BYTES;
+pub const EFFECT_OVERHEAD_BYTES: usize = RECORD_AT + TRAILER_BYTES;
 
 /// One effect of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,14 +71,18 @@ impl EffectList {
 pub(super) fn read_list(mut rest: Bytes, unit_count: u32) -> Result<Vec<Effect>, EntryError> {
     let mut effects = Vec::new();
     while !rest.is_empty() {
-        let head = take(&mut rest, RECORD_AT)?;
+        let header = split_prefix(&mut rest, RECORD_AT)?;
         let [first_unit, units, bytes] =
-            [FIRST_UNIT_AT, UNITS_AT, RECORD_BYTES_AT].map(|at| u32_at(&head, at));
+            [FIRST_UNIT_AT, UNITS_AT, RECORD_BYTES_AT].map(|at| u32_at(&header, at));
         let end = u64::from(first_unit) + u64::from(units);
         if end > u64::from(unit_count) {
             return Err(EntryError::EffectUnits { end, unit_count });
         }
-        effects.push(Effect { first_unit, unit_count: units, record: take(&mut rest, bytes as usize)? });
+        effects.push(Effect {
+            first_unit,
+            unit_count: units,
+            record: split_prefix(&mut rest, bytes as usize)?,
+        });
     }
     Ok(effects)
 }
@@ -101,7 +105,7 @@ pub(super) fn split_list(mut payload: Bytes) -> Result<(Bytes, Bytes), EntryErro
 }
 
 /// Takes the first `bytes` off the front of `rest`.
-fn take(rest: &mut Bytes, bytes: usize) -> Result<Bytes, EntryError> {
+fn split_prefix(rest: &mut Bytes, bytes: usize) -> Result<Bytes, EntryError> {
     if rest.len() < bytes {
         return Err(EntryError::Effects { found: rest.len() as u64, needed: bytes as u64 });
     }
@@ -113,27 +117,27 @@ mod tests {
     use super::*;
     use crate::commitlog::layout::{EntryKind, FLAG_EFFECTS};
     use crate::testing::{START_MS, open, platform, unit};
-    use crate::{Draft, FlushMode, Pending, StoredEntry};
+    use crate::{DraftEntry, FlushMode, PendingEntry, StoredEntry};
 
-    fn draft(log_index: u64, units: Vec<BytesMut>, records: &[&[u8]]) -> Draft {
+    fn draft(log_index: u64, units: Vec<BytesMut>, records: &[&[u8]]) -> DraftEntry {
         let unit_count = units.len() as u32;
         let mut effects = EffectList::default();
         for record in records {
             effects.push(0, unit_count, record);
         }
-        Draft { log_index, term: 1, kind: EntryKind::Units, unit_count, payload: units, effects }
+        DraftEntry { log_index, term: 1, kind: EntryKind::Units, unit_count, payload: units, effects }
     }
 
     /// Written by one log, read by it, taken over by another one, and found after a restart.
     #[test]
-    fn effects_stand_behind_the_units_they_belong_to() {
+    fn effects_survive_replication_and_restart() {
         let disk = crate::sim::SimDisk::new();
-        let (machine, _) = platform(std::sync::Arc::new(disk));
-        let (mut log, ..) = open(&machine, FlushMode::Sync).unwrap();
+        let (leader_platform, _) = platform(std::sync::Arc::new(disk));
+        let (mut log, ..) = open(&leader_platform, FlushMode::Sync).unwrap();
         let units = || vec![unit("T", 0, b"a", "", 0), unit("T", 1, b"b", "", 0)];
         let drafts =
             [draft(1, units(), &[b"one", b""]), draft(2, Vec::new(), &[b"alone"]), draft(3, units(), &[])];
-        log.append(drafts.map(Pending::Draft).into(), Box::new(|done| done.unwrap())).unwrap();
+        log.append(drafts.map(PendingEntry::Draft).into(), Box::new(|done| done.unwrap())).unwrap();
         log.set_committed(3).unwrap();
         let entries = log.reader().entries(1..4, u64::MAX).unwrap();
         let effects: Vec<_> = entries.iter().map(|entry| entry.effects().unwrap()).collect();
@@ -151,17 +155,17 @@ mod tests {
 
         let (other, _) = platform(std::sync::Arc::new(crate::sim::SimDisk::new()));
         let (mut follower, ..) = open(&other, FlushMode::Sync).unwrap();
-        let sealed = entries.iter().cloned().map(Pending::Sealed).collect();
+        let sealed = entries.iter().cloned().map(PendingEntry::Sealed).collect();
         follower.append(sealed, Box::new(|done| done.unwrap())).unwrap();
         drop(log);
-        let (log, ..) = open(&machine, FlushMode::Sync).unwrap();
+        let (log, ..) = open(&leader_platform, FlushMode::Sync).unwrap();
         assert_eq!(log.reader().entries(1..4, u64::MAX).unwrap(), entries);
         assert_eq!(log.seal_state(), follower.seal_state());
         assert!(log.seal_state().last_store_timestamp_ms >= START_MS);
     }
 
     #[test]
-    fn the_bytes_of_a_list_stay_what_they_are() {
+    fn list_encoding_is_stable() {
         let mut effects = EffectList::default();
         assert_eq!((effects.bytes(), effects.clone().into_bytes().as_ref()), (0, &b""[..]));
         effects.push(0, 2, b"ab");
@@ -172,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_is_not_whole_is_told() {
+    fn malformed_list_is_rejected() {
         let mut effects = EffectList::default();
         effects.push(0, 0, b"record");
         let whole = effects.into_bytes();
@@ -181,18 +185,18 @@ mod tests {
             bytes.truncate(cut);
             assert!(entry_of(&bytes).effects().is_err(), "{cut} bytes of {}", whole.len());
         }
-        let mut foreign = EffectList::default();
-        foreign.push(0, 1, b"of a unit that is not there");
+        let mut invalid = EffectList::default();
+        invalid.push(0, 1, b"of a unit that is not there");
         assert_eq!(
-            entry_of(&foreign.into_bytes()).effects(),
+            entry_of(&invalid.into_bytes()).effects(),
             Err(EntryError::EffectUnits { end: 1, unit_count: 0 })
         );
         assert_eq!(entry_of(&whole).effects().unwrap().len(), 1);
     }
 
     fn entry_of(payload: &[u8]) -> StoredEntry {
-        use super::super::layout::{ENTRY_HEAD_BYTES, EntryHead, entry_bytes_for};
-        let head = EntryHead {
+        use super::super::layout::{ENTRY_HEADER_BYTES, EntryHeader, entry_bytes_for};
+        let header = EntryHeader {
             kind: EntryKind::Units,
             flags: FLAG_EFFECTS,
             log_index: 1,
@@ -202,9 +206,9 @@ mod tests {
             payload_bytes: payload.len() as u32,
             entry_bytes: entry_bytes_for(payload.len() as u64) as u32,
         };
-        let mut bytes = BytesMut::from(&head.to_bytes()[..]);
+        let mut bytes = BytesMut::from(&header.to_bytes()[..]);
         bytes.extend_from_slice(payload);
-        bytes.resize(ENTRY_HEAD_BYTES.max(head.entry_bytes as usize), 0);
-        StoredEntry { head, bytes: bytes.freeze() }
+        bytes.resize(ENTRY_HEADER_BYTES.max(header.entry_bytes as usize), 0);
+        StoredEntry { header, bytes: bytes.freeze() }
     }
 }

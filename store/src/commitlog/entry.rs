@@ -1,17 +1,18 @@
 //! Entries in memory: drafts on their way in, and entries as they are stored.
 
 use bytes::{Bytes, BytesMut};
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 
 use super::effects::{self, Effect, EffectList};
 use super::layout::{
-    CHECKED_AT, CRC_AT, ENTRY_HEAD_BYTES, EntryError, EntryHead, EntryKind, FLAG_EFFECTS, PAYLOAD_AT, u32_at,
+    CHECKED_AT, CRC_AT, ENTRY_HEADER_BYTES, EntryError, EntryHeader, EntryKind, FLAG_EFFECTS, PAYLOAD_AT,
+    u32_at,
 };
 use crate::codec::{EFFECTS_SINCE, feature_level};
 
 /// An entry that has no place yet. `append` seals it: gives its units their offsets and its bytes a checksum.
 #[derive(Debug)]
-pub struct Draft {
+pub struct DraftEntry {
     /// Index in the replicated log: one more than that of the entry before.
     pub log_index: u64,
     /// Term of the leader that proposes it.
@@ -30,16 +31,16 @@ pub struct Draft {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredEntry {
     /// The header, read.
-    pub head: EntryHead,
+    pub header: EntryHeader,
     /// Header, payload and pad.
     pub bytes: Bytes,
 }
 
 /// What `append` takes.
 #[derive(Debug)]
-pub enum Pending {
+pub enum PendingEntry {
     /// Ours to seal: this node leads.
-    Draft(Draft),
+    Draft(DraftEntry),
     /// Sealed by a leader: verified, then written as it is.
     Sealed(StoredEntry),
 }
@@ -50,14 +51,17 @@ impl StoredEntry {
     /// # Errors
     /// If there is no whole entry; `bytes` is untouched then.
     pub fn split_first(bytes: &mut Bytes) -> Result<Self, EntryError> {
-        let Some(head) = bytes.first_chunk::<ENTRY_HEAD_BYTES>() else {
-            return Err(EntryError::Bytes { found: bytes.len() as u64, needed: ENTRY_HEAD_BYTES as u64 });
+        let Some(header) = bytes.first_chunk::<ENTRY_HEADER_BYTES>() else {
+            return Err(EntryError::Bytes { found: bytes.len() as u64, needed: ENTRY_HEADER_BYTES as u64 });
         };
-        let head = EntryHead::parse(head)?;
-        if bytes.len() < head.entry_bytes as usize {
-            return Err(EntryError::Bytes { found: bytes.len() as u64, needed: u64::from(head.entry_bytes) });
+        let header = EntryHeader::parse(header)?;
+        if bytes.len() < header.entry_bytes as usize {
+            return Err(EntryError::Bytes {
+                found: bytes.len() as u64,
+                needed: u64::from(header.entry_bytes),
+            });
         }
-        Ok(Self { head, bytes: bytes.split_to(head.entry_bytes as usize) })
+        Ok(Self { header, bytes: bytes.split_to(header.entry_bytes as usize) })
     }
 
     /// Reads exactly one stored entry. The checksum is not tested: see [`StoredEntry::verify`].
@@ -68,7 +72,7 @@ impl StoredEntry {
         let found = bytes.len() as u64;
         let entry = Self::split_first(&mut bytes)?;
         if !bytes.is_empty() {
-            return Err(EntryError::Bytes { found, needed: u64::from(entry.head.entry_bytes) });
+            return Err(EntryError::Bytes { found, needed: u64::from(entry.header.entry_bytes) });
         }
         Ok(entry)
     }
@@ -83,7 +87,7 @@ impl StoredEntry {
 
     /// The payload, without a copy.
     pub fn payload(&self) -> Bytes {
-        self.bytes.slice(PAYLOAD_AT..PAYLOAD_AT + self.head.payload_bytes as usize)
+        self.bytes.slice(PAYLOAD_AT..PAYLOAD_AT + self.header.payload_bytes as usize)
     }
 
     /// The message units, without what stands behind them; none in an entry of another kind.
@@ -91,7 +95,7 @@ impl StoredEntry {
     /// # Errors
     /// If the payload ends with less than a list of effects, although there is one.
     pub fn units(&self) -> Result<Bytes, EntryError> {
-        Ok(self.parts()?.0)
+        Ok(self.split_payload()?.0)
     }
 
     /// What the entry changes, in order. A command is one effect without units.
@@ -99,19 +103,19 @@ impl StoredEntry {
     /// # Errors
     /// If the list is not whole, or names units that are not there.
     pub fn effects(&self) -> Result<Vec<Effect>, EntryError> {
-        if self.head.kind == EntryKind::Command {
+        if self.header.kind == EntryKind::Command {
             return Ok(vec![Effect { first_unit: 0, unit_count: 0, record: self.payload() }]);
         }
-        effects::read_list(self.parts()?.1, self.head.unit_count)
+        effects::read_list(self.split_payload()?.1, self.header.unit_count)
     }
 
     /// Units and effects, the latter without their length.
-    fn parts(&self) -> Result<(Bytes, Bytes), EntryError> {
-        if self.head.kind != EntryKind::Units {
+    fn split_payload(&self) -> Result<(Bytes, Bytes), EntryError> {
+        if self.header.kind != EntryKind::Units {
             return Ok((Bytes::new(), Bytes::new()));
         }
         // A test's older build knows no flag, and takes all of the payload for units.
-        if self.head.flags & FLAG_EFFECTS == 0 || feature_level() < EFFECTS_SINCE {
+        if self.header.flags & FLAG_EFFECTS == 0 || feature_level() < EFFECTS_SINCE {
             return Ok((self.payload(), Bytes::new()));
         }
         effects::split_list(self.payload())
@@ -125,7 +129,7 @@ impl StoredEntry {
 pub(crate) fn verify_crc(entry: &[u8]) -> Result<(), EntryError> {
     let stored = u32_at(entry, CRC_AT);
     let computed = crc32c::crc32c(&entry[CHECKED_AT..]);
-    if stored == computed || is_planted("crc-ignored") {
+    if stored == computed || is_active("crc-ignored") {
         Ok(())
     } else {
         Err(EntryError::Crc { computed, stored })

@@ -4,9 +4,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::layout::EntryError;
+use super::log_range::LogRangeError;
 use super::scan::BadEntry;
 use super::seal::SealError;
-use super::stretch::StretchError;
 use crate::checkpoint::CheckpointError;
 use crate::lock::LockError;
 use crate::slot::SlotError;
@@ -126,7 +126,7 @@ pub enum AppendError {
     },
     /// Messages cannot be numbered: an entry before them is damaged, and other nodes have not filled that hole yet.
     #[error("queue offsets cannot be counted before entry {log_index}, which is damaged, is mended")]
-    Uncounted {
+    OffsetsUnknown {
         /// The entry.
         log_index: u64,
     },
@@ -164,7 +164,7 @@ pub enum AppendError {
     },
     /// A sealed entry was sealed for another place.
     #[error("entry {log_index} is for commitlog offset {found}, its place here is {expected}")]
-    Place {
+    Offset {
         /// The entry.
         log_index: u64,
         /// Where it says it lies.
@@ -187,9 +187,9 @@ impl ReadError {
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Io { .. }
-            | Self::Changed { .. }
+            | Self::Truncated { .. }
             | Self::Unit { .. }
-            | Self::Stretch { .. }
+            | Self::Range { .. }
             | Self::Damaged { .. } => true,
             Self::Purged { .. }
             | Self::PurgedIndex { .. }
@@ -245,7 +245,7 @@ pub enum ReadError {
     },
     /// The entry was truncated while it was being read.
     #[error("entry {log_index} has just been truncated")]
-    Changed {
+    Truncated {
         /// The entry.
         log_index: u64,
     },
@@ -265,9 +265,9 @@ pub enum ReadError {
     },
     /// A stretch is not what the index says.
     #[error("damaged: {source}")]
-    Stretch {
+    Range {
         /// What is wrong with it.
-        source: Box<StretchError>,
+        source: Box<LogRangeError>,
     },
     /// The entry's checksum does not match.
     #[error("entry {log_index}: {source}")]

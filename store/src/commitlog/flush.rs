@@ -11,10 +11,10 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
-use platform::mutants::is_planted;
-use platform::{Clock, Jobs, OpenMode, Tasks, Work, Worker};
+use platform::mutants::is_active;
+use platform::{Clock, JobSender, OpenMode, Tasks, Work, Worker};
 
-use super::options::{FlushMode, Helpers};
+use super::options::{FlushMode, WorkerMode};
 use super::shared::Shared;
 use crate::log_index::sidecar_path;
 use crate::segment::Segment;
@@ -22,34 +22,34 @@ use crate::segment::Segment;
 /// Called once when the bytes it stands for are as durable as the flush mode promises.
 ///
 /// Runs on the flusher's thread (or inside `append`), so it must be quick and must not call the log.
-pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+pub type FlushCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// More appends than this may not wait for the flusher; the next one waits until it has taken some.
 const JOBS_MAX: usize = 1024;
 /// With nothing more to sync for so long, the proof of the last sync is synced by itself.
-const PROOF_AFTER: Duration = Duration::from_millis(50);
+const MARK_SYNC_DELAY: Duration = Duration::from_millis(50);
 
 /// What one append, or one barrier, asks for.
-pub(super) struct Job {
+pub(super) struct FlushJob {
     /// Segments it wrote to.
     pub(super) written: Vec<Arc<Segment>>,
     /// When the append began, by the monotonic clock; `None` for a barrier.
-    pub(super) began: Option<Duration>,
+    pub(super) started: Option<Duration>,
     /// Where the log ended then.
     pub(super) end: u64,
     /// Whether `done` waits for a sync.
     pub(super) needs_sync: bool,
-    pub(super) done: Option<Done>,
+    pub(super) done: Option<FlushCallback>,
     /// Why it failed before it got here; only to be told in its turn.
-    pub(super) failed: Option<io::Error>,
+    pub(super) error: Option<io::Error>,
     /// Sidecars to write once the segments, by base, are on disk.
     pub(super) sidecars: Vec<(u64, Vec<u8>)>,
 }
 
 /// Hands jobs to whoever flushes.
 pub(super) enum Flusher {
-    Worker { jobs: Option<Jobs<Job>>, worker: Option<Worker> },
-    Inline(Flush),
+    Worker { jobs: Option<JobSender<FlushJob>>, worker: Option<Worker> },
+    Inline(FlushState),
 }
 
 impl Flusher {
@@ -57,36 +57,39 @@ impl Flusher {
         shared: &Arc<Shared>,
         clock: &Arc<dyn Clock>,
         mode: FlushMode,
-        helpers: Helpers,
+        worker_mode: WorkerMode,
         tasks: &Tasks,
     ) -> io::Result<Self> {
-        let flush = Flush {
+        let flush = FlushState {
             shared: Arc::clone(shared),
             clock: Arc::clone(clock),
             dirty: Vec::new(),
             end: 0,
             sidecars: Vec::new(),
-            unproved: None,
-            untold: Vec::new(),
+            unmarked: None,
+            completed: Vec::new(),
         };
-        if helpers == Helpers::Inline {
+        if worker_mode == WorkerMode::Inline {
             return Ok(Self::Inline(flush));
         }
         let interval = match mode {
             FlushMode::Sync => Duration::MAX, // every append has a sync of its own
             FlushMode::Async { interval_ms } => Duration::from_millis(interval_ms),
         };
-        let (jobs, worker) =
-            tasks.start("store-flush", Some(JOBS_MAX), Flushing { flush, interval, due: None })?;
+        let (jobs, worker) = tasks.start(
+            "store-flush",
+            Some(JOBS_MAX),
+            FlushWorker { flush, interval, sync_deadline: None },
+        )?;
         Ok(Self::Worker { jobs: Some(jobs), worker: Some(worker) })
     }
 
     /// Takes a job, after all earlier ones.
-    pub(super) fn submit(&mut self, job: Job) {
+    pub(super) fn submit(&mut self, job: FlushJob) {
         match self {
             Self::Inline(flush) => {
-                flush.work(vec![job]);
-                flush.tell();
+                flush.process(vec![job]);
+                flush.notify();
             }
             Self::Worker { jobs, .. } => {
                 let jobs = jobs.as_ref().expect("the queue ends on drop only");
@@ -96,29 +99,29 @@ impl Flusher {
     }
 
     /// Waits until everything up to `end` is on disk and everybody has been told.
-    pub(super) fn rest(&mut self, end: u64) -> io::Result<()> {
-        let (tell, told) = sync_channel(1);
-        let done: Done = Box::new(move |result| {
-            drop(tell.send(result)); // only fails if nobody waits any more
+    pub(super) fn flush_and_wait(&mut self, end: u64) -> io::Result<()> {
+        let (sender, receiver) = sync_channel(1);
+        let done: FlushCallback = Box::new(move |result| {
+            drop(sender.send(result)); // only fails if nobody waits any more
         });
-        self.submit(Job::barrier(end, done));
+        self.submit(FlushJob::barrier(end, done));
         if let Self::Worker { jobs: Some(jobs), .. } = self {
-            jobs.hurry();
+            jobs.expedite();
         }
-        told.recv().unwrap_or_else(|_| Err(io::Error::other("the flusher is gone")))
+        receiver.recv().unwrap_or_else(|_| Err(io::Error::other("the flusher is gone")))
     }
 }
 
-impl Job {
+impl FlushJob {
     /// Waits for everything before it.
-    pub(super) fn barrier(end: u64, done: Done) -> Self {
+    pub(super) fn barrier(end: u64, done: FlushCallback) -> Self {
         Self {
             written: Vec::new(),
-            began: None,
+            started: None,
             end,
             needs_sync: true,
             done: Some(done),
-            failed: None,
+            error: None,
             sidecars: Vec::new(),
         }
     }
@@ -138,49 +141,49 @@ impl Drop for Flusher {
 }
 
 /// The flusher's worker.
-struct Flushing {
-    flush: Flush,
+struct FlushWorker {
+    flush: FlushState,
     /// Longest time between two syncs of what nobody waits for.
     interval: Duration,
     /// When the oldest unsynced append has waited for long enough, by the monotonic clock.
-    due: Option<Duration>,
+    sync_deadline: Option<Duration>,
 }
 
-impl Flushing {
+impl FlushWorker {
     fn sync_if_due(&mut self) {
         let now = self.flush.clock.monotonic();
-        if self.due.is_some_and(|due| due <= now) {
+        if self.sync_deadline.is_some_and(|due| due <= now) {
             self.flush.sync();
         }
-        self.due = if self.flush.dirty.is_empty() {
+        self.sync_deadline = if self.flush.dirty.is_empty() {
             None
         } else {
-            Some(self.due.unwrap_or(now.saturating_add(self.interval)))
+            Some(self.sync_deadline.unwrap_or(now.saturating_add(self.interval)))
         };
     }
 }
 
-impl Work<Job> for Flushing {
-    fn patience(&mut self) -> Option<Duration> {
-        match self.due {
-            None if self.flush.unproved.is_some() => Some(PROOF_AFTER),
+impl Work<FlushJob> for FlushWorker {
+    fn idle_timeout(&mut self) -> Option<Duration> {
+        match self.sync_deadline {
+            None if self.flush.unmarked.is_some() => Some(MARK_SYNC_DELAY),
             None => None,
             Some(due) => Some(due.saturating_sub(self.flush.clock.monotonic())),
         }
     }
 
-    fn take(&mut self, jobs: Vec<Job>) {
-        self.flush.work(jobs);
+    fn process(&mut self, jobs: Vec<FlushJob>) {
+        self.flush.process(jobs);
     }
 
-    fn tell(&mut self) {
-        self.flush.tell();
+    fn notify(&mut self) {
+        self.flush.notify();
         self.sync_if_due();
     }
 
-    fn idle(&mut self) {
-        if self.due.is_none() {
-            self.flush.prove();
+    fn on_idle(&mut self) {
+        if self.sync_deadline.is_none() {
+            self.flush.sync_mark();
         } else {
             self.flush.sync();
         }
@@ -189,20 +192,20 @@ impl Work<Job> for Flushing {
 }
 
 /// What is not on disk yet.
-pub(super) struct Flush {
+pub(super) struct FlushState {
     shared: Arc<Shared>,
     clock: Arc<dyn Clock>,
     dirty: Vec<Arc<Segment>>,
     end: u64,
     sidecars: Vec<(u64, Vec<u8>)>,
     /// The segment synced last, while no evidence on disk says so.
-    unproved: Option<Arc<Segment>>,
+    unmarked: Option<Arc<Segment>>,
     /// Jobs that are done and not told yet.
-    untold: Vec<Job>,
+    completed: Vec<FlushJob>,
 }
 
-impl Flush {
-    fn work(&mut self, mut jobs: Vec<Job>) {
+impl FlushState {
+    fn process(&mut self, mut jobs: Vec<FlushJob>) {
         for job in &mut jobs {
             for segment in job.written.drain(..) {
                 if self.dirty.last().is_none_or(|last| !Arc::ptr_eq(last, &segment)) {
@@ -212,21 +215,21 @@ impl Flush {
             self.end = job.end; // not the larger one: the log may have been cut in between
             self.sidecars.append(&mut job.sidecars);
         }
-        let comes_late = is_planted("ack-before-sync") && !(self.end / 8).is_multiple_of(32);
-        if jobs.iter().any(|job| job.needs_sync) && !comes_late {
+        let skips_sync = is_active("ack-before-sync") && !(self.end / 8).is_multiple_of(32);
+        if jobs.iter().any(|job| job.needs_sync) && !skips_sync {
             self.sync();
         }
-        self.untold = jobs;
+        self.completed = jobs;
     }
 
     /// Tells whoever waits for the jobs worked on last.
-    fn tell(&mut self) {
+    fn notify(&mut self) {
         let now = self.clock.monotonic();
-        for job in std::mem::take(&mut self.untold) {
-            if let Some(began) = job.began {
-                self.shared.appended_in(now.saturating_sub(began));
+        for job in std::mem::take(&mut self.completed) {
+            if let Some(started) = job.started {
+                self.shared.record_append_time(now.saturating_sub(started));
             }
-            let result = job.failed.map_or_else(|| self.shared.check(), Err);
+            let result = job.error.map_or_else(|| self.shared.check(), Err);
             if let Some(done) = job.done {
                 done(result);
             }
@@ -235,11 +238,11 @@ impl Flush {
 
     fn sync(&mut self) {
         if let Some(tail) = self.dirty.last() {
-            self.unproved = Some(Arc::clone(tail));
-            self.testify(&Arc::clone(tail));
+            self.unmarked = Some(Arc::clone(tail));
+            self.write_mark(&Arc::clone(tail));
         }
         for segment in std::mem::take(&mut self.dirty) {
-            self.sync_one(&segment);
+            self.sync_segment(&segment);
         }
         let sidecars = std::mem::take(&mut self.sidecars);
         if self.shared.failure().is_some() {
@@ -255,34 +258,34 @@ impl Flush {
     }
 
     /// Syncs the evidence of the last sync, for nothing else comes that would take it along.
-    fn prove(&mut self) {
-        if let Some(segment) = self.unproved.take() {
-            self.testify(&segment);
-            self.sync_one(&segment);
+    fn sync_mark(&mut self) {
+        if let Some(segment) = self.unmarked.take() {
+            self.write_mark(&segment);
+            self.sync_segment(&segment);
         }
     }
 
     /// Writes up to where the log is on disk, to be on disk with the next sync of `segment`.
-    fn testify(&self, segment: &Segment) {
+    fn write_mark(&self, segment: &Segment) {
         if self.shared.failure().is_some() {
             return;
         }
-        if let Err(error) = self.shared.evidences.write(segment, || self.shared.flushed()) {
+        if let Err(error) = self.shared.mark_writer.write(segment, || self.shared.flushed()) {
             self.shared.fail(&format!("write to {}: {error}", segment.path().display()));
         }
     }
 
-    fn sync_one(&self, segment: &Segment) {
+    fn sync_segment(&self, segment: &Segment) {
         if self.shared.failure().is_some() {
             return;
         }
-        let began = self.clock.monotonic();
+        let started = self.clock.monotonic();
         let mut synced = segment.sync();
-        if synced.is_err() && is_planted("fsync-retry") {
+        if synced.is_err() && is_active("fsync-retry") {
             synced = segment.sync();
         }
-        let took = self.clock.monotonic().saturating_sub(began);
-        self.shared.sync_times.record(took.as_micros() as u64);
+        let elapsed = self.clock.monotonic().saturating_sub(started);
+        self.shared.sync_times.record(elapsed.as_micros() as u64);
         if let Err(error) = synced {
             self.shared.fail(&format!("sync of {}: {error}", segment.path().display()));
         }

@@ -21,7 +21,7 @@ const _: () = assert!(PAYLOAD_AT == 48);
 const _: () = assert!(PAYLOAD_AT.is_multiple_of(ALIGN_BYTES as usize));
 
 /// Bytes of an entry before its payload; a unit's offset is its entry's plus this plus its place within.
-pub const ENTRY_HEAD_BYTES: usize = PAYLOAD_AT;
+pub const ENTRY_HEADER_BYTES: usize = PAYLOAD_AT;
 
 /// What the checksum covers begins here.
 pub(crate) const CHECKED_AT: usize = KIND_AT;
@@ -31,8 +31,8 @@ pub(crate) const ENTRY_MAGIC: u32 = 0x5452_4965;
 /// First bytes of the filler that takes the rest of a segment: `TRIf`. Its length follows, nothing else.
 pub(crate) const FILLER_MAGIC: u32 = 0x5452_4966;
 /// Magic and length of a filler. Every place is a multiple of this, so it fits wherever anything is left.
-pub(crate) const FILLER_HEAD_BYTES: usize = CRC_AT;
-const _: () = assert!(FILLER_HEAD_BYTES as u64 == ALIGN_BYTES);
+pub(crate) const FILLER_HEADER_BYTES: usize = CRC_AT;
+const _: () = assert!(FILLER_HEADER_BYTES as u64 == ALIGN_BYTES);
 
 /// Every entry begins at, and is as long as, a multiple of this.
 pub(crate) const ALIGN_BYTES: u64 = 8;
@@ -67,7 +67,7 @@ impl EntryKind {
 
 /// An entry's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EntryHead {
+pub struct EntryHeader {
     /// What the entry is for.
     pub kind: EntryKind,
     /// Bit 0: effects stand behind the units. No other bit has a meaning yet; written as 0, kept as read.
@@ -86,7 +86,7 @@ pub struct EntryHead {
     pub entry_bytes: u32,
 }
 
-impl EntryHead {
+impl EntryHeader {
     /// Term and index.
     pub fn point(&self) -> LogPoint {
         LogPoint { term: self.term, log_index: self.log_index }
@@ -98,8 +98,8 @@ impl EntryHead {
     }
 
     /// The header's bytes, with a checksum of 0.
-    pub(crate) fn to_bytes(self) -> [u8; ENTRY_HEAD_BYTES] {
-        let mut bytes = [0; ENTRY_HEAD_BYTES];
+    pub(crate) fn to_bytes(self) -> [u8; ENTRY_HEADER_BYTES] {
+        let mut bytes = [0; ENTRY_HEADER_BYTES];
         let mut put = |at: usize, field: &[u8]| bytes[at..at + field.len()].copy_from_slice(field);
         put(MAGIC_AT, &ENTRY_MAGIC.to_be_bytes());
         put(ENTRY_BYTES_AT, &self.entry_bytes.to_be_bytes());
@@ -120,7 +120,7 @@ impl EntryHead {
     ///
     /// # Errors
     /// If these bytes cannot be the beginning of an entry.
-    pub(crate) fn parse(bytes: &[u8; ENTRY_HEAD_BYTES]) -> Result<Self, EntryError> {
+    pub(crate) fn parse(bytes: &[u8; ENTRY_HEADER_BYTES]) -> Result<Self, EntryError> {
         let magic = u32_at(bytes, MAGIC_AT);
         if magic != ENTRY_MAGIC {
             return Err(EntryError::Magic { found: magic });
@@ -213,14 +213,14 @@ pub enum EntryError {
 
 /// Header, payload and pad of an entry with `payload_bytes` of payload.
 pub(crate) fn entry_bytes_for(payload_bytes: u64) -> u64 {
-    (ENTRY_HEAD_BYTES as u64 + payload_bytes).next_multiple_of(ALIGN_BYTES)
+    (ENTRY_HEADER_BYTES as u64 + payload_bytes).next_multiple_of(ALIGN_BYTES)
 }
 
 /// Where an entry of `entry_bytes` goes when the log ends at `end`: there, or at the beginning of the next segment
 /// if it does not fit whole. Every node must compute the same, so the segment size is part of the handshake.
-pub(crate) fn place(end: u64, entry_bytes: u64, segment_bytes: u64) -> u64 {
-    let left = segment_bytes - end % segment_bytes;
-    if entry_bytes <= left { end } else { end + left }
+pub(crate) fn entry_offset(end: u64, entry_bytes: u64, segment_bytes: u64) -> u64 {
+    let remaining = segment_bytes - end % segment_bytes;
+    if entry_bytes <= remaining { end } else { end + remaining }
 }
 
 pub(crate) fn u32_at(bytes: &[u8], at: usize) -> u32 {
@@ -236,8 +236,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_header_reads_back_as_written() {
-        let head = EntryHead {
+    fn header_round_trips() {
+        let header = EntryHeader {
             kind: EntryKind::Units,
             flags: 3,
             log_index: 7,
@@ -247,12 +247,12 @@ mod tests {
             payload_bytes: 13,
             entry_bytes: 64,
         };
-        assert_eq!(EntryHead::parse(&head.to_bytes()), Ok(head));
+        assert_eq!(EntryHeader::parse(&header.to_bytes()), Ok(header));
     }
 
     #[test]
-    fn a_header_with_an_impossible_field_is_refused() {
-        let head = EntryHead {
+    fn invalid_header_field_is_rejected() {
+        let header = EntryHeader {
             kind: EntryKind::Blank,
             flags: 0,
             log_index: 1,
@@ -265,18 +265,18 @@ mod tests {
         for (at, byte) in
             [(MAGIC_AT, 0), (ENTRY_BYTES_AT + 3, 49), (KIND_AT, 6), (VERSION_AT, 1), (PAYLOAD_BYTES_AT, 255)]
         {
-            let mut bytes = head.to_bytes();
+            let mut bytes = header.to_bytes();
             bytes[at] = byte;
-            EntryHead::parse(&bytes).unwrap_err();
+            EntryHeader::parse(&bytes).unwrap_err();
         }
     }
 
     #[test]
     fn an_entry_that_does_not_fit_goes_to_the_next_segment() {
-        assert_eq!(place(0, 4096, 4096), 0);
-        assert_eq!(place(8, 4096, 4096), 4096);
-        assert_eq!(place(4096 - 48, 48, 4096), 4096 - 48);
-        assert_eq!(place(4096 - 40, 48, 4096), 4096);
-        assert_eq!(place(4096, 48, 4096), 4096);
+        assert_eq!(entry_offset(0, 4096, 4096), 0);
+        assert_eq!(entry_offset(8, 4096, 4096), 4096);
+        assert_eq!(entry_offset(4096 - 48, 48, 4096), 4096 - 48);
+        assert_eq!(entry_offset(4096 - 40, 48, 4096), 4096);
+        assert_eq!(entry_offset(4096, 48, 4096), 4096);
     }
 }

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use platform::Clock;
 
-use super::entry::Pending;
+use super::entry::PendingEntry;
 use super::error::AppendError;
-use super::flush::{Done, Flusher, Job};
-use super::helper::Helper;
-use super::layout::EntryHead;
+use super::flush::{FlushCallback, FlushJob, Flusher};
+use super::layout::EntryHeader;
+use super::maintenance::Maintenance;
 use super::options::LogOptions;
 use super::read::LogReader;
+use super::rebuild_offsets::OffsetRebuild;
 use super::records::{self, EndsRecord, PurgeRecord, RunRecord};
-use super::recount::Recount;
 use super::seal::Sealer;
 use super::shared::Shared;
 use crate::LogPoint;
@@ -28,10 +28,10 @@ pub struct CommitLog {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) sealer: Sealer,
     /// Queue offsets are not counted yet, because of a hole: `sealer` is not to be used.
-    pub(super) recount: Option<Recount>,
+    pub(super) rebuild: Option<OffsetRebuild>,
     // Before the helper, which may still drop segments' pages while the flusher syncs them.
     pub(super) flusher: Flusher,
-    pub(super) helper: Helper,
+    pub(super) maintenance: Maintenance,
     pub(super) ends_slot: SlotFile,
     pub(super) purge_slot: SlotFile,
     pub(super) run_slot: SlotFile,
@@ -48,7 +48,11 @@ impl CommitLog {
     ///
     /// # Panics
     /// If a draft does not follow the last entry: indexes rise by one, terms do not fall.
-    pub fn append(&mut self, entries: Vec<Pending>, done: Done) -> Result<Vec<EntryHead>, AppendError> {
+    pub fn append(
+        &mut self,
+        entries: Vec<PendingEntry>,
+        done: FlushCallback,
+    ) -> Result<Vec<EntryHeader>, AppendError> {
         self.append_all(entries, done)
     }
 
@@ -96,7 +100,7 @@ impl CommitLog {
     /// If the disk fails; the log has stopped then, and the next open finishes the work.
     pub fn reset_to(&mut self, checkpoint: &Checkpoint) -> io::Result<()> {
         self.shared.check()?;
-        let result = self.follow(checkpoint);
+        let result = self.align_with(checkpoint);
         self.stop_on_error(result)
     }
 
@@ -105,7 +109,7 @@ impl CommitLog {
     ///
     /// # Errors
     /// If the disk fails: then nothing has changed.
-    pub fn stop_to_start_anew(&mut self, reason: &str) -> io::Result<()> {
+    pub fn stop_and_reset(&mut self, reason: &str) -> io::Result<()> {
         self.shared.check()?;
         self.raise_fence()?;
         let record = PurgeRecord { is_resetting: true, ..PurgeRecord::default() };
@@ -115,20 +119,20 @@ impl CommitLog {
     }
 
     /// Calls `done` when everything appended so far is on disk, in both flush modes, and in order with appends.
-    pub fn flush_barrier(&mut self, done: Done) {
+    pub fn flush_barrier(&mut self, done: FlushCallback) {
         let end = self.appended();
-        self.flusher.submit(Job::barrier(end, done));
+        self.flusher.submit(FlushJob::barrier(end, done));
     }
 
     /// The node has caught up with a leader: what it may have forgotten it knows again.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn fence_lifted(&mut self) -> io::Result<()> {
-        if !self.run.maybe_forgot {
+    pub fn lift_fence(&mut self) -> io::Result<()> {
+        if !self.run.may_have_lost_data {
             return Ok(());
         }
-        let run = RunRecord { maybe_forgot: false, ..self.run.clone() };
+        let run = RunRecord { may_have_lost_data: false, ..self.run.clone() };
         records::write(&mut self.run_slot, &run, true)?;
         self.run = run;
         Ok(())
@@ -139,10 +143,10 @@ impl CommitLog {
     /// # Errors
     /// If the disk fails.
     pub fn raise_fence(&mut self) -> io::Result<()> {
-        if self.run.maybe_forgot {
+        if self.run.may_have_lost_data {
             return Ok(());
         }
-        let run = RunRecord { maybe_forgot: true, ..self.run.clone() };
+        let run = RunRecord { may_have_lost_data: true, ..self.run.clone() };
         records::write(&mut self.run_slot, &run, true)?;
         self.run = run;
         Ok(())
@@ -169,7 +173,7 @@ impl CommitLog {
     /// If the disk fails: then it is not a clean shutdown.
     pub fn close(mut self) -> io::Result<()> {
         let end = self.appended();
-        self.flusher.rest(end)?;
+        self.flusher.flush_and_wait(end)?;
         let ends = EndsRecord { committed: self.committed(), flushed: self.shared.flushed() };
         records::write(&mut self.ends_slot, &ends, true)?;
         let run = RunRecord { is_clean: true, ..self.run.clone() };
@@ -181,16 +185,16 @@ impl CommitLog {
     ///
     /// # Errors
     /// The first entry that is damaged still.
-    pub fn recount(&mut self) -> Result<(), u64> {
-        let Some(recount) = self.recount.take() else { return Ok(()) };
-        match recount.count(&self.make_reader()) {
+    pub fn rebuild_offsets(&mut self) -> Result<(), u64> {
+        let Some(rebuild) = self.rebuild.take() else { return Ok(()) };
+        match rebuild.run(&self.make_reader()) {
             Ok(sealer) => {
                 self.sealer = sealer;
                 Ok(())
             }
             Err(error) => {
-                let log_index = recount.stopped_at(&error);
-                self.recount = Some(recount);
+                let log_index = rebuild.failed_index(&error);
+                self.rebuild = Some(rebuild);
                 Err(log_index)
             }
         }

@@ -3,9 +3,9 @@
 //! [`CommitLog`] is the one owner of the tail: it appends, truncates, purges. [`LogReader`]s read beside it.
 //! Who leads, who votes and what a payload means is the business of others.
 
-mod age;
 mod append;
-mod bridge;
+mod bounds;
+mod classify_tail;
 #[cfg(test)]
 mod copy_tests;
 #[cfg(test)]
@@ -13,43 +13,43 @@ mod crash_tests;
 mod damage;
 #[cfg(test)]
 mod damage_tests;
+mod durable_mark;
 mod effects;
 mod entry;
 mod error;
-mod evidence;
 mod flush;
-mod helper;
-mod judge;
+mod holes;
 pub(crate) mod layout;
 mod log;
-mod mend;
+mod log_range;
+mod maintenance;
 mod options;
-mod places;
+mod positions;
 mod read;
+mod rebuild_offsets;
 mod recent;
 mod records;
-mod recount;
 mod recover;
+mod repair;
 mod scan;
 mod seal;
 mod shared;
-mod stretch;
-mod tail;
+mod store_time;
 #[cfg(test)]
 mod tests;
 
 pub use damage::Damage;
-pub use effects::{EFFECT_HEAD_BYTES, Effect, EffectList};
-pub use entry::{Draft, Pending, StoredEntry};
+pub use effects::{EFFECT_OVERHEAD_BYTES, Effect, EffectList};
+pub use entry::{DraftEntry, PendingEntry, StoredEntry};
 pub use error::{AppendError, OpenError, ReadError};
-pub use flush::Done;
-pub use layout::{ENTRY_HEAD_BYTES, EntryError, EntryHead, EntryKind, LAYOUT_VERSION};
+pub use flush::FlushCallback;
+pub use layout::{ENTRY_HEADER_BYTES, EntryError, EntryHeader, EntryKind, LAYOUT_VERSION};
 pub use log::CommitLog;
-pub use mend::RepairError;
-pub use options::{FlushMode, Helpers, LogOptions, Recovery};
-pub use places::{Digest, EntryPlace, LogEnds, Run, SegmentInfo};
+pub use log_range::{LogRange, LogRangeError};
+pub use options::{FlushMode, LogOptions, Recovery, WorkerMode};
+pub use positions::{Digest, EncodedEntries, EntryPosition, LogEnds, SegmentInfo};
 pub use read::LogReader;
+pub use repair::RepairError;
 pub use scan::BadEntry;
 pub use seal::SealError;
 pub(crate) use seal::is_queued;
-pub use stretch::{Stretch, StretchError};

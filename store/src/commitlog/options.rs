@@ -19,7 +19,7 @@ pub enum FlushMode {
 
 /// Who does the work that must not hold up the tail's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Helpers {
+pub enum WorkerMode {
     /// Workers of the log's own: a flusher, and one that prepares and drops segments. Threads, or tasks of a simulation
     /// (`platform::Tasks`).
     Threads,
@@ -37,7 +37,7 @@ pub struct LogOptions {
     /// When an append counts as done.
     pub flush: FlushMode,
     /// Who flushes and prepares.
-    pub helpers: Helpers,
+    pub worker_mode: WorkerMode,
     /// Other nodes hold the same log. Then damage where the log is walked at start is cut off, to be fetched from
     /// them again, and the node is fenced until it has been; alone, it refuses to open.
     pub has_peers: bool,
@@ -50,7 +50,7 @@ impl LogOptions {
             dir: dir.into(),
             segment_bytes: 1 << 30,
             flush: FlushMode::Sync,
-            helpers: Helpers::Threads,
+            worker_mode: WorkerMode::Threads,
             has_peers: false,
         }
     }
@@ -69,10 +69,10 @@ pub struct Recovery {
     /// are applied again.
     pub checkpoint: Option<Checkpoint>,
     /// Bytes of a torn tail, or behind a hole, that were cut off.
-    pub cut_bytes: u64,
+    pub truncated_bytes: u64,
     /// Entries that this node has acknowledged may be gone (its machine lost power in `Async` mode, the log ends
     /// before a checkpoint or before what is proved to have been on disk, or one of the small records beside it was
     /// damaged): it must neither vote nor campaign until it has caught up with a leader.
-    /// Stays so over restarts until [`CommitLog::fence_lifted`](crate::CommitLog::fence_lifted).
-    pub maybe_forgot: bool,
+    /// Stays so over restarts until [`CommitLog::lift_fence`](crate::CommitLog::fence_lifted).
+    pub may_have_lost_data: bool,
 }

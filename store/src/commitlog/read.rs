@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use platform::Counts;
+use platform::HistogramSnapshot;
 
 use super::entry::StoredEntry;
 use super::entry::verify_crc;
 use super::error::ReadError;
-use super::layout::EntryHead;
-use super::places::{Digest, EntryPlace, LogEnds, Run, SegmentInfo};
-use super::shared::{Part, Shared};
-use crate::log_index::{Start, read_head};
+use super::layout::EntryHeader;
+use super::positions::{Digest, EncodedEntries, EntryPosition, LogEnds, SegmentInfo};
+use super::shared::{IndexedSegment, Shared};
+use crate::log_index::{EntryStart, read_header};
 use crate::segment::Segment;
 use crate::{CommitlogOffset, LogPoint, sync};
 
@@ -28,47 +28,48 @@ pub struct LogReader {
 }
 
 /// A place in a segment from which headers are walked.
-pub(super) struct Walk {
+pub(super) struct HeaderCursor {
     shared: Arc<Shared>,
     segment: Arc<Segment>,
-    at: Start,
+    position: EntryStart,
     /// Where the entries of this segment end.
     end: u64,
     /// Where the log ends.
     appended: u64,
 }
 
-impl Walk {
-    fn new(shared: &Arc<Shared>, part: &Part, at: Start, appended: u64) -> Self {
+impl HeaderCursor {
+    fn new(shared: &Arc<Shared>, part: &IndexedSegment, position: EntryStart, appended: u64) -> Self {
         let segment = Arc::clone(&part.segment);
-        Self { shared: Arc::clone(shared), segment, at, end: part.index.end(), appended }
+        Self { shared: Arc::clone(shared), segment, position, end: part.index.end(), appended }
     }
 
     /// The next header; `None` behind the last entry of the segment.
-    pub(super) fn next(&mut self) -> Result<Option<EntryHead>, ReadError> {
-        if self.at.offset >= self.end {
+    pub(super) fn next(&mut self) -> Result<Option<EntryHeader>, ReadError> {
+        if self.position.offset >= self.end {
             return Ok(None);
         }
-        let head = read_head(&self.segment, self.at.offset)
-            .map_err(|source| self.io_error(self.at.offset, source))?;
-        if head.log_index != self.at.log_index || head.end().0 > self.end {
+        let header = read_header(&self.segment, self.position.offset)
+            .map_err(|source| self.io_error(self.position.offset, source))?;
+        if header.log_index != self.position.log_index || header.end().0 > self.end {
             // It was truncated just now, or has rotted.
-            self.shared.note_damage(self.at.offset, "the header there is not the one that was written");
-            return Err(ReadError::Changed { log_index: self.at.log_index });
+            self.shared
+                .report_damage(self.position.offset, "the header there is not the one that was written");
+            return Err(ReadError::Truncated { log_index: self.position.log_index });
         }
-        self.at = Start { log_index: head.log_index + 1, offset: head.end().0 };
-        Ok(Some(head))
+        self.position = EntryStart { log_index: header.log_index + 1, offset: header.end().0 };
+        Ok(Some(header))
     }
 
     /// Walks up to the entry `log_index`. A damaged header on the way is passed by if that entry itself is intact.
     fn skip_to(&mut self, log_index: u64) -> Result<(), ReadError> {
-        while self.at.log_index < log_index {
+        while self.position.log_index < log_index {
             match self.next() {
                 Ok(Some(_)) => {}
                 Ok(None) => break,
                 Err(error) => {
-                    let found = self.intact_from(|head| head.log_index == log_index);
-                    self.at = Start { log_index, offset: found.ok_or(error)?.offset.0 };
+                    let found = self.find_intact(|header| header.log_index == log_index);
+                    self.position = EntryStart { log_index, offset: found.ok_or(error)?.offset.0 };
                 }
             }
         }
@@ -76,14 +77,14 @@ impl Walk {
     }
 
     /// The first intact entry at or behind this place, and in the same stretch, that is looked for.
-    fn intact_from(&self, is_wanted: impl Fn(&EntryHead) -> bool) -> Option<EntryHead> {
-        let (segment, stretch) = self.shared.stretch_at(self.at.offset)?;
-        let entries = self.shared.intact_entries(&segment, &stretch);
-        entries.into_iter().map(|(head, _)| head).find(is_wanted)
+    fn find_intact(&self, is_wanted: impl Fn(&EntryHeader) -> bool) -> Option<EntryHeader> {
+        let (segment, range) = self.shared.range_at(self.position.offset)?;
+        let entries = self.shared.intact_entries(&segment, &range);
+        entries.into_iter().map(|(header, _)| header).find(is_wanted)
     }
 
     fn io_error(&self, offset: u64, source: io::Error) -> ReadError {
-        self.shared.note_damage(offset, &source.to_string());
+        self.shared.report_damage(offset, &source.to_string());
         ReadError::Io { path: self.segment.path().to_path_buf(), source }
     }
 }
@@ -101,18 +102,18 @@ impl LogReader {
     }
 
     /// How long the syncs of this log took, in microseconds, since it was opened.
-    pub fn sync_times(&self) -> Counts {
-        self.shared.sync_times.counts()
+    pub fn sync_times(&self) -> HistogramSnapshot {
+        self.shared.sync_times.snapshot()
     }
 
     /// How long appends took from their write until they counted as flushed, in microseconds, since it was opened.
-    pub fn append_times(&self) -> Counts {
-        self.shared.append_times.counts()
+    pub fn append_times(&self) -> HistogramSnapshot {
+        self.shared.append_times.snapshot()
     }
 
     /// The mean of the last few of [`LogReader::append_times`].
-    pub fn usual_append_time(&self) -> std::time::Duration {
-        std::time::Duration::from_micros(self.shared.usual_append_us.load(Ordering::Relaxed))
+    pub fn mean_append_time(&self) -> std::time::Duration {
+        std::time::Duration::from_micros(self.shared.mean_append_us.load(Ordering::Relaxed))
     }
 
     /// Everything up to here was purged.
@@ -121,8 +122,8 @@ impl LogReader {
     }
 
     /// Everything up to here was purged, and stays so whatever happens to the machine.
-    pub fn purged_on_disk(&self) -> Option<LogPoint> {
-        *sync::lock(&self.shared.purged_on_disk)
+    pub fn durably_purged(&self) -> Option<LogPoint> {
+        *sync::lock(&self.shared.durably_purged)
     }
 
     /// The last entry, or the last purged one if none is left.
@@ -152,8 +153,8 @@ impl LogReader {
 
     /// How many more bytes of entries the log takes, if the next segment cannot be made: the disk is full, or there are
     /// too many open files. `None` while it can.
-    pub fn room_left(&self) -> Option<u64> {
-        if !self.shared.is_out_of_room.load(Ordering::Acquire) {
+    pub fn remaining_capacity(&self) -> Option<u64> {
+        if !self.shared.is_out_of_space.load(Ordering::Acquire) {
             return None;
         }
         let state = sync::read(&self.shared.state);
@@ -164,7 +165,7 @@ impl LogReader {
     pub fn segments(&self) -> Vec<SegmentInfo> {
         let state = sync::read(&self.shared.state);
         let sealed = state.segments.len() - 1;
-        let info = |(at, part): (usize, &Part)| {
+        let info = |(at, part): (usize, &IndexedSegment)| {
             Some(SegmentInfo {
                 base: CommitlogOffset(part.segment.base()),
                 first: part.index.first()?,
@@ -203,37 +204,37 @@ impl LogReader {
     ///
     /// # Errors
     /// If a segment cannot be read.
-    pub fn position(&self, log_index: u64) -> Result<Option<EntryPlace>, ReadError> {
+    pub fn position(&self, log_index: u64) -> Result<Option<EntryPosition>, ReadError> {
         {
             let state = sync::read(&self.shared.state);
-            if let Some(at) = state.part_of(log_index).filter(|_| state.has(log_index))
-                && let (Some(start), Some(end)) = state.segments[at].index.known_place(log_index)
+            if let Some(at) = state.segment_of(log_index).filter(|_| state.contains(log_index))
+                && let (Some(start), Some(end)) = state.segments[at].index.known_bounds(log_index)
             {
                 let point = LogPoint { term: state.segments[at].index.term_of(log_index), log_index };
                 let entry_bytes = (end - start) as u32;
-                return Ok(Some(EntryPlace { point, offset: CommitlogOffset(start), entry_bytes }));
+                return Ok(Some(EntryPosition { point, offset: CommitlogOffset(start), entry_bytes }));
             }
         }
-        let Some(mut walk) = self.walk_from(log_index)? else { return Ok(None) };
-        let place = |head: EntryHead| EntryPlace {
-            point: head.point(),
-            offset: head.offset,
-            entry_bytes: head.entry_bytes,
+        let Some(mut cursor) = self.cursor_at(log_index)? else { return Ok(None) };
+        let position = |header: EntryHeader| EntryPosition {
+            point: header.point(),
+            offset: header.offset,
+            entry_bytes: header.entry_bytes,
         };
-        Ok(walk.next()?.map(place))
+        Ok(cursor.next()?.map(position))
     }
 
     /// Where an entry begins; `None` if there is no such entry. Reads only what the index does not know.
-    pub(super) fn begin_of(&self, log_index: u64) -> Result<Option<u64>, ReadError> {
+    pub(super) fn start_offset_of(&self, log_index: u64) -> Result<Option<u64>, ReadError> {
         {
             let state = sync::read(&self.shared.state);
-            if let Some(at) = state.part_of(log_index).filter(|_| state.has(log_index))
-                && let (Some(begin), _) = state.segments[at].index.known_place(log_index)
+            if let Some(at) = state.segment_of(log_index).filter(|_| state.contains(log_index))
+                && let (Some(begin), _) = state.segments[at].index.known_bounds(log_index)
             {
                 return Ok(Some(begin));
             }
         }
-        Ok(self.position(log_index)?.map(|place| place.offset.0))
+        Ok(self.position(log_index)?.map(|position| position.offset.0))
     }
 
     /// The entries of `range` that exist, in order, without holes: until their bytes exceed `bytes_max`, but at
@@ -245,19 +246,21 @@ impl LogReader {
     pub fn entries(&self, range: Range<u64>, bytes_max: u64) -> Result<Vec<StoredEntry>, ReadError> {
         self.check_not_purged(range.start)?;
         let mut entries = Vec::new();
-        let mut left = bytes_max;
+        let mut remaining = bytes_max;
         let mut next = range.start;
-        while next < range.end && (entries.is_empty() || left > 0) {
-            let Some((heads, bytes)) = self.neighbours(next..range.end, left, entries.is_empty())? else {
+        while next < range.end && (entries.is_empty() || remaining > 0) {
+            let Some((headers, bytes)) =
+                self.read_contiguous(next..range.end, remaining, entries.is_empty())?
+            else {
                 break;
             };
-            let start = heads[0].offset.0;
-            entries.extend(heads.iter().map(|head| {
-                let at = (head.offset.0 - start) as usize;
-                StoredEntry { head: *head, bytes: bytes.slice(at..at + head.entry_bytes as usize) }
+            let start = headers[0].offset.0;
+            entries.extend(headers.iter().map(|header| {
+                let at = (header.offset.0 - start) as usize;
+                StoredEntry { header: *header, bytes: bytes.slice(at..at + header.entry_bytes as usize) }
             }));
-            left = left.saturating_sub(bytes.len() as u64);
-            next += heads.len() as u64;
+            remaining = remaining.saturating_sub(bytes.len() as u64);
+            next += headers.len() as u64;
         }
         Ok(entries)
     }
@@ -267,10 +270,12 @@ impl LogReader {
     pub fn recent_entries(&self, range: Range<u64>, bytes_max: u64) -> Vec<StoredEntry> {
         let (state, recent) = (sync::read(&self.shared.state), sync::lock(&self.shared.recent));
         let mut bytes = 0;
-        let found = recent.from(range.start).zip(range).take_while(|(entry, log_index)| {
-            bytes += u64::from(entry.head.entry_bytes);
+        let found = recent.iter_from(range.start).zip(range).take_while(|(entry, log_index)| {
+            bytes += u64::from(entry.header.entry_bytes);
             // One of the same index and term has the same bytes; any other was truncated.
-            bytes <= bytes_max && state.has(*log_index) && state.point(*log_index) == Some(entry.head.point())
+            bytes <= bytes_max
+                && state.contains(*log_index)
+                && state.point(*log_index) == Some(entry.header.point())
         });
         found.map(|(entry, _)| entry.clone()).collect()
     }
@@ -280,11 +285,15 @@ impl LogReader {
     ///
     /// # Errors
     /// If the first is purged, or a segment cannot be read.
-    pub fn run(&self, range: Range<u64>, bytes_max: u64) -> Result<Option<Run>, ReadError> {
+    pub fn encoded_entries(
+        &self,
+        range: Range<u64>,
+        bytes_max: u64,
+    ) -> Result<Option<EncodedEntries>, ReadError> {
         self.check_not_purged(range.start)?;
-        let Some((heads, bytes)) = self.neighbours(range, bytes_max, true)? else { return Ok(None) };
-        let last = heads[heads.len() - 1].point();
-        Ok(Some(Run { bytes, last, entries: heads.len() as u32 }))
+        let Some((headers, bytes)) = self.read_contiguous(range, bytes_max, true)? else { return Ok(None) };
+        let last = headers[headers.len() - 1].point();
+        Ok(Some(EncodedEntries { bytes, last, entries: headers.len() as u32 }))
     }
 
     /// `bytes` bytes from `offset` on, not copied.
@@ -307,9 +316,9 @@ impl LogReader {
         if end.0 > segment.limit() {
             return Err(ReadError::AcrossSegments { offset, end });
         }
-        segment.note_read(offset.0, appended);
+        segment.record_read(offset.0, appended);
         segment.slice(offset.0, bytes as usize).map_err(|source| {
-            self.shared.note_damage(offset.0, &source.to_string());
+            self.shared.report_damage(offset.0, &source.to_string());
             ReadError::Io { path: segment.path().to_path_buf(), source }
         })
     }
@@ -319,7 +328,7 @@ impl LogReader {
     /// # Errors
     /// If it is purged, or the segment cannot be read.
     pub fn entry_at_offset(&self, offset: CommitlogOffset) -> Result<Option<StoredEntry>, ReadError> {
-        let mut walk = {
+        let mut cursor = {
             let state = sync::read(&self.shared.state);
             if offset.0 < state.min {
                 return Err(ReadError::Purged { offset, min: CommitlogOffset(state.min) });
@@ -330,20 +339,21 @@ impl LogReader {
             let after = state.segments.partition_point(|part| part.segment.base() <= offset.0);
             let part = &state.segments[after - 1];
             let Some(start) = part.index.start_at(offset.0) else { return Ok(None) };
-            Walk::new(&self.shared, part, start, state.appended)
+            HeaderCursor::new(&self.shared, part, start, state.appended)
         };
         loop {
-            let head = match walk.next() {
-                Ok(head) => head,
+            let header = match cursor.next() {
+                Ok(header) => header,
                 Err(error) => {
-                    let holds = |head: &EntryHead| head.offset <= offset && offset < head.end();
-                    Some(walk.intact_from(holds).ok_or(error)?)
+                    let contains_offset =
+                        |header: &EntryHeader| header.offset <= offset && offset < header.end();
+                    Some(cursor.find_intact(contains_offset).ok_or(error)?)
                 }
             };
-            let Some(head) = head else { break };
-            if offset < head.end() {
-                let bytes = self.slice(head.offset, head.entry_bytes)?;
-                return Ok(Some(StoredEntry { head, bytes }));
+            let Some(header) = header else { break };
+            if offset < header.end() {
+                let bytes = self.slice(header.offset, header.entry_bytes)?;
+                return Ok(Some(StoredEntry { header, bytes }));
             }
         }
         Ok(None) // between the last entry of a segment and its end
@@ -355,7 +365,7 @@ impl LogReader {
     /// If the segment cannot be read.
     pub fn index_from(&self, offset: CommitlogOffset) -> Result<Option<u64>, ReadError> {
         let Some(first) = self.first_index() else { return Ok(None) };
-        let mut walk = {
+        let mut cursor = {
             let state = sync::read(&self.shared.state);
             let Some(part) = state.segments.iter().find(|part| offset.0 < part.index.end()) else {
                 return Ok(None);
@@ -364,10 +374,10 @@ impl LogReader {
             let Some(start) = part.index.start_at(offset.0) else {
                 return Ok(Some(part_first.log_index.max(first)));
             };
-            Walk::new(&self.shared, part, start, state.appended)
+            HeaderCursor::new(&self.shared, part, start, state.appended)
         };
-        while walk.at.offset < offset.0 && walk.next()?.is_some() {}
-        Ok(Some(walk.at.log_index.max(first)))
+        while cursor.position.offset < offset.0 && cursor.next()?.is_some() {}
+        Ok(Some(cursor.position.log_index.max(first)))
     }
 
     /// A fingerprint of the entries from `first_index` to `last_index`, both inclusive, all checksums tested.
@@ -378,15 +388,15 @@ impl LogReader {
         let mut digest: Option<Digest> = None;
         let mut next = first_index;
         while next <= last_index {
-            let found = self.neighbours(next..last_index + 1, DIGEST_BYTES, true)?;
-            let (heads, bytes) = found.ok_or(ReadError::Missing { log_index: next })?;
-            let start = heads[0].offset;
-            for head in &heads {
-                let at = (head.offset.0 - start.0) as usize;
-                let entry = &bytes[at..at + head.entry_bytes as usize];
-                let log_index = head.log_index;
+            let found = self.read_contiguous(next..last_index + 1, DIGEST_BYTES, true)?;
+            let (headers, bytes) = found.ok_or(ReadError::Missing { log_index: next })?;
+            let start = headers[0].offset;
+            for header in &headers {
+                let at = (header.offset.0 - start.0) as usize;
+                let entry = &bytes[at..at + header.entry_bytes as usize];
+                let log_index = header.log_index;
                 verify_crc(entry).map_err(|source| {
-                    self.shared.note_damage(head.offset.0, &source.to_string());
+                    self.shared.report_damage(header.offset.0, &source.to_string());
                     ReadError::Damaged { log_index, source }
                 })?;
             }
@@ -398,58 +408,58 @@ impl LogReader {
                 crc32c: 0,
             });
             digest.crc32c = crc32c::crc32c_append(digest.crc32c, &bytes);
-            digest.end_offset = heads[heads.len() - 1].end();
-            next += heads.len() as u64;
+            digest.end_offset = headers[headers.len() - 1].end();
+            next += headers.len() as u64;
         }
         digest.ok_or(ReadError::Missing { log_index: first_index })
     }
 
     /// Headers and bytes of the entries of `range` that lie in one segment, until they exceed `bytes_max`; with
     /// `at_least_one`, the first whatever its size. `None` if there are none.
-    fn neighbours(
+    fn read_contiguous(
         &self,
         range: Range<u64>,
         bytes_max: u64,
         at_least_one: bool,
-    ) -> Result<Option<(Vec<EntryHead>, Bytes)>, ReadError> {
-        let Some(mut walk) = self.walk_from(range.start)? else { return Ok(None) };
-        let start = walk.at.offset;
-        let mut heads: Vec<EntryHead> = Vec::new();
-        while walk.at.log_index < range.end {
-            let head = match walk.next() {
-                Err(_) if !heads.is_empty() => break, // those before it first
-                head => head?,
+    ) -> Result<Option<(Vec<EntryHeader>, Bytes)>, ReadError> {
+        let Some(mut cursor) = self.cursor_at(range.start)? else { return Ok(None) };
+        let start = cursor.position.offset;
+        let mut headers: Vec<EntryHeader> = Vec::new();
+        while cursor.position.log_index < range.end {
+            let header = match cursor.next() {
+                Err(_) if !headers.is_empty() => break, // those before it first
+                header => header?,
             };
-            let Some(head) = head else { break };
-            let is_over = head.end().0 - start > bytes_max;
-            if is_over && !(heads.is_empty() && at_least_one) {
+            let Some(header) = header else { break };
+            let exceeds_limit = header.end().0 - start > bytes_max;
+            if exceeds_limit && !(headers.is_empty() && at_least_one) {
                 break;
             }
-            heads.push(head);
-            if is_over {
+            headers.push(header);
+            if exceeds_limit {
                 break;
             }
         }
-        let Some(last) = heads.last() else { return Ok(None) };
+        let Some(last) = headers.last() else { return Ok(None) };
         let bytes = (last.end().0 - start) as usize;
-        walk.segment.note_read(start, walk.appended);
-        let bytes = walk.segment.slice(start, bytes).map_err(|source| walk.io_error(start, source))?;
-        Ok(Some((heads, bytes)))
+        cursor.segment.record_read(start, cursor.appended);
+        let bytes = cursor.segment.slice(start, bytes).map_err(|source| cursor.io_error(start, source))?;
+        Ok(Some((headers, bytes)))
     }
 
     /// Stands right before the entry `log_index`; `None` if there is no such entry.
-    pub(super) fn walk_from(&self, log_index: u64) -> Result<Option<Walk>, ReadError> {
-        let mut walk = {
+    pub(super) fn cursor_at(&self, log_index: u64) -> Result<Option<HeaderCursor>, ReadError> {
+        let mut cursor = {
             let state = sync::read(&self.shared.state);
-            if !state.has(log_index) {
+            if !state.contains(log_index) {
                 return Ok(None);
             }
-            let Some(at) = state.part_of(log_index) else { return Ok(None) };
+            let Some(at) = state.segment_of(log_index) else { return Ok(None) };
             let part = &state.segments[at];
-            Walk::new(&self.shared, part, part.index.start_of(log_index), state.appended)
+            HeaderCursor::new(&self.shared, part, part.index.start_of(log_index), state.appended)
         };
-        walk.skip_to(log_index)?;
-        Ok(Some(walk))
+        cursor.skip_to(log_index)?;
+        Ok(Some(cursor))
     }
 
     fn check_not_purged(&self, log_index: u64) -> Result<(), ReadError> {

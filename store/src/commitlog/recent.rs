@@ -14,19 +14,19 @@ pub(super) const ENTRY_BYTES: Range<u32> = 4 << 10..1 << 20;
 
 /// In the order of their indexes, with gaps.
 #[derive(Default)]
-pub(super) struct Recent {
+pub(super) struct RecentEntries {
     entries: VecDeque<StoredEntry>,
     bytes: usize,
 }
 
-impl Recent {
+impl RecentEntries {
     /// Those from `log_index` on. The log may have dropped them since.
-    pub(super) fn from(&self, log_index: u64) -> impl Iterator<Item = &StoredEntry> {
-        self.entries.range(self.entries.partition_point(|entry| entry.head.log_index < log_index)..)
+    pub(super) fn iter_from(&self, log_index: u64) -> impl Iterator<Item = &StoredEntry> {
+        self.entries.range(self.entries.partition_point(|entry| entry.header.log_index < log_index)..)
     }
 
     pub(super) fn push(&mut self, entry: StoredEntry) {
-        if self.entries.back().is_some_and(|last| last.head.log_index >= entry.head.log_index) {
+        if self.entries.back().is_some_and(|last| last.header.log_index >= entry.header.log_index) {
             *self = Self::default(); // the log was truncated
         }
         self.bytes += entry.bytes.len();

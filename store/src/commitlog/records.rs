@@ -48,7 +48,7 @@ pub(super) struct RunRecord {
     pub(super) is_clean: bool,
     pub(super) is_async: bool,
     /// Acknowledged entries may be missing, and the node has not caught up with a leader since.
-    pub(super) maybe_forgot: bool,
+    pub(super) may_have_lost_data: bool,
     /// So that a start with another segment size is refused.
     pub(super) segment_bytes: u64,
 }
@@ -60,9 +60,14 @@ impl Record for RunRecord {
 }
 
 impl RunRecord {
-    pub(super) fn begun(boot_id: String, flush: FlushMode, segment_bytes: u64, maybe_forgot: bool) -> Self {
+    pub(super) fn at_startup(
+        boot_id: String,
+        flush: FlushMode,
+        segment_bytes: u64,
+        may_have_lost_data: bool,
+    ) -> Self {
         let is_async = matches!(flush, FlushMode::Async { .. });
-        Self { boot_id, is_clean: false, is_async, maybe_forgot, segment_bytes }
+        Self { boot_id, is_clean: false, is_async, may_have_lost_data, segment_bytes }
     }
 }
 
@@ -90,11 +95,11 @@ mod tests {
     use crate::testing::golden;
 
     #[test]
-    fn their_bytes_stay_what_they_are() {
+    fn record_encodings_are_stable() {
         let point = LogPoint { term: 3, log_index: 700 };
         golden(&[EndsRecord { committed: Some(point), flushed: 4096 }, EndsRecord::default()], &[]);
         golden(&[PurgeRecord { purged: Some(point), min: 1 << 30, is_resetting: true }], &[]);
         let async_flush = FlushMode::Async { interval_ms: 500 };
-        golden(&[RunRecord::begun("a boot".into(), async_flush, 1 << 30, true)], &[]);
+        golden(&[RunRecord::at_startup("a boot".into(), async_flush, 1 << 30, true)], &[]);
     }
 }

@@ -11,14 +11,14 @@
 //!
 //! | stage | made by | trusted from there on |
 //! |---|---|---|
-//! | [`Known`] | `Known::read` | the records beside the log; none of its segments |
-//! | [`Scanned`](scanned::Scanned) | `Known::scan` | the entries that are listed; not why they end there |
-//! | [`Settled`](settled::Settled) | `Scanned::settle` | the end, and that nothing lies behind it; not that all of it is on disk |
-//! | [`State`](super::shared::State) | `Settled::into_state` | everything: entries may be read and appended |
+//! | [`LogMetadata`] | `LogMetadata::read` | the records beside the log; none of its segments |
+//! | [`ScannedLog`](scanned::Scanned) | `LogMetadata::scan` | the entries that are listed; not why they end there |
+//! | [`TrimmedLog`](settled::Settled) | `ScannedLog::trim` | the end, and that nothing lies behind it; not that all of it is on disk |
+//! | [`State`](super::shared::State) | `TrimmedLog::into_state` | everything: entries may be read and appended |
 
-mod known;
+mod metadata;
 mod scanned;
-mod settled;
+mod trimmed;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -27,20 +27,20 @@ use platform::{Disk, Platform};
 
 use super::error::{OpenError, io_at};
 use super::flush::Flusher;
-use super::helper::Helper;
 use super::log::CommitLog;
+use super::maintenance::Maintenance;
 use super::options::{LogOptions, Recovery};
 use super::read::LogReader;
+use super::rebuild_offsets::OffsetRebuild;
 use super::records::{self, RunRecord};
-use super::recount::Recount;
 use super::seal::Sealer;
 use super::shared::Shared;
 use crate::LogPoint;
-use crate::checkpoint::{Checkpoint, Checkpoints, Keep, SealState};
+use crate::checkpoint::{Checkpoint, CheckpointKind, Checkpoints, SealState};
 use crate::lock::DirLock;
 use crate::slot::{SlotError, SlotFile};
-pub(super) use known::Known;
-pub(super) use scanned::Scanned;
+pub(super) use metadata::LogMetadata;
+pub(super) use scanned::ScannedLog;
 
 const SEGMENT_BYTES_UNIT: u64 = 4096;
 const SEGMENT_BYTES_MAX: u64 = 2 << 30;
@@ -68,7 +68,7 @@ fn open(
     check_options(&options)?;
     let disk = Arc::clone(&platform.disk);
     let dir = options.dir.join("commitlog");
-    let lock = DirLock::take(&*disk, &options.dir)?;
+    let lock = DirLock::acquire(&*disk, &options.dir)?;
     disk.create_dir_all(&dir).and_then(|()| disk.sync_dir(&options.dir)).map_err(io_at(&dir))?;
     if let Some(parent) = options.dir.parent().filter(|parent| disk.exists(parent)) {
         disk.sync_dir(parent).map_err(io_at(parent))?;
@@ -81,56 +81,59 @@ fn open(
     let (mut ends_slot, has_lost_ends) =
         open_ends(&*disk, &options.dir, || raise_fence(&mut run_slot, run.as_ref(), &options))?;
     let slots = [&purge_slot, &ends_slot, &run_slot];
-    let has_lost_a_slot = has_lost_ends || slots.iter().any(|slot| slot.has_lost_a_slot());
-    let mut known = Known::read(&disk, &dir, &options, checkpoints, slots)?;
+    let has_damaged_slot = has_lost_ends || slots.iter().any(|slot| slot.has_damaged_slot());
+    let mut metadata = LogMetadata::read(&disk, &dir, &options, checkpoints, slots)?;
     let boot_id = disk.boot_id();
     let has_lost_power =
         run.as_ref().is_some_and(|run| run.is_async && !run.is_clean && run.boot_id != boot_id);
-    let mut maybe_forgot =
-        has_lost_power || has_lost_a_slot || run.as_ref().is_some_and(|run| run.maybe_forgot);
+    let mut may_have_lost_data =
+        has_lost_power || has_damaged_slot || run.as_ref().is_some_and(|run| run.may_have_lost_data);
     // Before anything is written that would hide why: another crash must not take the fence along.
-    if maybe_forgot {
+    if may_have_lost_data {
         raise_fence(&mut run_slot, run.as_ref(), &options)?;
     }
-    known.finish_reset(&mut purge_slot, &mut ends_slot)?;
+    metadata.finish_reset(&mut purge_slot, &mut ends_slot)?;
 
-    let raise = || if maybe_forgot { Ok(()) } else { raise_fence(&mut run_slot, run.as_ref(), &options) };
-    let mut settled = known.scan()?.settle(&known, raise)?;
-    maybe_forgot |= settled.has_lost();
-    let (cut_bytes, holes) = (settled.cut_bytes(), settled.take_holes());
-    let (state, evidences) = settled.into_state(&known, &mut ends_slot)?;
+    let raise =
+        || if may_have_lost_data { Ok(()) } else { raise_fence(&mut run_slot, run.as_ref(), &options) };
+    let mut trimmed = metadata.scan()?.trim(&metadata, raise)?;
+    may_have_lost_data |= trimmed.has_lost_data();
+    let (truncated_bytes, holes) = (trimmed.truncated_bytes(), trimmed.take_holes());
+    let (state, mark_writer) = trimmed.into_state(&metadata, &mut ends_slot)?;
     let flushed = state.appended;
 
-    let shared = Arc::new(Shared::new(disk, dir, options.segment_bytes, state, flushed, evidences));
+    let shared = Arc::new(Shared::new(disk, dir, options.segment_bytes, state, flushed, mark_writer));
     let reader = LogReader { shared: Arc::clone(&shared) };
     for (offset, reason) in &holes {
-        shared.note_damage(*offset, &reason.to_string());
+        shared.report_damage(*offset, &reason.to_string());
     }
     let (base, ahead, has_shrunk) = choose_checkpoint(&reader, checkpoints)?;
-    let (sealer, recount) = match &ahead {
+    let (sealer, offset_rebuild) = match &ahead {
         Some(ahead) => (Sealer::new(&ahead.seal), None), // the log restarts behind it
         // What was purged is in no checkpoint: a node refuses such a log, and says why.
         None if options.has_peers && base.is_none() && reader.purged().is_some() => {
             (Sealer::new(&SealState::default()), None)
         }
-        None => Recount::behind(&reader, base.as_ref()).count_or_wait(&reader, options.has_peers)?,
+        None => OffsetRebuild::after(&reader, base.as_ref()).run_or_defer(&reader, options.has_peers)?,
     };
-    let maybe_forgot = maybe_forgot || has_shrunk;
-    let run = RunRecord::begun(boot_id, options.flush, options.segment_bytes, maybe_forgot);
+    let may_have_lost_data = may_have_lost_data || has_shrunk;
+    let run = RunRecord::at_startup(boot_id, options.flush, options.segment_bytes, may_have_lost_data);
     records::write(&mut run_slot, &run, true).map_err(io_at(run_slot.path()))?;
 
-    let flusher = Flusher::start(&shared, &platform.clock, options.flush, options.helpers, &platform.tasks)
-        .map_err(io_at(&options.dir))?;
-    let helper = Helper::start(&shared, options.helpers, &platform.tasks).map_err(io_at(&options.dir))?;
+    let flusher =
+        Flusher::start(&shared, &platform.clock, options.flush, options.worker_mode, &platform.tasks)
+            .map_err(io_at(&options.dir))?;
+    let maintenance =
+        Maintenance::start(&shared, options.worker_mode, &platform.tasks).map_err(io_at(&options.dir))?;
     let clock = Arc::clone(&platform.clock);
     let mut log = CommitLog {
         shared,
         options,
         clock,
         sealer,
-        recount,
+        rebuild: offset_rebuild,
         flusher,
-        helper,
+        maintenance,
         ends_slot,
         purge_slot,
         run_slot,
@@ -142,7 +145,7 @@ fn open(
     }
     let mut checkpoint = base;
     if let Some(ahead) = ahead {
-        log.follow(&ahead).map_err(io_at(&log.options.dir))?;
+        log.align_with(&ahead).map_err(io_at(&log.options.dir))?;
         checkpoint = Some(ahead);
     }
     let tail = Arc::clone(&crate::sync::read(&log.shared.state).tail().segment);
@@ -152,10 +155,10 @@ fn open(
         purged: reader.purged(),
         committed: reader.committed(),
         checkpoint,
-        cut_bytes,
-        maybe_forgot,
+        truncated_bytes,
+        may_have_lost_data,
     };
-    tracing::info!(dir = %log.options.dir.display(), ?recovery.last, ?recovery.committed, cut_bytes, maybe_forgot,
+    tracing::info!(dir = %log.options.dir.display(), ?recovery.last, ?recovery.committed, truncated_bytes, may_have_lost_data,
         "commitlog opened");
     Ok((log, recovery))
 }
@@ -201,9 +204,9 @@ fn raise_fence(
     run: Option<&RunRecord>,
     options: &LogOptions,
 ) -> Result<(), OpenError> {
-    let begun = || RunRecord::begun(String::new(), options.flush, options.segment_bytes, true);
-    let raised = RunRecord { maybe_forgot: true, ..run.cloned().unwrap_or_else(begun) };
-    if run.is_some_and(|run| run.maybe_forgot) && !run_slot.has_lost_a_slot() {
+    let fresh = || RunRecord::at_startup(String::new(), options.flush, options.segment_bytes, true);
+    let raised = RunRecord { may_have_lost_data: true, ..run.cloned().unwrap_or_else(fresh) };
+    if run.is_some_and(|run| run.may_have_lost_data) && !run_slot.has_damaged_slot() {
         return Ok(());
     }
     records::write(run_slot, &raised, true).map_err(io_at(run_slot.path()))
@@ -223,13 +226,13 @@ fn choose_checkpoint(
             if let Some(checkpoint) = checkpoints.load(info.last)? {
                 return Ok((Some(checkpoint), None, has_shrunk));
             }
-        } else if info.keep == Keep::Installed && is_purgeable(reader, info.last) {
+        } else if info.kind == CheckpointKind::Installed && is_purgeable(reader, info.last) {
             if let Some(checkpoint) = checkpoints.load(info.last)? {
                 return Ok((None, Some(checkpoint), has_shrunk));
             }
         } else if is_ahead {
             tracing::warn!(checkpoint = %info.last, ?last, "dropping a checkpoint that the log does not reach");
-            has_shrunk |= info.keep != Keep::Installed;
+            has_shrunk |= info.kind != CheckpointKind::Installed;
             checkpoints.remove(info.last)?;
         } else if reader.purged().is_none_or(|purged| purged.log_index < info.last.log_index) {
             tracing::warn!(checkpoint = %info.last, "dropping a checkpoint of an entry that the log does not have");

@@ -3,14 +3,14 @@
 //! Entries, and the filler that ends a segment, come from one vectored write a segment (`write_batch`). Until the flusher
 //! has synced it, a loss of power leaves any of its sectors and no others, and a kill leaves a prefix of it. `truncate_at`
 //! and the cut at a start zero headers, and sync. No other write touches a place where entries lie, but the mending of one
-//! (`mend.rs`, `bridge.rs`), whose bytes are proved by their checksum.
+//! (`repair.rs`, `holes.rs`), whose bytes are proved by their checksum.
 
 use std::io;
 use std::sync::Arc;
 
 use super::entry::verify_crc;
 use super::layout::{
-    ALIGN_BYTES, ENTRY_HEAD_BYTES, ENTRY_MAGIC, EntryError, EntryHead, FILLER_HEAD_BYTES, FILLER_MAGIC,
+    ALIGN_BYTES, ENTRY_HEADER_BYTES, ENTRY_MAGIC, EntryError, EntryHeader, FILLER_HEADER_BYTES, FILLER_MAGIC,
     u32_at,
 };
 use crate::log_index::SegmentIndex;
@@ -18,7 +18,7 @@ use crate::segment::Segment;
 use crate::{CommitlogOffset, LogPoint};
 
 /// After a kill the page cache is whole, so a lost entry can only be followed by its own batch.
-pub(super) const LOOK_BEHIND_BYTES: u64 = 64 << 20;
+pub(super) const SCAN_PAST_END_BYTES: u64 = 64 << 20;
 
 /// Bytes looked through at once for what lies behind the end.
 const WINDOW_BYTES: u64 = 1 << 20;
@@ -37,7 +37,7 @@ pub enum BadEntry {
     Entry(#[from] EntryError),
     /// An entry of another place. No write of ours leaves it: an entry's header is written where it says.
     #[error("the entry there is for commitlog offset {found}")]
-    Place {
+    Offset {
         /// Where the entry says it lies.
         found: CommitlogOffset,
     },
@@ -72,13 +72,13 @@ pub(super) enum SegmentEnd {
 
 /// The entry before the one that is looked for.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Before {
+pub(super) struct Predecessor {
     pub(super) last: Option<LogPoint>,
     /// `last` is purged: any later index follows.
     pub(super) is_purged: bool,
 }
 
-impl Before {
+impl Predecessor {
     pub(super) fn check(&self, found: LogPoint) -> Result<(), BadEntry> {
         let Some(last) = self.last else { return Ok(()) };
         let is_next =
@@ -91,24 +91,24 @@ impl Before {
 pub(super) fn scan_segment(
     segment: &Arc<Segment>,
     index: &mut SegmentIndex,
-    before: &mut Before,
+    predecessor: &mut Predecessor,
     trusted: u64,
 ) -> io::Result<SegmentEnd> {
     loop {
         let offset = index.end();
-        match entry_at(segment, offset, before, trusted)? {
-            Found::Entry(head) => {
-                index.push(&head);
-                *before = Before { last: Some(head.point()), is_purged: false };
+        match entry_at(segment, offset, predecessor, trusted)? {
+            ScanResult::Entry(header) => {
+                index.push(&header);
+                *predecessor = Predecessor { last: Some(header.point()), is_purged: false };
             }
-            Found::End => return Ok(SegmentEnd::Full),
-            Found::Bad(reason) => return Ok(SegmentEnd::Bad { offset, reason }),
+            ScanResult::End => return Ok(SegmentEnd::Full),
+            ScanResult::Bad(reason) => return Ok(SegmentEnd::Bad { offset, reason }),
         }
     }
 }
 
-enum Found {
-    Entry(EntryHead),
+enum ScanResult {
+    Entry(EntryHeader),
     /// A filler, or the end of the segment.
     End,
     Bad(BadEntry),
@@ -123,68 +123,73 @@ enum Found {
 /// 5. The checksum, over all but the first twelve bytes: a torn `write_batch` that lacks any other sector fails here. Below
 ///    `trusted` a sync and a checkpoint have proved that none is lacking, and the checksum is only held against an entry whose
 ///    term its neighbours do not confirm: a bit that the disk has changed there would count in elections.
-fn entry_at(segment: &Arc<Segment>, offset: u64, before: &Before, trusted: u64) -> io::Result<Found> {
-    let left = segment.limit() - offset;
-    if left == 0 {
-        return Ok(Found::End);
+fn entry_at(
+    segment: &Arc<Segment>,
+    offset: u64,
+    predecessor: &Predecessor,
+    trusted: u64,
+) -> io::Result<ScanResult> {
+    let remaining = segment.limit() - offset;
+    if remaining == 0 {
+        return Ok(ScanResult::End);
     }
-    let mut begin = [0; FILLER_HEAD_BYTES];
-    segment.read(offset, &mut begin)?;
-    if begin == [0; FILLER_HEAD_BYTES] {
-        return Ok(Found::Bad(BadEntry::Blank));
+    let mut prefix = [0; FILLER_HEADER_BYTES];
+    segment.read(offset, &mut prefix)?;
+    if prefix == [0; FILLER_HEADER_BYTES] {
+        return Ok(ScanResult::Bad(BadEntry::Blank));
     }
-    if u32_at(&begin, 0) == FILLER_MAGIC {
-        let found = u32_at(&begin, 4);
-        let is_whole = u64::from(found) == left;
-        return Ok(if is_whole {
-            Found::End
+    if u32_at(&prefix, 0) == FILLER_MAGIC {
+        let found = u32_at(&prefix, 4);
+        let is_valid = u64::from(found) == remaining;
+        return Ok(if is_valid {
+            ScanResult::End
         } else {
-            Found::Bad(BadEntry::Filler { found, expected: left })
+            ScanResult::Bad(BadEntry::Filler { found, expected: remaining })
         });
     }
-    let head = match head_at(segment, offset)? {
-        Ok(head) => head,
-        Err(reason) => return Ok(Found::Bad(reason)),
+    let header = match header_at(segment, offset)? {
+        Ok(header) => header,
+        Err(reason) => return Ok(ScanResult::Bad(reason)),
     };
-    if let Err(reason) = before.check(head.point()) {
-        return Ok(Found::Bad(reason));
+    if let Err(reason) = predecessor.check(header.point()) {
+        return Ok(ScanResult::Bad(reason));
     }
-    let is_known = head.end().0 <= trusted && is_amid_its_term(segment, &head, before)?;
-    if !is_known && let Err(error) = verify_crc(&segment.slice(offset, head.entry_bytes as usize)?) {
-        return Ok(Found::Bad(error.into()));
+    let is_trusted = header.end().0 <= trusted && is_inside_term(segment, &header, predecessor)?;
+    if !is_trusted && let Err(error) = verify_crc(&segment.slice(offset, header.entry_bytes as usize)?) {
+        return Ok(ScanResult::Bad(error.into()));
     }
-    Ok(Found::Entry(head))
+    Ok(ScanResult::Entry(header))
 }
 
 /// Whether the entries before and behind are there and of the same term.
-fn is_amid_its_term(segment: &Segment, head: &EntryHead, before: &Before) -> io::Result<bool> {
-    if before.last.is_none_or(|last| last.term != head.term) {
+fn is_inside_term(segment: &Segment, header: &EntryHeader, predecessor: &Predecessor) -> io::Result<bool> {
+    if predecessor.last.is_none_or(|last| last.term != header.term) {
         return Ok(false);
     }
-    let behind = head_at(segment, head.end().0)?;
-    Ok(behind.is_ok_and(|next| next.term == head.term && next.log_index == head.log_index + 1))
+    let next_header = header_at(segment, header.end().0)?;
+    Ok(next_header.is_ok_and(|next| next.term == header.term && next.log_index == header.log_index + 1))
 }
 
 /// The header at `offset`, if it is one of this place and its entry ends within the segment.
-pub(super) fn head_at(segment: &Segment, offset: u64) -> io::Result<Result<EntryHead, BadEntry>> {
-    let left = segment.limit() - offset;
-    let too_short = |needed: u64| Ok(Err(BadEntry::Entry(EntryError::Bytes { found: left, needed })));
-    if left < ENTRY_HEAD_BYTES as u64 {
-        return too_short(ENTRY_HEAD_BYTES as u64);
+pub(super) fn header_at(segment: &Segment, offset: u64) -> io::Result<Result<EntryHeader, BadEntry>> {
+    let remaining = segment.limit() - offset;
+    let too_short = |needed: u64| Ok(Err(BadEntry::Entry(EntryError::Bytes { found: remaining, needed })));
+    if remaining < ENTRY_HEADER_BYTES as u64 {
+        return too_short(ENTRY_HEADER_BYTES as u64);
     }
-    let mut bytes = [0; ENTRY_HEAD_BYTES];
+    let mut bytes = [0; ENTRY_HEADER_BYTES];
     segment.read(offset, &mut bytes)?;
-    let head = match EntryHead::parse(&bytes) {
-        Ok(head) => head,
+    let header = match EntryHeader::parse(&bytes) {
+        Ok(header) => header,
         Err(error) => return Ok(Err(error.into())),
     };
-    if head.offset.0 != offset {
-        return Ok(Err(BadEntry::Place { found: head.offset }));
+    if header.offset.0 != offset {
+        return Ok(Err(BadEntry::Offset { found: header.offset }));
     }
-    if u64::from(head.entry_bytes) > left {
-        return too_short(u64::from(head.entry_bytes));
+    if u64::from(header.entry_bytes) > remaining {
+        return too_short(u64::from(header.entry_bytes));
     }
-    Ok(Ok(head))
+    Ok(Ok(header))
 }
 
 /// What lies behind the end of the log.
@@ -195,11 +200,11 @@ pub(super) struct Leftover {
     /// The first intact entry that could follow the log's last one, were something between them.
     pub(super) later: Option<LogPoint>,
     /// Intact entries of any kind.
-    pub(super) strays: u32,
+    pub(super) intact_count: u32,
 }
 
 /// Looks through up to `bytes_max` bytes from `from` on.
-pub(super) fn look_behind(
+pub(super) fn scan_past_end(
     segment: &Arc<Segment>,
     from: u64,
     bytes_max: u64,
@@ -218,11 +223,11 @@ pub(super) fn look_behind(
             let offset = window + at as u64 * ALIGN_BYTES;
             leftover.end = offset + word.len() as u64;
             if offset >= skip_to && word.starts_with(&ENTRY_MAGIC.to_be_bytes()) {
-                let Some(head) = intact_entry(segment, offset)? else { continue };
-                skip_to = head.end().0;
-                leftover.strays += 1;
-                if leftover.later.is_none() && may_come_after(last, head.point()) {
-                    leftover.later = Some(head.point());
+                let Some(header) = intact_entry(segment, offset)? else { continue };
+                skip_to = header.end().0;
+                leftover.intact_count += 1;
+                if leftover.later.is_none() && may_come_after(last, header.point()) {
+                    leftover.later = Some(header.point());
                 }
             }
         }
@@ -233,15 +238,18 @@ pub(super) fn look_behind(
 }
 
 /// Whether an intact entry at the beginning of a segment says that the log once went on there.
-pub(super) fn first_of(segment: &Arc<Segment>, last: Option<LogPoint>) -> io::Result<Option<LogPoint>> {
-    let head = intact_entry(segment, segment.base())?;
-    Ok(head.map(|head| head.point()).filter(|point| may_come_after(last, *point)))
+pub(super) fn first_intact_entry(
+    segment: &Arc<Segment>,
+    last: Option<LogPoint>,
+) -> io::Result<Option<LogPoint>> {
+    let header = intact_entry(segment, segment.base())?;
+    Ok(header.map(|header| header.point()).filter(|point| may_come_after(last, *point)))
 }
 
-pub(super) fn intact_entry(segment: &Arc<Segment>, offset: u64) -> io::Result<Option<EntryHead>> {
-    let Ok(head) = head_at(segment, offset)? else { return Ok(None) };
-    let bytes = segment.slice(offset, head.entry_bytes as usize)?;
-    Ok(verify_crc(&bytes).is_ok().then_some(head))
+pub(super) fn intact_entry(segment: &Arc<Segment>, offset: u64) -> io::Result<Option<EntryHeader>> {
+    let Ok(header) = header_at(segment, offset)? else { return Ok(None) };
+    let bytes = segment.slice(offset, header.entry_bytes as usize)?;
+    Ok(verify_crc(&bytes).is_ok().then_some(header))
 }
 
 pub(super) fn may_come_after(last: Option<LogPoint>, found: LogPoint) -> bool {

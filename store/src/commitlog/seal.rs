@@ -52,7 +52,7 @@ pub enum SealError {
     },
     /// The unit was sealed for another place.
     #[error("message unit {unit}: commitlog offset {found}, it lies at {expected}")]
-    Place {
+    Offset {
         /// Which unit of the entry, from 0.
         unit: u32,
         /// In the unit.
@@ -62,7 +62,7 @@ pub enum SealError {
     },
     /// Time went back.
     #[error("message unit {unit}: store timestamp {found} is before the last one, {last}")]
-    Time {
+    Timestamp {
         /// Which unit of the entry, from 0.
         unit: u32,
         /// In the unit.
@@ -80,7 +80,7 @@ pub(crate) fn is_queued(sys_flag: i32) -> bool {
 /// Counts queue offsets and store time along the log.
 pub(crate) struct Sealer {
     /// Which place in `next` a queue has.
-    places: HashMap<String, BTreeMap<u32, usize>>,
+    slots: HashMap<String, BTreeMap<u32, usize>>,
     /// The next queue offset, by place.
     next: Vec<u64>,
     last_store_timestamp_ms: u64,
@@ -99,14 +99,14 @@ impl Sealer {
     /// Goes on from `state`.
     pub(crate) fn new(state: &SealState) -> Self {
         let mut sealer = Self {
-            places: HashMap::new(),
+            slots: HashMap::new(),
             next: Vec::new(),
             last_store_timestamp_ms: state.last_store_timestamp_ms,
             undo: VecDeque::new(),
         };
         for (topic, queue_id, next) in &state.queue_ends {
-            let place = sealer.place(topic, *queue_id);
-            sealer.next[place] = *next;
+            let slot = sealer.slot(topic, *queue_id);
+            sealer.next[slot] = *next;
         }
         sealer
     }
@@ -114,9 +114,9 @@ impl Sealer {
     /// The state at the end of the log.
     pub(crate) fn state(&self) -> SealState {
         let mut queue_ends: Vec<_> = self
-            .places
+            .slots
             .iter()
-            .flat_map(|(topic, queues)| queues.iter().map(move |(id, place)| (topic, *id, self.next[*place])))
+            .flat_map(|(topic, queues)| queues.iter().map(move |(id, slot)| (topic, *id, self.next[*slot])))
             .filter(|(_, _, next)| *next > 0)
             .map(|(topic, id, next)| (topic.clone(), id, next))
             .collect();
@@ -124,7 +124,7 @@ impl Sealer {
         SealState { queue_ends, last_store_timestamp_ms: self.last_store_timestamp_ms }
     }
 
-    /// Seals the units of `parts`, whose first byte lies at commitlog offset `at`, as those of entry `log_index`.
+    /// Seals the units of `parts`, whose first byte lies at commitlog offset `offset`, as those of entry `log_index`.
     ///
     /// # Errors
     /// If they are not `unit_count` units. What was counted so far is taken back by [`Sealer::undo_from`].
@@ -132,63 +132,64 @@ impl Sealer {
         &mut self,
         log_index: u64,
         parts: &mut [bytes::BytesMut],
-        at: u64,
+        offset: u64,
         unit_count: u32,
         now_ms: u64,
     ) -> Result<(), SealError> {
-        self.begin(log_index);
+        self.start_entry(log_index);
         let store_timestamp_ms = now_ms.max(self.last_store_timestamp_ms);
         let mut count = 0;
-        let mut at = at;
+        let mut offset = offset;
         for part in parts {
-            let mut begin = 0;
-            while begin < part.len() {
-                let wrong = |source| SealError::Unit { unit: count, source };
-                let bytes = message::unit_size(&part[begin..]).map_err(wrong)?;
-                let got = part.len() - begin;
-                let Some(unit) = part[begin..].get_mut(..bytes) else {
-                    return Err(wrong(UnitError::Truncated { needed: bytes, got }));
+            let mut start = 0;
+            while start < part.len() {
+                let invalid = |source| SealError::Unit { unit: count, source };
+                let bytes = message::unit_size(&part[start..]).map_err(invalid)?;
+                let available = part.len() - start;
+                let Some(unit) = part[start..].get_mut(..bytes) else {
+                    return Err(invalid(UnitError::Truncated { needed: bytes, got: available }));
                 };
-                let view = message::parse(unit).map_err(wrong)?;
-                let queue_offset = if is_queued(view.sys_flag) { self.take_next(&view, count)? } else { 0 };
-                message::seal_unit(unit, queue_offset as i64, at as i64, store_timestamp_ms as i64);
+                let view = message::parse(unit).map_err(invalid)?;
+                let queue_offset =
+                    if is_queued(view.sys_flag) { self.next_queue_offset(&view, count)? } else { 0 };
+                message::seal_unit(unit, queue_offset as i64, offset as i64, store_timestamp_ms as i64);
                 self.last_store_timestamp_ms = store_timestamp_ms;
-                begin += bytes;
-                at += bytes as u64;
+                start += bytes;
+                offset += bytes as u64;
                 count += 1;
             }
         }
         check_count(count, unit_count)
     }
 
-    /// Checks the sealed units of `payload`, which lies at commitlog offset `at`, and counts them.
+    /// Checks the sealed units of `payload`, which lies at commitlog offset `offset`, and counts them.
     ///
     /// # Errors
     /// If they are not what this place in the log demands. What was counted so far is taken back by
     /// [`Sealer::undo_from`].
-    pub(crate) fn observe(
+    pub(crate) fn verify_sealed(
         &mut self,
         log_index: u64,
         payload: &[u8],
-        at: u64,
+        offset: u64,
         unit_count: u32,
     ) -> Result<(), SealError> {
-        self.begin(log_index);
+        self.start_entry(log_index);
         let mut count = 0;
-        let mut at = at;
+        let mut offset = offset;
         for unit in message::walk(payload) {
-            let wrong = |source| SealError::Unit { unit: count, source };
-            let view = message::parse(unit.map_err(wrong)?).map_err(wrong)?;
-            if view.physical_offset != at as i64 {
-                return Err(SealError::Place { unit: count, found: view.physical_offset, expected: at });
+            let invalid = |source| SealError::Unit { unit: count, source };
+            let view = message::parse(unit.map_err(invalid)?).map_err(invalid)?;
+            if view.physical_offset != offset as i64 {
+                return Err(SealError::Offset { unit: count, found: view.physical_offset, expected: offset });
             }
             let last = self.last_store_timestamp_ms;
             if view.store_timestamp_ms < last as i64 {
-                return Err(SealError::Time { unit: count, found: view.store_timestamp_ms, last });
+                return Err(SealError::Timestamp { unit: count, found: view.store_timestamp_ms, last });
             }
             self.last_store_timestamp_ms = view.store_timestamp_ms as u64;
             if is_queued(view.sys_flag) {
-                let expected = self.take_next(&view, count)?;
+                let expected = self.next_queue_offset(&view, count)?;
                 if view.queue_offset != expected as i64 {
                     return Err(SealError::QueueOffset {
                         unit: count,
@@ -199,7 +200,7 @@ impl Sealer {
                     });
                 }
             }
-            at += view.unit_bytes() as u64;
+            offset += view.unit_bytes() as u64;
             count += 1;
         }
         check_count(count, unit_count)
@@ -209,46 +210,46 @@ impl Sealer {
     pub(crate) fn undo_from(&mut self, log_index: u64) {
         while self.undo.back().is_some_and(|undo| undo.log_index >= log_index) {
             let undo = self.undo.pop_back().expect("it has just been seen");
-            for (place, before) in undo.changed.into_iter().rev() {
-                self.next[place] = before;
+            for (slot, previous) in undo.changed.into_iter().rev() {
+                self.next[slot] = previous;
             }
             self.last_store_timestamp_ms = undo.last_store_timestamp_ms;
         }
     }
 
     /// Entries up to `log_index` will never be taken back.
-    pub(crate) fn settle(&mut self, log_index: u64) {
+    pub(crate) fn commit(&mut self, log_index: u64) {
         while self.undo.front().is_some_and(|undo| undo.log_index <= log_index) {
             self.undo.pop_front();
         }
     }
 
-    fn begin(&mut self, log_index: u64) {
+    fn start_entry(&mut self, log_index: u64) {
         let last_store_timestamp_ms = self.last_store_timestamp_ms;
         self.undo.push_back(Undo { log_index, last_store_timestamp_ms, changed: Vec::new() });
     }
 
-    fn take_next(&mut self, view: &MessageView<'_>, unit: u32) -> Result<u64, SealError> {
+    fn next_queue_offset(&mut self, view: &MessageView<'_>, unit: u32) -> Result<u64, SealError> {
         let queue_id =
             u32::try_from(view.queue_id).map_err(|_| SealError::QueueId { unit, queue_id: view.queue_id })?;
-        let place = self.place(view.topic, queue_id);
-        let next = self.next[place];
+        let slot = self.slot(view.topic, queue_id);
+        let next = self.next[slot];
         let changed = &mut self.undo.back_mut().expect("an entry has begun").changed;
-        if changed.last().is_none_or(|(last, _)| *last != place) {
-            changed.push((place, next));
+        if changed.last().is_none_or(|(last, _)| *last != slot) {
+            changed.push((slot, next));
         }
-        self.next[place] = next + 1;
+        self.next[slot] = next + 1;
         Ok(next)
     }
 
-    fn place(&mut self, topic: &str, queue_id: u32) -> usize {
-        if let Some(place) = self.places.get(topic).and_then(|queues| queues.get(&queue_id)) {
-            return *place;
+    fn slot(&mut self, topic: &str, queue_id: u32) -> usize {
+        if let Some(slot) = self.slots.get(topic).and_then(|queues| queues.get(&queue_id)) {
+            return *slot;
         }
-        let place = self.next.len();
+        let slot = self.next.len();
         self.next.push(0);
-        self.places.entry(topic.to_owned()).or_default().insert(queue_id, place);
-        place
+        self.slots.entry(topic.to_owned()).or_default().insert(queue_id, slot);
+        slot
     }
 }
 

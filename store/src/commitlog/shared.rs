@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use platform::{Disk, Histogram};
 
-use super::evidence::Evidences;
-use super::recent::Recent;
-use super::stretch::{Known, Stretch};
+use super::durable_mark::DurableMarkWriter;
+use super::log_range::{DamageInfo, LogRange};
+use super::recent::RecentEntries;
 use crate::LogPoint;
 use crate::log_index::SegmentIndex;
 use crate::segment::Segment;
@@ -19,7 +19,7 @@ use crate::sync;
 
 /// Bounds of the times of syncs and appends, microseconds: a fast disk takes some hundred of them, a slow one some hundred
 /// thousand, and beyond lies a disk that hangs.
-const TIMES_US: [u64; 12] =
+const LATENCY_BUCKETS_US: [u64; 12] =
     [200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 500_000, 1_000_000, 5_000_000];
 
 /// The log as readers see it.
@@ -28,42 +28,42 @@ pub(super) struct Shared {
     /// Where the segments are.
     pub(super) dir: PathBuf,
     pub(super) segment_bytes: u64,
-    pub(super) state: RwLock<State>,
+    pub(super) state: RwLock<LogState>,
     /// What is purged for good: that it is purged is on disk, and no crash brings it back.
-    pub(super) purged_on_disk: Mutex<Option<LogPoint>>,
+    pub(super) durably_purged: Mutex<Option<LogPoint>>,
     /// Below it everything is on disk. Moved forward by the flusher; back by a truncation, when the flusher rests.
     pub(super) flushed: AtomicU64,
-    pub(super) evidences: Evidences,
+    pub(super) mark_writer: DurableMarkWriter,
     /// Taken after `state`.
-    pub(super) recent: Mutex<Recent>,
+    pub(super) recent: Mutex<RecentEntries>,
     /// Where the log ended when it was opened: what lies below came from the disk.
     pub(super) opened_at: u64,
     failure: OnceLock<String>,
     has_failed: AtomicBool,
     /// The next segment could not be made: what is left of the last one is all the room there is.
-    pub(super) is_out_of_room: AtomicBool,
+    pub(super) is_out_of_space: AtomicBool,
     /// Held while segments' files come and go, so that no two hands do it at once.
     pub(super) files: Mutex<()>,
     /// When the last message of a sealed segment was stored, by base; `None` if it has none.
     pub(super) last_stored_ms: Mutex<BTreeMap<u64, Option<u64>>>,
     /// Stretches that are damaged, and how it showed.
-    pub(super) damage: Mutex<BTreeMap<Stretch, Known>>,
+    pub(super) damage: Mutex<BTreeMap<LogRange, DamageInfo>>,
     /// Counts what changes in it.
-    pub(super) damage_news: AtomicU64,
+    pub(super) damage_generation: AtomicU64,
     /// Stretches mended so far.
-    pub(super) repaired: AtomicU64,
+    pub(super) repair_count: AtomicU64,
     /// How long each sync of a segment took, microseconds.
     pub(super) sync_times: Histogram,
     /// The mean of the last few appends, from the write until they counted as flushed, in microseconds.
-    pub(super) usual_append_us: AtomicU64,
+    pub(super) mean_append_us: AtomicU64,
     /// How long each append took until it counted as flushed, microseconds.
     pub(super) append_times: Histogram,
 }
 
 /// Changed by the log's owner only.
-pub(super) struct State {
+pub(super) struct LogState {
     /// Oldest first, without gaps; never empty. The last one is being written.
-    pub(super) segments: VecDeque<Part>,
+    pub(super) segments: VecDeque<IndexedSegment>,
     pub(super) purged: Option<LogPoint>,
     /// Where the first entry that is not purged begins, or would begin.
     pub(super) min: u64,
@@ -77,7 +77,7 @@ pub(super) struct State {
 }
 
 /// A segment and where its entries lie.
-pub(super) struct Part {
+pub(super) struct IndexedSegment {
     pub(super) segment: Arc<Segment>,
     pub(super) index: SegmentIndex,
 }
@@ -87,31 +87,31 @@ impl Shared {
         disk: Arc<dyn Disk>,
         dir: PathBuf,
         segment_bytes: u64,
-        state: State,
+        state: LogState,
         flushed: u64,
-        evidences: Evidences,
+        mark_writer: DurableMarkWriter,
     ) -> Self {
         Self {
             disk,
             dir,
             segment_bytes,
-            purged_on_disk: Mutex::new(state.purged),
+            durably_purged: Mutex::new(state.purged),
             opened_at: state.appended,
             state: RwLock::new(state),
             flushed: AtomicU64::new(flushed),
-            evidences,
+            mark_writer,
             recent: Mutex::default(),
             failure: OnceLock::new(),
             has_failed: AtomicBool::new(false),
-            is_out_of_room: AtomicBool::new(false),
+            is_out_of_space: AtomicBool::new(false),
             files: Mutex::new(()),
             last_stored_ms: Mutex::default(),
             damage: Mutex::default(),
-            damage_news: AtomicU64::new(0),
-            repaired: AtomicU64::new(0),
-            usual_append_us: AtomicU64::new(0),
-            sync_times: Histogram::new(&TIMES_US),
-            append_times: Histogram::new(&TIMES_US),
+            damage_generation: AtomicU64::new(0),
+            repair_count: AtomicU64::new(0),
+            mean_append_us: AtomicU64::new(0),
+            sync_times: Histogram::new(&LATENCY_BUCKETS_US),
+            append_times: Histogram::new(&LATENCY_BUCKETS_US),
         }
     }
 
@@ -128,16 +128,16 @@ impl Shared {
     }
 
     /// Takes in how long an append took until it counted as flushed.
-    pub(super) fn appended_in(&self, took: Duration) {
+    pub(super) fn record_append_time(&self, elapsed: Duration) {
         // Only the flusher writes it.
-        let usual = self.usual_append_us.load(Ordering::Relaxed);
-        self.usual_append_us.store(usual - usual / 8 + took.as_micros() as u64 / 8, Ordering::Relaxed);
-        self.append_times.record(took.as_micros() as u64);
+        let mean = self.mean_append_us.load(Ordering::Relaxed);
+        self.mean_append_us.store(mean - mean / 8 + elapsed.as_micros() as u64 / 8, Ordering::Relaxed);
+        self.append_times.record(elapsed.as_micros() as u64);
     }
 
     /// Takes in whether the next segment could be made; returns whether that is news.
-    pub(super) fn note_room(&self, has_room: bool) -> bool {
-        self.is_out_of_room.swap(!has_room, Ordering::AcqRel) == has_room
+    pub(super) fn set_has_space(&self, has_space: bool) -> bool {
+        self.is_out_of_space.swap(!has_space, Ordering::AcqRel) == has_space
     }
 
     /// Why the log has stopped, if it has.
@@ -173,18 +173,18 @@ impl Shared {
     }
 }
 
-impl State {
+impl LogState {
     /// The segment that holds an entry, by its place in `segments`.
-    pub(super) fn part_of(&self, log_index: u64) -> Option<usize> {
+    pub(super) fn segment_of(&self, log_index: u64) -> Option<usize> {
         let after = self
             .segments
             .partition_point(|part| part.index.first().is_none_or(|first| first.log_index <= log_index));
-        let at = self.segments.iter().take(after).rposition(|part| part.index.contains(log_index))?;
-        Some(at)
+        let index = self.segments.iter().take(after).rposition(|part| part.index.contains(log_index))?;
+        Some(index)
     }
 
     /// Whether the entry is there and not purged.
-    pub(super) fn has(&self, log_index: u64) -> bool {
+    pub(super) fn contains(&self, log_index: u64) -> bool {
         self.first_index().is_some_and(|first| first <= log_index)
             && self.last.is_some_and(|last| log_index <= last.log_index)
     }
@@ -208,15 +208,15 @@ impl State {
         if let Some(purged) = self.purged.filter(|purged| purged.log_index == log_index) {
             return Some(purged);
         }
-        if !self.has(log_index) {
+        if !self.contains(log_index) {
             return None;
         }
-        let part = &self.segments[self.part_of(log_index)?];
+        let part = &self.segments[self.segment_of(log_index)?];
         Some(LogPoint { term: part.index.term_of(log_index), log_index })
     }
 
     /// The part that the log's end lies in.
-    pub(super) fn tail(&self) -> &Part {
+    pub(super) fn tail(&self) -> &IndexedSegment {
         self.segments.back().expect("a log always has a segment")
     }
 }

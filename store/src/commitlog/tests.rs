@@ -9,16 +9,16 @@ use platform::{Disk, OpenMode, OsDisk, Platform};
 
 use super::layout::OFFSET_AT;
 use super::*;
-use crate::checkpoint::{Checkpoint, CheckpointError, Checkpoints, Keep, SealState};
+use crate::checkpoint::{Checkpoint, CheckpointError, CheckpointKind, Checkpoints, SealState};
 use crate::sim::SimDisk;
-use crate::testing::{self, Blob, Told, command, ignore, open, platform, unit, units};
+use crate::testing::{self, Blob, CallbackLog, command, ignore, open, platform, unit, units};
 use crate::{CommitlogOffset, LogPoint};
 
 pub(super) const SYNC: FlushMode = FlushMode::Sync;
 const ASYNC: FlushMode = FlushMode::Async { interval_ms: 500 };
 
-pub(super) fn draft(draft: Draft) -> Vec<Pending> {
-    vec![Pending::Draft(draft)]
+pub(super) fn draft(draft: DraftEntry) -> Vec<PendingEntry> {
+    vec![PendingEntry::Draft(draft)]
 }
 
 /// Appends `count` commands of the same size, one call each, to the end of the log.
@@ -59,11 +59,11 @@ pub(super) fn overwrite(disk: &SimDisk, base: u64, at: u64, bytes: &[u8]) {
 /// Where an entry lies, and its bytes.
 pub(super) fn stored(log: &CommitLog, log_index: u64) -> (u64, Bytes) {
     let entry = log.reader().entries(log_index..log_index + 1, 1).unwrap().remove(0);
-    (entry.head.offset.0, entry.bytes)
+    (entry.header.offset.0, entry.bytes)
 }
 
 #[test]
-fn a_follower_that_takes_sealed_entries_has_the_same_bytes_as_its_leader() {
+fn follower_log_is_byte_identical_to_the_leader_log() {
     let (platform, _) = platform(Arc::new(SimDisk::new()));
     let (mut leader, ..) = open(&platform, SYNC).unwrap();
     for n in 1..40_u64 {
@@ -73,11 +73,11 @@ fn a_follower_that_takes_sealed_entries_has_the_same_bytes_as_its_leader() {
     let (platform, _) = testing::platform(Arc::new(SimDisk::new()));
     let (mut follower, ..) = open(&platform, SYNC).unwrap();
     let mut next = 1;
-    while let Some(run) = leader.reader().run(next..40, 1500).unwrap() {
+    while let Some(run) = leader.reader().encoded_entries(next..40, 1500).unwrap() {
         let mut bytes = run.bytes;
         let mut entries = Vec::new();
         while !bytes.is_empty() {
-            entries.push(Pending::Sealed(StoredEntry::split_first(&mut bytes).unwrap()));
+            entries.push(PendingEntry::Sealed(StoredEntry::split_first(&mut bytes).unwrap()));
         }
         assert_eq!(entries.len() as u32, run.entries);
         follower.append(entries, ignore()).unwrap();
@@ -90,7 +90,7 @@ fn a_follower_that_takes_sealed_entries_has_the_same_bytes_as_its_leader() {
 }
 
 #[test]
-fn a_sealed_entry_that_does_not_fit_its_place_is_refused_and_changes_nothing() {
+fn invalid_sealed_entry_is_rejected_without_side_effects() {
     let (platform, _) = platform(Arc::new(SimDisk::new()));
     let (mut leader, ..) = open(&platform, SYNC).unwrap();
     for n in 1..=4 {
@@ -99,7 +99,7 @@ fn a_sealed_entry_that_does_not_fit_its_place_is_refused_and_changes_nothing() {
     let entry = |n: u64| leader.reader().entries(n..n + 1, 1).unwrap().remove(0);
     let (platform, _) = testing::platform(Arc::new(SimDisk::new()));
     let (mut log, ..) = open(&platform, SYNC).unwrap();
-    log.append(vec![Pending::Sealed(entry(1)), Pending::Sealed(entry(2))], ignore()).unwrap();
+    log.append(vec![PendingEntry::Sealed(entry(1)), PendingEntry::Sealed(entry(2))], ignore()).unwrap();
     let before = (log.seal_state(), log.reader().ends(), log.reader().last());
     let reseal = |mut bytes: Vec<u8>| {
         let crc = crc32c::crc32c(&bytes[12..]).to_be_bytes();
@@ -118,23 +118,23 @@ fn a_sealed_entry_that_does_not_fit_its_place_is_refused_and_changes_nothing() {
         ("repeat", entry(2)),
         ("term", reseal(changed(31, 1))),
         ("place", reseal(changed(OFFSET_AT + 7, 8))),
-        ("queue offset", reseal(changed(ENTRY_HEAD_BYTES + 27, 7))),
-        ("commitlog offset", reseal(changed(ENTRY_HEAD_BYTES + 35, 7))),
-        ("store time", reseal(changed(ENTRY_HEAD_BYTES + 59, 0))),
+        ("queue offset", reseal(changed(ENTRY_HEADER_BYTES + 27, 7))),
+        ("commitlog offset", reseal(changed(ENTRY_HEADER_BYTES + 35, 7))),
+        ("store time", reseal(changed(ENTRY_HEADER_BYTES + 59, 0))),
         ("unit count", reseal(changed(43, 2))),
-        ("unit", reseal(changed(ENTRY_HEAD_BYTES + 7, 0))),
+        ("unit", reseal(changed(ENTRY_HEADER_BYTES + 7, 0))),
     ];
     for (name, bad) in cases {
-        let (done, told) = testing::done();
+        let (done, results) = testing::done();
         // A good one before it goes with it.
-        let error = log.append(vec![Pending::Sealed(bad)], done).unwrap_err();
+        let error = log.append(vec![PendingEntry::Sealed(bad)], done).unwrap_err();
         assert!(!matches!(error, AppendError::Stopped { .. }), "{name}: {error}");
-        told.recv().unwrap().unwrap_err();
+        results.recv().unwrap().unwrap_err();
         assert_eq!((log.seal_state(), log.reader().ends(), log.reader().last()), before, "{name}");
     }
-    log.append(vec![Pending::Sealed(entry(3)), Pending::Sealed(entry(2))], ignore()).unwrap_err();
+    log.append(vec![PendingEntry::Sealed(entry(3)), PendingEntry::Sealed(entry(2))], ignore()).unwrap_err();
     assert_eq!((log.seal_state(), log.reader().ends(), log.reader().last()), before);
-    log.append(vec![Pending::Sealed(entry(3)), Pending::Sealed(entry(4))], ignore()).unwrap();
+    log.append(vec![PendingEntry::Sealed(entry(3)), PendingEntry::Sealed(entry(4))], ignore()).unwrap();
     assert_eq!(log.reader().digest(1, 4).unwrap(), leader.reader().digest(1, 4).unwrap());
 }
 
@@ -160,7 +160,7 @@ fn half_messages_take_no_queue_offset_and_time_never_goes_back() {
 }
 
 #[test]
-fn a_torn_last_entry_is_cut_wherever_it_was_torn() {
+fn torn_last_entry_is_truncated() {
     let entry = {
         let disk = written(SYNC, 3);
         let (log, ..) = reopen(&disk.kill(0), SYNC).unwrap();
@@ -173,9 +173,9 @@ fn a_torn_last_entry_is_cut_wherever_it_was_torn() {
             let (mut log, recovery, _) =
                 reopen(&disk, SYNC).unwrap_or_else(|error| panic!("{kept}: {error}"));
             // Zeroes at the end of an entry may be what stood there anyway.
-            let is_whole = entry.1[kept..].iter().all(|byte| *byte == 0);
-            assert_eq!(recovery.last.unwrap().log_index, if is_whole { 3 } else { 2 }, "kept {kept}");
-            assert_eq!(recovery.cut_bytes > 0, kept > 0 && !is_whole, "kept {kept}");
+            let is_intact = entry.1[kept..].iter().all(|byte| *byte == 0);
+            assert_eq!(recovery.last.unwrap().log_index, if is_intact { 3 } else { 2 }, "kept {kept}");
+            assert_eq!(recovery.truncated_bytes > 0, kept > 0 && !is_intact, "kept {kept}");
             fill(&mut log, 2, 2);
             drop(log);
             let (log, ..) = reopen(&disk, SYNC).unwrap();
@@ -185,7 +185,7 @@ fn a_torn_last_entry_is_cut_wherever_it_was_torn() {
 }
 
 #[test]
-fn entries_left_from_before_a_truncation_are_not_taken_up_again() {
+fn truncated_entries_are_not_resurrected() {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, ..) = open(&platform, SYNC).unwrap();
@@ -208,16 +208,16 @@ fn entries_left_from_before_a_truncation_are_not_taken_up_again() {
 }
 
 #[test]
-fn an_intact_entry_behind_a_torn_one_is_not_taken_up_again_whatever_its_term() {
+fn entry_after_a_torn_one_is_not_resurrected() {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, ..) = open(&platform, ASYNC).unwrap();
     fill(&mut log, 1, 1);
     fill(&mut log, 5, 2);
     let torn = stored(&log, 2).0;
-    let (done, told) = testing::done();
+    let (done, results) = testing::done();
     log.flush_barrier(done);
-    told.recv().unwrap().unwrap();
+    results.recv().unwrap().unwrap();
     drop(log);
     overwrite(&disk, 0, torn + 70, b"torn");
     let disk = disk.crash(0);
@@ -231,7 +231,7 @@ fn an_intact_entry_behind_a_torn_one_is_not_taken_up_again_whatever_its_term() {
 }
 
 #[test]
-fn a_damaged_byte_below_the_flushed_end_is_refused_by_name_and_numbers() {
+fn corruption_below_the_flushed_end_reports_file_and_offsets() {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, ..) = open(&platform, SYNC).unwrap();
@@ -243,7 +243,7 @@ fn a_damaged_byte_below_the_flushed_end_is_refused_by_name_and_numbers() {
     let (offset, bytes) = stored(&log, 3);
     let end = log.reader().ends().appended;
     drop(log);
-    disk.rot(&segment_path(0), offset as usize + bytes.len() - 20);
+    disk.corrupt(&segment_path(0), offset as usize + bytes.len() - 20);
     let error = reopen(&disk.crash(0), SYNC).err().unwrap();
     let text = error.to_string();
     assert!(matches!(error, OpenError::DamagedBelowFlushed { .. }), "{text}");
@@ -259,7 +259,7 @@ fn a_bad_entry_before_a_good_one_is_refused_unless_the_power_went_off() {
         let (log, ..) = reopen(&written(ASYNC, 5), ASYNC).unwrap();
         stored(&log, 3)
     };
-    disk.rot(&segment_path(0), offset as usize + 60);
+    disk.corrupt(&segment_path(0), offset as usize + 60);
     let error = reopen(&disk.kill(0), ASYNC).err().unwrap();
     assert!(
         matches!(error, OpenError::DamagedBeforeLater { later: LogPoint { log_index: 4, .. }, .. }),
@@ -282,11 +282,11 @@ fn a_checkpoint_that_the_log_does_not_reach_is_dropped_and_fences_the_node() {
         let seal = SealState::default();
         let written =
             testing::checkpoint(&checkpoints, last, next_offset, &seal, &[log_index as u8]).unwrap();
-        checkpoints.name(written, Keep::Newest).unwrap();
+        checkpoints.publish(written, CheckpointKind::Newest).unwrap();
     }
     let (log, recovery, checkpoints) = reopen(&disk.kill(0), SYNC).unwrap();
     assert_eq!(recovery.checkpoint.unwrap().sections.read().unwrap(), Some(Blob(vec![2])));
-    assert!(recovery.maybe_forgot);
+    assert!(recovery.may_have_lost_data);
     assert_eq!(checkpoints.list().len(), 1);
     drop(log);
 }
@@ -297,9 +297,9 @@ fn a_committed_index_beyond_a_torn_log_is_clamped() {
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, ..) = open(&platform, ASYNC).unwrap();
     fill(&mut log, 1, 3);
-    let (done, told) = testing::done();
+    let (done, results) = testing::done();
     log.flush_barrier(done);
-    told.recv().unwrap().unwrap();
+    results.recv().unwrap().unwrap();
     fill(&mut log, 1, 3);
     log.set_committed(6).unwrap();
     let mut clamped = 0;
@@ -307,7 +307,7 @@ fn a_committed_index_beyond_a_torn_log_is_clamped() {
         let (_, recovery, _) = reopen(&disk.crash(seed), ASYNC).unwrap();
         assert!(recovery.last.unwrap().log_index >= 3);
         assert!(recovery.committed <= recovery.last);
-        assert!(recovery.maybe_forgot);
+        assert!(recovery.may_have_lost_data);
         clamped += u32::from(recovery.committed.is_some() && recovery.committed == recovery.last);
     }
     assert!(clamped > 10, "clamped {clamped} of 100");
@@ -321,16 +321,16 @@ fn a_full_disk_at_a_roll_is_an_error_that_loses_nothing() {
     fill(&mut log, 1, 20);
     let used = 40_000;
     disk.set_capacity(Some(used));
-    let mut refused = 0;
-    while refused < 3 {
+    let mut rejected = 0;
+    while rejected < 3 {
         let before = (log.reader().last(), log.reader().ends(), log.seal_state());
         let next = before.0.unwrap().log_index + 1;
         match log.append(draft(units(next, 1, vec![unit("T", 0, &[7; 200], "", 0)])), ignore()) {
-            Ok(_) => assert_eq!(refused, 0, "after a refusal the next append rolls too"),
+            Ok(_) => assert_eq!(rejected, 0, "after a refusal the next append rolls too"),
             Err(AppendError::Segment { source, .. }) => {
                 assert_eq!(source.kind(), io::ErrorKind::StorageFull);
                 assert_eq!((log.reader().last(), log.reader().ends(), log.seal_state()), before);
-                refused += 1;
+                rejected += 1;
             }
             Err(other) => panic!("{other}"),
         }
@@ -343,37 +343,37 @@ fn a_full_disk_at_a_roll_is_an_error_that_loses_nothing() {
 }
 
 #[test]
-fn a_failed_sync_is_final_and_everybody_is_told() {
+fn failed_sync_stops_the_log_and_fails_all_callbacks() {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, ..) = open(&platform, SYNC).unwrap();
-    let told = Told::default();
-    log.append(draft(command(1, 1, b"a")), told.done(1)).unwrap();
+    let results = CallbackLog::default();
+    log.append(draft(command(1, 1, b"a")), results.done(1)).unwrap();
     disk.fail_sync_after(0);
-    log.append(draft(command(2, 1, b"b")), told.done(2)).unwrap();
-    let error = log.append(draft(command(3, 1, b"c")), told.done(3)).unwrap_err();
+    log.append(draft(command(2, 1, b"b")), results.done(2)).unwrap();
+    let error = log.append(draft(command(3, 1, b"c")), results.done(3)).unwrap_err();
     assert!(matches!(error, AppendError::Stopped { .. }));
-    log.flush_barrier(told.done(4));
-    assert_eq!(told.all(), [(1, true), (2, false), (3, false), (4, false)]);
+    log.flush_barrier(results.done(4));
+    assert_eq!(results.all(), [(1, true), (2, false), (3, false), (4, false)]);
     log.truncate_after(Some(1)).unwrap_err();
     log.close().unwrap_err();
 }
 
 /// The name of the next segment may not be on disk, whatever a second sync says.
 #[test]
-fn a_failed_sync_of_the_directory_is_final_too() {
+fn failed_directory_sync_stops_the_log() {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, ..) = open(&platform, SYNC).unwrap();
     fill(&mut log, 1, 1);
     disk.fail_dir_sync_after(0);
-    let refused = loop {
+    let rejected = loop {
         let next = log.reader().last().map_or(1, |last| last.log_index + 1);
         if let Err(error) = log.append(draft(command(next, 1, &[1; 100])), ignore()) {
             break error;
         }
     };
-    assert!(refused.to_string().contains("simulated failure of a sync of a directory"), "{refused}");
+    assert!(rejected.to_string().contains("simulated failure of a sync of a directory"), "{rejected}");
     assert!(log.reader().failure().is_some());
     let last = log.reader().last();
     drop(log);
@@ -389,19 +389,19 @@ fn install(
     let (last, next_offset) = (LogPoint { term: 3, log_index }, CommitlogOffset(next_offset));
     let seal = SealState { queue_ends: vec![("T".into(), 0, 77)], last_store_timestamp_ms: 9 };
     let sent = testing::checkpoint(checkpoints, last, next_offset, &seal, &[1, 2, 3])?;
-    let mut receiving = checkpoints.dir().receive()?;
-    receiving.append(&sent.checkpoint.sections.read_file(0, usize::MAX).unwrap())?;
-    let received = receiving.finish()?;
+    let mut incoming = checkpoints.dir().receive()?;
+    incoming.append(&sent.checkpoint.sections.read_file(0, usize::MAX).unwrap())?;
+    let received = incoming.finish()?;
     assert_eq!(received.checkpoint, sent.checkpoint);
-    checkpoints.name(received, Keep::Installed)
+    checkpoints.publish(received, CheckpointKind::Installed)
 }
 
 #[test]
-fn a_restart_behind_a_received_checkpoint_is_finished_after_a_crash_at_any_step() {
+fn reset_to_a_checkpoint_completes_after_a_crash_at_any_step() {
     for cut in 1..90 {
         let disk = written(SYNC, 40).kill(0);
         let (mut log, _, mut checkpoints) = reopen(&disk, SYNC).unwrap();
-        disk.cut_after(cut);
+        disk.cut_power_after(cut);
         let installed = install(&mut checkpoints, 500, 100_008);
         let is_reset = installed.as_ref().is_ok_and(|checkpoint| log.reset_to(checkpoint).is_ok());
         let last = LogPoint { term: 3, log_index: 500 };
@@ -413,9 +413,9 @@ fn a_restart_behind_a_received_checkpoint_is_finished_after_a_crash_at_any_step(
             let checkpoint = recovery.checkpoint.unwrap();
             assert_eq!(checkpoint.sections.read().unwrap(), Some(Blob(vec![1, 2, 3])));
             assert_eq!(log.seal_state(), checkpoint.seal);
-            let head =
+            let header =
                 log.append(draft(units(501, 3, vec![unit("T", 0, b"x", "", 0)])), ignore()).unwrap()[0];
-            assert_eq!(head.offset, CommitlogOffset(100_008));
+            assert_eq!(header.offset, CommitlogOffset(100_008));
             drop(log);
             let (log, recovery, _) = reopen(&disk.crash(1), SYNC).unwrap();
             assert_eq!(recovery.last.unwrap().log_index, 501);
@@ -430,13 +430,14 @@ fn a_restart_behind_a_received_checkpoint_is_finished_after_a_crash_at_any_step(
 }
 
 #[test]
-fn a_checkpoint_of_an_entry_that_is_there_only_purges() {
+fn reset_to_an_existing_entry_only_purges() {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, _, mut checkpoints) = open(&platform, SYNC).unwrap();
     fill(&mut log, 3, 60);
-    let place = log.reader().position(30).unwrap().unwrap();
-    let checkpoint = install(&mut checkpoints, 30, place.offset.0 + u64::from(place.entry_bytes)).unwrap();
+    let position = log.reader().position(30).unwrap().unwrap();
+    let checkpoint =
+        install(&mut checkpoints, 30, position.offset.0 + u64::from(position.entry_bytes)).unwrap();
     log.reset_to(&checkpoint).unwrap();
     let reader = log.reader();
     assert_eq!((reader.purged(), reader.first_index()), (Some(checkpoint.last), Some(31)));
@@ -453,7 +454,7 @@ fn a_checkpoint_of_an_entry_that_is_there_only_purges() {
 }
 
 #[test]
-fn a_purge_beyond_the_end_leaves_an_empty_log_that_goes_on_at_any_index() {
+fn log_purged_past_its_end_resumes_at_any_index() {
     let disk = written(SYNC, 3).kill(0);
     let (mut log, ..) = reopen(&disk, SYNC).unwrap();
     let upto = LogPoint { term: 2, log_index: 50 };
@@ -469,10 +470,10 @@ fn a_purge_beyond_the_end_leaves_an_empty_log_that_goes_on_at_any_index() {
 }
 
 #[test]
-fn a_node_that_may_have_forgotten_stays_fenced_until_it_has_caught_up() {
+fn fence_persists_until_it_is_lifted() {
     let fenced = |disk: &SimDisk, flush| {
         let (log, recovery, _) = reopen(disk, flush).unwrap();
-        (log, recovery.maybe_forgot)
+        (log, recovery.may_have_lost_data)
     };
     let disk = written(ASYNC, 3);
     assert!(!fenced(&disk.kill(0), ASYNC).1, "a kill forgets nothing");
@@ -481,7 +482,7 @@ fn a_node_that_may_have_forgotten_stays_fenced_until_it_has_caught_up() {
     let disk = disk.kill(0);
     let (mut log, is_fenced) = fenced(&disk, SYNC);
     assert!(is_fenced, "until it is lifted");
-    log.fence_lifted().unwrap();
+    log.lift_fence().unwrap();
     drop(log);
     let disk = disk.kill(0);
     let (log, is_fenced) = fenced(&disk, ASYNC);
@@ -492,7 +493,7 @@ fn a_node_that_may_have_forgotten_stays_fenced_until_it_has_caught_up() {
 }
 
 #[test]
-fn another_segment_size_and_a_second_owner_are_refused() {
+fn different_segment_size_and_second_writer_are_rejected() {
     let disk = written(SYNC, 3).kill(0);
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (log, _, mut checkpoints) = open(&platform, SYNC).unwrap();
@@ -514,13 +515,13 @@ fn a_missing_or_damaged_sidecar_only_costs_a_scan() {
     let sidecar = |base: u64| Path::new("/log/commitlog").join(format!("{base:020}.index"));
     assert!(disk.exists(&sidecar(0)) && disk.exists(&sidecar(4096)));
     disk.remove_file(&sidecar(0)).unwrap();
-    disk.rot(&sidecar(4096), 30);
+    disk.corrupt(&sidecar(4096), 30);
     let (log, ..) = reopen(&disk.kill(0), SYNC).unwrap();
     assert_eq!(log.reader().digest(1, 60).unwrap(), before);
 }
 
 #[test]
-fn a_truncation_into_a_sealed_segment_takes_queue_offsets_back() {
+fn truncation_into_a_sealed_segment_rolls_back_queue_offsets() {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, ..) = open(&platform, SYNC).unwrap();
@@ -547,23 +548,23 @@ fn a_truncation_into_a_sealed_segment_takes_queue_offsets_back() {
 }
 
 #[test]
-fn slices_are_given_below_the_committed_end_only_and_entries_are_found_by_offset() {
+fn reads_by_offset_see_only_committed_entries() {
     let (platform, _) = platform(Arc::new(SimDisk::new()));
     let (mut log, ..) = open(&platform, SYNC).unwrap();
     fill(&mut log, 1, 60);
     log.set_committed(50).unwrap();
     let reader = log.reader();
     for entry in reader.entries(1..61, u64::MAX).unwrap() {
-        let (head, bytes) = (entry.head, entry.head.entry_bytes);
-        if head.log_index <= 50 {
-            assert_eq!(reader.slice(head.offset, bytes).unwrap(), entry.bytes);
-            reader.verify(head.offset, head.end()).unwrap();
-            for offset in [head.offset, head.offset.plus(50), CommitlogOffset(head.end().0 - 1)] {
+        let (header, bytes) = (entry.header, entry.header.entry_bytes);
+        if header.log_index <= 50 {
+            assert_eq!(reader.slice(header.offset, bytes).unwrap(), entry.bytes);
+            reader.verify(header.offset, header.end()).unwrap();
+            for offset in [header.offset, header.offset.plus(50), CommitlogOffset(header.end().0 - 1)] {
                 assert_eq!(reader.entry_at_offset(offset).unwrap(), Some(entry.clone()));
             }
         } else {
-            assert!(matches!(reader.slice(head.offset, bytes), Err(ReadError::NotCommitted { .. })));
-            assert_eq!(reader.entry_at_offset(head.offset).unwrap(), None);
+            assert!(matches!(reader.slice(header.offset, bytes), Err(ReadError::NotCommitted { .. })));
+            assert_eq!(reader.entry_at_offset(header.offset).unwrap(), None);
         }
     }
     assert_eq!(reader.entries(70..80, 1).unwrap(), []);
@@ -580,15 +581,15 @@ fn real_files_and_threads_give_the_same_log_with_callbacks_in_order() {
         let mut checkpoints = Checkpoints::open(Arc::new(OsDisk), dir.path().join("checkpoints")).unwrap();
         let options = LogOptions { segment_bytes: 1 << 20, flush, ..LogOptions::new(dir.path()) };
         let (mut log, _) = CommitLog::open(&platform, options.clone(), &mut checkpoints).unwrap();
-        let told = Told::default();
+        let results = CallbackLog::default();
         for n in 1..=3000 {
             let batch = vec![unit("T", (n % 3) as u32, &[n as u8; 1000], "", 0)];
-            log.append(draft(units(n, 1, batch)), told.done(n)).unwrap();
+            log.append(draft(units(n, 1, batch)), results.done(n)).unwrap();
         }
         let (done, flushed) = testing::done();
         log.flush_barrier(done);
         flushed.recv().unwrap().unwrap();
-        assert_eq!(told.all(), (1..=3000).map(|n| (n, true)).collect::<Vec<_>>());
+        assert_eq!(results.all(), (1..=3000).map(|n| (n, true)).collect::<Vec<_>>());
         assert_eq!(log.reader().ends().flushed, log.reader().ends().appended);
         log.set_committed(3000).unwrap();
         let entries = log.reader().entries(1..3001, u64::MAX).unwrap();
@@ -599,7 +600,7 @@ fn real_files_and_threads_give_the_same_log_with_callbacks_in_order() {
         let digest = log.reader().digest(1501, 3000).unwrap();
         let reader = log.reader();
         log.close().unwrap();
-        assert_eq!(reader.purged_on_disk(), reader.purged(), "the helper makes it last before it ends");
+        assert_eq!(reader.durably_purged(), reader.purged(), "the helper makes it last before it ends");
         entries[0].verify().unwrap(); // its segment is gone from the directory, not from memory
         drop(reader);
         let (log, recovery) = match CommitLog::open(&platform, options.clone(), &mut checkpoints) {

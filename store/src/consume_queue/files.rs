@@ -10,7 +10,7 @@ use platform::{Disk, DiskFile, OpenMode};
 use crate::sync;
 
 /// Opens files, and keeps up to so many open.
-pub(super) struct OpenFiles {
+pub(super) struct FileCache {
     disk: Arc<dyn Disk>,
     limit: usize,
     cache: Mutex<Cache>,
@@ -25,7 +25,7 @@ struct Cache {
     removals: u64,
 }
 
-impl OpenFiles {
+impl FileCache {
     pub(super) fn new(disk: Arc<dyn Disk>, limit: usize) -> Self {
         Self { disk, limit: limit.max(1), cache: Mutex::default() }
     }
@@ -37,7 +37,7 @@ impl OpenFiles {
     pub(super) fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let removals = {
             let mut cache = sync::lock(&self.cache);
-            if let Some(file) = cache.known(path) {
+            if let Some(file) = cache.get(path) {
                 return Ok(file);
             }
             cache.removals
@@ -79,13 +79,13 @@ impl OpenFiles {
 
 impl Cache {
     /// Closes so many files that were not used for the longest time: many at once, for each time all are looked at.
-    fn close_oldest(&mut self, number: usize) {
+    fn close_oldest(&mut self, count: usize) {
         let mut uses: Vec<u64> = self.files.values().map(|(_, used)| *used).collect();
-        let (_, last, _) = uses.select_nth_unstable(number.min(self.files.len()) - 1);
+        let (_, last, _) = uses.select_nth_unstable(count.min(self.files.len()) - 1);
         self.files.retain(|_, (_, used)| *used > *last);
     }
 
-    fn known(&mut self, path: &Path) -> Option<Arc<dyn DiskFile>> {
+    fn get(&mut self, path: &Path) -> Option<Arc<dyn DiskFile>> {
         self.uses += 1;
         let (file, used) = self.files.get_mut(path)?;
         *used = self.uses;
@@ -100,9 +100,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_used_last_stays_open() {
+    fn recently_used_files_stay_open() {
         let dir = tempfile::tempdir().unwrap();
-        let files = OpenFiles::new(Arc::new(OsDisk), 4);
+        let files = FileCache::new(Arc::new(OsDisk), 4);
         let open = |name: &str| files.open(&dir.path().join(name), OpenMode::Create).unwrap();
         let [a, b] = [open("a"), open("b")];
         open("c");

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::unit::Unit;
+use super::unit::QueueUnit;
 use crate::CommitlogOffset;
 
 pub(super) const OFFSET_AT: usize = 0; // commitlog offset of the message unit
@@ -20,7 +20,7 @@ const CONTINUED: char = '+';
 const ESCAPE: char = '=';
 const HEX: &[u8; 16] = b"0123456789abcdef";
 
-impl Unit {
+impl QueueUnit {
     pub(super) fn to_bytes(self) -> [u8; UNIT_BYTES] {
         let mut bytes = [0; UNIT_BYTES];
         bytes[OFFSET_AT..SIZE_AT].copy_from_slice(&self.offset.0.to_be_bytes());
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_is_read_back_from_its_directory_whatever_it_is_called() {
+    fn any_topic_name_round_trips_through_its_directory() {
         let long = "%RETRY%".to_owned() + &"x".repeat(248);
         for topic in ["TopicTest", "%RETRY%bad group!", "../../etc", "a/b", "=", "", "+", "ä", ".", &long] {
             let dir = topic_dir(Path::new("q"), topic);
@@ -134,11 +134,11 @@ mod tests {
     }
 
     #[test]
-    fn a_unit_has_the_bytes_of_the_specification() {
-        let unit = Unit { offset: CommitlogOffset(48), size: 167, tag_hash: 2_598_919 };
+    fn unit_encoding_matches_rocketmq() {
+        let unit = QueueUnit { offset: CommitlogOffset(48), size: 167, tag_hash: 2_598_919 };
         let bytes = [0, 0, 0, 0, 0, 0, 0, 0x30, 0, 0, 0, 0xa7, 0, 0, 0, 0, 0, 0x27, 0xa8, 7];
         assert_eq!(unit.to_bytes(), bytes);
-        assert_eq!(Unit::from_bytes(&bytes), Some(unit));
-        assert_eq!(Unit::from_bytes(&[0; UNIT_BYTES]), None);
+        assert_eq!(QueueUnit::from_bytes(&bytes), Some(unit));
+        assert_eq!(QueueUnit::from_bytes(&[0; UNIT_BYTES]), None);
     }
 }

@@ -5,13 +5,13 @@
 //! idle queue costs a few hundred bytes of memory, and neither a thread nor an open file.
 
 mod files;
-#[cfg(test)]
-mod hang_tests;
+mod flush_mark;
 mod layout;
-mod mark;
-mod places;
+mod offset_hints;
 mod queue;
 mod queues;
+#[cfg(test)]
+mod stall_tests;
 #[cfg(test)]
 mod tests;
 mod unit;
@@ -21,4 +21,4 @@ pub(crate) use queue::partition_point;
 pub use queue::{ConsumeQueue, QueueInfo};
 pub(crate) use queues::Recovered;
 pub use queues::{QueueEnds, QueueOptions, Queues};
-pub use unit::Unit;
+pub use unit::QueueUnit;

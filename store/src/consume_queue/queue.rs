@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex};
 
 use platform::OpenMode;
 
-use super::files::OpenFiles;
+use super::files::FileCache;
 use super::layout::{UNIT_BYTES, file_base, file_path};
-use super::places::Places;
-use super::unit::Unit;
+use super::offset_hints::OffsetHints;
+use super::unit::QueueUnit;
 use crate::{CommitlogOffset, QueueOffset, sync};
 
 /// The ends of one queue.
@@ -28,7 +28,7 @@ pub struct QueueInfo {
 }
 
 /// So much is copied and written at once.
-const PIECE_UNITS: usize = (64 << 10) / UNIT_BYTES;
+const WRITE_BATCH_UNITS: usize = (64 << 10) / UNIT_BYTES;
 const UNIT: u64 = UNIT_BYTES as u64;
 
 /// One consume queue.
@@ -37,14 +37,14 @@ pub struct ConsumeQueue {
     queue_id: u32,
     dir: PathBuf,
     units_per_file: u64,
-    files: Arc<OpenFiles>,
+    files: Arc<FileCache>,
     /// Bytes of all queues that are in no file.
-    waiting: Arc<AtomicU64>,
+    buffered_bytes: Arc<AtomicU64>,
     /// Held by who writes or removes files, and taken before `state`, which nobody holds while it waits for a disk once the
     /// node runs.
-    writing: Mutex<()>,
+    file_lock: Mutex<()>,
     state: Mutex<State>,
-    mended: AtomicU64,
+    repair_count: AtomicU64,
 }
 
 /// Invariant: `min <= max`, and the units `[max - buffer, max)` are in the buffer, those before in files.
@@ -54,23 +54,23 @@ struct State {
     max: u64,
     buffer: VecDeque<[u8; UNIT_BYTES]>,
     /// Where the newest messages lie; of units appended since the start.
-    places: Places,
+    hints: OffsetHints,
     /// Queue offset of the first unit of each file.
     bases: BTreeSet<u64>,
     /// Files written to since the last sync.
     unsynced: BTreeSet<u64>,
     /// Files were made or removed since the last sync.
-    has_new_names: bool,
+    is_dir_dirty: bool,
     /// Units were appended since the end was told last.
-    has_moved: bool,
+    is_end_dirty: bool,
 }
 
 /// What an append was the first of.
-pub(super) struct Appended {
+pub(super) struct AppendOutcome {
     /// Of the units that wait for a file.
-    pub(super) is_first_to_wait: bool,
-    /// Since the end was told, see [`ConsumeQueue::tell_end`].
-    pub(super) is_first_to_tell: bool,
+    pub(super) is_first_buffered: bool,
+    /// Since the end was told, see [`ConsumeQueue::report_end`].
+    pub(super) is_first_since_report: bool,
 }
 
 impl State {
@@ -87,8 +87,8 @@ impl ConsumeQueue {
         queue_id: u32,
         dir: PathBuf,
         units_per_file: u64,
-        files: Arc<OpenFiles>,
-        waiting: Arc<AtomicU64>,
+        files: Arc<FileCache>,
+        buffered_bytes: Arc<AtomicU64>,
     ) -> Self {
         Self {
             topic: topic.to_owned(),
@@ -96,9 +96,9 @@ impl ConsumeQueue {
             dir,
             units_per_file,
             files,
-            waiting,
-            writing: Mutex::default(),
-            mended: AtomicU64::new(0),
+            buffered_bytes,
+            file_lock: Mutex::default(),
+            repair_count: AtomicU64::new(0),
             state: Mutex::default(),
         }
     }
@@ -115,13 +115,13 @@ impl ConsumeQueue {
         }
         // The process that wrote them may have been killed before it synced them.
         state.unsynced.clone_from(&state.bases);
-        state.has_new_names = !state.bases.is_empty();
+        state.is_dir_dirty = !state.bases.is_empty();
         *sync::lock(&self.state) = state;
         self.find_min()
     }
 
     /// All units below `end` are on disk.
-    pub(super) fn note_synced(&self, end: u64) {
+    pub(super) fn mark_synced(&self, end: u64) {
         sync::lock(&self.state).unsynced.retain(|base| base + self.units_per_file > end);
     }
 
@@ -159,7 +159,7 @@ impl ConsumeQueue {
     ///
     /// # Errors
     /// If a file cannot be read.
-    pub fn read(&self, from: QueueOffset, count: usize) -> io::Result<Vec<Unit>> {
+    pub fn read(&self, from: QueueOffset, count: usize) -> io::Result<Vec<QueueUnit>> {
         let (mut next, written, end, buffered) = {
             let state = sync::lock(&self.state);
             if !(state.min..state.max).contains(&from.0) {
@@ -189,21 +189,21 @@ impl ConsumeQueue {
         }
         bytes.extend_from_slice(buffered.as_flattened());
         let units = bytes.as_chunks::<UNIT_BYTES>().0.iter();
-        units.map(|unit| Unit::from_bytes(unit).ok_or_else(|| self.hole(from))).collect()
+        units.map(|unit| QueueUnit::from_bytes(unit).ok_or_else(|| self.missing_unit_error(from))).collect()
     }
 
     /// The unit at `at`; `None` outside `[min, max)`.
     ///
     /// # Errors
     /// If a file cannot be read.
-    pub fn unit(&self, at: QueueOffset) -> io::Result<Option<Unit>> {
+    pub fn unit(&self, at: QueueOffset) -> io::Result<Option<QueueUnit>> {
         Ok(self.read(at, 1)?.first().copied())
     }
 
     /// Where in the log the message at `at` does not lie before, told without a look at a file; `None` if only a file
     /// could tell. Known for the newest messages since the start.
-    pub fn not_before(&self, at: QueueOffset) -> Option<CommitlogOffset> {
-        sync::lock(&self.state).places.not_before(at)
+    pub fn offset_lower_bound(&self, at: QueueOffset) -> Option<CommitlogOffset> {
+        sync::lock(&self.state).hints.lower_bound(at)
     }
 
     /// Makes what a file holds at `at` say `unit`. Returns whether it said something else. What is only in memory yet, or
@@ -211,8 +211,8 @@ impl ConsumeQueue {
     ///
     /// # Errors
     /// If the file cannot be read or written.
-    pub(crate) fn mend(&self, at: QueueOffset, unit: Unit) -> io::Result<bool> {
-        let _writing = sync::lock(&self.writing);
+    pub(crate) fn repair(&self, at: QueueOffset, unit: QueueUnit) -> io::Result<bool> {
+        let _file_lock = sync::lock(&self.file_lock);
         let in_files = {
             let state = sync::lock(&self.state);
             state.min..state.written()
@@ -222,83 +222,83 @@ impl ConsumeQueue {
         }
         let base = at.0 - at.0 % self.units_per_file;
         let file = self.files.open(&file_path(&self.dir, base), OpenMode::ReadWrite)?;
-        let (place, right) = ((at.0 - base) * UNIT, unit.to_bytes());
+        let (position, expected) = ((at.0 - base) * UNIT, unit.to_bytes());
         let mut found = [0; UNIT_BYTES];
-        match file.read_exact_at(&mut found, place) {
-            Ok(()) if found == right => return Ok(false),
+        match file.read_exact_at(&mut found, position) {
+            Ok(()) if found == expected => return Ok(false),
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
             _ => {}
         }
-        file.write_all_at(&[IoSlice::new(&right)], place)?;
+        file.write_all_at(&[IoSlice::new(&expected)], position)?;
         sync::lock(&self.state).unsynced.insert(base);
-        self.mended.fetch_add(1, Ordering::Release);
+        self.repair_count.fetch_add(1, Ordering::Release);
         Ok(true)
     }
 
     /// How many units were mended since the start: who keeps in mind what they said reads them again when there are more.
-    pub fn mended(&self) -> u64 {
-        self.mended.load(Ordering::Acquire)
+    pub fn repair_count(&self) -> u64 {
+        self.repair_count.load(Ordering::Acquire)
     }
 
-    fn hole(&self, from: QueueOffset) -> io::Error {
-        let text = format!("{}-{}: a unit at or behind {from} is missing", self.topic, self.queue_id);
-        io::Error::new(io::ErrorKind::InvalidData, text)
+    fn missing_unit_error(&self, from: QueueOffset) -> io::Error {
+        let message = format!("{}-{}: a unit at or behind {from} is missing", self.topic, self.queue_id);
+        io::Error::new(io::ErrorKind::InvalidData, message)
     }
 
     /// Takes in one unit, in memory.
     ///
     /// # Panics
     /// If `at` is not the next offset.
-    pub(super) fn append(&self, at: QueueOffset, unit: Unit) -> Appended {
+    pub(super) fn append(&self, at: QueueOffset, unit: QueueUnit) -> AppendOutcome {
         let mut state = sync::lock(&self.state);
         let (topic, queue_id) = (&self.topic, self.queue_id);
         assert!(at.0 == state.max, "unit {at} of {topic}-{queue_id}, but the next is {}", state.max);
         assert!(unit.size > 0, "unit {at} of {topic}-{queue_id} has no bytes");
         state.buffer.push_back(unit.to_bytes());
-        state.places.note(at.0, unit.offset);
+        state.hints.record(at.0, unit.offset);
         state.max += 1;
-        self.waiting.fetch_add(UNIT, Ordering::Relaxed);
-        let is_first_to_tell = !std::mem::replace(&mut state.has_moved, true);
-        Appended { is_first_to_wait: state.buffer.len() == 1, is_first_to_tell }
+        self.buffered_bytes.fetch_add(UNIT, Ordering::Relaxed);
+        let is_first_since_report = !std::mem::replace(&mut state.is_end_dirty, true);
+        AppendOutcome { is_first_buffered: state.buffer.len() == 1, is_first_since_report }
     }
 
     /// The next queue offset, for who keeps the ends of all queues: the next append says that it has moved.
-    pub(super) fn tell_end(&self) -> u64 {
+    pub(super) fn report_end(&self) -> u64 {
         let mut state = sync::lock(&self.state);
-        state.has_moved = false;
+        state.is_end_dirty = false;
         state.max
     }
 
     /// Never below 0: all queues may have been forgotten while one was written.
-    fn no_longer_waits(&self, bytes: usize) {
-        let less = |waiting: u64| Some(waiting.saturating_sub(bytes as u64));
-        let _ = self.waiting.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+    fn release_buffered(&self, bytes: usize) {
+        let less = |buffered_bytes: u64| Some(buffered_bytes.saturating_sub(bytes as u64));
+        let _ = self.buffered_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 
     /// The queue begins at `at`, or at its end if that is before: what lies before is not read any more. In memory: its
     /// files go when they are trimmed.
-    pub(super) fn begin_at(&self, at: u64) {
+    pub(super) fn advance_min(&self, at: u64) {
         let mut state = sync::lock(&self.state);
         state.min = state.min.max(at.min(state.max));
     }
 
     /// Writes to files what is in memory. Readers and who appends do not wait for it.
     pub(super) fn write_out(&self) -> io::Result<()> {
-        let _writing = sync::lock(&self.writing);
-        self.write_out_writing()
+        let _file_lock = sync::lock(&self.file_lock);
+        self.write_out_locked()
     }
 
-    /// To be called by who holds `writing`.
-    fn write_out_writing(&self) -> io::Result<()> {
+    /// To be called by who holds `file_lock`.
+    fn write_out_locked(&self) -> io::Result<()> {
         loop {
-            let (from, piece, is_first) = {
+            let (from, batch, is_first) = {
                 let state = sync::lock(&self.state);
                 let from = state.written();
-                let room = (self.units_per_file - from % self.units_per_file) as usize;
-                let units = state.buffer.iter().take(PIECE_UNITS.min(room));
+                let capacity = (self.units_per_file - from % self.units_per_file) as usize;
+                let units = state.buffer.iter().take(WRITE_BATCH_UNITS.min(capacity));
                 (from, units.copied().collect::<Vec<_>>(), state.bases.is_empty())
             };
-            if piece.is_empty() {
+            if batch.is_empty() {
                 return Ok(());
             }
             let base = from - from % self.units_per_file;
@@ -306,39 +306,39 @@ impl ConsumeQueue {
                 self.files.disk().create_dir_all(&self.dir)?;
             }
             let file = self.files.open(&file_path(&self.dir, base), OpenMode::Create)?;
-            file.write_all_at(&[IoSlice::new(piece.as_flattened())], (from - base) * UNIT)?;
+            file.write_all_at(&[IoSlice::new(batch.as_flattened())], (from - base) * UNIT)?;
             let mut state = sync::lock(&self.state);
-            state.has_new_names |= state.bases.insert(base);
+            state.is_dir_dirty |= state.bases.insert(base);
             state.unsynced.insert(base);
-            state.buffer.drain(..piece.len());
+            state.buffer.drain(..batch.len());
             if state.buffer.is_empty() {
                 state.buffer = VecDeque::new(); // an idle queue keeps no memory
             }
-            self.no_longer_waits(piece.len() * UNIT_BYTES);
+            self.release_buffered(batch.len() * UNIT_BYTES);
         }
     }
 
     /// Writes out and starts the way to the disk, so that many queues can be synced at little more than the
     /// price of one. Returns whether there is something to sync.
-    pub(super) fn begin_flush(&self) -> io::Result<bool> {
-        let _writing = sync::lock(&self.writing);
-        self.write_out_writing()?;
-        let (unsynced, has_new_names) = {
+    pub(super) fn start_flush(&self) -> io::Result<bool> {
+        let _file_lock = sync::lock(&self.file_lock);
+        self.write_out_locked()?;
+        let (unsynced, is_dir_dirty) = {
             let state = sync::lock(&self.state);
-            (state.unsynced.clone(), state.has_new_names)
+            (state.unsynced.clone(), state.is_dir_dirty)
         };
         for base in &unsynced {
             let file = self.files.open(&file_path(&self.dir, *base), OpenMode::ReadWrite)?;
             file.start_write_back(0, self.units_per_file * UNIT);
         }
-        Ok(!unsynced.is_empty() || has_new_names)
+        Ok(!unsynced.is_empty() || is_dir_dirty)
     }
 
     /// Syncs what was written. Returns whether names have changed, whose directories are to be synced as well.
     pub(super) fn sync(&self) -> io::Result<bool> {
-        let (unsynced, has_new_names) = {
+        let (unsynced, is_dir_dirty) = {
             let mut state = sync::lock(&self.state);
-            (std::mem::take(&mut state.unsynced), std::mem::take(&mut state.has_new_names))
+            (std::mem::take(&mut state.unsynced), std::mem::take(&mut state.is_dir_dirty))
         };
         for base in unsynced {
             match self.files.open(&file_path(&self.dir, base), OpenMode::ReadWrite) {
@@ -347,16 +347,16 @@ impl ConsumeQueue {
                 Err(error) => return Err(error),
             }
         }
-        if has_new_names {
+        if is_dir_dirty {
             self.files.disk().sync_dir(&self.dir)?;
         }
-        Ok(has_new_names)
+        Ok(is_dir_dirty)
     }
 
     /// Drops units from `next` on. Returns whether all units from the first to `next` are there.
     pub(super) fn truncate(&self, next: u64) -> io::Result<bool> {
-        let _writing = sync::lock(&self.writing);
-        self.write_out_writing()?;
+        let _file_lock = sync::lock(&self.file_lock);
+        self.write_out_locked()?;
         {
             let mut state = sync::lock(&self.state);
             let mut pairs = state.bases.iter().zip(state.bases.iter().skip(1));
@@ -386,8 +386,8 @@ impl ConsumeQueue {
             }
             file.set_len(bytes)?;
             state.max = next;
-            state.places = Places::default();
-            state.has_new_names = true;
+            state.hints = OffsetHints::default();
+            state.is_dir_dirty = true;
             state.unsynced.insert(last);
         }
         self.find_min()?;
@@ -400,9 +400,9 @@ impl ConsumeQueue {
 
     /// Empties the queue, and lets it go on at `next`. A file stays that says where.
     pub(super) fn reset(&self, next: u64) -> io::Result<()> {
-        let _writing = sync::lock(&self.writing);
+        let _file_lock = sync::lock(&self.file_lock);
         let mut state = sync::lock(&self.state);
-        self.no_longer_waits(state.buffer.len() * UNIT_BYTES);
+        self.release_buffered(state.buffer.len() * UNIT_BYTES);
         state.buffer = VecDeque::new();
         for base in std::mem::take(&mut state.bases) {
             self.files.remove(&file_path(&self.dir, base))?;
@@ -415,11 +415,11 @@ impl ConsumeQueue {
             min: next,
             max: next,
             buffer: VecDeque::new(),
-            places: Places::default(),
+            hints: OffsetHints::default(),
             bases: [base].into(),
             unsynced: [base].into(),
-            has_new_names: true,
-            has_moved: false,
+            is_dir_dirty: true,
+            is_end_dirty: false,
         };
         Ok(())
     }
@@ -437,11 +437,11 @@ impl ConsumeQueue {
         };
         let file = self.files.open(&file_path(&self.dir, first), OpenMode::Read)?;
         // After a loss of power a file may be shorter than the ones behind it say.
-        let there = first + (file.len()? / UNIT).min(self.units_per_file);
-        let min = partition_point(first, max.min(there), |at| {
+        let file_end = first + (file.len()? / UNIT).min(self.units_per_file);
+        let min = partition_point(first, max.min(file_end), |at| {
             let mut bytes = [0; UNIT_BYTES];
             file.read_exact_at(&mut bytes, (at - first) * UNIT)?;
-            Ok::<_, io::Error>(Unit::from_bytes(&bytes).is_none())
+            Ok::<_, io::Error>(QueueUnit::from_bytes(&bytes).is_none())
         })?;
         sync::lock(&self.state).min = min;
         Ok(())
@@ -452,7 +452,7 @@ impl ConsumeQueue {
     /// # Errors
     /// If the disk fails.
     pub fn trim_below(&self, log_min: CommitlogOffset) -> io::Result<()> {
-        let _writing = sync::lock(&self.writing);
+        let _file_lock = sync::lock(&self.file_lock);
         let (min, max) = {
             let state = sync::lock(&self.state);
             (state.min, state.max)
@@ -462,25 +462,25 @@ impl ConsumeQueue {
         };
         if min < max && is_below(min)? {
             let new_min = partition_point(min, max, is_below)?;
-            self.begin_at(new_min);
+            self.advance_min(new_min);
         }
-        self.remove_passed_files()
+        self.remove_expired_files()
     }
 
-    /// Files wholly below the first unit go, but for the last one. To be called by who holds `writing`.
-    fn remove_passed_files(&self) -> io::Result<()> {
+    /// Files wholly below the first unit go, but for the last one. To be called by who holds `file_lock`.
+    fn remove_expired_files(&self) -> io::Result<()> {
         loop {
-            let passed = {
+            let expired = {
                 let state = sync::lock(&self.state);
                 let first = state.bases.first().copied();
                 first.filter(|first| state.bases.len() > 1 && first + self.units_per_file <= state.min)
             };
-            let Some(passed) = passed else { return Ok(()) };
-            self.files.remove(&file_path(&self.dir, passed))?;
+            let Some(expired) = expired else { return Ok(()) };
+            self.files.remove(&file_path(&self.dir, expired))?;
             let mut state = sync::lock(&self.state);
-            state.bases.remove(&passed);
-            state.unsynced.remove(&passed);
-            state.has_new_names = true;
+            state.bases.remove(&expired);
+            state.unsynced.remove(&expired);
+            state.is_dir_dirty = true;
         }
     }
 }

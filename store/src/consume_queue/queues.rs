@@ -9,11 +9,11 @@ use std::sync::{Arc, Mutex, RwLock};
 use imbl::OrdMap;
 use platform::Disk;
 
-use super::files::OpenFiles;
+use super::files::FileCache;
+use super::flush_mark::{self, FlushMark};
 use super::layout::{TopicName, read_topic_name, topic_dir};
-use super::mark::{self, Mark};
 use super::queue::{ConsumeQueue, QueueInfo};
-use super::unit::Unit;
+use super::unit::QueueUnit;
 use crate::checkpoint::SealState;
 use crate::{Backlog, CommitlogOffset, QueueOffset, sync};
 
@@ -24,13 +24,13 @@ pub struct QueueOptions {
     pub units_per_file: u64,
     /// Files kept open, for all queues together.
     pub open_files_max: usize,
-    /// More bytes than this wait for a file only if the disk does not take them: see [`Queues::is_stuck`].
-    pub waiting_bytes_max: u64,
+    /// More bytes than this wait for a file only if the disk does not take them: see [`Queues::is_backlog_full`].
+    pub buffered_bytes_max: u64,
 }
 
 impl Default for QueueOptions {
     fn default() -> Self {
-        Self { units_per_file: 300_000, open_files_max: 256, waiting_bytes_max: 64 << 20 }
+        Self { units_per_file: 300_000, open_files_max: 256, buffered_bytes_max: 64 << 20 }
     }
 }
 
@@ -39,7 +39,7 @@ impl Default for QueueOptions {
 #[must_use]
 pub(crate) enum Restored {
     /// Every queue goes up to its end.
-    Whole,
+    Complete,
     /// Units are missing below the checkpoint: they are in the log, see [`crate::restore`].
     Incomplete,
 }
@@ -48,7 +48,7 @@ pub(crate) enum Restored {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Recovered {
     /// All.
-    Whole,
+    Complete,
     /// Those of entries below; some behind it may be there as well.
     From(CommitlogOffset),
     /// Who knows.
@@ -56,7 +56,7 @@ pub(crate) enum Recovered {
 }
 
 /// For each queue, the lower of two ends; queues that only one state knows end at 0.
-fn earlier(a: &SealState, b: &SealState) -> SealState {
+fn min_ends(a: &SealState, b: &SealState) -> SealState {
     let ends: HashMap<_, _> = a.queue_ends.iter().map(|(topic, id, next)| ((topic, id), *next)).collect();
     let both = b.queue_ends.iter().filter_map(|(topic, id, next)| {
         let other = ends.get(&(topic, id))?;
@@ -73,9 +73,9 @@ type EndsTable = OrdMap<(String, u32), u64>;
 
 /// The ends as they were told last, and the queues that have moved since.
 #[derive(Default)]
-struct Ends {
+struct EndsCache {
     /// `None` before they are told, and after queues were changed other than by an append.
-    told: Option<EndsTable>,
+    table: Option<EndsTable>,
     moved: Vec<Arc<ConsumeQueue>>,
 }
 
@@ -98,7 +98,7 @@ impl QueueEnds {
 pub struct Queues {
     dir: PathBuf,
     options: QueueOptions,
-    files: Arc<OpenFiles>,
+    files: Arc<FileCache>,
     topics: RwLock<HashMap<String, BTreeMap<u32, Arc<ConsumeQueue>>>>,
     /// Queues with units in memory.
     buffered: Mutex<Vec<Arc<ConsumeQueue>>>,
@@ -106,13 +106,13 @@ pub struct Queues {
     /// All units of entries below it were appended.
     covered: AtomicU64,
     /// Bytes of units that are in no file.
-    waiting: Arc<AtomicU64>,
+    buffered_bytes: Arc<AtomicU64>,
     /// Why the last write-out failed, while it is so.
     error: Mutex<Option<String>>,
     /// Held by who writes out, and by who forgets all queues.
-    writing_out: Mutex<()>,
-    ends: Mutex<Ends>,
-    /// Held by who flushes, and taken before `writing_out`; whether a sync has failed, after which nothing is promised to be
+    write_lock: Mutex<()>,
+    ends: Mutex<EndsCache>,
+    /// Held by who flushes, and taken before `write_lock`; whether a sync has failed, after which nothing is promised to be
     /// on disk any more.
     flushing: Mutex<bool>,
 }
@@ -127,15 +127,15 @@ impl Queues {
         disk.create_dir_all(&dir)?;
         disk.finish_emptying(&dir);
         let queues = Self {
-            files: Arc::new(OpenFiles::new(disk, options.open_files_max)),
+            files: Arc::new(FileCache::new(disk, options.open_files_max)),
             options,
             topics: RwLock::default(),
             buffered: Mutex::default(),
             last_store_timestamp_ms: AtomicU64::new(0),
             covered: AtomicU64::new(0),
-            waiting: Arc::default(),
+            buffered_bytes: Arc::default(),
             error: Mutex::default(),
-            writing_out: Mutex::default(),
+            write_lock: Mutex::default(),
             ends: Mutex::default(),
             flushing: Mutex::new(false),
             dir,
@@ -147,7 +147,7 @@ impl Queues {
     /// Loads the topics whose names begin with `prefix`, and whose rest is in names below `dir`.
     fn load_below(&self, dir: &Path, prefix: &mut Vec<u8>) -> io::Result<()> {
         for path in self.files.disk().list(dir)? {
-            let before = prefix.len();
+            let prefix_len = prefix.len();
             match read_topic_name(&path) {
                 Some(TopicName::Continued(part)) => {
                     prefix.extend(part);
@@ -161,7 +161,7 @@ impl Queues {
                 }
                 None => {}
             }
-            prefix.truncate(before);
+            prefix.truncate(prefix_len);
         }
         Ok(())
     }
@@ -170,7 +170,7 @@ impl Queues {
         for path in self.files.disk().list(dir)? {
             let id = path.file_name().and_then(|name| name.to_str()?.parse::<u32>().ok());
             if let Some(id) = id {
-                self.make(topic, id).load()?;
+                self.get_or_create(topic, id).load()?;
             }
         }
         Ok(())
@@ -185,35 +185,39 @@ impl Queues {
     ///
     /// # Panics
     /// If `at` is not the queue's next offset, or its first is not 0: a gap or a repeat.
-    pub fn append(&self, topic: &str, queue_id: u32, at: QueueOffset, unit: Unit) {
-        self.append_to(self.get(topic, queue_id).unwrap_or_else(|| self.make(topic, queue_id)), at, unit);
+    pub fn append(&self, topic: &str, queue_id: u32, at: QueueOffset, unit: QueueUnit) {
+        self.append_to(
+            self.get(topic, queue_id).unwrap_or_else(|| self.get_or_create(topic, queue_id)),
+            at,
+            unit,
+        );
     }
 
     /// As [`Queues::append`], to a queue that is at hand.
-    pub(crate) fn append_to(&self, queue: Arc<ConsumeQueue>, at: QueueOffset, unit: Unit) {
+    pub(crate) fn append_to(&self, queue: Arc<ConsumeQueue>, at: QueueOffset, unit: QueueUnit) {
         let appended = queue.append(at, unit);
-        if appended.is_first_to_tell {
+        if appended.is_first_since_report {
             sync::lock(&self.ends).moved.push(Arc::clone(&queue));
         }
-        if appended.is_first_to_wait {
+        if appended.is_first_buffered {
             sync::lock(&self.buffered).push(queue);
         }
     }
 
     /// What waits in memory for a file, and why the last write-out failed, if it did.
     pub fn backlog(&self) -> Backlog {
-        Backlog { bytes: self.waiting.load(Ordering::Relaxed), error: sync::lock(&self.error).clone() }
+        Backlog { bytes: self.buffered_bytes.load(Ordering::Relaxed), error: sync::lock(&self.error).clone() }
     }
 
     /// Whether [`Queues::write_out`] is worth its price now: it would write to at most `files_max` files, or much memory waits for it.
-    pub fn is_due(&self, files_max: usize) -> bool {
+    pub fn is_write_out_due(&self, files_max: usize) -> bool {
         sync::lock(&self.buffered).len() <= files_max
-            || self.waiting.load(Ordering::Relaxed) > self.options.waiting_bytes_max / 8
+            || self.buffered_bytes.load(Ordering::Relaxed) > self.options.buffered_bytes_max / 8
     }
 
     /// So much waits for a file that no more should be made before it could be written.
-    pub fn is_stuck(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > self.options.waiting_bytes_max
+    pub fn is_backlog_full(&self) -> bool {
+        self.buffered_bytes.load(Ordering::Relaxed) > self.options.buffered_bytes_max
     }
 
     /// One queue; `None` if nothing was ever appended to it.
@@ -228,7 +232,7 @@ impl Queues {
         list
     }
 
-    /// The next offset of every queue, and the newest store timestamp told to [`Queues::note_store_timestamp`]:
+    /// The next offset of every queue, and the newest store timestamp told to [`Queues::record_store_timestamp`]:
     /// what a checkpoint needs. A dropped topic stays in it, so that no queue offset is ever given twice.
     pub fn seal_state(&self) -> SealState {
         let ends = self.list().into_iter().filter(|info| info.max.0 > 0);
@@ -243,20 +247,20 @@ impl Queues {
         let mut ends = sync::lock(&self.ends);
         let moved = std::mem::take(&mut ends.moved);
         let (mut table, changed) =
-            ends.told.take().map_or_else(|| (EndsTable::new(), self.all()), |told| (told, moved));
+            ends.table.take().map_or_else(|| (EndsTable::new(), self.all()), |table| (table, moved));
         for queue in changed {
-            let next = queue.tell_end();
+            let next = queue.report_end();
             if next > 0 {
                 table.insert((queue.topic().to_owned(), queue.queue_id()), next);
             }
         }
-        ends.told = Some(table.clone());
+        ends.table = Some(table.clone());
         QueueEnds { table, last_store_timestamp_ms: self.last_store_timestamp_ms.load(Ordering::Relaxed) }
     }
 
     /// Queues were changed other than by an append.
-    fn forget_ends(&self) {
-        *sync::lock(&self.ends) = Ends::default();
+    fn invalidate_ends(&self) {
+        *sync::lock(&self.ends) = EndsCache::default();
     }
 
     /// The next offset of each queue of a topic that ever had a message.
@@ -267,12 +271,12 @@ impl Queues {
     }
 
     /// Takes in the store timestamp of a unit, queued or not.
-    pub fn note_store_timestamp(&self, store_timestamp_ms: u64) {
+    pub fn record_store_timestamp(&self, store_timestamp_ms: u64) {
         self.last_store_timestamp_ms.fetch_max(store_timestamp_ms, Ordering::Relaxed);
     }
 
     /// All units of entries below `end` were appended.
-    pub fn note_covered(&self, end: CommitlogOffset) {
+    pub fn advance_covered(&self, end: CommitlogOffset) {
         self.covered.fetch_max(end.0, Ordering::AcqRel);
     }
 
@@ -281,8 +285,8 @@ impl Queues {
     /// # Errors
     /// If the disk fails.
     pub fn reset_queue(&self, topic: &str, queue_id: u32, next: QueueOffset) -> io::Result<()> {
-        self.forget_ends();
-        self.get(topic, queue_id).unwrap_or_else(|| self.make(topic, queue_id)).reset(next.0)
+        self.invalidate_ends();
+        self.get(topic, queue_id).unwrap_or_else(|| self.get_or_create(topic, queue_id)).reset(next.0)
     }
 
     /// Brings all queues to the state of a checkpoint: drops units behind it, and makes queues it knows and the
@@ -292,26 +296,26 @@ impl Queues {
     /// # Errors
     /// If the disk fails.
     pub(crate) fn truncate_all(&self, seal: &SealState) -> io::Result<Restored> {
-        self.forget_ends();
-        let mut restored = Restored::Whole;
-        let mut gone: BTreeSet<_> =
+        self.invalidate_ends();
+        let mut restored = Restored::Complete;
+        let mut stale: BTreeSet<_> =
             self.all().iter().map(|queue| (queue.topic().to_owned(), queue.queue_id())).collect();
         for (topic, queue_id, next) in &seal.queue_ends {
-            gone.remove(&(topic.clone(), *queue_id));
+            stale.remove(&(topic.clone(), *queue_id));
             let queue = self.get(topic, *queue_id);
             if let Some(queue) = &queue
                 && queue.truncate(*next)?
             {
                 continue;
             }
-            if restored == Restored::Whole {
+            if restored == Restored::Complete {
                 // A queue without its units looks whole. Whoever starts next must not take it for that.
-                mark::forget(&**self.files.disk(), &self.dir)?;
+                flush_mark::remove_marks(&**self.files.disk(), &self.dir)?;
                 restored = Restored::Incomplete;
             }
             self.reset_queue(topic, *queue_id, QueueOffset(*next))?;
         }
-        for (topic, queue_id) in gone {
+        for (topic, queue_id) in stale {
             self.remove(&topic, queue_id)?;
         }
         self.last_store_timestamp_ms.store(seal.last_store_timestamp_ms, Ordering::Relaxed);
@@ -319,18 +323,18 @@ impl Queues {
     }
 
     /// Empties all queues of a topic, in memory: their files go when they are trimmed. They keep their next offset: if the
-    /// topic comes back, they go on there. After a restart [`Queues::begin_at`] has to say so again.
+    /// topic comes back, they go on there. After a restart [`Queues::advance_min`] has to say so again.
     pub fn drop_topic(&self, topic: &str) {
         let topics = sync::read(&self.topics);
         for queue in topics.get(topic).into_iter().flat_map(BTreeMap::values) {
-            queue.begin_at(queue.max().0);
+            queue.advance_min(queue.max().0);
         }
     }
 
     /// A queue begins at `at`, or at its end if that is before: a topic was deleted when it ended there.
-    pub fn begin_at(&self, topic: &str, queue_id: u32, at: QueueOffset) {
+    pub fn advance_min(&self, topic: &str, queue_id: u32, at: QueueOffset) {
         if let Some(queue) = self.get(topic, queue_id) {
-            queue.begin_at(at.0);
+            queue.advance_min(at.0);
         }
     }
 
@@ -347,7 +351,7 @@ impl Queues {
     /// # Errors
     /// If the disk fails; units not written stay buffered.
     pub fn write_out(&self) -> io::Result<()> {
-        let _writing_out = sync::lock(&self.writing_out);
+        let _write_lock = sync::lock(&self.write_lock);
         let queues = std::mem::take(&mut *sync::lock(&self.buffered));
         let mut result = Ok(());
         for queue in queues {
@@ -373,21 +377,21 @@ impl Queues {
         }
         // Units that are appended meanwhile may be in the state and not below `covered`: a restart skips them.
         let covered = CommitlogOffset(self.covered.load(Ordering::Acquire));
-        let mark = Mark { covered, seal: self.seal_state() };
+        let mark = FlushMark { covered, seal: self.seal_state() };
         // A full disk fails here, and is got over: what is not written stays in memory.
         self.write_out()?;
         let mut dirty = Vec::new();
         for queue in self.all() {
-            if queue.begin_flush()? {
+            if queue.start_flush()? {
                 dirty.push(queue);
             }
         }
         if let Err(error) = self.sync_all(&dirty) {
             *has_failed = true;
             // The page cache may hold what no later sync writes: the next start must not trust it, whatever it syncs.
-            return mark::forget(&**self.files.disk(), &self.dir).and(Err(error));
+            return flush_mark::remove_marks(&**self.files.disk(), &self.dir).and(Err(error));
         }
-        mark::write(&**self.files.disk(), &self.dir, &mark)
+        flush_mark::write(&**self.files.disk(), &self.dir, &mark)
     }
 
     fn sync_all(&self, dirty: &[Arc<ConsumeQueue>]) -> io::Result<()> {
@@ -406,54 +410,56 @@ impl Queues {
     /// Brings all queues to the state of a checkpoint as far as what a crash left can be trusted.
     pub(crate) fn recover(&self, seal: &SealState, end: CommitlogOffset) -> io::Result<Recovered> {
         let disk = &**self.files.disk();
-        let whole =
-            |restored| if restored == Restored::Whole { Recovered::Whole } else { Recovered::Nothing };
-        let is_same_boot = mark::is_same_boot(disk, &self.dir)?;
-        let mark = mark::read(disk, &self.dir)?.map(|mark| self.lower(mark, seal, end)).transpose()?;
+        let to_recovered =
+            |restored| if restored == Restored::Complete { Recovered::Complete } else { Recovered::Nothing };
+        let is_same_boot = flush_mark::is_same_boot(disk, &self.dir)?;
+        let mark =
+            flush_mark::read(disk, &self.dir)?.map(|mark| self.lower_mark(mark, seal, end)).transpose()?;
         for (topic, queue_id, next) in mark.iter().flat_map(|mark| &mark.seal.queue_ends) {
             if let Some(queue) = self.get(topic, *queue_id) {
-                queue.note_synced(*next);
+                queue.mark_synced(*next);
             }
         }
         if is_same_boot {
-            return self.truncate_all(seal).map(whole); // what was written out is there
+            return self.truncate_all(seal).map(to_recovered); // what was written out is there
         }
         match mark {
-            Some(mark) if mark.covered >= end => self.truncate_all(seal).map(whole),
+            Some(mark) if mark.covered >= end => self.truncate_all(seal).map(to_recovered),
             Some(mark) => {
-                let restored = self.truncate_all(&earlier(&mark.seal, seal))?;
-                Ok(if restored == Restored::Whole {
+                let restored = self.truncate_all(&min_ends(&mark.seal, seal))?;
+                Ok(if restored == Restored::Complete {
                     Recovered::From(mark.covered)
                 } else {
                     Recovered::Nothing
                 })
             }
-            None if seal.queue_ends.is_empty() => self.truncate_all(seal).map(whole),
+            None if seal.queue_ends.is_empty() => self.truncate_all(seal).map(to_recovered),
             None => Ok(Recovered::Nothing),
         }
     }
 
     /// Takes a mark back to where the queues are about to be truncated: what is written behind that again is not on disk.
-    fn lower(&self, mark: Mark, seal: &SealState, end: CommitlogOffset) -> io::Result<Mark> {
+    fn lower_mark(&self, mark: FlushMark, seal: &SealState, end: CommitlogOffset) -> io::Result<FlushMark> {
         // Its queues may be longer than what it covers.
-        let both = earlier(&mark.seal, seal);
+        let both = min_ends(&mark.seal, seal);
         if mark.covered <= end && both.queue_ends == mark.seal.queue_ends {
             return Ok(mark);
         }
         let disk = &**self.files.disk();
-        let mark = Mark { covered: mark.covered.min(end), seal: both };
-        if let Err(error) = mark::write(disk, &self.dir, &mark) {
+        let mark = FlushMark { covered: mark.covered.min(end), seal: both };
+        if let Err(error) = flush_mark::write(disk, &self.dir, &mark) {
             // On a full disk nodes start all the same.
             tracing::warn!(%error, "cannot note how much of the consume queues is on disk");
-            mark::forget(disk, &self.dir)?;
+            flush_mark::remove_marks(disk, &self.dir)?;
         }
         Ok(mark)
     }
 
     /// What is in the files now may be trusted until the machine loses power.
-    pub(crate) fn trust(&self) {
-        let noted = self.write_out().and_then(|()| mark::note_boot(&**self.files.disk(), &self.dir));
-        if let Err(error) = noted {
+    pub(crate) fn mark_trusted(&self) {
+        let result =
+            self.write_out().and_then(|()| flush_mark::write_boot_mark(&**self.files.disk(), &self.dir));
+        if let Err(error) = result {
             // On a full disk nodes start all the same, and make room.
             tracing::warn!(%error, "cannot note that consume queues may be trusted: the next start may build them anew");
         }
@@ -465,14 +471,14 @@ impl Queues {
     /// If the disk fails.
     pub fn clear(&self) -> io::Result<()> {
         let _flushing = sync::lock(&self.flushing);
-        let _writing_out = sync::lock(&self.writing_out);
+        let _write_lock = sync::lock(&self.write_lock);
         sync::lock(&self.buffered).clear();
-        self.forget_ends();
+        self.invalidate_ends();
         let mut topics = sync::write(&self.topics);
         topics.clear();
-        self.waiting.store(0, Ordering::Relaxed);
+        self.buffered_bytes.store(0, Ordering::Relaxed);
         // First, for a queue that lost its older files looks whole.
-        mark::forget(&**self.files.disk(), &self.dir)?;
+        flush_mark::remove_marks(&**self.files.disk(), &self.dir)?;
         self.files.disk().empty_dir(&self.dir)?;
         self.files.clear();
         self.last_store_timestamp_ms.store(0, Ordering::Relaxed);
@@ -502,15 +508,15 @@ impl Queues {
     }
 
     /// The queue, made if missing.
-    fn make(&self, topic: &str, queue_id: u32) -> Arc<ConsumeQueue> {
+    fn get_or_create(&self, topic: &str, queue_id: u32) -> Arc<ConsumeQueue> {
         let mut topics = sync::write(&self.topics);
         let queues = topics.entry(topic.to_owned()).or_default();
-        let made = queues.entry(queue_id).or_insert_with(|| {
+        let created = queues.entry(queue_id).or_insert_with(|| {
             let dir = topic_dir(&self.dir, topic).join(queue_id.to_string());
             let units_per_file = self.options.units_per_file;
-            let (files, waiting) = (Arc::clone(&self.files), Arc::clone(&self.waiting));
-            Arc::new(ConsumeQueue::new(topic, queue_id, dir, units_per_file, files, waiting))
+            let (files, buffered_bytes) = (Arc::clone(&self.files), Arc::clone(&self.buffered_bytes));
+            Arc::new(ConsumeQueue::new(topic, queue_id, dir, units_per_file, files, buffered_bytes))
         });
-        Arc::clone(made)
+        Arc::clone(created)
     }
 }

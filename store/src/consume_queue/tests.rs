@@ -15,10 +15,10 @@ use super::layout::file_path;
 use super::queues::Restored;
 use super::*;
 use crate::checkpoint::{Checkpoint, SealState, Sections};
-use crate::commitlog::{FlushMode, LogReader, Pending};
-use crate::dispatch::{dispatch_units, payload_offset, take_in};
+use crate::commitlog::{FlushMode, LogReader, PendingEntry};
+use crate::dispatch::{dispatch_payload, dispatch_units, payload_offset};
 use crate::key_index::KeyIndex;
-use crate::queue_check::{check_queues, mend_around};
+use crate::queue_repair::{check_queues, repair_around};
 use crate::restore::restore;
 use crate::search::Boundary::{Lower, Upper};
 use crate::search::offset_by_time;
@@ -27,10 +27,10 @@ use crate::testing::{self, unit, units};
 use crate::{Backlog, CommitlogOffset, QueueOffset};
 
 const OPTIONS: QueueOptions =
-    QueueOptions { units_per_file: 10, open_files_max: 4, waiting_bytes_max: 100_000 };
+    QueueOptions { units_per_file: 10, open_files_max: 4, buffered_bytes_max: 100_000 };
 
-fn at(n: u64) -> Unit {
-    Unit { offset: CommitlogOffset(n * 100), size: 100, tag_hash: -(n as i64) }
+fn at(n: u64) -> QueueUnit {
+    QueueUnit { offset: CommitlogOffset(n * 100), size: 100, tag_hash: -(n as i64) }
 }
 
 fn open(disk: &SimDisk) -> Queues {
@@ -91,7 +91,7 @@ fn units_are_read_from_memory_and_files_alike() {
 }
 
 #[test]
-fn a_checkpoint_brings_every_queue_back_to_where_it_was() {
+fn queues_roll_back_to_a_checkpoint() {
     for next in 0..=25 {
         let disk = SimDisk::new();
         let queues = open(&disk);
@@ -101,7 +101,7 @@ fn a_checkpoint_brings_every_queue_back_to_where_it_was() {
         let queues = open(&disk.crash(next));
         let mut seal = state(&[("T", 0, next)]);
         seal.queue_ends.retain(|_| next > 0);
-        assert_eq!(queues.truncate_all(&seal).unwrap(), Restored::Whole);
+        assert_eq!(queues.truncate_all(&seal).unwrap(), Restored::Complete);
         assert_eq!(queues.seal_state(), seal);
         fill(&queues, "T", 0, next..30);
         let read = queues.get("T", 0).unwrap().read(QueueOffset(0), 100).unwrap();
@@ -131,21 +131,21 @@ fn missing_units_are_noticed() {
 /// The next process knew nothing of what the one before had written and not synced, and said after its own syncs that all was
 /// on disk.
 #[test]
-fn what_a_killed_process_has_written_is_synced_by_the_next_one() {
+fn next_process_syncs_the_writes_of_a_killed_one() {
     for seed in 0..20 {
         let disk = SimDisk::new();
         let queues = open(&disk);
         fill(&queues, "T", 0, 0..25);
         queues.write_out().unwrap();
-        queues.trust();
+        queues.mark_trusted();
         let (seal, end) = (queues.seal_state(), CommitlogOffset(9000));
         let disk = disk.kill(0);
         let queues = open(&disk);
-        assert!(matches!(queues.recover(&seal, end).unwrap(), Recovered::Whole));
-        queues.note_covered(end);
+        assert!(matches!(queues.recover(&seal, end).unwrap(), Recovered::Complete));
+        queues.advance_covered(end);
         queues.flush().unwrap();
         let queues = open(&disk.crash(seed));
-        assert!(matches!(queues.recover(&seal, end).unwrap(), Recovered::Whole));
+        assert!(matches!(queues.recover(&seal, end).unwrap(), Recovered::Complete));
         let read = queues.get("T", 0).unwrap().read(QueueOffset(0), 100).unwrap();
         assert_eq!(read, (0..25).map(at).collect::<Vec<_>>(), "seed {seed}");
     }
@@ -156,7 +156,7 @@ fn what_a_killed_process_has_written_is_synced_by_the_next_one() {
 fn after_a_failed_sync_the_next_start_trusts_nothing() {
     let disk = SimDisk::new();
     let queues = open(&disk);
-    queues.trust();
+    queues.mark_trusted();
     fill(&queues, "T", 0, 0..25);
     disk.fail_sync_after(0);
     queues.flush().unwrap_err();
@@ -166,7 +166,7 @@ fn after_a_failed_sync_the_next_start_trusts_nothing() {
 
 /// A start goes back to its checkpoint, and what is written behind that again was taken for synced, since it had been once.
 #[test]
-fn what_is_written_again_after_a_start_is_not_taken_for_synced() {
+fn rewritten_units_do_not_count_as_synced() {
     // What was flushed is longer than what is said to be covered: units are appended meanwhile.
     for (seed, covered) in (0..20).flat_map(|seed| [(seed, 9000), (seed, 4000)]) {
         let disk = SimDisk::new();
@@ -174,18 +174,18 @@ fn what_is_written_again_after_a_start_is_not_taken_for_synced() {
         fill(&queues, "T", 0, 0..15);
         let older = queues.seal_state();
         fill(&queues, "T", 0, 15..35);
-        queues.note_covered(CommitlogOffset(covered));
+        queues.advance_covered(CommitlogOffset(covered));
         queues.flush().unwrap();
-        queues.trust();
+        queues.mark_trusted();
         let disk = disk.kill(0);
         let queues = open(&disk);
-        assert!(matches!(queues.recover(&older, CommitlogOffset(5000)).unwrap(), Recovered::Whole));
+        assert!(matches!(queues.recover(&older, CommitlogOffset(5000)).unwrap(), Recovered::Complete));
         fill(&queues, "T", 0, 15..35);
         let newer = queues.seal_state();
         queues.write_out().unwrap();
         let queues = open(&disk.crash(seed));
         let recovered = queues.recover(&newer, CommitlogOffset(9000)).unwrap();
-        assert!(!matches!(recovered, Recovered::Whole), "seed {seed}");
+        assert!(!matches!(recovered, Recovered::Complete), "seed {seed}");
         // Units below what it goes on from are there.
         let kept = queues.get("T", 0).map_or(QueueOffset(0), |queue| queue.max());
         if matches!(recovered, Recovered::From(_)) {
@@ -195,15 +195,15 @@ fn what_is_written_again_after_a_start_is_not_taken_for_synced() {
 }
 
 #[test]
-fn a_restore_that_was_cut_short_is_not_taken_for_whole() {
+fn interrupted_restore_does_not_count_as_complete() {
     let disk = SimDisk::new();
     let queues = open(&disk);
     fill(&queues, "T", 0, 0..25);
     fill(&queues, "U", 0, 0..25);
     queues.flush().unwrap();
-    queues.trust();
+    queues.mark_trusted();
     let (seal, end) = (queues.seal_state(), CommitlogOffset(0));
-    assert!(matches!(open(&disk.kill(0)).recover(&seal, end).unwrap(), Recovered::Whole));
+    assert!(matches!(open(&disk.kill(0)).recover(&seal, end).unwrap(), Recovered::Complete));
     disk.remove_dir_all(Path::new("/q/U")).unwrap();
     let mut disk = disk;
     for _ in 0..3 {
@@ -216,7 +216,7 @@ fn a_restore_that_was_cut_short_is_not_taken_for_whole() {
 }
 
 #[test]
-fn a_queue_begins_where_it_was_reset_and_a_dropped_topic_keeps_its_place() {
+fn reset_queues_and_dropped_topics_keep_their_offsets() {
     let disk = SimDisk::new();
     let queues = open(&disk);
     for next in [1, 9, 10, 11, 35] {
@@ -227,7 +227,7 @@ fn a_queue_begins_where_it_was_reset_and_a_dropped_topic_keeps_its_place() {
         queues.flush().unwrap();
         let reopened = open(&disk.crash(0));
         let seal = state(&[("T", 0, next + 12)]);
-        assert_eq!(reopened.truncate_all(&seal).unwrap(), Restored::Whole);
+        assert_eq!(reopened.truncate_all(&seal).unwrap(), Restored::Complete);
         let queue = reopened.get("T", 0).unwrap();
         assert_eq!((queue.min(), queue.max()), (QueueOffset(next), QueueOffset(next + 12)));
         assert_eq!(queue.read(QueueOffset(0), 1).unwrap(), []);
@@ -242,11 +242,11 @@ fn a_queue_begins_where_it_was_reset_and_a_dropped_topic_keeps_its_place() {
     let files = disk.list(Path::new("/q/T/0")).unwrap();
     assert_eq!(files.len(), 1, "the files that are passed go: {files:?}");
     let reopened = open(&disk.crash(0));
-    assert_eq!(reopened.truncate_all(&state(&[("T", 0, 47)])).unwrap(), Restored::Whole);
-    reopened.begin_at("T", 0, QueueOffset(47)); // the tables know
+    assert_eq!(reopened.truncate_all(&state(&[("T", 0, 47)])).unwrap(), Restored::Complete);
+    reopened.advance_min("T", 0, QueueOffset(47)); // the tables know
     assert_eq!(reopened.get("T", 0).unwrap().min(), QueueOffset(47));
-    reopened.begin_at("T", 0, QueueOffset(99));
-    reopened.begin_at("U", 0, QueueOffset(99));
+    reopened.advance_min("T", 0, QueueOffset(99));
+    reopened.advance_min("U", 0, QueueOffset(99));
     fill(&reopened, "T", 0, 47..50);
     assert_eq!(reopened.get("T", 0).unwrap().read(QueueOffset(47), 9).unwrap(), [at(47), at(48), at(49)]);
 }
@@ -293,7 +293,7 @@ fn ten_thousand_queues_are_cheap() {
     drop(queues);
     let queues = Queues::open(Arc::new(OsDisk), dir.path(), QueueOptions::default()).unwrap();
     assert_eq!(queues.list().len(), 10_000);
-    assert_eq!(queues.truncate_all(&queues.seal_state()).unwrap(), Restored::Whole);
+    assert_eq!(queues.truncate_all(&queues.seal_state()).unwrap(), Restored::Complete);
     assert_eq!(queues.get("T1249", 7).unwrap().read(QueueOffset(0), 9).unwrap(), [at(0), at(1)]);
 }
 
@@ -311,10 +311,10 @@ fn java_units(dir: &Path, is_dledger: bool) -> Vec<(u64, Vec<u8>)> {
         file.read_exact_at(&mut bytes, 0).unwrap();
         let mut at = 0;
         loop {
-            let begin = if is_dledger { at + 48 } else { at };
-            let Ok(size) = message::unit_size(bytes.get(begin..).unwrap_or_default()) else { break };
-            found.push((base + begin as u64, bytes[begin..begin + size].to_vec()));
-            at = begin + size;
+            let start = if is_dledger { at + 48 } else { at };
+            let Ok(size) = message::unit_size(bytes.get(start..).unwrap_or_default()) else { break };
+            found.push((base + start as u64, bytes[start..start + size].to_vec()));
+            at = start + size;
         }
     }
     found
@@ -343,9 +343,9 @@ fn the_units_are_those_that_java_writes_for_the_same_messages() {
             if skipped.contains(&queue) {
                 continue;
             }
-            let place =
+            let position =
                 CommitlogOffset(offset)..CommitlogOffset((offset + unit.len() as u64).next_multiple_of(8));
-            take_in(&unit, place, &queues, &index, &mut |_, _, _| {}).unwrap();
+            dispatch_payload(&unit, position, &queues, &index, &mut |_, _, _| {}).unwrap();
         }
         let file = OsDisk.open(&dir.join("queues.tsv"), platform::OpenMode::Read).unwrap();
         let mut text = vec![0; file.len().unwrap() as usize];
@@ -378,7 +378,7 @@ fn log_of(disk: &SimDisk, entries: u64) -> crate::CommitLog {
     for n in 1..=entries {
         let key = format!("KEYS\u{1}k{} all\u{2}TAGS\u{1}Tag{}\u{2}UNIQ_KEY\u{1}U{n}\u{2}", n % 7, n % 3);
         let batch: Vec<BytesMut> = (0..3).map(|m| unit("T", m % 2, &[n as u8; 40], &key, 0)).collect();
-        log.append(vec![Pending::Draft(units(n, 1, batch))], testing::ignore()).unwrap();
+        log.append(vec![PendingEntry::Draft(units(n, 1, batch))], testing::ignore()).unwrap();
         clock.advance(std::time::Duration::from_millis(10));
     }
     log.set_committed(entries).unwrap();
@@ -386,21 +386,21 @@ fn log_of(disk: &SimDisk, entries: u64) -> crate::CommitLog {
 }
 
 #[test]
-fn queues_and_index_built_anew_from_the_log_have_the_same_bytes() {
+fn rebuilt_queues_and_index_are_byte_identical() {
     let disk = SimDisk::new();
     let log = log_of(&disk, 50);
     let queues = open(&disk);
     let index = KeyIndex::open(Arc::new(disk.clone()), "/i").unwrap();
-    let mut told = Vec::new();
+    let mut dispatched = Vec::new();
     for entry in log.reader().entries(1..51, u64::MAX).unwrap() {
-        let mut tell =
+        let mut on_unit =
             |view: &message::MessageView<'_>, queue_offset: QueueOffset, offset: CommitlogOffset| {
                 assert_eq!(view.physical_offset as u64, offset.0);
-                told.push((view.queue_id, queue_offset.0));
+                dispatched.push((view.queue_id, queue_offset.0));
             };
-        dispatch_units(&entry, &queues, &index, &mut tell).unwrap();
+        dispatch_units(&entry, &queues, &index, &mut on_unit).unwrap();
     }
-    assert_eq!(told[..4], [(0, 0), (1, 0), (0, 1), (0, 2)]);
+    assert_eq!(dispatched[..4], [(0, 0), (1, 0), (0, 1), (0, 2)]);
     assert_eq!(queues.seal_state(), log.seal_state());
     queues.flush().unwrap();
     index.flush().unwrap();
@@ -420,7 +420,7 @@ fn queues_and_index_built_anew_from_the_log_have_the_same_bytes() {
 }
 
 #[test]
-fn a_search_by_time_answers_as_rocketmq_does() {
+fn search_by_time_matches_rocketmq() {
     let disk = SimDisk::new();
     let log = log_of(&disk, 20);
     let queues = open(&disk);
@@ -449,17 +449,17 @@ fn a_search_by_time_answers_as_rocketmq_does() {
 /// A checkpoint behind the log's last entry.
 fn checkpoint_at_end(log: &crate::CommitLog) -> Checkpoint {
     let entries = log.reader().entries(1..u64::MAX, u64::MAX).unwrap();
-    let head = &entries.last().unwrap().head;
+    let header = &entries.last().unwrap().header;
     Checkpoint {
-        last: head.point(),
-        next_offset: head.end(),
+        last: header.point(),
+        next_offset: header.end(),
         seal: log.seal_state(),
         sections: Sections::default(),
     }
 }
 
 /// A life of queues and index beside a log of 60 entries, some of it flushed, and a checkpoint on the way.
-fn live(rng: &mut StdRng, disk: &SimDisk, log: &crate::CommitLog) -> Checkpoint {
+fn run_workload(rng: &mut StdRng, disk: &SimDisk, log: &crate::CommitLog) -> Checkpoint {
     let (queues, index) = (open(disk), KeyIndex::open(Arc::new(disk.clone()), "/i").unwrap());
     let at = rng.random_range(20..60);
     let mut checkpoint = None;
@@ -472,9 +472,9 @@ fn live(rng: &mut StdRng, disk: &SimDisk, log: &crate::CommitLog) -> Checkpoint 
             3 => index.write_out().unwrap(),
             _ => {}
         }
-        if entry.head.log_index == at {
+        if entry.header.log_index == at {
             queues.write_out().unwrap(); // as a checkpoint does
-            let (last, next_offset) = (entry.head.point(), entry.head.end());
+            let (last, next_offset) = (entry.header.point(), entry.header.end());
             checkpoint = Some(Checkpoint {
                 last,
                 next_offset,
@@ -490,7 +490,7 @@ fn live(rng: &mut StdRng, disk: &SimDisk, log: &crate::CommitLog) -> Checkpoint 
 fn check_restored(log: &LogReader, first: u64, checkpoint: &Checkpoint, queues: &Queues, index: &KeyIndex) {
     assert_eq!(queues.seal_state(), checkpoint.seal);
     for entry in log.entries(first..61, u64::MAX).unwrap() {
-        let is_below = entry.head.log_index <= checkpoint.last.log_index;
+        let is_below = entry.header.log_index <= checkpoint.last.log_index;
         let mut offset = payload_offset(&entry);
         for unit in message::walk(&entry.payload()) {
             let view = message::parse(unit.unwrap()).unwrap();
@@ -508,14 +508,14 @@ fn check_restored(log: &LogReader, first: u64, checkpoint: &Checkpoint, queues: 
 }
 
 #[test]
-fn whatever_a_crash_leaves_queues_and_index_are_as_the_checkpoint_says() {
+fn restore_reaches_the_checkpoint_after_any_crash() {
     let seed = testing::seed(1000);
     for seed in seed..seed + 60 {
         println!("seed {seed}");
         let mut rng = StdRng::seed_from_u64(seed);
         let disk = SimDisk::new();
         let mut log = log_of(&disk, 60);
-        let checkpoint = live(&mut rng, &disk, &log);
+        let checkpoint = run_workload(&mut rng, &disk, &log);
         let purged = rng.random_range(0..20_u64);
         if purged > 0 {
             log.purge_to(log.reader().point(purged).unwrap()).unwrap();
@@ -536,7 +536,7 @@ fn whatever_a_crash_leaves_queues_and_index_are_as_the_checkpoint_says() {
 
 /// S11: a purge that no trim followed, because it came late or the process died between the two.
 #[test]
-fn a_queue_begins_where_the_log_does_after_a_restart() {
+fn restart_trims_queues_to_the_log_start() {
     let disk = SimDisk::new();
     let mut log = log_of(&disk, 60);
     let checkpoint = checkpoint_at_end(&log);
@@ -566,7 +566,7 @@ fn a_message_that_is_not_the_next_of_its_queue_is_an_error() {
     let reader = log.reader();
     let (queues, index) = (open(&disk), KeyIndex::open(Arc::new(disk.clone()), "/i").unwrap());
     let entries = reader.entries(1..21, 1 << 20).unwrap();
-    let of_units = entries.iter().find(|entry| entry.head.unit_count > 0).unwrap();
+    let of_units = entries.iter().find(|entry| entry.header.unit_count > 0).unwrap();
     let again = || dispatch_units(of_units, &queues, &index, &mut |_, _, _| {});
     again().unwrap();
     let twice = again().unwrap_err().to_string();
@@ -575,7 +575,7 @@ fn a_message_that_is_not_the_next_of_its_queue_is_an_error() {
 
 /// S17: the file of a queue has no checksum, but every unit can be computed again.
 #[test]
-fn damaged_units_are_found_and_mended_from_the_log() {
+fn corrupt_units_are_repaired_from_the_log() {
     let seed = testing::seed(7);
     let mut rng = StdRng::seed_from_u64(seed);
     let disk = SimDisk::new();
@@ -589,37 +589,37 @@ fn damaged_units_are_found_and_mended_from_the_log() {
         let all = queue.min().0..queue.max().0;
         all.map(|at| queue.unit(QueueOffset(at)).ok().flatten()).collect::<Vec<_>>()
     };
-    let right = read();
+    let expected = read();
     let (min, max) = (queue.min().0, queue.max().0);
     for round in 0..20 {
         let at = rng.random_range(min..max);
-        let (base, left) =
+        let (base, remaining) =
             (at - at % OPTIONS.units_per_file, OPTIONS.units_per_file - at % OPTIONS.units_per_file);
         let file = disk.open(&file_path(Path::new("/q/T/0"), base), OpenMode::ReadWrite).unwrap();
-        let units = if round % 2 == 0 { 1 } else { rng.random_range(1..=(max - at).min(left)) };
-        let place = (at - base) * UNIT_BYTES as u64;
+        let units = if round % 2 == 0 { 1 } else { rng.random_range(1..=(max - at).min(remaining)) };
+        let position = (at - base) * UNIT_BYTES as u64;
         let mut bytes = vec![0; units as usize * UNIT_BYTES];
-        file.read_exact_at(&mut bytes, place).unwrap();
+        file.read_exact_at(&mut bytes, position).unwrap();
         if round % 3 == 0 {
             bytes.fill(0);
         } else {
             let hit = rng.random_range(0..bytes.len());
             bytes[hit] ^= 1 << rng.random_range(0..8);
         }
-        file.write_all_at(&[IoSlice::new(&bytes)], place).unwrap();
-        assert_ne!(read(), right, "seed {seed}, round {round}");
-        let mended = if round % 4 < 2 {
+        file.write_all_at(&[IoSlice::new(&bytes)], position).unwrap();
+        assert_ne!(read(), expected, "seed {seed}, round {round}");
+        let repaired = if round % 4 < 2 {
             check_queues(&queues, &reader, reader.ends().min, reader.ends().committed)
         } else {
-            mend_around(&queue, &reader, QueueOffset(at))
+            repair_around(&queue, &reader, QueueOffset(at))
         };
-        let mended = mended.unwrap();
+        let repaired = repaired.unwrap();
         // What is damaged behind an intact neighbour is seen by the scrub alone.
-        if read() != right {
-            assert_eq!(round % 4 / 2, 1, "seed {seed}, round {round}, mended {mended}");
+        if read() != expected {
+            assert_eq!(round % 4 / 2, 1, "seed {seed}, round {round}, mended {repaired}");
             assert!(check_queues(&queues, &reader, reader.ends().min, reader.ends().committed).unwrap() > 0);
         }
-        assert_eq!(read(), right, "seed {seed}, round {round}");
+        assert_eq!(read(), expected, "seed {seed}, round {round}");
     }
     queues.flush().unwrap();
     assert_eq!(open(&disk.crash(seed)).get("T", 0).unwrap().max(), queue.max());
@@ -635,11 +635,11 @@ fn on_a_full_disk_units_stay_in_memory_until_they_can_be_written() {
     disk.set_capacity(Some(0));
     // A node starts all the same, to make room.
     restore(&log.reader(), &checkpoint, &queues, &index).unwrap();
-    let at = |n: u64| Unit { offset: CommitlogOffset(n * 100), size: 100, tag_hash: 0 };
+    let at = |n: u64| QueueUnit { offset: CommitlogOffset(n * 100), size: 100, tag_hash: 0 };
     for n in 0..20_000 {
         queues.append("F", 0, QueueOffset(n), at(n));
     }
-    assert!(queues.is_stuck());
+    assert!(queues.is_backlog_full());
     queues.write_out().unwrap_err();
     assert!(queues.backlog().bytes >= 400_000 && queues.backlog().error.is_some());
     let queue = queues.get("F", 0).unwrap();
@@ -648,7 +648,7 @@ fn on_a_full_disk_units_stay_in_memory_until_they_can_be_written() {
     disk.set_capacity(None);
     queues.flush().unwrap();
     queues.write_out().unwrap();
-    assert!(!queues.is_stuck());
+    assert!(!queues.is_backlog_full());
     assert_eq!(queues.backlog(), Backlog::default());
     assert_eq!(queue.unit(QueueOffset(19_999)).unwrap(), Some(at(19_999)));
     assert_eq!(open(&disk).get("F", 0).unwrap().max(), QueueOffset(20_000));

@@ -4,7 +4,7 @@ use crate::CommitlogOffset;
 
 /// Where one message lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Unit {
+pub struct QueueUnit {
     /// Where the message unit begins.
     pub offset: CommitlogOffset,
     /// Its size in bytes, never 0.
@@ -14,7 +14,7 @@ pub struct Unit {
     pub tag_hash: i64,
 }
 
-impl Unit {
+impl QueueUnit {
     /// Of a message that no node has any more: it cannot be read, and is in nobody's way.
     pub(crate) fn lost(offset: CommitlogOffset) -> Self {
         Self { offset, size: LOST_BYTES, tag_hash: 0 }

@@ -34,7 +34,7 @@ pub struct LastUpdate {
 }
 
 /// More bytes than this wait for a file only if the disk does not take them.
-const WAITING_BYTES_MAX: u64 = 32 << 20;
+const BUFFERED_BYTES_MAX: u64 = 32 << 20;
 
 /// The key index. Shared by threads.
 pub struct KeyIndex {
@@ -43,19 +43,19 @@ pub struct KeyIndex {
     /// Entries of a full run.
     run_entries: usize,
     /// Held by who writes files, and taken before `state`, which nobody holds while it waits for a disk.
-    writing: Mutex<()>,
+    file_lock: Mutex<()>,
     /// Bytes of full runs that are in no file. Every send asks, and waits for no query.
-    waiting: AtomicU64,
+    buffered_bytes: AtomicU64,
     state: Mutex<State>,
 }
 
 /// A run that is in no file yet.
-struct Full {
+struct FullRun {
     entries: Vec<Entry>,
     covered: CommitlogOffset,
 }
 
-impl Full {
+impl FullRun {
     fn bytes(&self) -> u64 {
         (self.entries.len() * ENTRY_BYTES) as u64
     }
@@ -68,7 +68,7 @@ struct State {
     /// How many of them, the newest ones, may not be on disk.
     unsynced_runs: usize,
     /// Full runs behind those that are in files, oldest first.
-    full: VecDeque<Arc<Full>>,
+    full: VecDeque<Arc<FullRun>>,
     /// Keys of messages behind those of all runs, in the order of the log.
     newest: Vec<Entry>,
     /// A file with the first of what is in no run.
@@ -83,7 +83,7 @@ struct State {
     unwritten: usize,
     /// Why the last write-out failed, while it is so.
     error: Option<String>,
-    has_new_names: bool,
+    is_dir_dirty: bool,
     last: LastUpdate,
 }
 
@@ -106,7 +106,7 @@ impl KeyIndex {
             let run = if is_part || is_run { Run::open(&*disk, &path)? } else { None };
             // A part sorts behind the run that replaces it, and is of use only if that one is not there.
             let is_known = |run: &Run| {
-                state.runs.last().is_some_and(|last| last.head.first_offset >= run.head.first_offset)
+                state.runs.last().is_some_and(|last| last.header.first_offset >= run.header.first_offset)
             };
             match run {
                 Some(run) if is_run && state.is_next(&run) => state.runs.push(Arc::new(run)),
@@ -114,7 +114,7 @@ impl KeyIndex {
                 _ => {
                     tracing::debug!(path = %path.display(), "dropping a file of the key index");
                     disk.remove_file(&path)?;
-                    state.has_new_names = true;
+                    state.is_dir_dirty = true;
                 }
             }
         }
@@ -123,14 +123,14 @@ impl KeyIndex {
             state.newest.sort_by_key(|entry| entry.offset);
         }
         let newest = state.part.as_ref().or(state.runs.last().map(|run| &**run));
-        state.covered = newest.map_or(CommitlogOffset(0), |run| run.head.covered);
-        state.note_last();
+        state.covered = newest.map_or(CommitlogOffset(0), |run| run.header.covered);
+        state.refresh_last();
         Ok(Self {
             disk,
             dir,
             run_entries,
-            writing: Mutex::default(),
-            waiting: AtomicU64::new(0),
+            file_lock: Mutex::default(),
+            buffered_bytes: AtomicU64::new(0),
             state: Mutex::new(state),
         })
     }
@@ -142,8 +142,8 @@ impl KeyIndex {
         let mut state = sync::lock(&self.state);
         // A run ends with a message, so that where one begins is a name of its own, and a cut parts no message.
         if state.newest.len() >= self.run_entries && state.last.offset < offset {
-            let full = Full { entries: std::mem::take(&mut state.newest), covered: state.covered };
-            self.waiting.fetch_add(full.bytes(), Ordering::Relaxed);
+            let full = FullRun { entries: std::mem::take(&mut state.newest), covered: state.covered };
+            self.buffered_bytes.fetch_add(full.bytes(), Ordering::Relaxed);
             state.full.push_back(Arc::new(full));
             state.unwritten = 0;
         }
@@ -157,7 +157,7 @@ impl KeyIndex {
     /// # Errors
     /// If the disk fails; what is not written stays in memory, and is found there.
     pub fn write_out(&self) -> io::Result<()> {
-        let _writing = sync::lock(&self.writing);
+        let _file_lock = sync::lock(&self.file_lock);
         self.write_full()
     }
 
@@ -172,28 +172,31 @@ impl KeyIndex {
             let (full, after) = {
                 let state = sync::lock(&self.state);
                 let Some(full) = state.full.front().cloned() else { return Ok(()) };
-                (full, state.last_of_runs())
+                (full, state.last_written_offset())
             };
             let run = Run::write(&*self.disk, &self.dir, &full.entries, after, full.covered, true)?;
             let mut state = sync::lock(&self.state);
             state.full.pop_front();
-            self.waiting.fetch_sub(full.bytes(), Ordering::Relaxed);
+            self.buffered_bytes.fetch_sub(full.bytes(), Ordering::Relaxed);
             state.runs.push(Arc::new(run));
             state.unsynced_runs += 1;
             let part = state.part.take().map(|part| part.path().to_path_buf());
             state.replaced.extend(part);
-            state.has_new_names = true;
+            state.is_dir_dirty = true;
         }
     }
 
     /// What waits in memory for a file, and why the last write-out failed, if it did.
     pub fn backlog(&self) -> Backlog {
-        Backlog { bytes: self.waiting.load(Ordering::Relaxed), error: sync::lock(&self.state).error.clone() }
+        Backlog {
+            bytes: self.buffered_bytes.load(Ordering::Relaxed),
+            error: sync::lock(&self.state).error.clone(),
+        }
     }
 
     /// So much waits for a file that no more should be made before it could be written.
-    pub fn is_stuck(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > WAITING_BYTES_MAX
+    pub fn is_backlog_full(&self) -> bool {
+        self.buffered_bytes.load(Ordering::Relaxed) > BUFFERED_BYTES_MAX
     }
 
     /// Up to `max` messages of `topic` that probably have `key`, newest first, with a store timestamp in
@@ -206,30 +209,30 @@ impl KeyIndex {
         topic: &str,
         key: &str,
         max: usize,
-        begin_ms: u64,
+        start_ms: u64,
         end_ms: u64,
     ) -> io::Result<Vec<CommitlogOffset>> {
         let hash = hash(topic, key);
-        let fits =
-            |entry: &&Entry| entry.hash == hash && (begin_ms..=end_ms).contains(&entry.store_timestamp_ms);
+        let is_match =
+            |entry: &&Entry| entry.hash == hash && (start_ms..=end_ms).contains(&entry.store_timestamp_ms);
         let (mut found, runs): (Vec<_>, _) = {
             let state = sync::lock(&self.state);
             let in_memory = state.full.iter().flat_map(|full| &full.entries).chain(&state.newest);
-            (in_memory.filter(fits).map(|entry| entry.offset).collect(), state.runs.clone())
+            (in_memory.filter(is_match).map(|entry| entry.offset).collect(), state.runs.clone())
         };
         found.sort_unstable_by_key(|offset| std::cmp::Reverse(*offset));
         for run in runs.iter().rev() {
-            if found.len() >= max || run.head.last_ms < begin_ms {
+            if found.len() >= max || run.header.last_ms < start_ms {
                 break; // all others are older
             }
-            if run.head.first_ms > end_ms {
+            if run.header.first_ms > end_ms {
                 continue;
             }
             let entries = match run.find(&*self.disk, hash) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => break, // trimmed in the meantime
                 other => other?,
             };
-            found.extend(entries.iter().rev().filter(fits).map(|entry| entry.offset));
+            found.extend(entries.iter().rev().filter(is_match).map(|entry| entry.offset));
         }
         found.dedup(); // a message may have a key twice
         found.truncate(max);
@@ -241,12 +244,12 @@ impl KeyIndex {
     /// # Errors
     /// If the disk fails.
     pub fn truncate_to(&self, end: CommitlogOffset) -> io::Result<()> {
-        let _writing = sync::lock(&self.writing);
+        let _file_lock = sync::lock(&self.file_lock);
         self.write_full()?;
         {
             let mut state = sync::lock(&self.state);
             state.newest.retain(|entry| entry.offset < end);
-            while let Some(run) = state.runs.pop_if(|run| run.head.last_offset >= end) {
+            while let Some(run) = state.runs.pop_if(|run| run.header.last_offset >= end) {
                 state.newest =
                     run.entries(&*self.disk)?.into_iter().filter(|entry| entry.offset < end).collect();
                 state.newest.sort_by_key(|entry| entry.offset);
@@ -259,9 +262,9 @@ impl KeyIndex {
             }
             state.unwritten = state.newest.len();
             state.covered = state.covered.min(end);
-            state.note_last();
+            state.refresh_last();
         }
-        self.flush_writing()
+        self.flush_locked()
     }
 
     /// Drops messages below `min`, by whole files.
@@ -269,18 +272,18 @@ impl KeyIndex {
     /// # Errors
     /// If the disk fails.
     pub fn trim_below(&self, min: CommitlogOffset) -> io::Result<()> {
-        let _writing = sync::lock(&self.writing);
+        let _file_lock = sync::lock(&self.file_lock);
         let old: Vec<_> = {
             let mut state = sync::lock(&self.state);
-            let old = state.runs.partition_point(|run| run.head.last_offset < min);
+            let old = state.runs.partition_point(|run| run.header.last_offset < min);
             let old = state.runs.drain(..old).collect();
             state.unsynced_runs = state.unsynced_runs.min(state.runs.len());
-            let is_below = |full: &Full| full.entries.last().is_some_and(|last| last.offset < min);
+            let is_below = |full: &FullRun| full.entries.last().is_some_and(|last| last.offset < min);
             while state.runs.is_empty()
                 && let Some(full) = state.full.front().filter(|full| is_below(full)).cloned()
             {
                 state.full.pop_front();
-                self.waiting.fetch_sub(full.bytes(), Ordering::Relaxed);
+                self.buffered_bytes.fetch_sub(full.bytes(), Ordering::Relaxed);
                 // A part is one of the oldest run that is in no file.
                 let part = state.part.take().map(|part| part.path().to_path_buf());
                 state.replaced.extend(part);
@@ -295,24 +298,24 @@ impl KeyIndex {
     /// # Errors
     /// If the disk fails. Final if what was written could not be synced: a later flush fails too.
     pub fn flush(&self) -> io::Result<()> {
-        let _writing = sync::lock(&self.writing);
+        let _file_lock = sync::lock(&self.file_lock);
         self.write_full()?;
-        self.flush_writing()
+        self.flush_locked()
     }
 
-    /// To be called by who holds `writing`.
-    fn flush_writing(&self) -> io::Result<()> {
+    /// To be called by who holds `file_lock`.
+    fn flush_locked(&self) -> io::Result<()> {
         if sync::lock(&self.state).has_failed {
             return Err(io::Error::other("an earlier sync of the key index has failed"));
         }
-        let mut is_final = true;
-        let result = self.try_flush(&mut is_final);
-        sync::lock(&self.state).has_failed = result.is_err() && is_final;
+        let mut is_fatal = true;
+        let result = self.try_flush(&mut is_fatal);
+        sync::lock(&self.state).has_failed = result.is_err() && is_fatal;
         result
     }
 
     /// What could not be written is written another time; what could not be synced is never trusted again.
-    fn try_flush(&self, is_final: &mut bool) -> io::Result<()> {
+    fn try_flush(&self, is_fatal: &mut bool) -> io::Result<()> {
         let unsynced: Vec<_> = {
             let state = sync::lock(&self.state);
             state.runs[state.runs.len() - state.unsynced_runs..].to_vec()
@@ -325,25 +328,25 @@ impl KeyIndex {
             state.unsynced_runs = state.unsynced_runs.saturating_sub(unsynced.len());
             // A run that got full meanwhile has its turn first.
             let is_next = state.unwritten > 0 && state.full.is_empty();
-            is_next.then(|| (state.newest.clone(), state.last_of_runs(), state.covered))
+            is_next.then(|| (state.newest.clone(), state.last_written_offset(), state.covered))
         };
         if let Some((entries, after, covered)) = newest {
-            *is_final = false;
+            *is_fatal = false;
             let part = Run::write(&*self.disk, &self.dir, &entries, after, covered, false)?;
-            *is_final = true;
+            *is_fatal = true;
             let mut state = sync::lock(&self.state);
             state.replaced.retain(|path| path != part.path());
             state.part = Some(part);
             if state.full.is_empty() {
                 state.unwritten = state.newest.len() - entries.len();
             }
-            state.has_new_names = true;
+            state.is_dir_dirty = true;
         }
-        let (replaced, has_new_names) = {
+        let (replaced, is_dir_dirty) = {
             let mut state = sync::lock(&self.state);
-            (std::mem::take(&mut state.replaced), std::mem::take(&mut state.has_new_names))
+            (std::mem::take(&mut state.replaced), std::mem::take(&mut state.is_dir_dirty))
         };
-        if !replaced.is_empty() || has_new_names {
+        if !replaced.is_empty() || is_dir_dirty {
             self.disk.sync_dir(&self.dir)?;
             for path in replaced {
                 self.disk.remove_file(&path)?;
@@ -358,15 +361,15 @@ impl KeyIndex {
     /// # Errors
     /// If the disk fails.
     pub fn clear(&self) -> io::Result<()> {
-        let _writing = sync::lock(&self.writing);
+        let _file_lock = sync::lock(&self.file_lock);
         *sync::lock(&self.state) = State::default();
-        self.waiting.store(0, Ordering::Relaxed);
+        self.buffered_bytes.store(0, Ordering::Relaxed);
         self.disk.remove_dir_all(&self.dir)?;
         self.disk.create_dir_all(&self.dir)
     }
 
     /// All keys of entries below `end` were put.
-    pub fn note_covered(&self, end: CommitlogOffset) {
+    pub fn advance_covered(&self, end: CommitlogOffset) {
         let mut state = sync::lock(&self.state);
         state.covered = state.covered.max(end);
     }
@@ -380,8 +383,8 @@ impl KeyIndex {
     /// Whether nothing is missing in front, for a log that begins at `log_min`.
     pub(crate) fn reaches_back_to(&self, log_min: CommitlogOffset) -> bool {
         let state = sync::lock(&self.state);
-        let first = state.runs.first().map(|run| run.head).or(state.part.as_ref().map(|part| part.head));
-        first.is_none_or(|head| head.after < log_min || head.after == CommitlogOffset(0))
+        let first = state.runs.first().map(|run| run.header).or(state.part.as_ref().map(|part| part.header));
+        first.is_none_or(|header| header.after < log_min || header.after == CommitlogOffset(0))
     }
 
     /// What was put last; all zero if nothing ever was.
@@ -392,18 +395,18 @@ impl KeyIndex {
 
 impl State {
     /// The last message of what is in full runs' files; 0 if there are none.
-    fn last_of_runs(&self) -> CommitlogOffset {
-        self.runs.last().map_or(CommitlogOffset(0), |run| run.head.last_offset)
+    fn last_written_offset(&self) -> CommitlogOffset {
+        self.runs.last().map_or(CommitlogOffset(0), |run| run.header.last_offset)
     }
 
     /// Whether a run follows those that are there. The first may follow any: those before it are trimmed.
     fn is_next(&self, run: &Run) -> bool {
-        self.part.is_none() && self.runs.last().is_none_or(|last| last.head.last_offset == run.head.after)
+        self.part.is_none() && self.runs.last().is_none_or(|last| last.header.last_offset == run.header.after)
     }
 
-    fn note_last(&mut self) {
+    fn refresh_last(&mut self) {
         let newest = self.newest.last().map(|entry| (entry.store_timestamp_ms, entry.offset));
-        let run = self.runs.last().map(|run| (run.head.last_ms, run.head.last_offset));
+        let run = self.runs.last().map(|run| (run.header.last_ms, run.header.last_offset));
         let (store_timestamp_ms, offset) = newest.or(run).unwrap_or_default();
         self.last = LastUpdate { store_timestamp_ms, offset };
     }

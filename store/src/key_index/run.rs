@@ -16,11 +16,11 @@ pub(super) const ENTRY_BYTES: usize = TIME_AT + size_of::<u64>();
 const _: () = assert!(ENTRY_BYTES == 20);
 
 /// Room for the head in front of the entries.
-const HEAD_BYTES: usize = 80;
+const HEADER_BYTES: usize = 80;
 /// Extension of a file with the beginning of a run.
 pub(super) const PART: &str = "part";
 /// One hash in memory stands for so many entries.
-const SPARSE: usize = 256;
+const SAMPLE_STRIDE: usize = 256;
 
 /// One key of one message. Ordered by hash, then by place in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,7 +51,7 @@ impl Entry {
 
 /// What a file says of itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Head {
+pub(super) struct RunHeader {
     pub(super) entries: u32,
     pub(super) first_offset: CommitlogOffset,
     pub(super) last_offset: CommitlogOffset,
@@ -65,17 +65,17 @@ pub(super) struct Head {
     crc32c: u32,
 }
 
-impl Record for Head {
+impl Record for RunHeader {
     const KIND: u16 = 0x0108;
     const NAME: &'static str = "key-index";
-    const BYTES_MAX: usize = HEAD_BYTES;
+    const BYTES_MAX: usize = HEADER_BYTES;
 }
 
 /// One file of the key index, which never changes but by being replaced whole.
 pub(super) struct Run {
-    pub(super) head: Head,
+    pub(super) header: RunHeader,
     path: PathBuf,
-    /// The hash of every `SPARSE`th entry.
+    /// The hash of every `SAMPLE_STRIDE`th entry.
     hashes: Vec<u32>,
 }
 
@@ -95,12 +95,12 @@ impl Run {
         is_full: bool,
     ) -> io::Result<Self> {
         let mut entries = entries.to_vec();
-        let by_place = |entry: &&Entry| (entry.offset, entry.store_timestamp_ms);
-        let first = *entries.iter().min_by_key(by_place).expect("a run has entries");
-        let last = *entries.iter().max_by_key(by_place).expect("a run has entries");
+        let by_offset = |entry: &&Entry| (entry.offset, entry.store_timestamp_ms);
+        let first = *entries.iter().min_by_key(by_offset).expect("a run has entries");
+        let last = *entries.iter().max_by_key(by_offset).expect("a run has entries");
         entries.sort_unstable();
         let body: Vec<u8> = entries.iter().flat_map(|entry| entry.to_bytes()).collect();
-        let head = Head {
+        let header = RunHeader {
             entries: entries.len() as u32,
             first_offset: first.offset,
             last_offset: last.offset,
@@ -110,36 +110,45 @@ impl Run {
             covered,
             crc32c: crc32c::crc32c(&body),
         };
-        let mut bytes = codec::encode(&head)?;
-        bytes.resize(HEAD_BYTES, 0);
+        let mut bytes = codec::encode(&header)?;
+        bytes.resize(HEADER_BYTES, 0);
         let name = format!("{:020}", first.offset.0);
         let path = dir.join(if is_full { name } else { format!("{name}.{PART}") });
         let temporary = path.with_extension("writing");
         let file = disk.open(&temporary, OpenMode::Create)?;
-        file.set_len((HEAD_BYTES + body.len()) as u64)?;
+        file.set_len((HEADER_BYTES + body.len()) as u64)?;
         file.write_all_at(&[IoSlice::new(&bytes), IoSlice::new(&body)], 0)?;
         if !is_full {
             file.sync_data()?; // it replaces one that may be on disk already
         }
         disk.rename(&temporary, &path)?;
-        Ok(Self { head, path, hashes: entries.iter().step_by(SPARSE).map(|entry| entry.hash).collect() })
+        Ok(Self {
+            header,
+            path,
+            hashes: entries.iter().step_by(SAMPLE_STRIDE).map(|entry| entry.hash).collect(),
+        })
     }
 
     /// Opens a file; `None` if it is damaged.
     pub(super) fn open(disk: &dyn Disk, path: &Path) -> io::Result<Option<Self>> {
         let file = disk.open(path, OpenMode::Read)?;
-        let bytes_there = file.len()?;
-        let mut bytes = vec![0; bytes_there as usize];
+        let file_bytes = file.len()?;
+        let mut bytes = vec![0; file_bytes as usize];
         file.read_exact_at(&mut bytes, 0)?;
-        let Some((mut head, body)) = bytes.split_at_checked(HEAD_BYTES) else { return Ok(None) };
+        let Some((mut header, body)) = bytes.split_at_checked(HEADER_BYTES) else { return Ok(None) };
         // It is shorter than its room.
-        let Ok(head) = codec::decode_first::<Head>(&mut head) else { return Ok(None) };
-        if body.len() != head.entries as usize * ENTRY_BYTES || crc32c::crc32c(body) != head.crc32c {
+        let Ok(header) = codec::decode_prefix::<RunHeader>(&mut header) else { return Ok(None) };
+        if body.len() != header.entries as usize * ENTRY_BYTES || crc32c::crc32c(body) != header.crc32c {
             return Ok(None);
         }
-        let hashes =
-            body.as_chunks().0.iter().step_by(SPARSE).map(|entry| Entry::from_bytes(entry).hash).collect();
-        Ok(Some(Self { head, path: path.to_path_buf(), hashes }))
+        let hashes = body
+            .as_chunks()
+            .0
+            .iter()
+            .step_by(SAMPLE_STRIDE)
+            .map(|entry| Entry::from_bytes(entry).hash)
+            .collect();
+        Ok(Some(Self { header, path: path.to_path_buf(), hashes }))
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -153,15 +162,15 @@ impl Run {
 
     /// All entries, sorted.
     pub(super) fn entries(&self, disk: &dyn Disk) -> io::Result<Vec<Entry>> {
-        self.read(disk, 0, self.head.entries as usize)
+        self.read(disk, 0, self.header.entries as usize)
     }
 
     /// The entries with this hash, oldest first.
     pub(super) fn find(&self, disk: &dyn Disk, hash: u32) -> io::Result<Vec<Entry>> {
         // The first one may lie before the first sparse hash that is equal.
-        let from = self.hashes.partition_point(|sparse| *sparse < hash).saturating_sub(1) * SPARSE;
-        let upto = self.hashes.partition_point(|sparse| *sparse <= hash) * SPARSE;
-        let upto = upto.min(self.head.entries as usize);
+        let from = self.hashes.partition_point(|sparse| *sparse < hash).saturating_sub(1) * SAMPLE_STRIDE;
+        let upto = self.hashes.partition_point(|sparse| *sparse <= hash) * SAMPLE_STRIDE;
+        let upto = upto.min(self.header.entries as usize);
         if from >= upto {
             return Ok(Vec::new());
         }
@@ -173,7 +182,7 @@ impl Run {
     fn read(&self, disk: &dyn Disk, from: usize, upto: usize) -> io::Result<Vec<Entry>> {
         let mut bytes = vec![0; (upto - from) * ENTRY_BYTES];
         let file = disk.open(&self.path, OpenMode::Read)?;
-        file.read_exact_at(&mut bytes, (HEAD_BYTES + from * ENTRY_BYTES) as u64)?;
+        file.read_exact_at(&mut bytes, (HEADER_BYTES + from * ENTRY_BYTES) as u64)?;
         Ok(bytes.as_chunks().0.iter().map(Entry::from_bytes).collect())
     }
 }
@@ -184,8 +193,8 @@ mod tests {
     use crate::testing::golden;
 
     #[test]
-    fn the_bytes_of_a_head_stay_what_they_are() {
-        let head = Head {
+    fn header_encoding_is_stable() {
+        let header = RunHeader {
             entries: 65_536,
             first_offset: CommitlogOffset(1),
             last_offset: CommitlogOffset(2),
@@ -195,6 +204,6 @@ mod tests {
             covered: CommitlogOffset(6),
             crc32c: 7,
         };
-        golden(&[head], &[]);
+        golden(&[header], &[]);
     }
 }

@@ -12,9 +12,9 @@ use crate::testing;
 /// Every key ever put: key, offset, time.
 type Model = Vec<(u32, u64, u64)>;
 
-fn query(model: &Model, key: u32, max: usize, begin_ms: u64, end_ms: u64) -> Vec<CommitlogOffset> {
-    let fits = |(k, _, time): &&(u32, u64, u64)| *k == key && (begin_ms..=end_ms).contains(time);
-    model.iter().rev().filter(fits).map(|(_, offset, _)| CommitlogOffset(*offset)).take(max).collect()
+fn query(model: &Model, key: u32, max: usize, start_ms: u64, end_ms: u64) -> Vec<CommitlogOffset> {
+    let is_match = |(k, _, time): &&(u32, u64, u64)| *k == key && (start_ms..=end_ms).contains(time);
+    model.iter().rev().filter(is_match).map(|(_, offset, _)| CommitlogOffset(*offset)).take(max).collect()
 }
 
 fn check(index: &KeyIndex, model: &Model, rng: &mut StdRng) {
@@ -36,7 +36,7 @@ fn check(index: &KeyIndex, model: &Model, rng: &mut StdRng) {
 }
 
 #[test]
-fn the_index_finds_what_a_list_finds_over_files_restarts_and_cuts() {
+fn index_matches_the_model_across_restarts_and_truncations() {
     let mut rng = StdRng::seed_from_u64(testing::seed(5));
     let mut disk = SimDisk::new();
     let mut index = KeyIndex::open(Arc::new(disk.clone()), "/i").unwrap();
@@ -102,7 +102,7 @@ fn after_a_crash_all_keys_below_the_covered_end_are_there() {
     let index = open(&disk);
     for n in 1..=12 * RUN {
         index.put("T", &(n % 10).to_string(), CommitlogOffset(n), n);
-        index.note_covered(CommitlogOffset(n + 1));
+        index.advance_covered(CommitlogOffset(n + 1));
         if n % RUN == 7 {
             index.write_out().unwrap();
         }
@@ -128,7 +128,7 @@ fn after_a_crash_all_keys_below_the_covered_end_are_there() {
 }
 
 #[test]
-fn trimmed_messages_go_by_whole_files_and_a_cleared_index_is_empty() {
+fn trim_drops_whole_runs_and_clear_drops_everything() {
     let disk = SimDisk::new();
     let index = KeyIndex::open(Arc::new(disk.clone()), "/i").unwrap();
     for n in 0..3 * RUN_ENTRIES as u64 {

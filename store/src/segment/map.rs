@@ -12,11 +12,11 @@ use std::io;
 use memmap2::{Advice, Mmap, MmapOptions, UncheckedAdvice};
 
 /// A file mapped for reading.
-pub(crate) struct Map {
+pub(crate) struct SegmentMap {
     mmap: Mmap,
 }
 
-impl Map {
+impl SegmentMap {
     /// Maps the first `bytes` bytes of `file`, which must be at least as long.
     pub(crate) fn new(file: &File, bytes: usize) -> io::Result<Self> {
         // SAFETY: the file is a segment's, locked against other processes, at least `bytes` long (the caller has
@@ -34,15 +34,15 @@ impl Map {
 
     /// Brings the pages of a range in, so that they can be touched. `false` if one cannot be read (touching it would
     /// end the process), or the system cannot be asked: before Linux 5.14.
-    pub(crate) fn bring_in(&self, offset: usize, bytes: usize) -> bool {
+    pub(crate) fn populate(&self, offset: usize, bytes: usize) -> bool {
         self.mmap.advise_range(Advice::PopulateRead, offset, bytes).is_ok()
     }
 
     /// Takes a range out of this process's page table, so that the system may drop it from its cache.
-    pub(crate) fn let_go(&self, offset: usize, bytes: usize) {
+    pub(crate) fn release(&self, offset: usize, bytes: usize) {
         // SAFETY: the map is shared and backed by the file, so the pages come back with the same bytes when they
         // are touched again; nothing that only memory knows is lost.
-        let let_go = unsafe { self.mmap.unchecked_advise_range(UncheckedAdvice::DontNeed, offset, bytes) };
-        drop(let_go); // a hint: pages that stay only cost memory
+        let result = unsafe { self.mmap.unchecked_advise_range(UncheckedAdvice::DontNeed, offset, bytes) };
+        drop(result); // a hint: pages that stay only cost memory
     }
 }

@@ -10,16 +10,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use platform::mutants::is_planted;
+use platform::mutants::is_active;
 use platform::{Disk, DiskFile, OpenMode};
 
-use map::Map;
+use map::SegmentMap;
 
 /// Page-cache advice is given in stretches of this size.
 pub(crate) const REGION_BYTES: u64 = 8 << 20;
 
 /// Up to this size a read copies: a call that copies costs less than one that brings pages in and faults on them.
-const COPIED_BYTES: usize = 4096;
+const COPY_BYTES_MAX: usize = 4096;
 
 /// Room behind the last byte of the log in each file, for what this node alone has to say.
 pub(crate) const TRAILER_BYTES: u64 = 4096;
@@ -27,13 +27,13 @@ pub(crate) const TRAILER_BYTES: u64 = 4096;
 /// The directory of the segments could not be synced.
 #[derive(Debug, thiserror::Error)]
 #[error("sync of {dir}: {source}")]
-pub(crate) struct DirNotSynced {
+pub(crate) struct DirSyncError {
     dir: String,
     source: io::Error,
 }
 
 fn sync_dir(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    let not_synced = |source| DirNotSynced { dir: dir.display().to_string(), source };
+    let not_synced = |source| DirSyncError { dir: dir.display().to_string(), source };
     disk.sync_dir(dir).map_err(|source| io::Error::other(not_synced(source)))
 }
 
@@ -47,9 +47,9 @@ pub(crate) struct Segment {
     has_trailer: bool,
     file: Arc<dyn DiskFile>,
     /// `None` on a disk without system files: reads copy there.
-    map: Option<Map>,
+    map: Option<SegmentMap>,
     /// For each region, where the log ended when it was last read, so that it is not dropped under a reader.
-    read_when: Box<[AtomicU64]>,
+    last_read_at: Box<[AtomicU64]>,
 }
 
 impl Segment {
@@ -61,33 +61,33 @@ impl Segment {
     /// Makes a segment of zeros with blocks of its own. It and its name are on disk on return.
     ///
     /// # Errors
-    /// A full disk, with nothing left behind. After [`DirNotSynced`] nobody knows which names are on disk: the log must stop.
+    /// A full disk, with nothing left behind. After [`DirSyncError`] nobody knows which names are on disk: the log must stop.
     pub(crate) fn create(disk: &dyn Disk, dir: &Path, base: u64, bytes: u64) -> io::Result<Self> {
         let path = Self::path_in(dir, base);
         if disk.exists(&path) {
             disk.remove_file(&path)?; // left by a crash while it was made, or by one after a truncation
         }
         let file = disk.open(&path, OpenMode::CreateNew)?;
-        let made = file
+        let created = file
             .allocate(bytes + TRAILER_BYTES)
             .and_then(|()| file.sync_data())
-            .and_then(|()| if is_planted("lost-fsync-dir") { Ok(()) } else { sync_dir(disk, dir) });
-        if let Err(error) = made {
+            .and_then(|()| if is_active("lost-fsync-dir") { Ok(()) } else { sync_dir(disk, dir) });
+        if let Err(error) = created {
             drop(file);
             drop(disk.remove_file(&path)); // the first error is the one to report
             return Err(error);
         }
-        Self::over(path, file, base, bytes)
+        Self::from_file(path, file, base, bytes)
     }
 
     /// Opens a segment that exists, and is at least `bytes` long.
     pub(crate) fn open(disk: &dyn Disk, dir: &Path, base: u64, bytes: u64) -> io::Result<Self> {
         let path = Self::path_in(dir, base);
         let file = disk.open(&path, OpenMode::ReadWrite)?;
-        Self::over(path, file, base, bytes)
+        Self::from_file(path, file, base, bytes)
     }
 
-    fn over(path: PathBuf, file: Arc<dyn DiskFile>, base: u64, bytes: u64) -> io::Result<Self> {
+    fn from_file(path: PathBuf, file: Arc<dyn DiskFile>, base: u64, bytes: u64) -> io::Result<Self> {
         assert!(base.is_multiple_of(bytes), "segment of {bytes} bytes cannot begin at {base}");
         let found = file.len()?;
         if found < bytes {
@@ -96,10 +96,10 @@ impl Segment {
                 format!("segment has {found} bytes and should have {bytes}"),
             ));
         }
-        let map = file.as_file().map(|file| Map::new(file, bytes as usize)).transpose()?;
-        let read_when = (0..bytes.div_ceil(REGION_BYTES)).map(|_| AtomicU64::new(0)).collect();
+        let map = file.as_file().map(|file| SegmentMap::new(file, bytes as usize)).transpose()?;
+        let last_read_at = (0..bytes.div_ceil(REGION_BYTES)).map(|_| AtomicU64::new(0)).collect();
         let has_trailer = found >= bytes + TRAILER_BYTES;
-        Ok(Self { path, base, bytes, has_trailer, file, map, read_when })
+        Ok(Self { path, base, bytes, has_trailer, file, map, last_read_at })
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -117,7 +117,7 @@ impl Segment {
 
     /// Fills `buf` from commitlog offset `offset` on. Not through the map: what cannot be read is an error.
     pub(crate) fn read(&self, offset: u64, buf: &mut [u8]) -> io::Result<()> {
-        let at = self.at(offset, buf.len() as u64);
+        let at = self.file_position(offset, buf.len() as u64);
         self.file.read_exact_at(buf, at)
     }
 
@@ -127,12 +127,12 @@ impl Segment {
     /// by a call that says so instead, and then read once more, for the system's own words. Pages that go again before
     /// they are touched, and cannot be read a second time, are left to chance.
     pub(crate) fn slice(self: &Arc<Self>, offset: u64, bytes: usize) -> io::Result<Bytes> {
-        let at = self.at(offset, bytes as u64) as usize;
-        if bytes > COPIED_BYTES
+        let at = self.file_position(offset, bytes as u64) as usize;
+        if bytes > COPY_BYTES_MAX
             && let Some(map) = &self.map
-            && map.bring_in(at, bytes)
+            && map.populate(at, bytes)
         {
-            return Ok(Bytes::from_owner(View { segment: Arc::clone(self), at, bytes }));
+            return Ok(Bytes::from_owner(MappedSlice { segment: Arc::clone(self), at, bytes }));
         }
         let mut buf = vec![0; bytes];
         self.file.read_exact_at(&mut buf, at as u64)?;
@@ -142,7 +142,7 @@ impl Segment {
     /// Writes `parts` one after the other from commitlog offset `offset` on.
     pub(crate) fn write(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
-        self.file.write_all_at(parts, self.at(offset, bytes))
+        self.file.write_all_at(parts, self.file_position(offset, bytes))
     }
 
     /// Writes to the trailer, from `at` on within it; nothing if there is none.
@@ -166,31 +166,31 @@ impl Segment {
     }
 
     /// Notes that a reader is at `offset` while the log ends at `log_end`.
-    pub(crate) fn note_read(&self, offset: u64, log_end: u64) {
+    pub(crate) fn record_read(&self, offset: u64, log_end: u64) {
         let region = (offset - self.base) / REGION_BYTES;
-        self.read_when[region as usize].store(log_end, Ordering::Relaxed);
+        self.last_read_at[region as usize].store(log_end, Ordering::Relaxed);
     }
 
     /// Where the log ended when the region with `offset` was last read; 0 if it never was.
-    pub(crate) fn read_when(&self, offset: u64) -> u64 {
-        self.read_when[((offset - self.base) / REGION_BYTES) as usize].load(Ordering::Relaxed)
+    pub(crate) fn last_read_at(&self, offset: u64) -> u64 {
+        self.last_read_at[((offset - self.base) / REGION_BYTES) as usize].load(Ordering::Relaxed)
     }
 
     /// Starts writing a range back to the disk.
     pub(crate) fn start_write_back(&self, offset: u64, bytes: u64) {
-        self.file.start_write_back(self.at(offset, bytes), bytes);
+        self.file.start_write_back(self.file_position(offset, bytes), bytes);
     }
 
     /// Lets the system drop a range from its cache.
     pub(crate) fn drop_cache(&self, offset: u64, bytes: u64) {
-        let at = self.at(offset, bytes);
+        let at = self.file_position(offset, bytes);
         if let Some(map) = &self.map {
-            map.let_go(at as usize, bytes as usize); // mapped pages are not dropped
+            map.release(at as usize, bytes as usize); // mapped pages are not dropped
         }
         self.file.drop_cache(at, bytes);
     }
 
-    fn at(&self, offset: u64, bytes: u64) -> u64 {
+    fn file_position(&self, offset: u64, bytes: u64) -> u64 {
         assert!(
             self.base <= offset && offset + bytes <= self.limit(),
             "{bytes} bytes at {offset} are not in the segment {}..{}",
@@ -202,13 +202,13 @@ impl Segment {
 }
 
 /// Keeps a segment mapped for as long as somebody reads this part of it.
-struct View {
+struct MappedSlice {
     segment: Arc<Segment>,
     at: usize,
     bytes: usize,
 }
 
-impl AsRef<[u8]> for View {
+impl AsRef<[u8]> for MappedSlice {
     fn as_ref(&self) -> &[u8] {
         let map = self.segment.map.as_ref().expect("a view is made of a mapped segment only");
         &map.bytes()[self.at..self.at + self.bytes]

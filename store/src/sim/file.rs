@@ -14,7 +14,7 @@ use super::{SECTOR_BYTES, SimDisk, State, power_is_off};
 #[derive(Clone, Default)]
 pub(super) struct Inode {
     /// As readers see them.
-    now: Vec<u8>,
+    current: Vec<u8>,
     /// As they were at the last sync.
     synced: Vec<u8>,
     /// Changes since, oldest first.
@@ -51,13 +51,13 @@ impl Change {
                 }
             }
             Self::Write { at, bytes } => {
-                let whole: bool = rng.random();
+                let is_complete: bool = rng.random();
                 let mut kept = Vec::new();
                 let mut from = 0;
                 while from < bytes.len() {
                     // Up to the end of the sector that the byte lies in.
                     let to = bytes.len().min(from + SECTOR_BYTES - (at + from) % SECTOR_BYTES);
-                    if whole || rng.random() {
+                    if is_complete || rng.random() {
                         kept.push(Self::Write { at: at + from, bytes: bytes[from..to].to_vec() });
                     }
                     from = to;
@@ -70,24 +70,24 @@ impl Change {
 
 impl Inode {
     pub(super) fn len(&self) -> usize {
-        self.now.len()
+        self.current.len()
     }
 
     /// The place of a byte: seven times of eight of one that is not zero.
-    pub(super) fn some_byte(&self, rng: &mut StdRng) -> Option<usize> {
+    pub(super) fn random_position(&self, rng: &mut StdRng) -> Option<usize> {
         let is_any = rng.random_ratio(1, 8);
-        (0..self.now.len()).filter(|at| is_any || self.now[*at] != 0).choose(rng)
+        (0..self.current.len()).filter(|at| is_any || self.current[*at] != 0).choose(rng)
     }
 
-    pub(super) fn rot(&mut self, at: usize) {
-        self.now[at] ^= 0x40;
+    pub(super) fn corrupt(&mut self, at: usize) {
+        self.current[at] ^= 0x40;
         if at < self.synced.len() {
             self.synced[at] ^= 0x40;
         }
     }
 
     fn change(&mut self, change: Change) {
-        change.apply(&mut self.now);
+        change.apply(&mut self.current);
         self.pending.push(change);
     }
 
@@ -104,15 +104,15 @@ impl Inode {
 
     /// The last change was being made when the process was killed: some prefix of it was. The system looks for a
     /// kill between pages only; here it comes between sectors.
-    pub(super) fn cut_last(&mut self, rng: &mut StdRng) {
+    pub(super) fn tear_last_write(&mut self, rng: &mut StdRng) {
         let Some(Change::Write { at, bytes }) = self.pending.last_mut() else { return };
         let kept = rng.random_range(0..=bytes.len());
         if kept < bytes.len() {
             bytes.truncate(((*at + kept) / SECTOR_BYTES * SECTOR_BYTES).saturating_sub(*at));
         }
-        self.now.clone_from(&self.synced);
+        self.current.clone_from(&self.synced);
         for change in &self.pending {
-            change.apply(&mut self.now);
+            change.apply(&mut self.current);
         }
     }
 
@@ -124,7 +124,7 @@ impl Inode {
                 change.torn(rng).iter().for_each(|part| part.apply(&mut image));
             }
         }
-        Self { now: image.clone(), synced: image, pending: Vec::new() }
+        Self { current: image.clone(), synced: image, pending: Vec::new() }
     }
 }
 
@@ -142,8 +142,8 @@ impl SimFile {
     fn grow(&self, bytes: usize, make: impl FnOnce() -> Option<Change>) -> io::Result<()> {
         self.with(|state, id| {
             let cut = state.step()?;
-            let more = bytes.saturating_sub(state.inodes[&id].now.len()) as u64;
-            if state.capacity_bytes.is_some_and(|capacity| state.used_bytes() + more > capacity) {
+            let extra_bytes = bytes.saturating_sub(state.inodes[&id].current.len()) as u64;
+            if state.capacity_bytes.is_some_and(|capacity| state.used_bytes() + extra_bytes > capacity) {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "the simulated disk is full"));
             }
             if let Some(change) = make() {
@@ -158,7 +158,7 @@ impl SimFile {
 impl DiskFile for SimFile {
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
         self.with(|state, id| {
-            let bytes = &state.inodes[&id].now;
+            let bytes = &state.inodes[&id].current;
             let at = offset as usize;
             let found = bytes.get(at..at + buf.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
             buf.copy_from_slice(found);
@@ -177,8 +177,8 @@ impl DiskFile for SimFile {
             let cut = state.step()?;
             let fails = state.syncs_until_error == Some(0);
             state.syncs_until_error = state.syncs_until_error.and_then(|left| left.checked_sub(1));
-            let lies = state.lies_about(id);
-            state.note_sync(id, fails);
+            let is_ignored = state.ignores_syncs_of(id);
+            state.record_sync(id, fails);
             let inode = state.inodes.get_mut(&id).expect("an open file has an inode");
             if cut {
                 return Err(power_is_off());
@@ -187,7 +187,7 @@ impl DiskFile for SimFile {
                 inode.lose_pending();
                 return Err(io::Error::other("simulated failure of a sync"));
             }
-            if !lies {
+            if !is_ignored {
                 inode.sync();
             }
             Ok(())
@@ -204,7 +204,7 @@ impl DiskFile for SimFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.with(|state, id| Ok(state.inodes[&id].now.len() as u64))
+        self.with(|state, id| Ok(state.inodes[&id].current.len() as u64))
     }
 
     fn start_write_back(&self, _offset: u64, _bytes: u64) {}

@@ -42,7 +42,7 @@ struct State {
     /// Writes and syncs so far.
     steps: u64,
     /// The power goes off at this step.
-    cut_at: Option<u64>,
+    power_off_at: Option<u64>,
     /// This many further syncs succeed, then one fails.
     syncs_until_error: Option<u64>,
     /// The same for syncs of directories.
@@ -50,12 +50,12 @@ struct State {
     failed_dirs: BTreeSet<PathBuf>,
     boots: u64,
     /// Syncs of files in here say that all is well, and do nothing.
-    lies_in: Option<PathBuf>,
+    ignore_syncs_in: Option<PathBuf>,
     /// The file that was being written when the power went off.
     in_flight: Option<u64>,
     /// Files of which a sync has failed.
     failed: BTreeSet<u64>,
-    synced_again: Vec<PathBuf>,
+    retried_syncs: Vec<PathBuf>,
 }
 
 /// A change of one directory that is not on disk yet: `path` now names `inode`, or nothing.
@@ -84,15 +84,15 @@ impl SimDisk {
 
     /// After `more` steps (a step is one write, sync, allocation or change of a name) everything fails, as if the
     /// power had gone off in the middle of the last one.
-    pub fn cut_after(&self, more: u64) {
+    pub fn cut_power_after(&self, more: u64) {
         let mut state = self.lock_state();
-        state.cut_at = Some(state.steps + more);
+        state.power_off_at = Some(state.steps + more);
     }
 
     /// Whether the power has gone off.
-    pub fn is_cut(&self) -> bool {
+    pub fn is_powered_off(&self) -> bool {
         let state = self.lock_state();
-        state.cut_at.is_some_and(|at| state.steps >= at)
+        state.power_off_at.is_some_and(|at| state.steps >= at)
     }
 
     /// Steps so far.
@@ -112,14 +112,14 @@ impl SimDisk {
     }
 
     /// Files that were synced once more after a sync of them had failed, which proves nothing: their pages were dropped.
-    pub fn synced_again(&self) -> Vec<PathBuf> {
-        self.lock_state().synced_again.clone()
+    pub fn retried_syncs(&self) -> Vec<PathBuf> {
+        self.lock_state().retried_syncs.clone()
     }
 
     /// Makes it a disk that says its syncs of files in `dir` are done, and does none of them: what such a disk costs must
     /// be found.
-    pub fn lie_about_syncs_in(&self, dir: &Path) {
-        self.lock_state().lies_in = Some(dir.to_path_buf());
+    pub fn ignore_syncs_in(&self, dir: &Path) {
+        self.lock_state().ignore_syncs_in = Some(dir.to_path_buf());
     }
 
     /// Bytes of all files together.
@@ -146,11 +146,11 @@ impl SimDisk {
             .filter(|(id, _)| used.contains(id))
             .map(|(id, inode)| (*id, inode.after_crash(&mut rng)))
             .collect();
-        Self::revived(&old, names, inodes)
+        Self::restarted(&old, names, inodes)
     }
 
     /// The disk after the process was killed and the machine went on: nothing is lost, but of the last write, if
-    /// that was where [`SimDisk::cut_after`] struck, only a prefix may be there.
+    /// that was where [`SimDisk::cut_power_after`] struck, only a prefix may be there.
     ///
     /// # Panics
     /// Never: an open file has bytes.
@@ -160,30 +160,30 @@ impl SimDisk {
         let mut old = self.lock_state();
         if let Some(id) = old.in_flight.take() {
             let mut rng = rand::rngs::StdRng::seed_from_u64(seed);
-            old.inodes.get_mut(&id).expect("an open file has an inode").cut_last(&mut rng);
+            old.inodes.get_mut(&id).expect("an open file has an inode").tear_last_write(&mut rng);
         }
-        let revived = Self::revived(&old, old.names.clone(), old.inodes.clone());
-        let mut state = revived.lock_state();
+        let restarted = Self::restarted(&old, old.names.clone(), old.inodes.clone());
+        let mut state = restarted.lock_state();
         state.boots = old.boots;
         state.synced_names.clone_from(&old.synced_names);
         state.name_changes.clone_from(&old.name_changes);
         drop(state);
-        revived
+        restarted
     }
 
     /// Changes a byte on the platter, as decay would.
     ///
     /// # Panics
     /// If there is no such file or byte.
-    pub fn rot(&self, path: &Path, at: usize) {
+    pub fn corrupt(&self, path: &Path, at: usize) {
         let mut state = self.lock_state();
         let id = state.names[path];
-        state.inodes.get_mut(&id).expect("a name has an inode").rot(at);
+        state.inodes.get_mut(&id).expect("a name has an inode").corrupt(at);
     }
 
     /// Changes a byte of some file below `dir` that is not `spared`, and says where: mostly one that was written, since
     /// nobody ever looks at the zeros that fill most of a file. `None` if there is none.
-    pub fn decay(
+    pub fn corrupt_random(
         &self,
         dir: &Path,
         spared: &BTreeSet<PathBuf>,
@@ -194,12 +194,12 @@ impl SimDisk {
         let path = paths.choose(rng)?.clone();
         let id = state.names[&path];
         let inode = state.inodes.get_mut(&id)?;
-        let at = inode.some_byte(rng)?;
-        inode.rot(at);
+        let at = inode.random_position(rng)?;
+        inode.corrupt(at);
         Some((path, at))
     }
 
-    fn revived(old: &State, names: BTreeMap<PathBuf, u64>, inodes: BTreeMap<u64, Inode>) -> Self {
+    fn restarted(old: &State, names: BTreeMap<PathBuf, u64>, inodes: BTreeMap<u64, Inode>) -> Self {
         let state = State {
             synced_names: names.clone(),
             names,
@@ -207,7 +207,7 @@ impl SimDisk {
             inodes,
             next_inode: old.next_inode,
             capacity_bytes: old.capacity_bytes,
-            lies_in: old.lies_in.clone(),
+            ignore_syncs_in: old.ignore_syncs_in.clone(),
             boots: old.boots + 1,
             ..State::default()
         };
@@ -234,11 +234,11 @@ impl State {
     /// # Errors
     /// If the power is off. At the very step where it goes off, `Ok(true)`: the step begins, and does not end.
     fn step(&mut self) -> io::Result<bool> {
-        match self.cut_at {
+        match self.power_off_at {
             Some(at) if self.steps >= at => Err(power_is_off()),
             _ => {
                 self.steps += 1;
-                Ok(self.cut_at == Some(self.steps))
+                Ok(self.power_off_at == Some(self.steps))
             }
         }
     }
@@ -253,15 +253,15 @@ impl State {
         self.names.values().map(|id| self.inodes[id].len() as u64).sum()
     }
 
-    fn lies_about(&self, inode: u64) -> bool {
-        let Some(dir) = &self.lies_in else { return false };
+    fn ignores_syncs_of(&self, inode: u64) -> bool {
+        let Some(dir) = &self.ignore_syncs_in else { return false };
         self.names.iter().any(|(path, id)| *id == inode && path.parent() == Some(dir))
     }
 
-    fn note_sync(&mut self, inode: u64, fails: bool) {
+    fn record_sync(&mut self, inode: u64, fails: bool) {
         if self.failed.contains(&inode) {
             let named = self.names.iter().filter(|(_, id)| **id == inode).map(|(path, _)| path.clone());
-            self.synced_again.extend(named);
+            self.retried_syncs.extend(named);
         } else if fails {
             self.failed.insert(inode);
         }

@@ -8,7 +8,7 @@ use platform::{Disk, OpenMode};
 use super::{SECTOR_BYTES, SimDisk};
 
 #[test]
-fn what_was_synced_survives_every_crash_and_what_was_not_survives_some() {
+fn synced_writes_always_survive_and_unsynced_ones_sometimes() {
     let disk = SimDisk::new();
     let path = Path::new("/d/f");
     disk.create_dir_all(Path::new("/d")).unwrap();
@@ -40,7 +40,7 @@ fn what_was_synced_survives_every_crash_and_what_was_not_survives_some() {
 }
 
 #[test]
-fn a_name_that_was_not_synced_may_be_gone_and_a_full_disk_refuses() {
+fn unsynced_names_can_vanish_and_a_full_disk_rejects_writes() {
     let disk = SimDisk::new();
     disk.create_dir_all(Path::new("/d")).unwrap();
     disk.open(Path::new("/d/f"), OpenMode::CreateNew).unwrap().sync_data().unwrap();

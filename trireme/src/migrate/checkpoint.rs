@@ -3,12 +3,12 @@
 use anyhow::{Result, ensure};
 
 use super::record::{MEMBERSHIP, POINT, body, record};
-use super::shape::{Order, Shape, carry, put_text, take, text};
+use super::shape::{ByteOrder, Shape, put_text, take, take_text, transcode};
 
 /// `TRIc`.
 const MAGIC: u32 = 0x5452_4963;
 /// Bytes of a piece of a section.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 const U64: Shape = Shape::Number(8);
 const I32: Shape = Shape::Number(4);
@@ -46,40 +46,40 @@ const TABLES: [(&str, u16, &[Shape]); 9] = [
 ///
 /// # Errors
 /// If it is damaged, or no checkpoint.
-pub fn carried(old: &[u8]) -> Result<Vec<u8>> {
+pub fn convert_checkpoint(old: &[u8]) -> Result<Vec<u8>> {
     let mut from = old;
-    let head = take(&mut from, 8)?;
+    let header = take(&mut from, 8)?;
     ensure!(
-        head[..4] == MAGIC.to_be_bytes() && head[4..] == crc32c::crc32c(from).to_be_bytes(),
+        header[..4] == MAGIC.to_be_bytes() && header[4..] == crc32c::crc32c(from).to_be_bytes(),
         "it is damaged"
     );
     take(&mut from, 8)?; // its own version, and that of the tables
-    let mut place = Vec::new();
+    let mut position = Vec::new();
     for shape in POINT.iter().chain(&[U64]) {
-        carry(shape, Order::Big, &mut from, &mut place)?;
+        transcode(shape, ByteOrder::Big, &mut from, &mut position)?;
     }
     let mut seal = Vec::new();
     for shape in SEAL {
-        carry(shape, Order::Big, &mut from, &mut seal)?;
+        transcode(shape, ByteOrder::Big, &mut from, &mut seal)?;
     }
-    let mut state = body(text(Order::Big, &mut from)?)?;
+    let mut state = body(take_text(ByteOrder::Big, &mut from)?)?;
     let mut raft = Vec::new();
-    carry(&Shape::Option(POINT), Order::Little, &mut state, &mut raft)?;
+    transcode(&Shape::Option(POINT), ByteOrder::Little, &mut state, &mut raft)?;
     let mut membership = Vec::new();
     for shape in MEMBERSHIP {
-        carry(shape, Order::Little, &mut state, &mut membership)?;
+        transcode(shape, ByteOrder::Little, &mut state, &mut membership)?;
     }
     put_text(&record(0x0204, &membership), &mut raft);
     raft.extend_from_slice(&1_u16.to_be_bytes()); // the feature level
-    let mut tables = body(text(Order::Little, &mut state)?)?;
+    let mut tables = body(take_text(ByteOrder::Little, &mut state)?)?;
 
-    let mut new = record(0x0105, &place);
+    let mut new = record(0x0105, &position);
     put_section(&mut new, "seal-state", 0x010b, &seal);
     put_section(&mut new, "raft-state", 0x0205, &raft);
     for (name, kind, shapes) in TABLES {
         let mut table = Vec::new();
         for shape in shapes {
-            carry(shape, Order::Little, &mut tables, &mut table)?;
+            transcode(shape, ByteOrder::Little, &mut tables, &mut table)?;
         }
         put_section(&mut new, name, kind, &table);
     }
@@ -91,13 +91,13 @@ pub fn carried(old: &[u8]) -> Result<Vec<u8>> {
 }
 
 fn put_section(to: &mut Vec<u8>, name: &str, kind: u16, body: &[u8]) {
-    let mut head = [kind.to_be_bytes(), 1_u16.to_be_bytes()].concat();
-    put_text(name.as_bytes(), &mut head);
-    to.extend(record(0x0109, &head));
-    for piece in body.chunks(PIECE_BYTES).chain([&[][..]]) {
-        let bytes = (piece.len() as u32).to_be_bytes();
+    let mut header = [kind.to_be_bytes(), 1_u16.to_be_bytes()].concat();
+    put_text(name.as_bytes(), &mut header);
+    to.extend(record(0x0109, &header));
+    for chunk in body.chunks(CHUNK_BYTES).chain([&[][..]]) {
+        let bytes = (chunk.len() as u32).to_be_bytes();
         to.extend_from_slice(&bytes);
-        to.extend_from_slice(&crc32c::crc32c_append(crc32c::crc32c(&bytes), piece).to_be_bytes());
-        to.extend_from_slice(piece);
+        to.extend_from_slice(&crc32c::crc32c_append(crc32c::crc32c(&bytes), chunk).to_be_bytes());
+        to.extend_from_slice(chunk);
     }
 }

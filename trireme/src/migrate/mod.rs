@@ -17,11 +17,11 @@ use rand::Rng;
 use store::SlotFile;
 
 use crate::cli::MigrateArgs;
-use record::{POINT, carried, record};
-use shape::{Order, Shape, carry, put_text, take, text};
+use record::{POINT, convert_record, record};
+use shape::{ByteOrder, Shape, put_text, take, take_text, transcode};
 
 /// What is built again from the log.
-const DERIVED: [&str; 2] = ["consumequeue", "index"];
+const DERIVED_DIRS: [&str; 2] = ["consumequeue", "index"];
 
 /// Carries one store over.
 ///
@@ -41,23 +41,24 @@ pub fn run(args: &MigrateArgs) -> Result<ExitCode> {
         old.display()
     );
     broker::check_not_rocketmq(&OsDisk, new)?;
-    check(old)?;
+    check_convertible(old)?;
     copy(old, new)?;
     let log = new.join("commitlog");
-    let carry_file = |file: &str, change: &dyn Fn(&[u8]) -> Result<Vec<u8>>| {
+    let convert_file = |file: &str, convert_value: &dyn Fn(&[u8]) -> Result<Vec<u8>>| {
         let path = log.join(file);
-        rewrite(&path, change).with_context(|| path.display().to_string())
+        rewrite(&path, convert_value).with_context(|| path.display().to_string())
     };
-    carry_file("commitlog/run", &|value| Ok(record(0x0103, value)))?;
-    carry_file("commitlog/purge", &|value| Ok(record(0x0102, value)))?;
-    carry_file("commitlog/ends", &|value| Ok(record(0x0101, value)))?;
+    convert_file("commitlog/run", &|value| Ok(record(0x0103, value)))?;
+    convert_file("commitlog/purge", &|value| Ok(record(0x0102, value)))?;
+    convert_file("commitlog/ends", &|value| Ok(record(0x0101, value)))?;
     let vote = [Shape::Number(8), Shape::Number(8), Shape::Number(1)];
-    carry_file("raft/vote", &|value| carried(0x0202, &vote, value))?;
-    carry_file("raft/snapshot", &|value| carried(0x0203, POINT, value))?;
-    carry_file("raft/identity", &identity)?;
+    convert_file("raft/vote", &|value| convert_record(0x0202, &vote, value))?;
+    convert_file("raft/snapshot", &|value| convert_record(0x0203, POINT, value))?;
+    convert_file("raft/identity", &convert_identity)?;
     for path in OsDisk.list(&log.join("checkpoints"))? {
-        let carried = checkpoint::carried(&read(&path)?).with_context(|| path.display().to_string())?;
-        write(&path, &carried)?;
+        let converted =
+            checkpoint::convert_checkpoint(&read(&path)?).with_context(|| path.display().to_string())?;
+        write(&path, &converted)?;
     }
     Sink::stdout().line(&format!(
         "{} is carried over. Do so at every node, then start them with storePathRootDir = {}",
@@ -75,14 +76,14 @@ fn is_inside(new: &Path, old: &Path) -> Result<bool> {
 }
 
 /// Whether the store can be carried over.
-fn check(old: &Path) -> Result<()> {
+fn check_convertible(old: &Path) -> Result<()> {
     let slots = read(&old.join("commitlog/commitlog/run"))?;
     let value = newest_slot(&slots).context("commitlog/commitlog/run is damaged")?;
     if value.first_chunk().is_some_and(|kind| *kind == 0x0103_u16.to_be_bytes()) {
         bail!("{} has format version 2 already: this build opens it as it is", old.display());
     }
     let mut run = value;
-    text(Order::Big, &mut run).context("commitlog/commitlog/run is not of format version 1")?;
+    take_text(ByteOrder::Big, &mut run).context("commitlog/commitlog/run is not of format version 1")?;
     ensure!(
         take(&mut run, 1)? == [1],
         "the node was not stopped in order: start it with its old build, and stop it with SIGTERM"
@@ -93,32 +94,32 @@ fn check(old: &Path) -> Result<()> {
 /// The value of the newer slot of a slot file, which is not opened, since that writes.
 fn newest_slot(slots: &[u8]) -> Option<&[u8]> {
     const SLOT_BYTES: usize = 4096;
-    const VALUE_AT: usize = 20;
+    const VALUE_OFFSET: usize = 20;
     let intact = |slot: &'_ [u8]| {
         let sequence = u64::from_be_bytes(slot[8..16].try_into().ok()?);
-        let end = VALUE_AT + u32::from_be_bytes(slot[16..VALUE_AT].try_into().ok()?) as usize;
+        let end = VALUE_OFFSET + u32::from_be_bytes(slot[16..VALUE_OFFSET].try_into().ok()?) as usize;
         (slot[4..8] == crc32c::crc32c(slot.get(8..end)?).to_be_bytes()).then_some((sequence, end))
     };
     let slots = slots.chunks_exact(SLOT_BYTES).filter_map(|slot| Some((intact(slot)?, slot)));
     let ((_, end), slot) = slots.max_by_key(|((sequence, _), _)| *sequence)?;
-    slot.get(VALUE_AT..end)
+    slot.get(VALUE_OFFSET..end)
 }
 
 /// Replaces the value of a slot file, in both slots. An empty one, which says that there is none, stays.
-fn rewrite(path: &Path, change: &dyn Fn(&[u8]) -> Result<Vec<u8>>) -> Result<()> {
+fn rewrite(path: &Path, convert_value: &dyn Fn(&[u8]) -> Result<Vec<u8>>) -> Result<()> {
     let mut slot = SlotFile::open(&OsDisk, path)?;
-    let value = if slot.value().is_empty() { Vec::new() } else { change(slot.value())? };
+    let value = if slot.value().is_empty() { Vec::new() } else { convert_value(slot.value())? };
     slot.write_both(&value, true)?;
     Ok(())
 }
 
 /// Version 1 knew no ids of groups. All nodes of a group get the same one, made of its name.
-fn identity(old: &[u8]) -> Result<Vec<u8>> {
+fn convert_identity(old: &[u8]) -> Result<Vec<u8>> {
     let mut from = record::body(old)?;
-    let group = text(Order::Little, &mut from)?;
+    let group = take_text(ByteOrder::Little, &mut from)?;
     let mut to = Vec::new();
     put_text(group, &mut to);
-    carry(&Shape::Number(8), Order::Little, &mut from, &mut to)?; // the node's number
+    transcode(&Shape::Number(8), ByteOrder::Little, &mut from, &mut to)?; // the node's number
     ensure!(take(&mut from, 1)? == [0], "the node never heard of its group: give it an empty directory");
     to.push(1);
     for part in 0..4_u8 {
@@ -139,12 +140,12 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
     for entry in std::fs::read_dir(from).with_context(|| from.display().to_string())? {
         let entry = entry?;
         let (path, name) = (entry.path(), entry.file_name());
-        let is_index_of_segment = path.extension().is_some_and(|extension| extension == "index");
+        let is_segment_index = path.extension().is_some_and(|extension| extension == "index");
         if entry.file_type()?.is_dir() {
-            if !DERIVED.iter().any(|derived| *derived == name) {
+            if !DERIVED_DIRS.iter().any(|derived| *derived == name) {
                 copy(&path, &to.join(name))?;
             }
-        } else if !is_index_of_segment {
+        } else if !is_segment_index {
             let copy = to.join(name);
             std::fs::copy(&path, &copy).with_context(|| path.display().to_string())?;
             OsDisk.open(&copy, OpenMode::ReadWrite)?.sync_data()?;

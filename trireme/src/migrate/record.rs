@@ -1,9 +1,9 @@
 //! Records of both format versions.
 
 use anyhow::{Context, Result};
-use store::codec::first_form;
+use store::codec::format_v1;
 
-use super::shape::{Order, Shape, carry};
+use super::shape::{ByteOrder, Shape, transcode};
 
 /// Term and log index.
 pub const POINT: &[Shape] = &[Shape::Number(8), Shape::Number(8)];
@@ -16,7 +16,7 @@ pub const MEMBERSHIP: &[Shape] =
 /// # Errors
 /// If it is none.
 pub fn body(record: &[u8]) -> Result<&[u8]> {
-    first_form::body(record).context("it is not a record of format version 1")
+    format_v1::body(record).context("it is not a record of format version 1")
 }
 
 /// A record of version 2: kind, version 1 of that kind, length, checksum, body.
@@ -33,10 +33,10 @@ pub fn record(kind: u16, body: &[u8]) -> Vec<u8> {
 ///
 /// # Errors
 /// If it does not have these parts.
-pub fn carried(kind: u16, shapes: &[Shape], old: &[u8]) -> Result<Vec<u8>> {
+pub fn convert_record(kind: u16, shapes: &[Shape], old: &[u8]) -> Result<Vec<u8>> {
     let (mut from, mut to) = (body(old)?, Vec::new());
     for shape in shapes {
-        carry(shape, Order::Little, &mut from, &mut to)?;
+        transcode(shape, ByteOrder::Little, &mut from, &mut to)?;
     }
     anyhow::ensure!(from.is_empty(), "{} bytes are left over", from.len());
     Ok(record(kind, &to))

@@ -15,7 +15,7 @@ pub enum Shape {
 
 /// The byte order of numbers.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Order {
+pub enum ByteOrder {
     Little,
     Big,
 }
@@ -24,34 +24,34 @@ pub enum Order {
 ///
 /// # Errors
 /// If `from` has no such part.
-pub fn carry(shape: &Shape, order: Order, from: &mut &[u8], to: &mut Vec<u8>) -> Result<()> {
+pub fn transcode(shape: &Shape, order: ByteOrder, from: &mut &[u8], to: &mut Vec<u8>) -> Result<()> {
     match shape {
         Shape::Number(bytes) => {
-            let at = to.len();
+            let start = to.len();
             to.extend_from_slice(take(from, *bytes)?);
-            if order == Order::Little {
-                to[at..].reverse();
+            if order == ByteOrder::Little {
+                to[start..].reverse();
             }
         }
         Shape::Text => {
-            let text = text(order, from)?;
+            let text = take_text(order, from)?;
             put_text(text, to);
         }
-        Shape::Option(parts) => {
-            let is_there = take(from, 1)?;
-            to.extend_from_slice(is_there);
-            if is_there != [0] {
-                for part in *parts {
-                    carry(part, order, from, to)?;
+        Shape::Option(fields) => {
+            let tag = take(from, 1)?;
+            to.extend_from_slice(tag);
+            if tag != [0] {
+                for field in *fields {
+                    transcode(field, order, from, to)?;
                 }
             }
         }
-        Shape::List(parts) => {
-            let count = number(order, from)?;
+        Shape::List(fields) => {
+            let count = take_u64(order, from)?;
             to.extend_from_slice(&count.to_be_bytes());
             for _ in 0..count {
-                for part in *parts {
-                    carry(part, order, from, to)?;
+                for field in *fields {
+                    transcode(field, order, from, to)?;
                 }
             }
         }
@@ -63,8 +63,8 @@ pub fn carry(shape: &Shape, order: Order, from: &mut &[u8], to: &mut Vec<u8>) ->
 ///
 /// # Errors
 /// If there is none.
-pub fn text<'a>(order: Order, from: &mut &'a [u8]) -> Result<&'a [u8]> {
-    let bytes = number(order, from)?;
+pub fn take_text<'a>(order: ByteOrder, from: &mut &'a [u8]) -> Result<&'a [u8]> {
+    let bytes = take_u64(order, from)?;
     take(from, usize::try_from(bytes)?)
 }
 
@@ -74,9 +74,9 @@ pub fn put_text(text: &[u8], to: &mut Vec<u8>) {
     to.extend_from_slice(text);
 }
 
-fn number(order: Order, from: &mut &[u8]) -> Result<u64> {
+fn take_u64(order: ByteOrder, from: &mut &[u8]) -> Result<u64> {
     let mut bytes: [u8; size_of::<u64>()] = take(from, size_of::<u64>())?.try_into()?;
-    if order == Order::Little {
+    if order == ByteOrder::Little {
         bytes.reverse();
     }
     Ok(u64::from_be_bytes(bytes))
@@ -87,7 +87,7 @@ fn number(order: Order, from: &mut &[u8]) -> Result<u64> {
 /// # Errors
 /// If there are fewer.
 pub fn take<'a>(from: &mut &'a [u8], bytes: usize) -> Result<&'a [u8]> {
-    let (taken, left) = from.split_at_checked(bytes).context("a record is cut short")?;
-    *from = left;
+    let (taken, rest) = from.split_at_checked(bytes).context("a record is cut short")?;
+    *from = rest;
     Ok(taken)
 }

@@ -9,23 +9,23 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{ChildStdin, Command};
 
 use super::plan::Process;
-use crate::tied;
+use crate::parent_watch;
 
 /// A child that lived this long did not die of its own start.
-const SETTLED_AFTER: Duration = Duration::from_secs(5);
+const STABLE_UPTIME: Duration = Duration::from_secs(5);
 /// Before a node is started again the others elect, and whoever killed it sees who leads instead.
-const NODE_PAUSE: Duration = Duration::from_secs(3);
+const NODE_RESTART_DELAY: Duration = Duration::from_secs(3);
 /// The pause before the second quick restart in a row; it doubles from there to the longest.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+const BACKOFF_MIN: Duration = Duration::from_millis(250);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 /// A child that runs.
 #[derive(Debug)]
-struct Running {
+struct RunningProcess {
     pid: u32,
-    since: Duration,
-    /// The child ends when this does; see `tied`.
-    _tie: ChildStdin,
+    started_at: Duration,
+    /// The child ends when this does; see `parent_watch`.
+    _stdin: ChildStdin,
 }
 
 /// One child, alive or not.
@@ -33,19 +33,19 @@ struct Running {
 pub(crate) struct Child {
     process: Process,
     /// At least this long it stays dead.
-    pause_min: Duration,
-    running: Option<Running>,
+    restart_delay_min: Duration,
+    running: Option<RunningProcess>,
     /// Deaths in a row, each soon after its start.
-    quick_deaths: u32,
+    quick_exits: u32,
     /// When it is to be started again; monotonic.
     pub restart_at: Option<Duration>,
 }
 
 /// How a child ended.
 #[derive(Debug)]
-pub(crate) struct Death {
+pub(crate) struct ChildExit {
     /// How long it had lived.
-    pub lived: Duration,
+    pub uptime: Duration,
     /// When it should be started again; monotonic.
     pub restart_at: Duration,
     /// It died soon after its start, and not for the first time.
@@ -60,11 +60,11 @@ impl Child {
 
     /// A node comes back after a few seconds.
     pub(crate) fn node(process: Process) -> Self {
-        Self::new(process, NODE_PAUSE)
+        Self::new(process, NODE_RESTART_DELAY)
     }
 
-    fn new(process: Process, pause_min: Duration) -> Self {
-        Self { process, pause_min, running: None, quick_deaths: 0, restart_at: None }
+    fn new(process: Process, restart_delay_min: Duration) -> Self {
+        Self { process, restart_delay_min, running: None, quick_exits: 0, restart_at: None }
     }
 
     pub(crate) fn process(&self) -> &Process {
@@ -91,7 +91,7 @@ impl Child {
         let log = OpenOptions::new().create(true).append(true).open(&self.process.log)?;
         let mut child = Command::new(&self.process.command[0])
             .args(&self.process.command[1..])
-            .env(tied::PARENT, std::process::id().to_string())
+            .env(parent_watch::PARENT_PID_VAR, std::process::id().to_string())
             .stdin(Stdio::piped())
             .stdout(log.try_clone()?)
             .stderr(log)
@@ -99,21 +99,21 @@ impl Child {
             .kill_on_drop(true)
             .spawn()?;
         let pid = child.id().expect("a child that was not waited for has an id");
-        let tie = child.stdin.take().expect("its standard input is a pipe");
-        self.running = Some(Running { pid, since: now, _tie: tie });
+        let stdin = child.stdin.take().expect("its standard input is a pipe");
+        self.running = Some(RunningProcess { pid, started_at: now, _stdin: stdin });
         self.restart_at = None;
         Ok(async move { child.wait().await })
     }
 
     /// Takes note that it ended.
-    pub(crate) fn died(&mut self, now: Duration) -> Death {
+    pub(crate) fn on_exit(&mut self, now: Duration) -> ChildExit {
         let running = self.running.take().expect("only a running child dies");
-        let lived = now.saturating_sub(running.since);
-        self.quick_deaths = if lived < SETTLED_AFTER { self.quick_deaths + 1 } else { 0 };
-        Death {
-            lived,
-            restart_at: now + self.pause_min.max(pause(self.quick_deaths)),
-            is_repeated: self.quick_deaths > 1,
+        let uptime = now.saturating_sub(running.started_at);
+        self.quick_exits = if uptime < STABLE_UPTIME { self.quick_exits + 1 } else { 0 };
+        ChildExit {
+            uptime,
+            restart_at: now + self.restart_delay_min.max(backoff(self.quick_exits)),
+            is_repeated: self.quick_exits > 1,
         }
     }
 
@@ -137,10 +137,10 @@ impl Child {
 }
 
 /// The first quick death costs nothing, those that follow more and more.
-fn pause(quick_deaths: u32) -> Duration {
-    match quick_deaths {
+fn backoff(quick_exits: u32) -> Duration {
+    match quick_exits {
         0 | 1 => Duration::ZERO,
-        more => PAUSE_MAX.min(PAUSE_MIN.saturating_mul(1 << (more - 2).min(16))),
+        count => BACKOFF_MAX.min(BACKOFF_MIN.saturating_mul(1 << (count - 2).min(16))),
     }
 }
 
@@ -149,9 +149,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_restart_is_at_once_and_pauses_grow_to_a_bound() {
-        let pauses: Vec<_> = [0, 1, 2, 3, 4, 7, 8, 100].map(|deaths| pause(deaths).as_millis()).to_vec();
-        assert_eq!(pauses, [0, 0, 250, 500, 1_000, 8_000, 10_000, 10_000]);
+    fn first_restart_is_immediate_and_backoff_is_bounded() {
+        let delays: Vec<_> = [0, 1, 2, 3, 4, 7, 8, 100].map(|exits| backoff(exits).as_millis()).to_vec();
+        assert_eq!(delays, [0, 0, 250, 500, 1_000, 8_000, 10_000, 10_000]);
     }
 
     #[tokio::test]
@@ -165,23 +165,23 @@ mod tests {
             conf: "none".into(),
             conf_text: String::new(),
             log: log.clone(),
-            listens: vec![],
+            listeners: vec![],
         };
         let mut child = Child::node(process);
-        let ended = child.start(Duration::ZERO).unwrap();
+        let exited = child.start(Duration::ZERO).unwrap();
         assert!(child.pid().is_some());
         child.signal(Signal::STOP);
         child.terminate();
-        let status = ended.await.unwrap();
+        let status = exited.await.unwrap();
         assert!(!status.success());
-        let death = child.died(Duration::from_secs(9));
+        let exit = child.on_exit(Duration::from_secs(9));
         // S30: not at once, or the same node would mostly lead again.
-        assert_eq!((death.lived, death.restart_at), (Duration::from_secs(9), Duration::from_secs(12)));
+        assert_eq!((exit.uptime, exit.restart_at), (Duration::from_secs(9), Duration::from_secs(12)));
         assert_eq!(child.pid(), None);
 
-        let ended = child.start(Duration::from_secs(10)).unwrap();
+        let exited = child.start(Duration::from_secs(10)).unwrap();
         drop(child); // and with it the pipe, which `cat` reads to its end
-        assert!(ended.await.unwrap().success());
+        assert!(exited.await.unwrap().success());
         let text = std::fs::read_to_string(&log).unwrap();
         assert!(text.ends_with(&format!("tied to {}\n", std::process::id())), "{text}");
     }

@@ -10,12 +10,12 @@ use platform::{Disk, OpenMode};
 /// # Errors
 /// As the disk says; the old file is untouched then.
 pub(crate) fn replace(disk: &dyn Disk, path: &Path, text: &str) -> io::Result<()> {
-    let fresh = path.with_extension("tmp");
-    let file = disk.open(&fresh, OpenMode::Create)?;
+    let temp = path.with_extension("tmp");
+    let file = disk.open(&temp, OpenMode::Create)?;
     file.set_len(0)?;
     file.write_all_at(&[IoSlice::new(text.as_bytes())], 0)?;
     file.sync_data()?;
-    disk.rename(&fresh, path)?;
+    disk.rename(&temp, path)?;
     path.parent().map_or(Ok(()), |dir| disk.sync_dir(dir))
 }
 

@@ -24,70 +24,71 @@ const FILE_BYTES_MAX: u64 = 4_096;
 /// # Errors
 /// A number asked for that differs from the group's, a file that cannot be read, and a group most of whose data is
 /// gone: a sentence that tells what to do.
-pub(crate) fn count(disk: &dyn Disk, dir: &Path, asked: Option<&str>) -> anyhow::Result<u16> {
-    let asked = asked.map(str::parse::<u16>).transpose()?;
-    let held: Vec<u16> = (0..NODES).filter(|k| disk.exists(&store_of(dir, *k))).collect();
-    let members = match noted(disk, dir)? {
+pub(crate) fn count(disk: &dyn Disk, dir: &Path, requested: Option<&str>) -> anyhow::Result<u16> {
+    let requested = requested.map(str::parse::<u16>).transpose()?;
+    let present: Vec<u16> = (0..NODES).filter(|index| disk.exists(&store_dir(dir, *index))).collect();
+    let members = match read_recorded(disk, dir)? {
         Some(members) => members,
-        None if held.is_empty() => return Ok(asked.unwrap_or(NODES)),
-        None => match (from_conf(disk, dir), asked) {
+        None if present.is_empty() => return Ok(requested.unwrap_or(NODES)),
+        None => match (count_from_conf(disk, dir), requested) {
             (Some(members), _) | (None, Some(members)) => members,
             (None, None) => bail!(
                 "{} holds data of {} and does not tell how many nodes the group has; say so with --nodes 1 or --nodes 3",
                 dir.display(),
-                names(&held)
+                names(&present)
             ),
         },
     };
-    if let Some(asked) = asked.filter(|asked| *asked != members) {
+    if let Some(requested) = requested.filter(|requested| *requested != members) {
         bail!(
-            "{} holds a group of {members}, not of {asked}; leave --nodes out, or choose another --dir",
+            "{} holds a group of {members}, not of {requested}; leave --nodes out, or choose another --dir",
             dir.display()
         );
     }
-    let gone: Vec<u16> = (0..members).filter(|k| !held.contains(k)).collect();
-    if !held.is_empty() && gone.len() > usize::from(members / 2) {
+    let missing: Vec<u16> = (0..members).filter(|index| !present.contains(index)).collect();
+    if !present.is_empty() && missing.len() > usize::from(members / 2) {
         bail!(
             "the data of {} of {members} nodes is gone from {} ({}): what a majority acknowledged may be lost; put it \
              back, or begin anew with another --dir",
-            gone.len(),
+            missing.len(),
             dir.display(),
-            names(&gone)
+            names(&missing)
         );
     }
     Ok(members)
 }
 
 /// The members whose data is gone while others have theirs: each begins again as an empty node.
-pub(crate) fn gone(disk: &dyn Disk, dir: &Path, members: u16) -> Vec<String> {
-    let (held, gone): (Vec<u16>, Vec<u16>) = (0..members).partition(|k| disk.exists(&store_of(dir, *k)));
-    if held.is_empty() { Vec::new() } else { gone.iter().map(|k| format!("n{k}")).collect() }
+pub(crate) fn missing(disk: &dyn Disk, dir: &Path, members: u16) -> Vec<String> {
+    let (present, missing): (Vec<u16>, Vec<u16>) =
+        (0..members).partition(|index| disk.exists(&store_dir(dir, *index)));
+    if present.is_empty() { Vec::new() } else { missing.iter().map(|index| format!("n{index}")).collect() }
 }
 
 /// Notes the members; before the first of them has data.
 ///
 /// # Errors
 /// As the disk says.
-pub(crate) fn note(disk: &dyn Disk, dir: &Path, members: u16) -> anyhow::Result<()> {
-    if noted(disk, dir)? == Some(members) {
+pub(crate) fn record(disk: &dyn Disk, dir: &Path, members: u16) -> anyhow::Result<()> {
+    if read_recorded(disk, dir)? == Some(members) {
         return Ok(());
     }
     let path = dir.join(FILE);
-    let names: Vec<_> = (0..members).map(|k| format!("n{k}")).collect();
+    let names: Vec<_> = (0..members).map(|index| format!("n{index}")).collect();
     files::replace(disk, &path, &format!("{}\n", names.join("\n")))
         .with_context(|| format!("cannot write {}", path.display()))
 }
 
-fn noted(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Option<u16>> {
+fn read_recorded(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Option<u16>> {
     let path = dir.join(FILE);
     if !disk.exists(&path) {
         return Ok(None);
     }
     let text = read(disk, &path).with_context(|| format!("cannot read {}", path.display()))?;
     let count = text.lines().count() as u16;
-    let is_sound =
-        text.lines().enumerate().all(|(k, line)| line == format!("n{k}")) && [1, NODES].contains(&count);
-    if !is_sound {
+    let is_valid = text.lines().enumerate().all(|(index, line)| line == format!("n{index}"))
+        && [1, NODES].contains(&count);
+    if !is_valid {
         bail!(
             "{} does not name the members n0, or n0, n1 and n2, one a line; it says {text:?}",
             path.display()
@@ -97,8 +98,9 @@ fn noted(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Option<u16>> {
 }
 
 /// From the property files that an `up` without members' file has left.
-fn from_conf(disk: &dyn Disk, dir: &Path) -> Option<u16> {
-    let conf = (0..NODES).find_map(|k| read(disk, &dir.join(format!("conf/broker-n{k}.conf"))).ok())?;
+fn count_from_conf(disk: &dyn Disk, dir: &Path) -> Option<u16> {
+    let conf =
+        (0..NODES).find_map(|index| read(disk, &dir.join(format!("conf/broker-n{index}.conf"))).ok())?;
     let peers = conf.lines().filter_map(|line| line.trim().strip_prefix("dLegerPeers")).next_back()?;
     let count = peers.trim_start_matches([' ', '=']).split(';').count() as u16;
     [1, NODES].contains(&count).then_some(count)
@@ -112,12 +114,12 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
-fn store_of(dir: &Path, k: u16) -> PathBuf {
-    dir.join(format!("n{k}"))
+fn store_dir(dir: &Path, index: u16) -> PathBuf {
+    dir.join(format!("n{index}"))
 }
 
 fn names(nodes: &[u16]) -> String {
-    let names: Vec<_> = nodes.iter().map(|k| format!("n{k}")).collect();
+    let names: Vec<_> = nodes.iter().map(|index| format!("n{index}")).collect();
     names.join(" and ")
 }
 
@@ -129,59 +131,59 @@ mod tests {
     struct Dir(tempfile::TempDir);
 
     impl Dir {
-        fn holding(nodes: &[u16]) -> Self {
+        fn with_nodes(nodes: &[u16]) -> Self {
             let dir = Self(tempfile::tempdir().unwrap());
-            for k in nodes {
-                OsDisk.create_dir_all(&store_of(dir.0.path(), *k)).unwrap();
+            for index in nodes {
+                OsDisk.create_dir_all(&store_dir(dir.0.path(), *index)).unwrap();
             }
             dir
         }
 
-        fn count(&self, asked: Option<&str>) -> anyhow::Result<u16> {
-            count(&OsDisk, self.0.path(), asked)
+        fn count(&self, requested: Option<&str>) -> anyhow::Result<u16> {
+            count(&OsDisk, self.0.path(), requested)
         }
 
-        fn refused(&self, asked: Option<&str>) -> String {
-            self.count(asked).unwrap_err().to_string()
+        fn error(&self, requested: Option<&str>) -> String {
+            self.count(requested).unwrap_err().to_string()
         }
 
-        fn delete(&self, k: u16) {
-            std::fs::remove_dir(store_of(self.0.path(), k)).unwrap();
+        fn delete(&self, index: u16) {
+            std::fs::remove_dir(store_dir(self.0.path(), index)).unwrap();
         }
     }
 
     /// S7: two directories of three were a group of two, which agreed on a past without what it had acknowledged.
     #[test]
     fn a_deleted_directory_does_not_make_the_group_smaller() {
-        let dir = Dir::holding(&[]);
-        note(&OsDisk, dir.0.path(), dir.count(None).unwrap()).unwrap();
-        (0..3).for_each(|k| OsDisk.create_dir_all(&store_of(dir.0.path(), k)).unwrap());
-        assert_eq!(gone(&OsDisk, dir.0.path(), 3), [""; 0]);
+        let dir = Dir::with_nodes(&[]);
+        record(&OsDisk, dir.0.path(), dir.count(None).unwrap()).unwrap();
+        (0..3).for_each(|index| OsDisk.create_dir_all(&store_dir(dir.0.path(), index)).unwrap());
+        assert_eq!(missing(&OsDisk, dir.0.path(), 3), [""; 0]);
         dir.delete(1);
         assert_eq!((dir.count(None).unwrap(), dir.count(Some("3")).unwrap()), (3, 3));
-        assert_eq!(gone(&OsDisk, dir.0.path(), 3), ["n1"]);
-        assert!(dir.refused(Some("1")).contains("holds a group of 3, not of 1"));
+        assert_eq!(missing(&OsDisk, dir.0.path(), 3), ["n1"]);
+        assert!(dir.error(Some("1")).contains("holds a group of 3, not of 1"));
         dir.delete(0);
-        let refused = dir.refused(None);
+        let error = dir.error(None);
         assert!(
-            refused.contains("the data of 2 of 3 nodes is gone") && refused.contains("(n0 and n1)"),
-            "{refused}"
+            error.contains("the data of 2 of 3 nodes is gone") && error.contains("(n0 and n1)"),
+            "{error}"
         );
         dir.delete(2);
         assert_eq!(dir.count(None).unwrap(), 3, "nothing is left that could be contradicted");
     }
 
     #[test]
-    fn a_new_directory_gets_what_is_asked_for() {
-        let dir = Dir::holding(&[]);
-        let counts = [None, Some("1"), Some("3")].map(|asked| dir.count(asked).unwrap());
+    fn a_new_directory_gets_the_requested_size() {
+        let dir = Dir::with_nodes(&[]);
+        let counts = [None, Some("1"), Some("3")].map(|requested| dir.count(requested).unwrap());
         assert_eq!(counts, [3, 1, 3]);
     }
 
     #[test]
-    fn a_directory_from_before_the_file_tells_by_its_property_files() {
-        let dir = Dir::holding(&[0, 2]);
-        assert!(dir.refused(None).contains("holds data of n0 and n2 and does not tell"));
+    fn size_is_inferred_from_property_files_without_a_member_file() {
+        let dir = Dir::with_nodes(&[0, 2]);
+        assert!(dir.error(None).contains("holds data of n0 and n2 and does not tell"));
         assert_eq!(dir.count(Some("3")).unwrap(), 3);
         let conf = dir.0.path().join("conf");
         OsDisk.create_dir_all(&conf).unwrap();
@@ -192,11 +194,11 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_names_nobody_known_is_refused() {
-        let dir = Dir::holding(&[0]);
+    fn an_invalid_member_file_is_rejected() {
+        let dir = Dir::with_nodes(&[0]);
         for text in ["", "n0\nn1\n", "n1\n", "n0\nn1\nn2\nn3\n"] {
             files::replace(&OsDisk, &dir.0.path().join(FILE), text).unwrap();
-            assert!(dir.refused(None).contains("does not name the members"), "{text:?}");
+            assert!(dir.error(None).contains("does not name the members"), "{text:?}");
         }
     }
 }

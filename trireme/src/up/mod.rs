@@ -6,16 +6,16 @@
 
 mod child;
 mod conf;
+mod console;
 mod files;
 mod foreign;
+mod leader_watch;
 mod members;
 mod plan;
 mod ports;
+mod signals;
 mod state;
-mod stop;
 mod supervisor;
-mod tell;
-mod watch;
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -46,11 +46,11 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
         let node_count = members::count(disk, &dir, args.nodes.as_deref())?;
         let (plan, notices) = Plan::new(args, &dir, &exe, node_count)?;
         for notice in settings::summarize(&notices) {
-            tell::line(&format!("note: {notice}"));
+            console::line(&format!("note: {notice}"));
         }
         ports::check(&*platform.net, &plan).await?;
-        for name in members::gone(disk, &dir, node_count) {
-            tell::line(&format!(
+        for name in members::missing(disk, &dir, node_count) {
+            console::line(&format!(
                 "note: the data of {name} is gone; it begins again as an empty node of the group"
             ));
         }
@@ -62,18 +62,18 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
 /// One `up` a directory. The lock goes with the process, however that ends.
 fn lock(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Box<dyn DiskLock>> {
     let path = dir.join("up.lock");
-    let failed = || format!("cannot lock {}", path.display());
-    let Some(lock) = disk.lock(&path).with_context(failed)? else {
+    let context = || format!("cannot lock {}", path.display());
+    let Some(lock) = disk.lock(&path).with_context(context)? else {
         let pid = files::last_lines(disk, &path, 1).pop();
         let pid = pid.map_or_else(String::new, |pid| format!(" (pid {pid})"));
         bail!("another trireme up{pid} runs in {}; stop it, or choose another --dir", dir.display());
     };
-    let note_pid = || -> io::Result<()> {
+    let write_pid = || -> io::Result<()> {
         let file = disk.open(&path, OpenMode::Create)?;
         file.set_len(0)?;
         file.write_all_at(&[IoSlice::new(format!("{}\n", std::process::id()).as_bytes())], 0)
     };
-    note_pid().with_context(failed)?;
+    write_pid().with_context(context)?;
     Ok(lock)
 }
 
@@ -81,26 +81,26 @@ fn lock(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Box<dyn DiskLock>> {
 fn prepare(disk: &dyn Disk, plan: &Plan) -> anyhow::Result<()> {
     /// A node allocates the segment it writes and the one after.
     const SEGMENTS: u64 = 2;
-    let fresh = plan.nodes.iter().filter(|node| !disk.exists(&node.store)).count() as u64;
-    let needed = fresh * SEGMENTS * plan.segment_bytes;
+    let new_nodes = plan.nodes.iter().filter(|node| !disk.exists(&node.store)).count() as u64;
+    let needed = new_nodes * SEGMENTS * plan.segment_bytes;
     let space = disk.space(&plan.dir).with_context(|| format!("cannot look at {}", plan.dir.display()))?;
     if space.available_bytes < needed {
         bail!(
-            "the disk of {} has {} MiB left, and {fresh} new nodes need {} MiB; make room, choose another --dir, or \
+            "the disk of {} has {} MiB left, and {new_nodes} new nodes need {} MiB; make room, choose another --dir, or \
              make segments smaller with --set mappedFileSizeCommitLog=BYTES",
             plan.dir.display(),
             space.available_bytes >> 20,
             needed.div_ceil(1 << 20),
         );
     }
-    members::note(disk, &plan.dir, plan.nodes.len() as u16)?;
+    members::record(disk, &plan.dir, plan.nodes.len() as u16)?;
     let dirs = ["conf", "logs"].map(|name| plan.dir.join(name));
     for dir in dirs.iter().chain(plan.nodes.iter().map(|node| &node.store)) {
         disk.create_dir_all(dir).with_context(|| format!("cannot make the directory {}", dir.display()))?;
     }
     for process in plan.processes() {
-        let wrote = files::replace(disk, &process.conf, &process.conf_text);
-        wrote.with_context(|| format!("cannot write {}", process.conf.display()))?;
+        let result = files::replace(disk, &process.conf, &process.conf_text);
+        result.with_context(|| format!("cannot write {}", process.conf.display()))?;
     }
     Ok(())
 }
@@ -114,24 +114,24 @@ mod tests {
     fn a_second_up_in_one_directory_is_refused_by_name() {
         let dir = tempfile::tempdir().unwrap();
         let held = lock(&OsDisk, dir.path()).unwrap();
-        let refused = lock(&OsDisk, dir.path()).map(|_| ()).unwrap_err().to_string();
+        let error = lock(&OsDisk, dir.path()).map(|_| ()).unwrap_err().to_string();
         let expected =
             format!("another trireme up (pid {}) runs in {}", std::process::id(), dir.path().display());
-        assert!(refused.starts_with(&expected), "{refused}");
+        assert!(error.starts_with(&expected), "{error}");
         drop(held);
         lock(&OsDisk, dir.path()).unwrap();
     }
 
     #[test]
-    fn what_a_full_disk_cannot_hold_is_told_before_the_start() {
+    fn insufficient_disk_space_is_reported_before_startup() {
         use clap::Parser;
         let dir = tempfile::tempdir().unwrap();
         let cli = crate::cli::Cli::parse_from(["trireme", "up"]);
         let crate::cli::Command::Up(args) = cli.command else { panic!() };
         let (mut plan, _) = Plan::new(&args, dir.path(), Path::new("/bin/trireme"), 3).unwrap();
         plan.segment_bytes = 1 << 40; // twice, three times: more than any disk of a test
-        let refused = prepare(&OsDisk, &plan).unwrap_err().to_string();
-        assert!(refused.contains("3 new nodes need 6291456 MiB"), "{refused}");
+        let error = prepare(&OsDisk, &plan).unwrap_err().to_string();
+        assert!(error.contains("3 new nodes need 6291456 MiB"), "{error}");
         assert!(!dir.path().join("n0").exists());
     }
 }

@@ -18,10 +18,10 @@ const NAMESRV_PORT: u16 = 9876;
 const NAMESRV_HTTP_PORT: u16 = 9879;
 const PROXY_PORT: u16 = 30901;
 const CLIENT_PORT: u16 = 30911;
-const CLIENT_PORTS_APART: u16 = 10;
+const NODE_PORT_STRIDE: u16 = 10;
 /// Above the port for clients; 2 below it is the port for old clients.
-const HTTP_PORTS_ABOVE: u16 = 2;
-const PEER_PORTS_ABOVE: u16 = 4;
+const HTTP_PORT_OFFSET: u16 = 2;
+const PEER_PORT_OFFSET: u16 = 4;
 
 /// The proxy's property file, below the directory.
 pub(crate) const PROXY_CONF: &str = "conf/proxy.conf";
@@ -40,7 +40,7 @@ pub(crate) struct Process {
     /// Where its output goes.
     pub log: PathBuf,
     /// Every address it will listen on, with what for.
-    pub listens: Vec<(&'static str, SocketAddr)>,
+    pub listeners: Vec<(&'static str, SocketAddr)>,
 }
 
 /// One broker node.
@@ -108,69 +108,70 @@ impl Plan {
         exe: &Path,
         node_count: u16,
     ) -> anyhow::Result<(Self, Vec<Notice>)> {
-        let told = told_host(args.host, || machine::look().local_ip)?;
+        let advertised = advertised_host(args.host, || machine::detect().local_ip)?;
         // Where everything is on one machine and listens everywhere, peers need not.
         let peer_host = if args.host.is_unspecified() { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { args.host };
-        let at = |port: u16| SocketAddr::new(told, port + args.port_offset);
+        let address = |port: u16| SocketAddr::new(advertised, port + args.port_offset);
         let bound = |addr: SocketAddr| SocketAddr::new(args.host, addr.port());
-        let (namesrv_addr, namesrv_http) = (at(NAMESRV_PORT), at(NAMESRV_HTTP_PORT));
+        let (namesrv_addr, namesrv_http) = (address(NAMESRV_PORT), address(NAMESRV_HTTP_PORT));
         let namesrv = Process {
             name: "namesrv".to_owned(),
             command: command(exe, "namesrv", &dir.join("conf/namesrv.conf")),
             conf: dir.join("conf/namesrv.conf"),
             conf_text: conf::namesrv(bound(namesrv_addr), bound(namesrv_http), &dir.join("namesrv")),
             log: dir.join("logs/namesrv.log"),
-            listens: vec![("name server", bound(namesrv_addr)), ("name server, HTTP", bound(namesrv_http))],
+            listeners: vec![("name server", bound(namesrv_addr)), ("name server, HTTP", bound(namesrv_http))],
         };
-        let peer_at = |k| at(CLIENT_PORT + CLIENT_PORTS_APART * k + PEER_PORTS_ABOVE).port();
-        let peers: Vec<_> = (0..node_count).map(|k| (k, SocketAddr::new(peer_host, peer_at(k)))).collect();
-        let peer_list: Vec<_> = peers.iter().map(|(k, addr)| format!("n{k}-{addr}")).collect();
+        let peer_port = |index| address(CLIENT_PORT + NODE_PORT_STRIDE * index + PEER_PORT_OFFSET).port();
+        let peers: Vec<_> =
+            (0..node_count).map(|index| (index, SocketAddr::new(peer_host, peer_port(index)))).collect();
+        let peer_list: Vec<_> = peers.iter().map(|(index, addr)| format!("n{index}-{addr}")).collect();
         let mut nodes = Vec::new();
-        let mut in_force = None;
+        let mut effective = None;
         let mut direct_reason = None;
-        let (proxy_addr, proxy_source) = (at(PROXY_PORT), machine::source_address(told));
-        for (k, raft) in peers {
-            let remoting = at(CLIENT_PORT + CLIENT_PORTS_APART * k);
-            let http = SocketAddr::new(told, remoting.port() + HTTP_PORTS_ABOVE);
-            let vip = SocketAddr::new(told, remoting.port() - HTTP_PORTS_ABOVE);
-            let (id, store) = (format!("n{k}"), dir.join(format!("n{k}")));
+        let (proxy_addr, proxy_source) = (address(PROXY_PORT), machine::source_address(advertised));
+        for (index, raft) in peers {
+            let remoting = address(CLIENT_PORT + NODE_PORT_STRIDE * index);
+            let http = SocketAddr::new(advertised, remoting.port() + HTTP_PORT_OFFSET);
+            let vip = SocketAddr::new(advertised, remoting.port() - HTTP_PORT_OFFSET);
+            let (id, store) = (format!("n{index}"), dir.join(format!("n{index}")));
             let conf = dir.join(format!("conf/broker-{id}.conf"));
-            let mut ours =
+            let mut base_conf =
                 conf::broker(&id, args.host, remoting, http, &store, namesrv_addr, &peer_list.join(";"));
-            let mut config = check(&ours, &args.set, told)?;
-            direct_reason = rules_out_proxy(&config, &args.set);
+            let mut config = parse_config(&base_conf, &args.set, advertised)?;
+            direct_reason = direct_mode_reason(&config, &args.set);
             if !args.direct && direct_reason.is_none() {
-                ours.push_str(&conf::behind_proxy(proxy_addr, proxy_source));
-                config = check(&ours, &args.set, told)?;
-                check_trusts(&config, proxy_source)?;
+                base_conf.push_str(&conf::behind_proxy(proxy_addr, proxy_source));
+                config = parse_config(&base_conf, &args.set, advertised)?;
+                check_proxy_is_trusted(&config, proxy_source)?;
             }
-            let mut listens = vec![("clients", bound(remoting)), ("old clients", bound(vip))];
+            let mut listeners = vec![("clients", bound(remoting)), ("old clients", bound(vip))];
             let second = config.network.second_listen.into_iter().flatten();
-            listens.extend(["second name", "second name, old clients"].into_iter().zip(second));
-            listens.extend([("peers", raft), ("HTTP", bound(http))]);
+            listeners.extend(["second name", "second name, old clients"].into_iter().zip(second));
+            listeners.extend([("peers", raft), ("HTTP", bound(http))]);
             let process = Process {
                 command: command(exe, "broker", &conf),
                 conf,
-                conf_text: conf::with_set(ours, &args.set),
+                conf_text: conf::with_set(base_conf, &args.set),
                 log: dir.join(format!("logs/{id}.log")),
-                listens,
+                listeners,
                 name: id,
             };
             let node = Node { process, remoting, raft, http, store };
-            if !agrees(&config, &node, args.host, namesrv_addr, node_count) {
+            if !matches_plan(&config, &node, args.host, namesrv_addr, node_count) {
                 bail!(
                     "--set must not change addresses, ports, peers and store paths, which trireme up decides; \
                      use --port-offset, --host and --dir"
                 );
             }
             nodes.push(node);
-            in_force = Some(config);
+            effective = Some(config);
         }
-        let mut config = in_force.expect("a group has at least one node");
+        let mut config = effective.expect("a group has at least one node");
         let tls = client_tls(&config);
         let proxy = (!args.direct && direct_reason.is_none()).then(|| {
-            let http = at(PROXY_PORT + HTTP_PORTS_ABOVE);
-            let vip = at(PROXY_PORT - HTTP_PORTS_ABOVE);
+            let http = address(PROXY_PORT + HTTP_PORT_OFFSET);
+            let vip = address(PROXY_PORT - HTTP_PORT_OFFSET);
             let conf = dir.join(PROXY_CONF);
             let process = Process {
                 name: "proxy".to_owned(),
@@ -184,7 +185,7 @@ impl Plan {
                     &config.identity.broker_name,
                 ) + &conf::proxy_tls(&config.tls, tls.as_ref()),
                 log: dir.join("logs/proxy.log"),
-                listens: vec![
+                listeners: vec![
                     ("clients", bound(proxy_addr)),
                     ("old clients", bound(vip)),
                     ("HTTP", bound(http)),
@@ -219,7 +220,7 @@ impl Plan {
 }
 
 /// The setting, if any, with which the group cannot run behind the proxy.
-fn rules_out_proxy(config: &BrokerConfig, set: &[String]) -> Option<&'static str> {
+fn direct_mode_reason(config: &BrokerConfig, set: &[String]) -> Option<&'static str> {
     let mut keys = set.iter().filter_map(|pair| pair.split_once('=')).map(|(key, _)| key.trim());
     [
         ("secondName=true", config.failover.second_name),
@@ -233,7 +234,7 @@ fn rules_out_proxy(config: &BrokerConfig, set: &[String]) -> Option<&'static str
 }
 
 /// Nodes that distrust the proxy would take every client for a local one, also in their address rules.
-fn check_trusts(config: &BrokerConfig, proxy_source: IpAddr) -> anyhow::Result<()> {
+fn check_proxy_is_trusted(config: &BrokerConfig, proxy_source: IpAddr) -> anyhow::Result<()> {
     if !config.network.trusted_proxies.contains(proxy_source) {
         bail!(
             "--set trustedProxies leaves out {proxy_source}, which the proxy of trireme up connects from; add it to \
@@ -251,7 +252,7 @@ fn client_tls(config: &BrokerConfig) -> Option<tls::ClientSettings> {
 }
 
 /// What clients are told to connect to: the address to listen on or, where that is every one, one of this machine.
-fn told_host(host: IpAddr, local: impl FnOnce() -> IpAddr) -> anyhow::Result<IpAddr> {
+fn advertised_host(host: IpAddr, local: impl FnOnce() -> IpAddr) -> anyhow::Result<IpAddr> {
     if !host.is_unspecified() {
         return Ok(host);
     }
@@ -269,9 +270,9 @@ fn command(exe: &Path, role: &str, conf: &Path) -> Vec<String> {
     vec![exe.display().to_string(), role.to_owned(), "-c".to_owned(), conf.display().to_string()]
 }
 
-/// What a broker would make of `ours` and `--set`, with the places in messages that the user knows.
-fn check(ours: &str, set: &[String], host: IpAddr) -> anyhow::Result<BrokerConfig> {
-    let mut properties = Properties::parse(ours.as_bytes(), "trireme up")?;
+/// What a broker would make of `base_conf` and `--set`, with the places in messages that the user knows.
+fn parse_config(base_conf: &str, set: &[String], host: IpAddr) -> anyhow::Result<BrokerConfig> {
+    let mut properties = Properties::parse(base_conf.as_bytes(), "trireme up")?;
     for pair in set {
         properties.set_pair(pair).map_err(|error| anyhow::anyhow!("--set {error}"))?;
     }
@@ -281,7 +282,13 @@ fn check(ours: &str, set: &[String], host: IpAddr) -> anyhow::Result<BrokerConfi
     Ok(BrokerConfig::read(properties, &machine)?)
 }
 
-fn agrees(config: &BrokerConfig, node: &Node, host: IpAddr, namesrv: SocketAddr, node_count: u16) -> bool {
+fn matches_plan(
+    config: &BrokerConfig,
+    node: &Node,
+    host: IpAddr,
+    namesrv: SocketAddr,
+    node_count: u16,
+) -> bool {
     let (network, quorum) = (&config.network, &config.quorum);
     network.listen == SocketAddr::new(host, node.remoting.port())
         && network.http_listen == Some(SocketAddr::new(host, node.http.port()))
@@ -321,7 +328,7 @@ mod tests {
             let proxy = plan.proxy.as_ref().unwrap();
             assert_eq!([proxy.remoting.port(), proxy.http.port()], [30901 + add, 30903 + add]);
             let mut all: Vec<_> =
-                plan.processes().flat_map(|process| &process.listens).map(|(_, addr)| addr).collect();
+                plan.processes().flat_map(|process| &process.listeners).map(|(_, addr)| addr).collect();
             assert_eq!(all.len(), 2 + 3 * 4 + 3);
             assert!(all.iter().all(|addr| addr.port() < 32_768), "S30: outgoing connections take the others");
             all.sort();
@@ -332,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_set_reaches_every_broker_and_reads_back_the_same() {
+    fn overrides_reach_every_broker_unchanged() {
         let (plan, notices) =
             plan(&["--set", "maxMessageSize=1024", "--set", "color=C:\\red # x"], 3).unwrap();
         assert_eq!(notices.len(), 1);
@@ -355,8 +362,8 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_set_is_refused_before_anything_starts() {
-        for (set, said) in [
+    fn invalid_overrides_are_rejected_before_startup() {
+        for (set, expected) in [
             ("flushDiskType=never", "command line: flushDiskType = \"never\" is refused"),
             ("listenPort=1234", "must not change"),
             ("dLedgerSelfId=n2", "must not change"),
@@ -366,27 +373,28 @@ mod tests {
             ("nonsense", "expected key=value"),
         ] {
             let error = plan(&["--set", set], 3).unwrap_err().to_string();
-            assert!(error.contains(said), "{set}: {error}");
+            assert!(error.contains(expected), "{set}: {error}");
         }
     }
 
     /// S26: clients were told to connect to 0.0.0.0.
     #[test]
-    fn clients_are_told_an_address_that_they_can_reach() {
-        let told = |host: &str, local: &str| {
-            told_host(host.parse().unwrap(), || local.parse().unwrap()).map_err(|error| error.to_string())
+    fn a_wildcard_address_is_never_advertised() {
+        let advertised = |host: &str, local: &str| {
+            advertised_host(host.parse().unwrap(), || local.parse().unwrap())
+                .map_err(|error| error.to_string())
         };
         let ip = |text: &str| Ok(text.parse::<IpAddr>().unwrap());
-        assert_eq!(told("10.0.0.7", "10.0.0.8"), ip("10.0.0.7"));
-        assert_eq!(told("0.0.0.0", "10.0.0.8"), ip("10.0.0.8"));
-        assert_eq!(told("::", "10.0.0.8"), ip("10.0.0.8"));
-        assert!(told("0.0.0.0", "127.0.0.1").unwrap_err().contains("name the one they reach it by"));
+        assert_eq!(advertised("10.0.0.7", "10.0.0.8"), ip("10.0.0.7"));
+        assert_eq!(advertised("0.0.0.0", "10.0.0.8"), ip("10.0.0.8"));
+        assert_eq!(advertised("::", "10.0.0.8"), ip("10.0.0.8"));
+        assert!(advertised("0.0.0.0", "127.0.0.1").unwrap_err().contains("name the one they reach it by"));
     }
 
     #[test]
     fn nodes_that_listen_everywhere_need_an_address_to_advertise() {
         let planned = plan(&["--host", "0.0.0.0"], 3);
-        if machine::look().local_ip.is_loopback() {
+        if machine::detect().local_ip.is_loopback() {
             let error = planned.map(drop).unwrap_err().to_string();
             return assert!(error.contains("name the one they reach it by"), "{error}");
         }
@@ -407,8 +415,8 @@ mod tests {
     #[test]
     fn groups_at_adjacent_offsets_or_multiples_of_100_share_no_port() {
         let (plan, _) = plan(&[], 3).unwrap();
-        let listens = plan.processes().flat_map(|process| &process.listens);
-        let ports: Vec<_> = listens.map(|(_, addr)| addr.port()).collect();
+        let listeners = plan.processes().flat_map(|process| &process.listeners);
+        let ports: Vec<_> = listeners.map(|(_, addr)| addr.port()).collect();
         for offset in (100..=24_000).step_by(100).chain([1, 40]) {
             assert!(
                 ports.iter().all(|port| !ports.contains(&(port + offset))),
@@ -434,14 +442,15 @@ mod tests {
                 let (plan, notices) = plan(args, 3).unwrap();
                 let text = &plan.nodes[0].process.conf_text;
                 assert!(plan.proxy.is_none() && !text.contains("30901"), "{args:?}: {text}");
-                let said = notices.iter().filter(|notice| notice.to_string().contains("implies --direct"));
-                assert_eq!(said.count(), notes, "{args:?}: {notices:?}");
+                let matching =
+                    notices.iter().filter(|notice| notice.to_string().contains("implies --direct"));
+                assert_eq!(matching.count(), notes, "{args:?}: {notices:?}");
             }
         }
     }
 
     #[test]
-    fn the_proxy_demands_of_clients_what_the_nodes_do() {
+    fn the_proxy_enforces_the_same_tls_settings_as_the_nodes() {
         let own = ["tls.server.certPath=/k/node.pem", "tls.server.keyPath=/k/node.key"];
         let checked = ["tls.server.authClient=true", "tls.server.trustCertPath=/k/ca.pem"];
         for set in [
@@ -460,8 +469,8 @@ mod tests {
                     settings::Reader::new(properties, settings::Vocabulary::default(), Path::new("/"));
                 (tls::ServerSettings::read(&mut reader), tls::ClientSettings::read(&mut reader))
             };
-            let (of_node, _) = read(&plan.nodes[0].process);
-            assert_eq!(read(&plan.proxy.unwrap().process), (of_node, plan.tls), "{set:?}");
+            let (node_tls, _) = read(&plan.nodes[0].process);
+            assert_eq!(read(&plan.proxy.unwrap().process), (node_tls, plan.tls), "{set:?}");
         }
     }
 

@@ -9,38 +9,40 @@ use platform::Net;
 use super::plan::Plan;
 
 /// The last processes of an `up` that was just killed may need this long to be gone.
-const LINGER: Duration = Duration::from_secs(1);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const PORT_RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Checks every address that the plan listens on.
 ///
 /// # Errors
 /// A sentence that names the first address which is not free, and what to do.
 pub(crate) async fn check(net: &dyn Net, plan: &Plan) -> anyhow::Result<()> {
-    let deadline = tokio::time::Instant::now() + LINGER;
+    let deadline = tokio::time::Instant::now() + PORT_RELEASE_TIMEOUT;
     for process in plan.processes() {
-        for (what, addr) in &process.listens {
+        for (purpose, addr) in &process.listeners {
             while let Err(error) = net.listen(*addr).await.map(drop) {
-                let is_last = tokio::time::Instant::now() >= deadline;
-                if error.kind() != io::ErrorKind::AddrInUse || is_last {
-                    anyhow::bail!(sentence(&process.name, what, *addr, &error));
+                let is_last_attempt = tokio::time::Instant::now() >= deadline;
+                if error.kind() != io::ErrorKind::AddrInUse || is_last_attempt {
+                    anyhow::bail!(describe_error(&process.name, purpose, *addr, &error));
                 }
-                tokio::time::sleep(LOOK_AGAIN).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
         }
     }
     Ok(())
 }
 
-fn sentence(name: &str, what: &str, addr: SocketAddr, error: &io::Error) -> String {
+fn describe_error(name: &str, purpose: &str, addr: SocketAddr, error: &io::Error) -> String {
     let (port, ip) = (addr.port(), addr.ip());
     match error.kind() {
         io::ErrorKind::AddrInUse => format!(
-            "port {port} is in use ({name}: {what}); stop what listens there, or move all ports with --port-offset N"
+            "port {port} is in use ({name}: {purpose}); stop what listens there, or move all ports with --port-offset N"
         ),
-        io::ErrorKind::PermissionDenied => format!("no permission to listen on port {port} ({name}: {what})"),
+        io::ErrorKind::PermissionDenied => {
+            format!("no permission to listen on port {port} ({name}: {purpose})")
+        }
         io::ErrorKind::AddrNotAvailable => format!("{ip} is not an address of this machine; see --host"),
-        _ => format!("cannot listen on {addr} ({name}: {what}): {error}"),
+        _ => format!("cannot listen on {addr} ({name}: {purpose}): {error}"),
     }
 }
 
@@ -58,7 +60,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_in_use_is_named_with_what_it_was_wanted_for() {
+    async fn a_port_in_use_is_reported_with_its_purpose() {
         // Of all offsets, one whose first ports are free: other tests run on this machine too.
         for offset in (11_000..24_000).step_by(97) {
             let plan = plan(&["--port-offset", &offset.to_string()]);
@@ -78,7 +80,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_foreign_address_is_told_as_such() {
+    async fn a_non_local_address_is_reported() {
         let error = check(&TokioNet, &plan(&["--host", "192.0.2.1"])).await.unwrap_err().to_string();
         assert_eq!(error, "192.0.2.1 is not an address of this machine; see --host");
     }

@@ -10,7 +10,7 @@ use super::plan::Plan;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Up<'a> {
+struct UpState<'a> {
     namesrv: String,
     namesrv_http: String,
     cluster: &'a str,
@@ -55,10 +55,10 @@ pub(crate) fn write(
     pids: &[Option<u32>],
     proxy_pid: Option<u32>,
 ) -> std::io::Result<()> {
-    files::replace(disk, &plan.dir.join("up.json"), &text(plan, pids, proxy_pid))
+    files::replace(disk, &plan.dir.join("up.json"), &render(plan, pids, proxy_pid))
 }
 
-fn text(plan: &Plan, pids: &[Option<u32>], proxy_pid: Option<u32>) -> String {
+fn render(plan: &Plan, pids: &[Option<u32>], proxy_pid: Option<u32>) -> String {
     assert_eq!(plan.nodes.len(), pids.len(), "one process id a node");
     let nodes = plan.nodes.iter().zip(pids).map(|(node, pid)| UpNode {
         id: &node.process.name,
@@ -70,7 +70,7 @@ fn text(plan: &Plan, pids: &[Option<u32>], proxy_pid: Option<u32>) -> String {
         log: &node.process.log,
         command: &node.process.command,
     });
-    let up = Up {
+    let up = UpState {
         namesrv: plan.namesrv_addr.to_string(),
         namesrv_http: plan.namesrv_http.to_string(),
         cluster: &plan.cluster,
@@ -100,7 +100,7 @@ mod tests {
             panic!()
         };
         let (plan, _) = Plan::new(&args, Path::new("/d"), Path::new("/bin/trireme"), 1).unwrap();
-        let text = text(&plan, &[Some(77)], Some(76));
+        let text = render(&plan, &[Some(77)], Some(76));
         let value: serde_json::Value = serde_json::from_str(&text).unwrap();
         let expected = serde_json::json!({
             "namesrv": "127.0.0.1:9876",

@@ -18,7 +18,7 @@ const BROKER: &str = "RaftNode00";
 const TOPIC: &str = "AdminTest";
 const GROUP: &str = "admin_test_consumers";
 /// How often a figure is looked at that comes true by itself, and the pause between.
-const LOOKS: usize = 100;
+const POLLS_MAX: usize = 100;
 
 /// The command line, pointed at a group.
 struct Admin<'a> {
@@ -42,7 +42,7 @@ impl Admin<'_> {
     }
 
     /// The one line of JSON that a verb prints. The same is asked for as text, which must not be empty.
-    fn ask(&self, args: &[&str]) -> Value {
+    fn json(&self, args: &[&str]) -> Value {
         let mut lines = self.lines(args);
         assert_eq!(lines.len(), 1, "{args:?} says {lines:?}");
         lines.remove(0)
@@ -56,18 +56,18 @@ impl Admin<'_> {
     }
 
     /// A verb that is refused with this exit status and these words.
-    fn refused(&self, args: &[&str], code: i32, says: &str) {
+    fn assert_fails(&self, args: &[&str], code: i32, expected: &str) {
         let output = self.run(args);
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{args:?}: {stderr}");
-        assert!(stderr.contains(says), "{args:?} says {stderr}, not {says}");
+        assert!(stderr.contains(expected), "{args:?} says {stderr}, not {expected}");
     }
 
     /// Asks until there is an answer and it is as wanted: the name server hears of a new topic a moment after the
     /// broker has made it.
-    fn until(&self, args: &[&str], wanted: impl Fn(&Value) -> bool) -> Value {
+    fn poll_until(&self, args: &[&str], expected: impl Fn(&Value) -> bool) -> Value {
         let mut last = String::new();
-        for _ in 0..LOOKS {
+        for _ in 0..POLLS_MAX {
             let output = self.run(&[args, &["--json"]].concat());
             last = format!(
                 "{}{}",
@@ -75,9 +75,9 @@ impl Admin<'_> {
                 String::from_utf8_lossy(&output.stderr)
             );
             if output.status.success() {
-                let answer = serde_json::from_slice(&output.stdout).unwrap();
-                if wanted(&answer) {
-                    return answer;
+                let response = serde_json::from_slice(&output.stdout).unwrap();
+                if expected(&response) {
+                    return response;
                 }
             }
         }
@@ -86,52 +86,53 @@ impl Admin<'_> {
 }
 
 #[test]
-fn every_verb_tells_what_is() {
+fn every_command_works_against_a_live_group() {
     let group = Group::start();
     let admin = Admin { namesrv: &group.namesrv };
     let leader = nodes(&admin);
     let ids = topics_and_messages(&admin, &leader, &group.state()["proxy"]["remoting"]);
-    looked_up(&admin, &leader, &ids);
+    message_lookups(&admin, &leader, &ids);
     groups_and_offsets(&admin, &leader);
     with_a_member_online(&admin, &leader, &ids);
-    tracked(&admin, &ids.1);
+    message_tracking(&admin, &ids.1);
     as_mqadmin(&admin, &leader);
     assert!(admin.text(&["consumerProgress"]).contains("Consumed/s"));
     lists_and_exports(&admin, &leader);
     name_servers(&admin);
-    measured(&admin);
-    what_is_refused(&admin);
-    removed(&admin);
+    latency_probes(&admin);
+    errors(&admin);
+    destructive_commands(&admin);
 }
 
 /// Returns the leader's address.
 fn nodes(admin: &Admin<'_>) -> String {
-    let nodes = admin.until(&["clusterList", "-c", CLUSTER], |nodes| nodes.as_array().unwrap().len() == 3);
+    let nodes =
+        admin.poll_until(&["clusterList", "-c", CLUSTER], |nodes| nodes.as_array().unwrap().len() == 3);
     assert_eq!(nodes.as_array().unwrap().iter().filter(|node| node["active"] == true).count(), 1, "{nodes}");
     let leader = nodes[0]["addr"].as_str().unwrap().to_owned();
     assert_eq!((&nodes[0]["brokerId"], &nodes[0]["role"]), (&json!(0), &json!("leader")), "{nodes}");
-    assert_eq!(admin.ask(&["clusterList", "-m"])[0]["inTotalYesterday"], 0);
-    admin.until(&["leader"], |told| told[0]["addr"] == json!(leader));
-    let status = admin.ask(&["status"]);
+    assert_eq!(admin.json(&["clusterList", "-m"])[0]["inTotalYesterday"], 0);
+    admin.poll_until(&["leader"], |leaders| leaders[0]["addr"] == json!(leader));
+    let status = admin.json(&["status"]);
     let rows = status.as_array().unwrap().iter();
     assert_eq!(
         rows.map(|row| row["node"].as_str().unwrap()).collect::<Vec<_>>(),
         ["n0", "n1", "n2"],
         "{status}"
     );
-    assert_eq!(admin.ask(&["health", "--wait", "30"])["healthy"], json!(true));
-    let ha = admin.ask(&["haStatus", "-b", &leader]);
+    assert_eq!(admin.json(&["health", "--wait", "30"])["healthy"], json!(true));
+    let ha = admin.json(&["haStatus", "-b", &leader]);
     assert_eq!((&ha["broker"]["master"], ha["followers"].as_array().unwrap().len()), (&json!(true), 2));
-    let of_all = admin.lines(&["brokerStatus", "-c", CLUSTER]);
-    assert_eq!(of_all.len(), 3);
-    assert!(of_all[0]["brokerVersionDesc"] == "V5_3_3");
+    let statuses = admin.lines(&["brokerStatus", "-c", CLUSTER]);
+    assert_eq!(statuses.len(), 3);
+    assert!(statuses[0]["brokerVersionDesc"] == "V5_3_3");
     let set = ["updateBrokerConfig", "-c", CLUSTER, "-a", "true", "-k", "fileReservedTime", "-v", "47"];
     assert!(admin.text(&set).contains("fileReservedTime=47"));
     for node in admin.lines(&["getBrokerConfig", "-c", CLUSTER, "-k", "fileReservedTime"]) {
         assert_eq!(node["fileReservedTime"], "47");
     }
-    for chore in ["cleanExpiredCQ", "cleanUnusedTopic", "deleteExpiredCommitLog"] {
-        assert!(admin.text(&[chore, "-b", &leader, "-c", "NoSuchCluster"]).contains(&leader), "{chore}");
+    for command in ["cleanExpiredCQ", "cleanUnusedTopic", "deleteExpiredCommitLog"] {
+        assert!(admin.text(&[command, "-b", &leader, "-c", "NoSuchCluster"]).contains(&leader), "{command}");
     }
     leader
 }
@@ -142,7 +143,7 @@ fn topics_and_messages(admin: &Admin<'_>, leader: &str, proxy: &Value) -> (Strin
     let mut first = None;
     for number in 0..5 {
         let (key, queue) = (format!("key-{number}"), (number % 2).to_string());
-        let sent = admin.ask(&[
+        let sent = admin.json(&[
             "sendMessage",
             "-t",
             TOPIC,
@@ -161,36 +162,36 @@ fn topics_and_messages(admin: &Admin<'_>, leader: &str, proxy: &Value) -> (Strin
         let id = |name: &str| sent[name].as_str().unwrap().to_owned();
         first.get_or_insert((id("msgId"), id("offsetMsgId")));
     }
-    let route = admin.ask(&["topicRoute", "-topic", TOPIC, "-l"]);
+    let route = admin.json(&["topicRoute", "-topic", TOPIC, "-l"]);
     assert_eq!((&route[0]["readQueueNums"], &route[0]["leader"]), (&json!(4), proxy));
-    let status = admin.ask(&["topicStatus", "-t", TOPIC, "-c", CLUSTER]);
+    let status = admin.json(&["topicStatus", "-t", TOPIC, "-c", CLUSTER]);
     assert_eq!((&status["queues"][0]["maxOffset"], &status["total"]["messages"]), (&json!(3), &json!(5)));
-    assert_eq!(admin.ask(&["topicClusterList", "-t", TOPIC]), json!([{"cluster": CLUSTER}]));
-    let topics = admin.ask(&["topicList"]);
+    assert_eq!(admin.json(&["topicClusterList", "-t", TOPIC]), json!([{"cluster": CLUSTER}]));
+    let topics = admin.json(&["topicList"]);
     assert!(topics.as_array().unwrap().contains(&json!({"topic": TOPIC})), "{topics}");
     assert!(admin.text(&["topicList", "-c"]).contains(CLUSTER));
-    let shares = admin.ask(&["allocateMQ", "-t", TOPIC, "-i", "b,a,c"]);
-    let of_a = shares.as_array().unwrap().iter().filter(|share| share["clientId"] == "a").count();
-    assert_eq!(of_a, 2, "{shares}");
+    let shares = admin.json(&["allocateMQ", "-t", TOPIC, "-i", "b,a,c"]);
+    let assigned_to_a = shares.as_array().unwrap().iter().filter(|share| share["clientId"] == "a").count();
+    assert_eq!(assigned_to_a, 2, "{shares}");
     for (perm, text) in [("4", "R--"), ("6", "RW-")] {
         assert!(admin.text(&["updateTopicPerm", "-b", leader, "-t", TOPIC, "-p", perm]).contains(text));
     }
     first.unwrap()
 }
 
-fn looked_up(admin: &Admin<'_>, leader: &str, (unique, offset_id): &(String, String)) {
+fn message_lookups(admin: &Admin<'_>, leader: &str, (unique, offset_id): &(String, String)) {
     let body = json!("hello 中文");
-    let found = admin.ask(&["queryMsgById", "-i", offset_id]);
+    let found = admin.json(&["queryMsgById", "-i", offset_id]);
     assert_eq!((&found["message"]["body"], &found["message"]["brokerName"]), (&body, &json!(BROKER)));
-    let found = admin.ask(&["queryMsgById", "-t", TOPIC, "-i", unique, "-f", "ISO-8859-1"]);
+    let found = admin.json(&["queryMsgById", "-t", TOPIC, "-i", unique, "-f", "ISO-8859-1"]);
     assert_ne!(found["message"]["body"], body, "read as something else");
-    let found = admin.ask(&["queryMsgByUniqueKey", "-t", TOPIC, "-i", unique]);
+    let found = admin.json(&["queryMsgByUniqueKey", "-t", TOPIC, "-i", unique]);
     assert_eq!((&found["message"]["body"], &found["track"]), (&body, &json!([])));
-    let found = admin.ask(&["queryMsgByKey", "-t", TOPIC, "-k", "key-0"]);
+    let found = admin.json(&["queryMsgByKey", "-t", TOPIC, "-k", "key-0"]);
     assert_eq!((found.as_array().unwrap().len(), &found[0]["msgId"]), (1, &json!(unique)));
-    let found = admin.ask(&["queryMsgByOffset", "-t", TOPIC, "-b", BROKER, "-i", "0", "-o", "0"]);
+    let found = admin.json(&["queryMsgByOffset", "-t", TOPIC, "-b", BROKER, "-i", "0", "-o", "0"]);
     assert_eq!(found["message"]["msgId"], json!(unique));
-    let units = admin.ask(&["queryCq", "-t", TOPIC, "-q", "0", "-i", "1", "-c", "1", "-b", leader]);
+    let units = admin.json(&["queryCq", "-t", TOPIC, "-q", "0", "-i", "1", "-c", "1", "-b", leader]);
     assert_eq!((&units["queue"]["maxQueueIndex"], &units["units"][0]["index"]), (&json!(3), &json!(1)));
 
     let read = admin.lines(&["consumeMessage", "-t", TOPIC, "-c", "4", "-g", "anybody"]);
@@ -200,43 +201,44 @@ fn looked_up(admin: &Admin<'_>, leader: &str, (unique, offset_id): &(String, Str
     let read = admin.lines(&["printMsg", "-t", TOPIC, "-s", "TagA || TagB", "-d", "false"]);
     assert_eq!((read.len(), &read[0]["body"]), (5, &Value::Null));
     assert!(admin.lines(&["printMsg", "-t", TOPIC, "-s", "TagB"]).is_empty());
-    let counted = admin.ask(&["printMsgByQueue", "-t", TOPIC, "-a", BROKER, "-i", "1", "-f", "true"]);
+    let counted = admin.json(&["printMsgByQueue", "-t", TOPIC, "-a", BROKER, "-i", "1", "-f", "true"]);
     assert_eq!(counted, json!([{"tag": "TagA", "count": 2}]));
 
-    let note = format!(
+    let record = format!(
         "Pub|1700000000123|R|some_producers|{TOPIC}|{unique}|TagA|k|10.0.0.1:1|5|7|0|ID|true|10.0.0.9"
     );
-    let note = note.replace('|', "\u{1}");
-    admin.ask(&["sendMessage", "-t", "RMQ_SYS_TRACE_TOPIC", "-k", unique, "-p", &note]);
-    let trace = admin.ask(&["queryMsgTraceById", "-i", unique]);
+    let record = record.replace('|', "\u{1}");
+    admin.json(&["sendMessage", "-t", "RMQ_SYS_TRACE_TOPIC", "-k", unique, "-p", &record]);
+    let trace = admin.json(&["queryMsgTraceById", "-i", unique]);
     assert_eq!((&trace[0]["group"], &trace[0]["costMs"]), (&json!("some_producers"), &json!(7)));
 }
 
 fn groups_and_offsets(admin: &Admin<'_>, leader: &str) {
     admin.text(&["updateSubGroup", "-c", CLUSTER, "-b", leader, "-g", GROUP, "-r", "7"]);
-    assert_eq!(admin.ask(&["getConsumerConfig", "-g", GROUP])[0]["retryMaxTimes"], 7);
-    let moved = admin.ask(&["resetOffsetByTime", "-g", GROUP, "-t", TOPIC, "-s", "-1", "-c", CLUSTER]);
+    assert_eq!(admin.json(&["getConsumerConfig", "-g", GROUP])[0]["retryMaxTimes"], 7);
+    let moved = admin.json(&["resetOffsetByTime", "-g", GROUP, "-t", TOPIC, "-s", "-1", "-c", CLUSTER]);
     assert_eq!(offsets(&moved), [3, 2, 0, 0]);
-    let moved = admin.ask(&["resetOffsetByTime", "-g", GROUP, "-t", TOPIC, "-s", "2020-01-01"]);
+    let moved = admin.json(&["resetOffsetByTime", "-g", GROUP, "-t", TOPIC, "-s", "2020-01-01"]);
     assert_eq!(offsets(&moved), [0, 0, 0, 0]);
     let one = ["resetOffsetByTime", "-g", GROUP, "-t", TOPIC, "-s", "0", "-b", leader, "-q", "0", "-o", "2"];
-    assert_eq!(offsets(&admin.ask(&one)), [2]);
-    let progress = admin.ask(&["consumerProgress", "-g", GROUP, "-t", TOPIC]);
+    assert_eq!(offsets(&admin.json(&one)), [2]);
+    let progress = admin.json(&["consumerProgress", "-g", GROUP, "-t", TOPIC]);
     assert_eq!((&progress["queues"][0]["diff"], &progress["total"]["diffTotal"]), (&json!(1), &json!(3)));
-    let all = admin.ask(&["brokerConsumeStats", "-b", leader, "-l", "1", "-t", "9000"]);
-    let of_group = all["queues"].as_array().unwrap().iter().filter(|queue| queue["group"] == GROUP).count();
-    assert_eq!(of_group, 2, "{all}");
+    let all = admin.json(&["brokerConsumeStats", "-b", leader, "-l", "1", "-t", "9000"]);
+    let group_queues =
+        all["queues"].as_array().unwrap().iter().filter(|queue| queue["group"] == GROUP).count();
+    assert_eq!(group_queues, 2, "{all}");
     admin.text(&["updateSubGroup", "-c", CLUSTER, "-g", "admin_test_copy"]);
-    let copied = admin.ask(&["cloneGroupOffset", "-s", GROUP, "-d", "admin_test_copy", "-t", TOPIC]);
+    let copied = admin.json(&["cloneGroupOffset", "-s", GROUP, "-d", "admin_test_copy", "-t", TOPIC]);
     assert_eq!(offsets(&copied), [2, 0, 0, 0]);
     let copy = ["cloneGroupOffset", "-s", "no_such_group", "-d", "admin_test_copy", "-t", TOPIC];
-    admin.refused(&copy, 1, "has no offset of topic");
-    let skipped = admin.ask(&["skipAccumulatedMessage", "-g", GROUP, "-t", TOPIC, "-f", "true"]);
+    admin.assert_fails(&copy, 1, "has no offset of topic");
+    let skipped = admin.json(&["skipAccumulatedMessage", "-g", GROUP, "-t", TOPIC, "-f", "true"]);
     assert_eq!(offsets(&skipped), [3, 2, 0, 0]);
     let mode = ["setConsumeMode", "-c", CLUSTER, "-t", TOPIC, "-g", GROUP, "-m"];
     admin.text(&[&mode[..], &["PULL"]].concat());
     admin.text(&[&mode[..], &["POP"]].concat());
-    let stats = admin.ask(&["statsAll", "-t", TOPIC]);
+    let stats = admin.json(&["statsAll", "-t", TOPIC]);
     assert_eq!(stats[0]["topic"], TOPIC);
 }
 
@@ -254,10 +256,10 @@ fn with_a_member_online(admin: &Admin<'_>, leader: &str, (unique, offset_id): &(
             .await
     };
     let consumer = runtime.block_on(start).unwrap();
-    let connection = admin.until(&["consumerConnection", "-g", GROUP], |_| true);
+    let connection = admin.poll_until(&["consumerConnection", "-g", GROUP], |_| true);
     assert_eq!(connection["group"]["consumeType"], "CONSUME_PASSIVELY");
     let client = connection["connections"][0]["clientId"].as_str().unwrap();
-    let status = admin.until(&["consumerStatus", "-g", GROUP, "-b", leader], |status| {
+    let status = admin.poll_until(&["consumerStatus", "-g", GROUP, "-b", leader], |status| {
         // The queues of the topic and that of the retry topic.
         status[client]["mqTable"].as_object().is_some_and(|queues| queues.len() == 5)
     });
@@ -268,28 +270,28 @@ fn with_a_member_online(admin: &Admin<'_>, leader: &str, (unique, offset_id): &(
         format!("mqadmin consumerStatus -g {GROUP} | awk '$1 == 1 {{print $2; system(\"head -1 \" $4)}}'");
     assert_eq!(script(admin, &text), format!("{client}\n#Consumer Properties#"));
     let push = ["-g", GROUP, "-d", client];
-    let pushed = admin.ask(&[&["queryMsgById", "-i", offset_id], &push[..]].concat());
+    let pushed = admin.json(&[&["queryMsgById", "-i", offset_id], &push[..]].concat());
     assert_eq!(pushed["consumeResult"], "CR_SUCCESS");
-    let pushed = admin.ask(&[&["queryMsgByUniqueKey", "-t", TOPIC, "-i", unique], &push[..]].concat());
+    let pushed = admin.json(&[&["queryMsgByUniqueKey", "-t", TOPIC, "-i", unique], &push[..]].concat());
     assert_eq!(pushed["consumeResult"], "CR_SUCCESS");
-    admin.refused(&["queryMsgById", "-i", offset_id, "-g", GROUP, "-d", "nobody"], 1, "not online");
-    let progress = admin.ask(&["consumerProgress", "-g", GROUP, "-t", TOPIC, "-s", "true"]);
+    admin.assert_fails(&["queryMsgById", "-i", offset_id, "-g", GROUP, "-d", "nobody"], 1, "not online");
+    let progress = admin.json(&["consumerProgress", "-g", GROUP, "-t", TOPIC, "-s", "true"]);
     assert_eq!(progress["queues"][0]["clientId"], client);
-    let all = admin.ask(&["consumerProgress"]);
+    let all = admin.json(&["consumerProgress"]);
     let ours = all.as_array().unwrap().iter().find(|group| group["group"] == GROUP).unwrap();
     assert_eq!((&ours["count"], &ours["model"]), (&json!(1), &json!("CLUSTERING")));
     runtime.block_on(consumer.shutdown());
 
-    let again = admin.ask(&["queryMsgById", "-i", offset_id, "-s", "true"]);
-    assert_eq!((&again["msgId"], &again["sendResult"]), (&json!(unique), &json!("SEND_OK")));
+    let resent = admin.json(&["queryMsgById", "-i", offset_id, "-s", "true"]);
+    assert_eq!((&resent["msgId"], &resent["sendResult"]), (&json!(unique), &json!("SEND_OK")));
     let twice = admin.lines(&["queryMsgByUniqueKey", "-t", TOPIC, "-i", unique, "-a"]);
     assert_eq!(twice.len(), 2);
-    admin.refused(&["producerConnection", "-g", "nobody", "-t", TOPIC], 1, "nobody");
-    assert_eq!(admin.ask(&["producer", "-b", leader]), json!([]));
+    admin.assert_fails(&["producerConnection", "-g", "nobody", "-t", TOPIC], 1, "nobody");
+    assert_eq!(admin.json(&["producer", "-b", leader]), json!([]));
 }
 
 /// What a group has done with a message: nobody consumed one that a filter dropped, or that an operator skipped.
-fn tracked(admin: &Admin<'_>, offset_id: &str) {
+fn message_tracking(admin: &Admin<'_>, offset_id: &str) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let start = |group, tags| async move {
         PushConsumer::builder(group, admin.namesrv)
@@ -299,19 +301,19 @@ fn tracked(admin: &Admin<'_>, offset_id: &str) {
             .start(|_: Arc<ReceivedMessage>| async { Consume::Success })
             .await
     };
-    let picky = runtime.block_on(start("admin_test_picky", "TagB")).unwrap();
+    let filtered = runtime.block_on(start("admin_test_picky", "TagB")).unwrap();
     let skipped = runtime.block_on(start(GROUP, "*")).unwrap();
-    for (group, wanted) in
+    for (group, expected) in
         [("admin_test_picky", "CONSUMED_BUT_FILTERED"), (GROUP, "SKIPPED by 127.0.0.1 at 2")]
     {
-        admin.until(&["queryMsgById", "-i", offset_id], |found| {
+        admin.poll_until(&["queryMsgById", "-i", offset_id], |found| {
             let mut tracks = found["track"].as_array().unwrap().iter();
             tracks.any(|track| {
-                track["consumerGroup"] == group && track["track"].as_str().unwrap().starts_with(wanted)
+                track["consumerGroup"] == group && track["track"].as_str().unwrap().starts_with(expected)
             })
         });
     }
-    runtime.block_on(picky.shutdown());
+    runtime.block_on(filtered.shutdown());
     runtime.block_on(skipped.shutdown());
 }
 
@@ -328,7 +330,7 @@ fn script(admin: &Admin<'_>, script: &str) -> String {
 /// Called by the name of RocketMQ's own tool, it prints what scripts look for there.
 fn as_mqadmin(admin: &Admin<'_>, leader: &str) {
     let topics = format!(r#"[{{"topicName":"{TOPIC}","readQueueNums":4,"writeQueueNums":4}}]"#);
-    for (text, wanted) in [
+    for (text, expected) in [
         (format!("mqadmin topicList | grep -cx {TOPIC}"), "1"),
         (format!("mqadmin clusterList | awk '$2 == \"{BROKER}\" && $3 == 0 {{print $4}}'"), leader),
         (format!("mqadmin getBrokerConfig -b {leader} | awk '$1 == \"brokerName\" {{print $3}}'"), BROKER),
@@ -348,7 +350,7 @@ fn as_mqadmin(admin: &Admin<'_>, leader: &str) {
             "1",
         ),
     ] {
-        assert_eq!(script(admin, &text), wanted, "{text}");
+        assert_eq!(script(admin, &text), expected, "{text}");
     }
 }
 
@@ -361,7 +363,7 @@ fn lists_and_exports(admin: &Admin<'_>, leader: &str) {
     fs::write(path("groups.json"), r#"[{"groupName":"listed_group","retryMaxTimes":3}]"#).unwrap();
     admin.text(&["updateTopicList", "-b", leader, "-f", &path("topics.json")]);
     admin.text(&["updateSubGroupList", "-c", CLUSTER, "-f", &path("groups.json")]);
-    admin.refused(&["updateTopicList", "-c", CLUSTER, "-f", &path("none.json")], 1, "none.json");
+    admin.assert_fails(&["updateTopicList", "-c", CLUSTER, "-f", &path("none.json")], 1, "none.json");
 
     let dir = dir.path().to_str().unwrap();
     let exported = |verb: &[&str], file: &str| -> Value {
@@ -393,69 +395,69 @@ fn lists_and_exports(admin: &Admin<'_>, leader: &str) {
 }
 
 fn name_servers(admin: &Admin<'_>) {
-    assert!(admin.ask(&["getNamesrvConfig"])["listenPort"].is_string());
+    assert!(admin.json(&["getNamesrvConfig"])["listenPort"].is_string());
     admin.text(&["updateNamesrvConfig", "-k", "orderMessageEnable", "-v", "true"]);
-    assert_eq!(admin.ask(&["getNamesrvConfig"])["orderMessageEnable"], "true");
+    assert_eq!(admin.json(&["getNamesrvConfig"])["orderMessageEnable"], "true");
     admin.text(&["updateKvConfig", "-s", "NS", "-k", "K", "-v", "V"]);
     admin.text(&["deleteKvConfig", "-s", "NS", "-k", "K"]);
     let conf = format!("{BROKER}:4");
     admin.text(&["updateOrderConf", "-t", TOPIC, "-m", "put", "-v", &conf]);
-    assert_eq!(admin.ask(&["updateOrderConf", "-t", TOPIC, "-m", "get"])["orderConf"], json!(conf));
+    assert_eq!(admin.json(&["updateOrderConf", "-t", TOPIC, "-m", "get"])["orderConf"], json!(conf));
     admin.text(&["updateOrderConf", "-t", TOPIC, "-m", "delete"]);
-    assert_eq!(admin.ask(&["updateOrderConf", "-t", TOPIC, "-m", "get"])["orderConf"], Value::Null);
+    assert_eq!(admin.json(&["updateOrderConf", "-t", TOPIC, "-m", "get"])["orderConf"], Value::Null);
     for (verb, perm) in [("wipeWritePerm", "R--"), ("addWritePerm", "RW-")] {
-        assert!(admin.ask(&[verb, "-b", BROKER])[0]["topics"].as_i64().unwrap() > 0);
-        admin.until(&["topicRoute", "-t", TOPIC], |route| route[0]["perm"] == perm);
+        assert!(admin.json(&[verb, "-b", BROKER])[0]["topics"].as_i64().unwrap() > 0);
+        admin.poll_until(&["topicRoute", "-t", TOPIC], |route| route[0]["perm"] == perm);
     }
 }
 
-fn measured(admin: &Admin<'_>) {
-    let sends = admin.ask(&["checkMsgSendRT", "-t", TOPIC, "-a", "8", "-s", "100"]);
+fn latency_probes(admin: &Admin<'_>) {
+    let sends = admin.json(&["checkMsgSendRT", "-t", TOPIC, "-a", "8", "-s", "100"]);
     assert_eq!((&sends["sends"][5]["queueId"], &sends["total"]["successCount"]), (&json!(1), &json!(8)));
     let rounds = admin.lines(&["clusterRT", "-c", CLUSTER, "-a", "3", "-i", "0", "--rounds", "2"]);
     assert_eq!((rounds.len(), &rounds[1][0]["successCount"]), (2, &json!(3)));
     let line = admin.text(&["clusterRT", "-a", "2", "--rounds", "1", "-p", "true", "-m", "room-7"]);
     assert!(line.contains(&format!("|room-7|{CLUSTER}|{BROKER}|")), "{line}");
-    let sends = admin.ask(&["sendMsgStatus", "-b", BROKER, "-c", "2"]);
+    let sends = admin.json(&["sendMsgStatus", "-b", BROKER, "-c", "2"]);
     assert_eq!((sends.as_array().unwrap().len(), &sends[1]["sendStatus"]), (2, &json!("SEND_OK")));
 }
 
-fn what_is_refused(admin: &Admin<'_>) {
-    admin.refused(&["topicRoute", "-t", "NoSuchTopic"], 1, "no route for topic NoSuchTopic");
-    admin.refused(&["consumerProgress", "-g", "no_such_group"], 1, "no_such_group");
-    admin.refused(&["consumerProgress", "-g", "no_such_group", "-t", TOPIC], 1, "no broker group knows");
-    admin.refused(&["getConsumerConfig", "-g", "no_such_group"], 1, "no broker group knows");
-    admin.refused(&["brokerStatus", "-b", "127.0.0.1:1"], 1, "127.0.0.1:1");
-    admin.refused(&["clusterList", "-c", "NoSuchCluster"], 1, "no cluster NoSuchCluster");
-    admin.refused(&["updateTopic", "-b", "a:1", "-c", CLUSTER, "-t", "T"], 2, "cannot be used with");
+fn errors(admin: &Admin<'_>) {
+    admin.assert_fails(&["topicRoute", "-t", "NoSuchTopic"], 1, "no route for topic NoSuchTopic");
+    admin.assert_fails(&["consumerProgress", "-g", "no_such_group"], 1, "no_such_group");
+    admin.assert_fails(&["consumerProgress", "-g", "no_such_group", "-t", TOPIC], 1, "no broker group knows");
+    admin.assert_fails(&["getConsumerConfig", "-g", "no_such_group"], 1, "no broker group knows");
+    admin.assert_fails(&["brokerStatus", "-b", "127.0.0.1:1"], 1, "127.0.0.1:1");
+    admin.assert_fails(&["clusterList", "-c", "NoSuchCluster"], 1, "no cluster NoSuchCluster");
+    admin.assert_fails(&["updateTopic", "-b", "a:1", "-c", CLUSTER, "-t", "T"], 2, "cannot be used with");
     for (key, value) in [("diskMaxUsedSpaceRatio", "500"), ("deleteWhen", "40"), ("syncFlushTimeout", "0")] {
-        admin.refused(
+        admin.assert_fails(
             &["updateBrokerConfig", "-c", CLUSTER, "-k", key, "-v", value],
             1,
             "is refused; allowed is",
         );
     }
-    admin.refused(&["queryMsgById", "-i", "nonsense"], 1, "say its topic with -t");
-    admin.refused(&["consumeMessage", "-t", TOPIC, "-i", "0"], 2, "--brokerName");
-    admin.refused(&["getAclConfig", "-c", CLUSTER], 1, "has nothing to act on in Trireme: getAclConfig");
-    admin.refused(&["TOPICLST"], 2, "did you mean topicList?");
+    admin.assert_fails(&["queryMsgById", "-i", "nonsense"], 1, "say its topic with -t");
+    admin.assert_fails(&["consumeMessage", "-t", TOPIC, "-i", "0"], 2, "--brokerName");
+    admin.assert_fails(&["getAclConfig", "-c", CLUSTER], 1, "has nothing to act on in Trireme: getAclConfig");
+    admin.assert_fails(&["TOPICLST"], 2, "did you mean topicList?");
     let dead = Admin { namesrv: "127.0.0.1:1" };
-    dead.refused(&["topicList"], 1, "none of the name servers");
+    dead.assert_fails(&["topicList"], 1, "none of the name servers");
     let namesrv = format!("127.0.0.1:1;{}", admin.namesrv);
     assert!(!Admin { namesrv: &namesrv }.text(&["topicList"]).is_empty(), "one of two is enough");
 }
 
 /// At last what takes things away: the lead, a group, a topic.
-fn removed(admin: &Admin<'_>) {
-    let http = admin.ask(&["status"])[0]["http"].as_str().map(str::to_owned).unwrap();
-    admin.refused(&["bootstrap", "-a", &http], 1, "waits until it has heard every member once");
-    admin.refused(&["bootstrap", "-a", &http, "--force"], 1, "waits for no member");
+fn destructive_commands(admin: &Admin<'_>) {
+    let http = admin.json(&["status"])[0]["http"].as_str().map(str::to_owned).unwrap();
+    admin.assert_fails(&["bootstrap", "-a", &http], 1, "waits until it has heard every member once");
+    admin.assert_fails(&["bootstrap", "-a", &http, "--force"], 1, "waits for no member");
     let node = |nodes: &Value| nodes[0]["leader"].as_str().map(str::to_owned);
-    let old = node(&admin.ask(&["leader"])).unwrap();
+    let old = node(&admin.json(&["leader"])).unwrap();
     assert!(admin.text(&["transferLeader"]).contains("leads now"));
-    admin.until(&["leader", "--local"], |nodes| node(nodes).is_some_and(|new| new != old));
+    admin.poll_until(&["leader", "--local"], |nodes| node(nodes).is_some_and(|new| new != old));
     admin.text(&["deleteSubGroup", "-c", CLUSTER, "-g", GROUP, "-r", "true"]);
-    admin.refused(&["getConsumerConfig", "-g", GROUP], 1, "no broker group knows");
+    admin.assert_fails(&["getConsumerConfig", "-g", GROUP], 1, "no broker group knows");
     admin.text(&["deleteTopic", "-c", CLUSTER, "-t", TOPIC]);
-    admin.refused(&["topicRoute", "-t", TOPIC], 1, "no route");
+    admin.assert_fails(&["topicRoute", "-t", TOPIC], 1, "no route");
 }

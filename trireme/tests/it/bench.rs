@@ -7,12 +7,12 @@ use serde_json::Value;
 use crate::examples::Group;
 use crate::{TRIREME, run};
 
-fn bench(words: &str, namesrv: &str) -> Value {
-    let words: Vec<_> = words.split(' ').chain(["--warmup", "0.1", "--json"]).collect();
+fn bench(args_line: &str, namesrv: &str) -> Value {
+    let words: Vec<_> = args_line.split(' ').chain(["--warmup", "0.1", "--json"]).collect();
     let target = if words[1] == "floor" { vec![] } else { vec!["-n", namesrv] };
     let output = run(Path::new(TRIREME), &[words, target].concat());
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stderr}");
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
@@ -46,7 +46,7 @@ fn every_kind_of_load_is_counted() {
 }
 
 #[test]
-fn the_floor_needs_no_broker_and_leaves_nothing() {
+fn the_baseline_needs_no_broker_and_cleans_up() {
     let dir = tempfile::tempdir().unwrap();
     let report = bench(&format!("bench floor -d 0.5 -c 2 -f 8 --dir {}", dir.path().display()), "");
     assert!(report["sends"]["messages"].as_u64().unwrap() > 0, "{report}");
@@ -56,7 +56,7 @@ fn the_floor_needs_no_broker_and_leaves_nothing() {
 }
 
 #[test]
-fn a_cluster_that_is_not_there_is_named() {
+fn an_unreachable_cluster_is_named_in_the_error() {
     let output = run(Path::new(TRIREME), &["bench", "-n", "127.0.0.1:1", "-d", "1"]);
     assert_eq!(output.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&output.stderr).contains("127.0.0.1:1"));

@@ -11,12 +11,12 @@ use std::time::Duration;
 use crate::TRIREME;
 
 /// Until the group is up, or an example has ended.
-const WITHIN: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What is added to the ports of a group; n2's last one is 30935.
-const OFFSETS: Range<u16> = 1_040..1_820;
+const PORT_OFFSETS: Range<u16> = 1_040..1_820;
 /// Between two of a group's own ports there are up to 36.
-const OFFSETS_APART: u16 = 40;
+const PORT_OFFSET_STEP: u16 = 40;
 
 /// Name, what follows the address of the name server, and what it says when all went well.
 const EXAMPLES: &[(&str, &[&str], &str)] = &[
@@ -50,9 +50,9 @@ impl Group {
     /// Tries other ports where some are taken, and no ports twice: a group that is about to start on the same ones
     /// would be taken for this one. They lie below what outgoing connections are given.
     pub(crate) fn start_with(program: &Path, dir: &Arc<tempfile::TempDir>, args: &[&str]) -> Self {
-        static NEXT: AtomicU16 = AtomicU16::new(OFFSETS.start);
-        let offsets = std::iter::repeat_with(|| NEXT.fetch_add(OFFSETS_APART, Ordering::Relaxed));
-        let mut offsets = offsets.take_while(|offset| OFFSETS.contains(offset));
+        static NEXT: AtomicU16 = AtomicU16::new(PORT_OFFSETS.start);
+        let offsets = std::iter::repeat_with(|| NEXT.fetch_add(PORT_OFFSET_STEP, Ordering::Relaxed));
+        let mut offsets = offsets.take_while(|offset| PORT_OFFSETS.contains(offset));
         offsets.find_map(|offset| Self::start_at(program, dir, args, offset)).expect("free ports")
     }
 
@@ -63,14 +63,14 @@ impl Group {
 
     /// The next line of its output that contains `text`.
     pub(crate) fn wait_for_line(&self, text: &str) -> String {
-        let mut lines = std::iter::from_fn(|| self.lines.recv_timeout(WITHIN).ok());
+        let mut lines = std::iter::from_fn(|| self.lines.recv_timeout(TIMEOUT).ok());
         lines.find(|line| line.contains(text)).unwrap_or_else(|| panic!("no line with {text:?}"))
     }
 
     /// Stops the group as Ctrl-C would, and returns the rest of its output.
     pub(crate) fn stop(mut self) -> Vec<String> {
         stop(&self.up);
-        let lines = std::iter::from_fn(|| self.lines.recv_timeout(WITHIN).ok()).collect();
+        let lines = std::iter::from_fn(|| self.lines.recv_timeout(TIMEOUT).ok()).collect();
         assert!(self.up.wait().unwrap().success(), "{lines:?}");
         lines
     }
@@ -92,11 +92,11 @@ impl Group {
             .spawn()
             .unwrap();
         let stdout = BufReader::new(up.stdout.take().unwrap());
-        let (told, lines) = mpsc::channel();
+        let (sender, lines) = mpsc::channel();
         // It reads to the end, so that `up` can always write.
         std::thread::spawn(move || {
             for line in stdout.lines().map_while(Result::ok) {
-                let _ = told.send(line); // nobody waits any more once it is up
+                let _ = sender.send(line); // nobody waits any more once it is up
             }
         });
         let group = Self {
@@ -107,11 +107,11 @@ impl Group {
             lines,
         };
         loop {
-            match group.lines.recv_timeout(WITHIN) {
+            match group.lines.recv_timeout(TIMEOUT) {
                 Ok(line) if line.contains("(leader)") => return Some(group),
                 Ok(_) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => return None,
-                Err(mpsc::RecvTimeoutError::Timeout) => panic!("no leader within {WITHIN:?}"),
+                Err(mpsc::RecvTimeoutError::Timeout) => panic!("no leader within {TIMEOUT:?}"),
             }
         }
     }
@@ -150,18 +150,18 @@ fn run(program: &Path, args: &[&str]) -> String {
     let mut child =
         Command::new(program).args(args).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
     let mut stdout = child.stdout.take().unwrap();
-    let (done, said) = mpsc::channel();
+    let (done, output) = mpsc::channel();
     std::thread::spawn(move || {
         let mut text = String::new();
         stdout.read_to_string(&mut text).unwrap();
         done.send(text).unwrap();
     });
-    let said = said.recv_timeout(WITHIN).unwrap_or_else(|_| {
+    let output = output.recv_timeout(TIMEOUT).unwrap_or_else(|_| {
         stop(&child);
-        panic!("{} has not ended within {WITHIN:?}", program.display())
+        panic!("{} has not ended within {TIMEOUT:?}", program.display())
     });
-    assert!(child.wait().unwrap().success(), "{} says {said}", program.display());
-    said
+    assert!(child.wait().unwrap().success(), "{} says {output}", program.display());
+    output
 }
 
 #[test]
@@ -170,11 +170,11 @@ fn every_example_runs_as_written_and_ends_by_itself() {
     let group = Group::start();
     // Side by side: they have topics and groups of their own, but for the first two.
     std::thread::scope(|scope| {
-        for (name, args, wanted) in EXAMPLES {
+        for (name, args, expected) in EXAMPLES {
             let (program, namesrv) = (examples.join(name), group.namesrv.as_str());
             scope.spawn(move || {
-                let said = run(&program, &[&[namesrv], *args].concat());
-                assert!(said.contains(wanted), "{name} says\n{said}\nwithout {wanted}");
+                let output = run(&program, &[&[namesrv], *args].concat());
+                assert!(output.contains(expected), "{name} says\n{output}\nwithout {expected}");
             });
         }
     });

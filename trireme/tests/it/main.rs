@@ -33,15 +33,15 @@ fn run(program: &Path, args: &[&str]) -> Output {
 fn check(args: &[&str], code: i32, on_stdout: &str, on_stderr: &str) {
     let output = run(Path::new(TRIREME), args);
     let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    let told =
+    let details =
         format!("trireme {args:?} ended with {:?}\nstdout: {stdout}\nstderr: {stderr}", output.status.code());
-    assert_eq!(output.status.code(), Some(code), "{told}");
-    assert!(stdout.contains(on_stdout), "{told}\nwithout {on_stdout}");
-    assert!(stderr.contains(on_stderr), "{told}\nwithout {on_stderr}");
+    assert_eq!(output.status.code(), Some(code), "{details}");
+    assert!(stdout.contains(on_stdout), "{details}\nwithout {on_stdout}");
+    assert!(stderr.contains(on_stderr), "{details}\nwithout {on_stderr}");
 }
 
 #[test]
-fn help_and_version_are_there_for_the_asking() {
+fn prints_help_and_version() {
     check(&["--help"], 0, "a message broker that speaks RocketMQ", "");
     for command in ["up", "namesrv", "broker"] {
         check(&[command, "--help"], 0, "Example", "");
@@ -55,7 +55,7 @@ fn help_and_version_are_there_for_the_asking() {
 }
 
 #[test]
-fn samples_come_with_the_program() {
+fn samples_are_embedded_in_the_binary() {
     let listed = run(Path::new(TRIREME), &["conf"]);
     let listed = String::from_utf8(listed.stdout).unwrap();
     let names: Vec<&str> = listed.lines().filter_map(|line| line.split_whitespace().next()).collect();
@@ -92,7 +92,7 @@ fn samples_come_with_the_program() {
 }
 
 #[test]
-fn what_is_not_understood_ends_with_2() {
+fn usage_errors_exit_with_2() {
     check(&[], 2, "", "Usage: trireme <COMMAND>");
     check(&["row"], 2, "", "unrecognized subcommand 'row'");
     check(&["up", "--nodes", "2"], 2, "", "[possible values: 1, 3]");
@@ -100,7 +100,7 @@ fn what_is_not_understood_ends_with_2() {
 }
 
 #[test]
-fn what_cannot_start_says_why_and_ends_with_1() {
+fn startup_errors_are_explained_and_exit_with_1() {
     let dir = tempfile::tempdir().unwrap();
     let conf = dir.path().join("broker.conf");
     std::fs::write(&conf, "listenPort=nine\n\nflushDiskType=MAYBE\n").unwrap();
@@ -125,8 +125,8 @@ fn what_cannot_start_says_why_and_ends_with_1() {
         check(&["broker", "-c", conf], 1, "", line);
     }
     // S26: each of these started a node by itself, without a copy of anything.
-    let strange = dir.path().join("strange.conf");
-    for (text, said) in [
+    let wrong_file = dir.path().join("strange.conf");
+    for (text, expected) in [
         ("", "is not a broker's configuration: it sets nothing"),
         (
             "color=red\nshape=round\n",
@@ -141,15 +141,15 @@ fn what_cannot_start_says_why_and_ends_with_1() {
             "enableDLegerCommitLog is not set, so nothing would be replicated",
         ),
     ] {
-        std::fs::write(&strange, text).unwrap();
-        check(&["broker", "-c", strange.to_str().unwrap()], 1, "", said);
+        std::fs::write(&wrong_file, text).unwrap();
+        check(&["broker", "-c", wrong_file.to_str().unwrap()], 1, "", expected);
     }
     check(&["broker", "--set", "nonsense"], 1, "", "--set nonsense: expected key=value");
     check(&["up", "--dir", conf], 1, "", "trireme: cannot make the directory");
 }
 
 #[test]
-fn values_in_force_are_printed_as_a_property_file() {
+fn the_effective_configuration_is_printed_as_a_property_file() {
     check(&["broker", "-p", "--set", "listenPort=20911"], 0, "\nlistenPort=20911\n", "");
     check(&["broker", "-m", "-n", "a:1;b:2"], 0, "\nnamesrvAddr=a:1;b:2\n", "");
     check(&["broker", "-p", "--set", "lisenPort=1"], 0, "listenPort=10911", "did you mean listenPort?");
@@ -174,13 +174,13 @@ fn every_sample_is_accepted() {
         assert!(output.status.success() && stdout.contains(line), "{name}: {stdout}{stderr}");
         // Ours say nothing but what a secret in a sample could not mend.
         let is_ours = !name.starts_with("dledger");
-        let says_more = stderr.lines().any(|line| !line.contains("peerSecret"));
-        assert!(says_more != is_ours, "{name}: {stderr}");
+        let has_other_warnings = stderr.lines().any(|line| !line.contains("peerSecret"));
+        assert!(has_other_warnings != is_ours, "{name}: {stderr}");
     }
 }
 
 #[test]
-fn it_answers_to_rocketmqs_names() {
+fn runs_under_rocketmq_command_names() {
     let dir = tempfile::tempdir().unwrap();
     for (name, line) in
         [("mqbroker", "brokerClusterName=DefaultCluster\n"), ("mqnamesrv", "listenPort=9876\n")]
@@ -198,15 +198,15 @@ fn up_names_the_port_that_is_taken_and_starts_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     // Any offset whose ports are free, but for that of the third node's peers: other groups have or had some.
-    let refused = (100..1_000).step_by(37).find_map(|offset| {
+    let reported = (100..1_000).step_by(37).find_map(|offset| {
         let _taken = TcpListener::bind(("127.0.0.1", 30935 + offset)).ok()?;
         let args = ["up", "--dir", data.to_str().unwrap(), "--port-offset", &offset.to_string()];
         let output = run(Path::new(TRIREME), &args);
         assert_eq!(output.status.code(), Some(1), "{output:?}");
-        let said = format!("port {} is in use (n2: peers)", 30935 + offset);
-        String::from_utf8_lossy(&output.stderr).contains(&said).then_some(())
+        let expected = format!("port {} is in use (n2: peers)", 30935 + offset);
+        String::from_utf8_lossy(&output.stderr).contains(&expected).then_some(())
     });
-    assert!(refused.is_some(), "the port that is taken was never named");
+    assert!(reported.is_some(), "the port that is taken was never named");
     assert!(!data.join("up.json").exists() && !data.join("n0").exists());
 }
 
@@ -237,26 +237,26 @@ fn a_node_is_ready_when_only_the_others_are_missing() {
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    let said = BufReader::new(child.stdout.take().unwrap()).lines().next().unwrap().unwrap();
-    assert!(said.contains("boot success"), "{said}");
+    let first_line = BufReader::new(child.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+    assert!(first_line.contains("boot success"), "{first_line}");
     let deadline = Instant::now() + Duration::from_secs(60);
-    let mut told = String::new();
-    while !(told.contains(" 200 ") && told.contains("start the others")) {
-        assert!(Instant::now() < deadline, "/readyz says {told}");
+    let mut response = String::new();
+    while !(response.contains(" 200 ") && response.contains("start the others")) {
+        assert!(Instant::now() < deadline, "/readyz says {response}");
         let mut connection = TcpStream::connect(("127.0.0.1", http)).unwrap();
         connection.write_all(b"GET /readyz HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n").unwrap();
         // The connection stays open, so that this is also the time between two questions.
         connection.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
-        let mut answer = Vec::new();
-        let _ = connection.read_to_end(&mut answer);
-        told = String::from_utf8(answer).unwrap();
+        let mut bytes = Vec::new();
+        let _ = connection.read_to_end(&mut bytes);
+        response = String::from_utf8(bytes).unwrap();
     }
     drop(child.stdin.take());
     child.wait().unwrap();
 }
 
 #[test]
-fn a_child_ends_with_the_pipe_that_its_parent_holds() {
+fn a_child_exits_when_its_parent_closes_the_pipe() {
     let dir = tempfile::tempdir().unwrap();
     let kv = format!("kvConfigPath={}", dir.path().join("kv.json").display());
     let mut child = Command::new(TRIREME)
@@ -269,8 +269,8 @@ fn a_child_ends_with_the_pipe_that_its_parent_holds() {
         .spawn()
         .unwrap();
     drop(child.stdin.take());
-    let mut said = String::new();
-    child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
+    let mut stderr = String::new();
+    child.stderr.take().unwrap().read_to_string(&mut stderr).unwrap();
     child.wait().unwrap();
-    assert!(said.contains("the process that started this one is gone"), "{said}");
+    assert!(stderr.contains("the process that started this one is gone"), "{stderr}");
 }

@@ -15,7 +15,7 @@ fn print(dir: &Path, role: &str, conf: impl AsRef<[u8]>, variables: &[(&str, &st
 }
 
 #[test]
-fn tls_settings_in_java_options_and_in_the_tls_file_are_honoured() {
+fn tls_settings_in_java_options_and_in_the_tls_file_are_honored() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("tls.properties"), "tls.server.mode=enforcing\n").unwrap();
     let enforcing = "-Xmx1g \"-Dtls.server.mode=enforcing\"";

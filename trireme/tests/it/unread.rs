@@ -10,8 +10,8 @@ use platform::PortBlock;
 use crate::TRIREME;
 
 /// How often is looked until something is so, and the pause between.
-const LOOKS: usize = 600;
-const PAUSE: Duration = Duration::from_millis(100);
+const POLLS_MAX: usize = 600;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One node by itself that logs more in a second than a pipe holds; killed when dropped.
 struct Node {
@@ -45,9 +45,9 @@ impl Node {
         let mut socket = TcpStream::connect(&self.http).ok()?;
         socket.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
         socket.write_all(format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.http).as_bytes()).ok()?;
-        let mut answer = String::new();
-        socket.read_to_string(&mut answer).ok()?;
-        answer.starts_with("HTTP/1.0 200").then_some(answer)
+        let mut response = String::new();
+        socket.read_to_string(&mut response).ok()?;
+        response.starts_with("HTTP/1.0 200").then_some(response)
     }
 
     fn lost_lines(&self) -> Option<f64> {
@@ -57,12 +57,12 @@ impl Node {
     }
 
     /// Waits until lines were lost, which shows that the pipe takes no more; then asks for an answer.
-    fn serves_although_lines_are_lost(&self) {
+    fn assert_serves_while_dropping_logs(&self) {
         eventually("lost lines", || self.lost_lines().filter(|lost| *lost > 100.0));
         assert!(self.get("/leader").expect("an answer of the leader").contains("\"linearizable\":true"));
     }
 
-    fn stops(mut self) {
+    fn assert_stops(mut self) {
         let pid = rustix::process::Pid::from_child(&self.child);
         rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
         let status = eventually("the end", || self.child.try_wait().unwrap());
@@ -77,27 +77,27 @@ impl Drop for Node {
     }
 }
 
-fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    for _ in 0..LOOKS {
-        if let Some(found) = look() {
-            return found;
+fn eventually<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
+    for _ in 0..POLLS_MAX {
+        if let Some(value) = probe() {
+            return value;
         }
-        std::thread::park_timeout(PAUSE);
+        std::thread::park_timeout(POLL_INTERVAL);
     }
     panic!("waited for {what} in vain")
 }
 
 #[test]
-fn a_standard_error_that_is_full_holds_nothing_up() {
+fn a_full_stderr_does_not_block_the_node() {
     let node = Node::start();
-    node.serves_although_lines_are_lost();
-    node.stops();
+    node.assert_serves_while_dropping_logs();
+    node.assert_stops();
 }
 
 #[test]
-fn a_standard_error_that_is_closed_ends_nothing() {
+fn a_closed_stderr_does_not_stop_the_node() {
     let mut node = Node::start();
     drop((node.child.stdout.take(), node.child.stderr.take()));
-    node.serves_although_lines_are_lost();
-    node.stops();
+    node.assert_serves_while_dropping_logs();
+    node.assert_stops();
 }

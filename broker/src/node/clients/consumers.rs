@@ -21,7 +21,7 @@ const DEPARTURE_MEMORY_MS: u64 = 2_000;
 
 /// What one heartbeat says of one group.
 #[derive(Clone, Debug)]
-pub struct ConsumerBeat<'a> {
+pub struct ConsumerHeartbeat<'a> {
     pub group: &'a str,
     /// Pull, push or pop; `None` if the client named none.
     pub consume_type: Option<ConsumeType>,
@@ -118,18 +118,19 @@ impl ConsumerGroups {
     /// The subscription table belongs to the group, not to the client: the newest heartbeat wins, as on RocketMQ.
     pub(super) fn heartbeat(
         &mut self,
-        beat: &ConsumerBeat<'_>,
+        beat: &ConsumerHeartbeat<'_>,
         other_topics: OtherTopics,
         info: &ClientInfo,
         now_ms: u64,
     ) -> GroupChange {
         let group = self.groups.entry(beat.group.to_owned()).or_default();
         let mut change = group.update(beat, other_topics);
-        let before = group.members.insert(info.endpoint, Member { info: info.clone(), heard_ms: now_ms });
+        let previous =
+            group.members.insert(info.endpoint, Member { info: info.clone(), last_heartbeat_ms: now_ms });
         let was_orphan = group.orphans.remove(&info.client_id).is_some();
         change.has_joined =
-            before.is_none() && !was_orphan && group.endpoints_of(&info.client_id).count() == 1;
-        change.has_new_details |= before.is_none_or(|before| before.info.differs_from(info));
+            previous.is_none() && !was_orphan && group.endpoints_of(&info.client_id).count() == 1;
+        change.has_new_details |= previous.is_none_or(|previous| previous.info.differs_from(info));
         change
     }
 
@@ -147,10 +148,10 @@ impl ConsumerGroups {
         }
         let mut is_changed = false;
         for new in subscriptions {
-            if let Some(known) = group.subscriptions.get_mut(&new.topic)
-                && known.sub_version < new.sub_version
+            if let Some(current) = group.subscriptions.get_mut(&new.topic)
+                && current.sub_version < new.sub_version
             {
-                *known = new.clone();
+                *current = new.clone();
                 is_changed = true;
             }
         }
@@ -192,7 +193,7 @@ impl ConsumerGroups {
     }
 
     /// Adds an orphan that a peer knows, unless the client is a member already. Returns whether it was added.
-    pub(super) fn adopt(&mut self, beat: &ConsumerBeat<'_>, orphan: Orphan) -> bool {
+    pub(super) fn adopt(&mut self, beat: &ConsumerHeartbeat<'_>, orphan: Orphan) -> bool {
         let group = self.groups.entry(beat.group.to_owned()).or_default();
         group.update(beat, OtherTopics::Keep);
         let client_id = &orphan.info.client_id;
@@ -242,9 +243,9 @@ impl ConsumerGroups {
     }
 
     /// The group's settings, as a heartbeat without subscriptions.
-    pub(super) fn settings<'a>(&self, name: &'a str) -> Option<ConsumerBeat<'a>> {
+    pub(super) fn settings<'a>(&self, name: &'a str) -> Option<ConsumerHeartbeat<'a>> {
         let Group { consume_type, message_model, consume_from_where, .. } = *self.groups.get(name)?;
-        Some(ConsumerBeat {
+        Some(ConsumerHeartbeat {
             group: name,
             consume_type,
             message_model,
@@ -254,9 +255,9 @@ impl ConsumerGroups {
     }
 
     /// Local connections without a heartbeat since `before_ms`; they are to be closed.
-    pub fn silent(&self, before_ms: u64) -> Vec<ConnectionId> {
+    pub fn idle_connections(&self, before_ms: u64) -> Vec<ConnectionId> {
         let members = self.groups.values().flat_map(|group| group.members.values());
-        members.filter_map(|member| member.silent(before_ms)).collect()
+        members.filter_map(|member| member.idle_connection(before_ms)).collect()
     }
 
     /// Whether the group has a member.
@@ -363,7 +364,7 @@ impl Group {
     }
 
     /// Applies the settings and subscriptions of a heartbeat.
-    fn update(&mut self, beat: &ConsumerBeat<'_>, other_topics: OtherTopics) -> GroupChange {
+    fn update(&mut self, beat: &ConsumerHeartbeat<'_>, other_topics: OtherTopics) -> GroupChange {
         let before = (self.consume_type, self.message_model, self.consume_from_where);
         self.consume_type = beat.consume_type.or(self.consume_type);
         self.message_model = beat.message_model.or(self.message_model);
@@ -377,8 +378,8 @@ impl Group {
                     self.subscriptions.insert(new.topic.clone(), new.clone());
                     change.has_new_topics = true;
                 }
-                Some(known) if known.sub_version < new.sub_version => {
-                    *known = new.clone();
+                Some(current) if current.sub_version < new.sub_version => {
+                    *current = new.clone();
                     change.has_new_version = true;
                 }
                 Some(_) => {}
@@ -399,7 +400,7 @@ mod tests {
     use super::*;
 
     impl ConsumerGroups {
-        fn beat(&mut self, beat: &ConsumerBeat<'_>, info: &ClientInfo, now_ms: u64) -> bool {
+        fn beat(&mut self, beat: &ConsumerHeartbeat<'_>, info: &ClientInfo, now_ms: u64) -> bool {
             self.heartbeat(beat, OtherTopics::Drop, info, now_ms).needs_rebalance()
         }
 
@@ -423,8 +424,8 @@ mod tests {
         SubscriptionData { sub_version: version, ..SubscriptionData::parse(topic, expression).unwrap() }
     }
 
-    fn beat(subscriptions: &[SubscriptionData]) -> ConsumerBeat<'_> {
-        ConsumerBeat {
+    fn beat(subscriptions: &[SubscriptionData]) -> ConsumerHeartbeat<'_> {
+        ConsumerHeartbeat {
             group: "CG",
             consume_type: Some(ConsumeType::ConsumePassively),
             message_model: Some(MessageModel::Clustering),
@@ -434,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_member_a_new_topic_and_a_dropped_topic_are_changes_and_a_newer_version_is_none() {
+    fn only_member_and_topic_changes_trigger_a_rebalance() {
         let mut consumers = ConsumerGroups::default();
         let one = [subscribed("T", "TagA", 1)];
         assert!(consumers.beat(&beat(&one), &info(1), 0), "joined");
@@ -460,10 +461,10 @@ mod tests {
     fn a_short_heartbeat_leaves_the_subscriptions_as_they_are() {
         let mut consumers = ConsumerGroups::default();
         consumers.beat(&beat(&[subscribed("T", "*", 1)]), &info(1), 0);
-        let short = ConsumerBeat { subscriptions: None, ..beat(&[]) };
+        let short = ConsumerHeartbeat { subscriptions: None, ..beat(&[]) };
         assert!(!consumers.beat(&short, &info(1), 5));
         assert!(consumers.subscription("CG", "T").is_some());
-        assert_eq!(consumers.silent(5), [0; 0]);
+        assert_eq!(consumers.idle_connections(5), [0; 0]);
     }
 
     /// Two consumers with two connections each were four to RocketMQ's rule, and half of the queues were read by nobody.

@@ -58,8 +58,8 @@ impl Journal {
     /// Records that a registration is new or has changed.
     pub fn put(&mut self, registration: Registration, has_new_topics: bool) {
         let version = self.next_version();
-        let before = self.live.insert(registration.clone(), version);
-        let (id, topics_version) = match before.and_then(|before| self.entries.remove(&before)) {
+        let previous = self.live.insert(registration.clone(), version);
+        let (id, topics_version) = match previous.and_then(|previous| self.entries.remove(&previous)) {
             Some(Entry::Live { id, topics_version, .. }) => (id, topics_version),
             _ => (version, 0),
         };
@@ -70,8 +70,8 @@ impl Journal {
 
     /// Records the end of a registration, if it exists.
     pub fn remove(&mut self, registration: &Registration, departure: Departure) {
-        let before = self.live.remove(registration).and_then(|before| self.entries.remove(&before));
-        let Some(Entry::Live { id, .. }) = before else { return };
+        let previous = self.live.remove(registration).and_then(|previous| self.entries.remove(&previous));
+        let Some(Entry::Live { id, .. }) = previous else { return };
         self.connections.remove(&id);
         let version = self.next_version();
         self.entries.insert(version, Entry::Removed { id, departure });

@@ -31,7 +31,7 @@ pub(super) struct Mirror {
     /// The peers that this peer mirrors.
     pub reachable: Vec<NodeId>,
     /// It has answered a poll since this registry was created or reset.
-    pub has_answered: bool,
+    pub has_responded: bool,
     /// The latest poll failed.
     pub is_down: bool,
     /// It has polled this node since the latest failure.
@@ -44,7 +44,7 @@ pub(super) struct Mirror {
 pub(super) struct Mirrors(BTreeMap<NodeId, Mirror>);
 
 impl Mirrors {
-    pub fn of(&mut self, peer: NodeId) -> &mut Mirror {
+    pub fn get_or_insert(&mut self, peer: NodeId) -> &mut Mirror {
         self.0.entry(peer).or_default()
     }
 

@@ -9,7 +9,7 @@ mod addresses;
 mod consumers;
 mod journal;
 mod mirror;
-mod pulled;
+mod pull_offsets;
 mod registry;
 mod roster;
 pub mod wire;
@@ -23,9 +23,9 @@ use serde::{Deserialize, Serialize};
 use crate::state::User;
 
 pub use addresses::Requester;
-pub use consumers::ConsumerBeat;
+pub use consumers::ConsumerHeartbeat;
 pub use mirror::Leadership;
-pub use pulled::Place;
+pub use pull_offsets::QueueKey;
 pub use registry::Clients;
 
 /// Number of a connection on one node.
@@ -102,12 +102,12 @@ impl ClientInfo {
 #[derive(Clone, Debug)]
 struct Member {
     info: ClientInfo,
-    heard_ms: u64,
+    last_heartbeat_ms: u64,
 }
 
 impl Member {
     /// Its connection, if that is local and has sent no heartbeat since `before_ms`.
-    fn silent(&self, before_ms: u64) -> Option<ConnectionId> {
-        self.info.endpoint.local().filter(|_| self.heard_ms < before_ms)
+    fn idle_connection(&self, before_ms: u64) -> Option<ConnectionId> {
+        self.info.endpoint.local().filter(|_| self.last_heartbeat_ms < before_ms)
     }
 }

@@ -9,11 +9,11 @@ use raft::NodeId;
 
 use super::addresses::Addresses;
 use super::consumers::{
-    ConsumerBeat, ConsumerGroups, EXTENDED_GRACE_MS, GRACE_MS, GroupChange, Orphan, OtherTopics,
+    ConsumerGroups, ConsumerHeartbeat, EXTENDED_GRACE_MS, GRACE_MS, GroupChange, Orphan, OtherTopics,
 };
 use super::journal::{Entry, Journal, Registration};
 use super::mirror::{LEASE_MS, Leadership, Mirrors};
-use super::pulled::PullOffsets;
+use super::pull_offsets::PullOffsets;
 use super::roster::Roster;
 use super::wire::{
     Change, Client, Cursor, GroupState, OrphanedClient, OrphanedGroup, Subscription, SyncRequest,
@@ -38,7 +38,7 @@ pub struct Clients {
     /// How this node's own clients are reached by their ids.
     pub addresses: Addresses,
     /// From where they pulled last.
-    pub pulled: PullOffsets,
+    pub pull_offsets: PullOffsets,
     /// Consumer group -> fingerprint of its last heartbeat of the second kind.
     pub fingerprints: HashMap<String, i32>,
     /// The node is shutting down, so every connection that ends is displaced.
@@ -63,7 +63,7 @@ impl Clients {
     /// Applies a consumer's heartbeat.
     pub fn register_consumer(
         &mut self,
-        beat: &ConsumerBeat<'_>,
+        beat: &ConsumerHeartbeat<'_>,
         info: &ClientInfo,
         now_ms: u64,
     ) -> GroupChange {
@@ -78,7 +78,7 @@ impl Clients {
     }
 
     /// Whether `group` has members, and `connection` is not registered with it in any role.
-    pub fn is_stranger(&self, group: &str, connection: ConnectionId) -> bool {
+    pub fn is_unregistered(&self, group: &str, connection: ConnectionId) -> bool {
         let endpoint = Endpoint::Local(connection);
         self.consumers.get(group, endpoint).is_none()
             && self.consumers.is_online(group)
@@ -112,7 +112,7 @@ impl Clients {
         departure: Departure,
         now_ms: u64,
     ) -> BTreeSet<String> {
-        self.addresses.closed(connection);
+        self.addresses.remove(connection);
         let mut changed = BTreeSet::new();
         for registration in self.journal.registrations_of(connection) {
             self.journal.remove(&registration, departure);
@@ -216,7 +216,7 @@ impl Clients {
     pub fn acknowledge(&mut self, peer: NodeId, request: SyncRequest) -> Option<u64> {
         let version =
             request.cursor.filter(|cursor| self.journal.can_resume(*cursor)).map(|cursor| cursor.version);
-        let mirror = self.mirrors.of(peer);
+        let mirror = self.mirrors.get_or_insert(peer);
         (mirror.acked_version, mirror.is_polling) = (version.unwrap_or(0), true);
         self.acks.send_replace(());
         version
@@ -230,10 +230,10 @@ impl Clients {
             resumed.unwrap_or(Cursor { epoch: self.journal.epoch?, snapshot_version: latest, version: 0 });
         let (mut changes, mut bytes, mut version) = (Vec::new(), 0, latest);
         let mut described = BTreeSet::new();
-        for (at, entry) in self.journal.entries_after(from.version) {
+        for (entry_version, entry) in self.journal.entries_after(from.version) {
             match entry {
                 // Removed before the reader's snapshot began.
-                Entry::Removed { .. } if at <= from.snapshot_version => {}
+                Entry::Removed { .. } if entry_version <= from.snapshot_version => {}
                 Entry::Removed { id, departure } => {
                     changes.push(Change::Remove { id: *id, departure: *departure });
                 }
@@ -249,7 +249,7 @@ impl Clients {
                 }
             }
             if bytes >= PAGE_BYTES {
-                version = at;
+                version = entry_version;
                 break;
             }
         }
@@ -309,9 +309,9 @@ impl Clients {
 
     /// The next poll for `peer`.
     pub fn next_poll(&mut self, peer: NodeId) -> SyncRequest {
-        let mirror = self.mirrors.of(peer);
+        let mirror = self.mirrors.get_or_insert(peer);
         // Only at first contact: a peer that returns from a partition may hold orphans that the group has dropped.
-        SyncRequest { cursor: mirror.cursor, wants_orphans: !mirror.has_answered }
+        SyncRequest { cursor: mirror.cursor, wants_orphans: !mirror.has_responded }
     }
 
     /// Applies the response to a poll that was sent at `sent_ms`.
@@ -328,7 +328,7 @@ impl Clients {
             changed.extend(self.apply_change(peer, change, now_ms));
         }
         for OrphanedGroup { group, state, orphans } in page.orphans {
-            state.with_beat(&group, |mut beat| {
+            state.with_heartbeat(&group, |mut beat| {
                 for OrphanedClient { client, grace_ms, extended_grace_ms } in orphans {
                     let orphan = Orphan {
                         // No registration has the id 0.
@@ -343,16 +343,16 @@ impl Clients {
                 }
             });
         }
-        let mirror = self.mirrors.of(peer);
+        let mirror = self.mirrors.get_or_insert(peer);
         (mirror.cursor, mirror.reachable) = (Some(page.cursor), page.reachable);
-        (mirror.has_answered, mirror.is_down) = (true, false);
+        (mirror.has_responded, mirror.is_down) = (true, false);
         mirror.lease_end_ms = if page.is_last { sent_ms + LEASE_MS } else { 0 };
         changed
     }
 
     /// Records that a poll of `peer` failed. Its consumers become orphans, and its producers are dropped.
     pub fn poll_failed(&mut self, peer: NodeId, now_ms: u64) -> BTreeSet<String> {
-        let mirror = self.mirrors.of(peer);
+        let mirror = self.mirrors.get_or_insert(peer);
         (mirror.cursor, mirror.is_down, mirror.is_polling) = (None, true, false);
         self.acks.send_replace(());
         self.displace_clients_of(peer, now_ms)
@@ -360,7 +360,7 @@ impl Clients {
 
     fn displace_clients_of(&mut self, peer: NodeId, now_ms: u64) -> BTreeSet<String> {
         let mut changed = BTreeSet::new();
-        for (id, (role, group)) in std::mem::take(&mut self.mirrors.of(peer).registrations) {
+        for (id, (role, group)) in std::mem::take(&mut self.mirrors.get_or_insert(peer).registrations) {
             if self.remove(role, &group, Endpoint::Remote(peer, id), Departure::Displaced, now_ms) {
                 changed.insert(group);
             }
@@ -372,22 +372,22 @@ impl Clients {
     fn apply_change(&mut self, peer: NodeId, change: Change, now_ms: u64) -> Option<String> {
         match change {
             Change::Remove { id, departure } => {
-                let (role, group) = self.mirrors.of(peer).registrations.remove(&id)?;
+                let (role, group) = self.mirrors.get_or_insert(peer).registrations.remove(&id)?;
                 self.remove(role, &group, Endpoint::Remote(peer, id), departure, now_ms).then_some(group)
             }
             Change::Put { id, role, group, client, state, replaces_topics } => {
                 let info = client.into_info(Endpoint::Remote(peer, id));
-                self.mirrors.of(peer).registrations.insert(id, (role, group.clone()));
+                self.mirrors.get_or_insert(peer).registrations.insert(id, (role, group.clone()));
                 let roster = match role {
                     Role::Producer => &mut self.producers,
                     Role::Unidentified => &mut self.unidentified,
                     Role::Consumer => {
                         let other_topics =
                             if replaces_topics { OtherTopics::Drop } else { OtherTopics::Keep };
-                        let apply = |beat: ConsumerBeat<'_>| {
+                        let apply = |beat: ConsumerHeartbeat<'_>| {
                             self.consumers.heartbeat(&beat, other_topics, &info, now_ms)
                         };
-                        let change = state.unwrap_or_default().with_beat(&group, apply);
+                        let change = state.unwrap_or_default().with_heartbeat(&group, apply);
                         let is_broadcast =
                             self.consumers.message_model(&group) == Some(MessageModel::Broadcasting);
                         return (change.needs_rebalance() && !is_broadcast).then_some(group);

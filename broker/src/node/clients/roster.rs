@@ -14,8 +14,9 @@ impl Roster {
     /// Adds or refreshes a client. Returns whether it is new or has changed.
     pub(super) fn insert(&mut self, group: &str, info: &ClientInfo, now_ms: u64) -> bool {
         let members = self.groups.entry(group.to_owned()).or_default();
-        let before = members.insert(info.endpoint, Member { info: info.clone(), heard_ms: now_ms });
-        before.is_none_or(|before| before.info.differs_from(info))
+        let previous =
+            members.insert(info.endpoint, Member { info: info.clone(), last_heartbeat_ms: now_ms });
+        previous.is_none_or(|previous| previous.info.differs_from(info))
     }
 
     pub(super) fn remove(&mut self, group: &str, endpoint: Endpoint) {
@@ -28,9 +29,9 @@ impl Roster {
     }
 
     /// Local connections without a heartbeat since `before_ms`; they are to be closed.
-    pub fn silent(&self, before_ms: u64) -> Vec<ConnectionId> {
+    pub fn idle_connections(&self, before_ms: u64) -> Vec<ConnectionId> {
         let members = self.groups.values().flat_map(BTreeMap::values);
-        members.filter_map(|member| member.silent(before_ms)).collect()
+        members.filter_map(|member| member.idle_connection(before_ms)).collect()
     }
 
     /// The client of `group` at `endpoint`.

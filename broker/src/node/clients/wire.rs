@@ -7,7 +7,7 @@ use protocol::subscription::SubscriptionData;
 use raft::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::consumers::ConsumerBeat;
+use super::consumers::ConsumerHeartbeat;
 use super::{ClientInfo, Departure, Endpoint, Role};
 
 /// The feature level from which nodes share their registries.
@@ -108,7 +108,7 @@ pub struct GroupState {
 }
 
 impl GroupState {
-    pub(super) fn of(settings: &ConsumerBeat<'_>, subscriptions: Option<Vec<Subscription>>) -> Self {
+    pub(super) fn of(settings: &ConsumerHeartbeat<'_>, subscriptions: Option<Vec<Subscription>>) -> Self {
         Self {
             consume_type: settings.consume_type.map(|value| value.name().to_owned()),
             message_model: settings.message_model.map(|value| value.name().to_owned()),
@@ -118,10 +118,10 @@ impl GroupState {
     }
 
     /// Calls `apply` with the heartbeat that has the same content.
-    pub(super) fn with_beat<T>(self, group: &str, apply: impl FnOnce(ConsumerBeat<'_>) -> T) -> T {
+    pub(super) fn with_heartbeat<T>(self, group: &str, apply: impl FnOnce(ConsumerHeartbeat<'_>) -> T) -> T {
         let subscriptions: Option<Vec<SubscriptionData>> =
             self.subscriptions.map(|all| all.into_iter().map(Subscription::into_data).collect());
-        apply(ConsumerBeat {
+        apply(ConsumerHeartbeat {
             group,
             consume_type: self.consume_type.as_deref().and_then(ConsumeType::from_name),
             message_model: self.message_model.as_deref().and_then(MessageModel::from_name),

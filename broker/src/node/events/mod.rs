@@ -4,8 +4,8 @@
 //! of its own writes the file, so that a disk that hangs holds up nobody; the file is a help and no promise, and is never
 //! synced.
 
+pub(crate) mod failover;
 pub(crate) mod peers;
-pub(crate) mod split;
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -13,20 +13,20 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use platform::{Clock, Disk, DiskFile, Jobs, OpenMode, Tasks, Work};
+use platform::{Clock, Disk, DiskFile, JobSender, OpenMode, Tasks, Work};
 use serde_json::{Map, Value, json};
 use tracing::warn;
 
-pub(crate) use peers::PeerTroubles;
+pub(crate) use peers::PeerOutages;
 
 /// Events that are kept.
-const KEPT: usize = 1_000;
+const EVENTS_MAX: usize = 1_000;
 /// A file that is larger makes room for a new one; with the one before it, there are at most twice as many bytes.
 const FILE_BYTES_MAX: u64 = 512 << 10;
 /// What may wait for the thread that writes.
-const WAITING_MAX: usize = 256;
+const WRITE_QUEUE_MAX: usize = 256;
 const FILE: &str = "events.jsonl";
-const FILE_BEFORE: &str = "events.1.jsonl";
+const ROTATED_FILE: &str = "events.1.jsonl";
 /// The kind of a start, and of an end in order.
 const BOOT: &str = "boot";
 const EXIT: &str = "exit";
@@ -34,17 +34,17 @@ const EXIT: &str = "exit";
 /// The events of one node.
 pub struct Events {
     clock: Arc<dyn Clock>,
-    kept: Mutex<Kept>,
+    buffer: Mutex<EventBuffer>,
     /// To the thread that writes.
-    lines: Option<Jobs<String>>,
+    lines: Option<JobSender<String>>,
     /// Which peers do not answer, and why.
-    pub(crate) peers: PeerTroubles,
+    pub(crate) peers: PeerOutages,
     /// How the last change of leader went, if this node took over.
-    pub(crate) last_failover: Mutex<Option<split::Split>>,
+    pub(crate) last_failover: Mutex<Option<failover::FailoverTimings>>,
 }
 
 #[derive(Default)]
-struct Kept {
+struct EventBuffer {
     events: VecDeque<Value>,
     /// The number of the next one; goes on over restarts as far as the file tells.
     next: u64,
@@ -54,45 +54,45 @@ impl Events {
     /// Those that `dir` still has, and from now on new ones. A directory that cannot be read or written costs the events
     /// before and after this start, and nothing else.
     pub fn open(disk: &Arc<dyn Disk>, clock: Arc<dyn Clock>, tasks: &Tasks, dir: &Path) -> Self {
-        let mut kept = Kept::default();
-        for name in [FILE_BEFORE, FILE] {
+        let mut buffer = EventBuffer::default();
+        for name in [ROTATED_FILE, FILE] {
             for event in read(&**disk, &dir.join(name)).unwrap_or_default() {
-                kept.next = kept.next.max(event["n"].as_u64().map_or(0, |n| n + 1));
-                kept.push(event);
+                buffer.next = buffer.next.max(event["n"].as_u64().map_or(0, |n| n + 1));
+                buffer.push(event);
             }
         }
-        let writer = Writer { disk: Arc::clone(disk), dir: dir.to_owned(), file: None, was_written: true };
-        let started = tasks.start("events", Some(WAITING_MAX), writer);
+        let writer = Writer { disk: Arc::clone(disk), dir: dir.to_owned(), file: None, last_write_ok: true };
+        let started = tasks.start("events", Some(WRITE_QUEUE_MAX), writer);
         // It ends with its queue, of which this has the only end.
         let lines = started.map(|(lines, _)| lines);
         let lines = lines.inspect_err(|error| warn!(%error, "events are kept in memory only")).ok();
         Self {
             clock,
-            kept: Mutex::new(kept),
+            buffer: Mutex::new(buffer),
             lines,
-            peers: PeerTroubles::default(),
+            peers: PeerOutages::default(),
             last_failover: Mutex::default(),
         }
     }
 
-    /// Takes note of something. `facts` is an object, whose members stand beside time, kind and text.
-    pub fn note(&self, kind: &'static str, text: impl Into<String>, facts: Value) {
+    /// Takes note of something. `fields` is an object, whose members stand beside time, kind and text.
+    pub fn record(&self, kind: &'static str, text: impl Into<String>, fields: Value) {
         let at_ms = self.clock.wall_ms();
-        let mut kept = self.lock();
+        let mut buffer = self.lock();
         let mut event = Map::new();
-        event.insert("n".into(), json!(kept.next));
+        event.insert("n".into(), json!(buffer.next));
         event.insert("atMs".into(), json!(at_ms));
-        event.insert("at".into(), json!(crate::node::local_time::written(at_ms)));
+        event.insert("at".into(), json!(crate::node::local_time::formatted(at_ms)));
         event.insert("kind".into(), json!(kind));
         event.insert("text".into(), json!(text.into()));
-        if let Value::Object(facts) = facts {
-            event.extend(facts);
+        if let Value::Object(fields) = fields {
+            event.extend(fields);
         }
         let event = Value::Object(event);
         let line = format!("{event}\n");
-        kept.next += 1;
-        kept.push(event);
-        drop(kept);
+        buffer.next += 1;
+        buffer.push(event);
+        drop(buffer);
         // A writer that is behind by hundreds of events waits for a disk that hangs.
         if let Some(lines) = &self.lines {
             lines.try_send(line);
@@ -100,9 +100,9 @@ impl Events {
     }
 
     /// Takes note of the start, and of how the run before it ended.
-    pub fn booted(&self) {
+    pub fn record_boot(&self) {
         let last = self.lock().events.back().cloned();
-        let before = match &last {
+        let previous_run = match &last {
             None => "the first start in this directory".to_owned(),
             Some(last) if last["kind"] == EXIT => {
                 format!("the run before ended: {}", last["text"].as_str().unwrap_or("?"))
@@ -114,30 +114,34 @@ impl Events {
             ),
         };
         let version = env!("CARGO_PKG_VERSION");
-        self.note(BOOT, format!("started, version {version}; {before}"), json!({"pid": std::process::id()}));
+        self.record(
+            BOOT,
+            format!("started, version {version}; {previous_run}"),
+            json!({"pid": std::process::id()}),
+        );
     }
 
     /// Takes note of the end.
-    pub fn ended(&self, why: &str) {
-        self.note(EXIT, why, Value::Null);
+    pub fn record_exit(&self, reason: &str) {
+        self.record(EXIT, reason, Value::Null);
     }
 
     /// The events from number `from` on, oldest first, the newest `limit` of them.
     pub fn since(&self, from: u64, limit: usize) -> Vec<Value> {
-        let kept = self.lock();
-        let events = kept.events.iter().filter(|event| event["n"].as_u64().is_some_and(|n| n >= from));
+        let buffer = self.lock();
+        let events = buffer.events.iter().filter(|event| event["n"].as_u64().is_some_and(|n| n >= from));
         let events: Vec<_> = events.collect();
         events[events.len().saturating_sub(limit)..].iter().map(|event| (*event).clone()).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, EventBuffer> {
+        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Kept {
+impl EventBuffer {
     fn push(&mut self, event: Value) {
-        if self.events.len() >= KEPT {
+        if self.events.len() >= EVENTS_MAX {
             self.events.pop_front();
         }
         self.events.push_back(event);
@@ -158,24 +162,24 @@ struct Writer {
     dir: PathBuf,
     /// With its length.
     file: Option<(Arc<dyn DiskFile>, u64)>,
-    was_written: bool,
+    last_write_ok: bool,
 }
 
 impl Work<String> for Writer {
-    fn patience(&mut self) -> Option<Duration> {
+    fn idle_timeout(&mut self) -> Option<Duration> {
         None
     }
 
-    fn take(&mut self, lines: Vec<String>) {
+    fn process(&mut self, lines: Vec<String>) {
         for line in lines {
-            let written = self.write(&line);
-            if let Err(error) = &written {
+            let result = self.write(&line);
+            if let Err(error) = &result {
                 self.file = None;
-                if self.was_written {
+                if self.last_write_ok {
                     warn!(dir = %self.dir.display(), %error, "events are not written; they stay in memory");
                 }
             }
-            self.was_written = written.is_ok();
+            self.last_write_ok = result.is_ok();
         }
     }
 }
@@ -185,7 +189,7 @@ impl Writer {
         let (file, bytes) = match self.file.take() {
             Some((file, bytes)) if bytes + line.len() as u64 <= FILE_BYTES_MAX => (file, bytes),
             Some(_) => {
-                self.disk.rename(&self.dir.join(FILE), &self.dir.join(FILE_BEFORE))?;
+                self.disk.rename(&self.dir.join(FILE), &self.dir.join(ROTATED_FILE))?;
                 self.open()?
             }
             None => self.open()?,
@@ -221,7 +225,7 @@ mod tests {
         Events::open(&disk, Arc::new(OsClock::new()), &Tasks::Threads, dir)
     }
 
-    fn written(dir: &Path, events: usize) {
+    fn wait_for_lines(dir: &Path, events: usize) {
         let lines = || read(&OsDisk, &dir.join(FILE)).map_or(0, |lines| lines.len());
         for _ in 0..3_000 {
             if lines() >= events {
@@ -234,38 +238,38 @@ mod tests {
 
     /// S25: nothing told afterwards what had happened.
     #[test]
-    fn events_outlive_the_process_and_tell_how_it_ended() {
+    fn events_survive_a_restart_and_show_how_the_process_ended() {
         let dir = tempfile::tempdir().unwrap();
         let events = open(dir.path());
-        events.booted();
-        events.note("term", "term 7", json!({"term": 7}));
-        written(dir.path(), 2);
+        events.record_boot();
+        events.record("term", "term 7", json!({"term": 7}));
+        wait_for_lines(dir.path(), 2);
         drop(events);
         let events = open(dir.path());
-        events.booted();
-        events.ended("SIGTERM");
+        events.record_boot();
+        events.record_exit("SIGTERM");
         let all = events.since(0, 10);
         let numbers: Vec<_> = all.iter().map(|event| event["n"].as_u64().unwrap()).collect();
         assert_eq!(numbers, [0, 1, 2, 3]);
         assert_eq!((&all[1]["term"], &all[1]["kind"]), (&json!(7), &json!("term")));
         assert!(all[0]["text"].as_str().unwrap().contains("the first start"), "{}", all[0]);
         assert!(all[2]["text"].as_str().unwrap().contains("without a word"), "{}", all[2]);
-        written(dir.path(), 4);
+        wait_for_lines(dir.path(), 4);
         let events = open(dir.path());
-        events.booted();
+        events.record_boot();
         assert!(events.since(4, 1)[0]["text"].as_str().unwrap().contains("the run before ended: SIGTERM"));
     }
 
     #[test]
-    fn memory_and_files_have_bounds() {
+    fn memory_and_files_are_bounded() {
         let dir = tempfile::tempdir().unwrap();
         let disk: Arc<dyn Disk> = Arc::new(OsDisk);
         let mut writer =
-            Writer { disk: Arc::clone(&disk), dir: dir.path().to_owned(), file: None, was_written: true };
+            Writer { disk: Arc::clone(&disk), dir: dir.path().to_owned(), file: None, last_write_ok: true };
         let line = format!("{{\"n\":1,\"text\":\"{}\"}}\n", "x".repeat(400));
         (0..4_000).for_each(|_| writer.write(&line).unwrap());
         let bytes = |name: &str| disk.open(&dir.path().join(name), OpenMode::Read).unwrap().len().unwrap();
-        assert!(bytes(FILE) <= FILE_BYTES_MAX && bytes(FILE_BEFORE) <= FILE_BYTES_MAX);
-        assert_eq!(open(dir.path()).since(0, usize::MAX).len(), KEPT);
+        assert!(bytes(FILE) <= FILE_BYTES_MAX && bytes(ROTATED_FILE) <= FILE_BYTES_MAX);
+        assert_eq!(open(dir.path()).since(0, usize::MAX).len(), EVENTS_MAX);
     }
 }

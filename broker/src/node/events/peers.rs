@@ -10,23 +10,23 @@ use raft::{NodeId, PeerView, View, node_name};
 use web::views::Member;
 
 /// A peer not heard of for so long does not answer; several heartbeats, and less than a person waits.
-const SILENT_MS: u64 = 1_500;
+const DOWN_AFTER_MS: u64 = 1_500;
 /// One heard of within this time answers again.
-const BACK_MS: u64 = 1_000;
+const UP_WITHIN_MS: u64 = 1_000;
 /// A running peer polls this node at least this often.
-const POLLED_MS: u64 = 2_000;
+const POLL_INTERVAL_MS_MAX: u64 = 2_000;
 /// How long a look at a silent peer's port may take.
-const LOOK_WITHIN: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How many entries a peer lacks; `None` where nobody can know, because it does not answer.
-pub(crate) fn lag_entries(troubles: &PeerTroubles, view: &View, peer: &PeerView) -> Option<u64> {
-    let is_there = troubles.of(peer.id).is_none() && answers(view, peer.id) != Some(false);
-    peer.matched_index.filter(|_| is_there).map(|matched| view.last_log_index.saturating_sub(matched))
+pub(crate) fn lag_entries(outages: &PeerOutages, view: &View, peer: &PeerView) -> Option<u64> {
+    let is_up = outages.get(peer.id).is_none() && is_responsive(view, peer.id) != Some(false);
+    peer.matched_index.filter(|_| is_up).map(|matched| view.last_log_index.saturating_sub(matched))
 }
 
 /// One peer that does not answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Trouble {
+pub(crate) struct Outage {
     /// Since when, wall time in milliseconds.
     pub since_ms: u64,
     /// In words.
@@ -35,69 +35,69 @@ pub(crate) struct Trouble {
 
 /// The peers that do not answer, by node.
 #[derive(Default)]
-pub(crate) struct PeerTroubles(Mutex<BTreeMap<NodeId, Trouble>>);
+pub(crate) struct PeerOutages(Mutex<BTreeMap<NodeId, Outage>>);
 
-impl PeerTroubles {
+impl PeerOutages {
     /// Of one peer; `None` while it answers.
-    pub(crate) fn of(&self, peer: NodeId) -> Option<Trouble> {
+    pub(crate) fn get(&self, peer: NodeId) -> Option<Outage> {
         self.lock().get(&peer).cloned()
     }
 
     /// All of them.
-    pub(crate) fn all(&self) -> BTreeMap<NodeId, Trouble> {
+    pub(crate) fn all(&self) -> BTreeMap<NodeId, Outage> {
         self.lock().clone()
     }
 
-    pub(crate) fn put(&self, peer: NodeId, trouble: Trouble) {
-        self.lock().insert(peer, trouble);
+    pub(crate) fn put(&self, peer: NodeId, outage: Outage) {
+        self.lock().insert(peer, outage);
     }
 
-    pub(crate) fn remove(&self, peer: NodeId) -> Option<Trouble> {
+    pub(crate) fn remove(&self, peer: NodeId) -> Option<Outage> {
         self.lock().remove(&peer)
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Trouble>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Outage>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Whether a peer answers; `None` where it is not this node's to know, or between the bounds. Only a leader hears of all
 /// others often enough.
-pub(crate) fn answers(view: &View, peer: NodeId) -> Option<bool> {
+pub(crate) fn is_responsive(view: &View, peer: NodeId) -> Option<bool> {
     if !view.is_leader() || !view.voters.contains(&peer) {
         return None;
     }
-    let known = view.peers.iter().find(|known| known.id == peer)?;
-    match known.last_contact_ms {
+    let peer_view = view.peers.iter().find(|peer_view| peer_view.id == peer)?;
+    match peer_view.last_contact_ms {
         None => Some(false),
         // It asks this node for votes, and gets no entries.
-        Some(_) if known.unreachable.is_some() => Some(false),
-        Some(ms) if ms > SILENT_MS => Some(false),
-        Some(ms) if ms < BACK_MS => Some(true),
+        Some(_) if peer_view.unreachable.is_some() => Some(false),
+        Some(ms) if ms > DOWN_AFTER_MS => Some(false),
+        Some(ms) if ms < UP_WITHIN_MS => Some(true),
         Some(_) => None,
     }
 }
 
 /// Why a silent peer may be silent: looks whether anybody listens at its port.
-pub(crate) async fn cause(net: &dyn Net, peer: &PeerView) -> String {
+pub(crate) async fn diagnose(net: &dyn Net, peer: &PeerView) -> String {
     let addr = &peer.addr;
-    match tokio::time::timeout(LOOK_WITHIN, net.connect(addr)).await {
-        Ok(connected) if peer.last_contact_ms.is_some_and(|ms| ms < SILENT_MS) => {
-            let why =
+    match tokio::time::timeout(PROBE_TIMEOUT, net.connect(addr)).await {
+        Ok(connected) if peer.last_contact_ms.is_some_and(|ms| ms < DOWN_AFTER_MS) => {
+            let reason =
                 connected.err().map(|error| format!("{addr}: {error}")).or_else(|| peer.unreachable.clone());
-            let why = why.unwrap_or_else(|| "it was just refused".to_owned());
-            format!("it runs, and cannot be reached where dLegerPeers of this node says: {why}")
+            let reason = reason.unwrap_or_else(|| "it was just refused".to_owned());
+            format!("it runs, and cannot be reached where dLegerPeers of this node says: {reason}")
         }
         Err(_) => format!("{addr} does not answer: the machine is down, or the network between is cut"),
         Ok(Ok(_)) => format!(
             "{addr} takes connections and says nothing: the process is paused or hangs, or is refused"
         ),
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            let or = match peer.last_contact_ms {
+            let hint = match peer.last_contact_ms {
                 Some(_) => "",
                 None => ", or dLegerPeers of this node has a wrong address for it",
             };
-            format!("nothing listens at {addr}: the process is not running{or}")
+            format!("nothing listens at {addr}: the process is not running{hint}")
         }
         Ok(Err(error)) => format!("{addr} cannot be reached: {error}"),
     }
@@ -105,34 +105,38 @@ pub(crate) async fn cause(net: &dyn Net, peer: &PeerView) -> String {
 
 /// The alarm for a peer to which this node cannot connect.
 pub(crate) fn link_alarm(peer: &PeerView) -> Option<String> {
-    let (name, why) = (node_name(peer.id), peer.unreachable.as_ref()?);
-    Some(if peer.last_contact_ms.is_some_and(|ms| ms < POLLED_MS) {
+    let (name, reason) = (node_name(peer.id), peer.unreachable.as_ref()?);
+    Some(if peer.last_contact_ms.is_some_and(|ms| ms < POLL_INTERVAL_MS_MAX) {
         format!(
-            "{name} is running, but this node cannot connect to it at {why}; check dLegerPeers of this node, and the firewall"
+            "{name} is running, but this node cannot connect to it at {reason}; check dLegerPeers of this node, and the firewall"
         )
     } else {
-        format!("cannot connect to {name} at {why}")
+        format!("cannot connect to {name} at {reason}")
     })
 }
 
 /// A row for every voter, this node included: what is known of it here.
-pub(crate) fn rows(view: &View, me: NodeId, troubles: &PeerTroubles) -> Vec<Member> {
+pub(crate) fn rows(view: &View, self_id: NodeId, outages: &PeerOutages) -> Vec<Member> {
     let row = |id: &NodeId| {
         let peer = view.peers.iter().find(|peer| peer.id == *id);
-        let trouble = troubles.of(*id);
-        let up = if *id == me {
+        let outage = outages.get(*id);
+        let up = if *id == self_id {
             Some(true)
-        } else if trouble.is_some() {
+        } else if outage.is_some() {
             Some(false)
         } else {
-            answers(view, *id)
+            is_responsive(view, *id)
         };
-        let (down_since_ms, error) = trouble.map(|trouble| (trouble.since_ms, trouble.cause)).unzip();
+        let (down_since_ms, error) = outage.map(|outage| (outage.since_ms, outage.cause)).unzip();
         Member {
             id: node_name(*id),
             up,
             leads: view.leader == Some(*id),
-            last_contact_ms: if *id == me { Some(0) } else { peer.and_then(|peer| peer.last_contact_ms) },
+            last_contact_ms: if *id == self_id {
+                Some(0)
+            } else {
+                peer.and_then(|peer| peer.last_contact_ms)
+            },
             error,
             down_since_ms,
         }
@@ -154,36 +158,36 @@ mod tests {
     }
 
     #[test]
-    fn only_a_leader_says_who_does_not_answer() {
-        for (role, contact, said) in [
+    fn only_a_leader_reports_unresponsive_peers() {
+        for (role, contact, expected) in [
             (Role::Leader, None, Some(false)),
             (Role::Leader, Some(9_000), Some(false)),
             (Role::Leader, Some(1_200), None),
             (Role::Leader, Some(20), Some(true)),
             (Role::Follower, Some(9_000), None),
         ] {
-            assert_eq!(answers(&view(role, contact), 2), said, "{role:?} {contact:?}");
+            assert_eq!(is_responsive(&view(role, contact), 2), expected, "{role:?} {contact:?}");
         }
-        assert_eq!(answers(&view(Role::Leader, None), 3), None, "not a member");
+        assert_eq!(is_responsive(&view(Role::Leader, None), 3), None, "not a member");
     }
 
     /// S25: dead nodes vanished from what was told.
     #[tokio::test]
     async fn every_voter_has_a_row_with_the_cause() {
-        let troubles = PeerTroubles::default();
+        let outages = PeerOutages::default();
         let listener = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = listener.local_addr().to_string();
         let peer = PeerView { id: 2, addr: addr.clone(), ..PeerView::default() };
-        assert!(cause(&TokioNet, &peer).await.contains("takes connections and says nothing"));
+        assert!(diagnose(&TokioNet, &peer).await.contains("takes connections and says nothing"));
         drop(listener);
-        let lively = PeerView { last_contact_ms: Some(9), ..peer.clone() };
-        assert!(cause(&TokioNet, &lively).await.starts_with("it runs, and cannot be reached"));
-        let why = cause(&TokioNet, &peer).await;
-        assert!(why.contains("nothing listens at") && why.contains(&addr), "{why}");
-        assert!(why.ends_with("dLegerPeers of this node has a wrong address for it"), "{why}");
-        troubles.put(2, Trouble { since_ms: 7, cause: why.clone() });
-        let rows = rows(&view(Role::Leader, Some(9_000)), 1, &troubles);
+        let running = PeerView { last_contact_ms: Some(9), ..peer.clone() };
+        assert!(diagnose(&TokioNet, &running).await.starts_with("it runs, and cannot be reached"));
+        let reason = diagnose(&TokioNet, &peer).await;
+        assert!(reason.contains("nothing listens at") && reason.contains(&addr), "{reason}");
+        assert!(reason.ends_with("dLegerPeers of this node has a wrong address for it"), "{reason}");
+        outages.put(2, Outage { since_ms: 7, cause: reason.clone() });
+        let rows = rows(&view(Role::Leader, Some(9_000)), 1, &outages);
         assert_eq!((&*rows[0].id, rows[0].up), ("n0", Some(true)));
-        assert_eq!((&*rows[1].id, rows[1].up, &rows[1].error), ("n1", Some(false), &Some(why)));
+        assert_eq!((&*rows[1].id, rows[1].up, &rows[1].error), ("n1", Some(false), &Some(reason)));
     }
 }

@@ -6,27 +6,27 @@ use bytes::BytesMut;
 use platform::Platform;
 use protocol::message::{UnitFields, encode_unit};
 use settings::Properties;
-use store::{Checkpoints, CommitLog, Draft, EffectList, LogOptions, Pending, QueueOptions};
+use store::{Checkpoints, CommitLog, DraftEntry, EffectList, LogOptions, PendingEntry, QueueOptions};
 
 use super::*;
 use crate::config::{BrokerConfig, Machine};
 use crate::state::TopicConfig;
 use crate::state::lock_clock::LockClock;
 
-struct Nobody;
+struct NoopListener;
 
-impl Listener for Nobody {
-    fn arrived(&self, _: &MessageView<'_>, _: QueueOffset) {}
+impl Listener for NoopListener {
+    fn on_message(&self, _: &MessageView<'_>, _: QueueOffset) {}
 }
 
-struct Rig {
+struct Fixture {
     log: CommitLog,
     apply: BrokerApply,
     log_index: u64,
     _dir: tempfile::TempDir,
 }
 
-impl Rig {
+impl Fixture {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let platform = Platform::os();
@@ -49,8 +49,8 @@ impl Rig {
             Arc::new(queues),
             Arc::new(index),
             Arc::default(),
-            Box::new(Nobody),
-            OwnTaken::new(7),
+            Box::new(NoopListener),
+            AppliedRequests::new(7),
             signals,
         );
         Self { log, apply, log_index: 0, _dir: dir }
@@ -64,11 +64,17 @@ impl Rig {
             list.push(*first, *count, record);
         }
         let (kind, unit_count) = (EntryKind::Units, units.len() as u32);
-        let draft =
-            Draft { log_index: self.log_index, term: 1, kind, unit_count, payload: units, effects: list };
+        let draft = DraftEntry {
+            log_index: self.log_index,
+            term: 1,
+            kind,
+            unit_count,
+            payload: units,
+            effects: list,
+        };
         let (done, written) = sync_channel(1);
-        let told = Box::new(move |outcome: Result<(), _>| done.send(outcome.is_ok()).unwrap());
-        self.log.append(vec![Pending::Draft(draft)], told).unwrap();
+        let on_durable = Box::new(move |outcome: Result<(), _>| done.send(outcome.is_ok()).unwrap());
+        self.log.append(vec![PendingEntry::Draft(draft)], on_durable).unwrap();
         assert!(written.recv().unwrap());
         let entries = self.log.reader().entries(self.log_index..self.log_index + 1, u64::MAX).unwrap();
         self.apply.apply(&entries[0])
@@ -115,39 +121,39 @@ fn put(topic: &str) -> Vec<u8> {
 
 /// Proposals of both forms share an entry while the group's level rises: each is told what came of its own.
 #[test]
-fn each_effect_has_its_answer_and_a_delivery_of_the_old_form_has_none() {
-    let mut rig = Rig::new();
-    let units = vec![unit("T", old_form::mark(1, 0)), unit("T", 0), unit("U", 0)];
+fn returns_a_result_per_effect_and_none_for_legacy_deliveries() {
+    let mut fixture = Fixture::new();
+    let units = vec![unit("T", legacy_delivery::mark(1, 0)), unit("T", 0), unit("U", 0)];
     let effects = [(1, 0, put("T")), (1, 1, delivered(2, 0, 1)), (2, 1, put("U")), (3, 0, put("U"))];
-    let reply = rig.apply(units, &effects).unwrap();
+    let reply = fixture.apply(units, &effects).unwrap();
     assert_eq!(reply.units.iter().map(|unit| unit.0).collect::<Vec<_>>(), [0, 1, 0]);
     let done = |changed| codec::encode(&Outcome::Done { changed }).unwrap();
     assert_eq!(reply.values, [done(true), Vec::new(), done(true), done(false)]);
-    assert_eq!((rig.progress(1), rig.progress(2)), (1, 1));
+    assert_eq!((fixture.progress(1), fixture.progress(2)), (1, 1));
 }
 
 /// A topic that is deleted between two proposals of one entry loses the messages before, and none behind.
 #[test]
-fn effects_take_their_turn_among_the_units() {
-    let mut rig = Rig::new();
+fn applies_effects_in_order_with_units() {
+    let mut fixture = Fixture::new();
     let delete = codec::encode(&Change::DeleteTopic { topic: "T".into(), now_ms: 1 }).unwrap();
-    rig.apply(vec![unit("T", 0), unit("T", 0)], &[(0, 1, put("T")), (1, 0, delete)]).unwrap();
-    let queue = rig.apply.queues.get("T", 0).unwrap();
+    fixture.apply(vec![unit("T", 0), unit("T", 0)], &[(0, 1, put("T")), (1, 0, delete)]).unwrap();
+    let queue = fixture.apply.queues.get("T", 0).unwrap();
     assert_eq!((queue.min().0, queue.max().0), (1, 2));
-    assert_eq!(rig.apply.tables.read().unwrap().begin("T", 0), 1);
+    assert_eq!(fixture.apply.tables.read().unwrap().queue_start("T", 0), 1);
 }
 
 /// What does not fit is found before anything of its entry can be seen.
 #[test]
-fn an_effect_that_does_not_fit_halts_and_shows_nothing_of_its_entry() {
-    for wrong in
+fn invalid_effect_halts_before_its_entry_is_visible() {
+    for invalid in
         [delivered(1, 0, 1), delivered(1, 5, 2), vec![1, 2, 3], codec::encode(&Outcome::Unknown).unwrap()]
     {
-        let mut rig = Rig::new();
-        rig.apply(vec![unit("T", 0)], &[(0, 1, delivered(1, 0, 1))]).unwrap();
-        let halted = rig.apply(vec![unit("T", 0)], &[(0, 0, put("U")), (0, 1, wrong)]);
+        let mut fixture = Fixture::new();
+        fixture.apply(vec![unit("T", 0)], &[(0, 1, delivered(1, 0, 1))]).unwrap();
+        let halted = fixture.apply(vec![unit("T", 0)], &[(0, 0, put("U")), (0, 1, invalid)]);
         assert!(matches!(halted, Err(Halt::Entry(_))), "{halted:?}");
-        assert_eq!((rig.max("T"), rig.progress(1)), (1, 1));
-        assert!(rig.apply.tables.read().unwrap().topic("U").is_none());
+        assert_eq!((fixture.max("T"), fixture.progress(1)), (1, 1));
+        assert!(fixture.apply.tables.read().unwrap().topic("U").is_none());
     }
 }

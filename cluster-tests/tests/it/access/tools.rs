@@ -17,13 +17,13 @@ async fn shell(cluster: &Cluster, line: &str) -> String {
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = tokio::time::timeout(3 * CALL_WITHIN, output).await.unwrap().unwrap();
+    let output = tokio::time::timeout(3 * CALL_TIMEOUT, output).await.unwrap().unwrap();
     assert!(output.status.success(), "{line}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
-async fn verb(cluster: &Cluster, words: &str) -> String {
-    shell(cluster, &format!("$TRIREME admin {words}")).await
+async fn verb(cluster: &Cluster, args: &str) -> String {
+    shell(cluster, &format!("$TRIREME admin {args}")).await
 }
 
 async fn write_tools_yml(cluster: &Cluster, text: &str) {
@@ -35,10 +35,10 @@ const ROOT: &str = "accessKey: root\nsecretKey: secret\n";
 
 #[tokio::test]
 async fn each_role_is_enough_for_its_application() {
-    let (story, root, _) = guarded(ClusterOptions::new("access-roles"), "enforce").await;
-    let (cluster, at) = (&story.cluster, story.leader_addr().await);
+    let (story, root, _) = start_guarded(ClusterOptions::new("access-roles"), "enforce").await;
+    let (cluster, addr) = (&story.cluster, story.leader_addr().await);
     write_tools_yml(cluster, ROOT).await;
-    verb(cluster, &format!("brokerConsumeStats -b {at}")).await;
+    verb(cluster, &format!("brokerConsumeStats -b {addr}")).await;
     let reply = send("RaftCluster_REPLY_TOPIC", "", b"42");
     let max_offset = Command::request(RequestCode::GET_MAX_OFFSET).with("topic", TOPIC).with("queueId", 0);
     let pull_as = |group| pull(Duration::ZERO).with("consumerGroup", group);
@@ -47,20 +47,20 @@ async fn each_role_is_enough_for_its_application() {
         ("consumer", "-t story -g app", reply, send(TOPIC, "", b"oars")),
         ("viewer", "", pull_as("TOOLS_CONSUMER"), pull_as("app")),
     ] {
-        root.create_user_at(&at, &user(role, "pw", "Normal")).await.unwrap();
-        verb(cluster, &format!("grantRole -b {at} -s User:{role} -r {role} {resources}")).await;
+        root.create_user_at(&addr, &user(role, "pw", "Normal")).await.unwrap();
+        verb(cluster, &format!("grantRole -b {addr} -s User:{role} -r {role} {resources}")).await;
         let client = admin(cluster, Some((role, "pw"))).await;
-        let answer = client.ask_at(&at, allowed).await.unwrap();
-        assert_ne!(answer.code, code::NO_PERMISSION, "{role}: {answer:?}");
-        assert_eq!(client.ask_at(&at, refused).await.unwrap().code, code::NO_PERMISSION, "{role}");
+        let response = client.ask_at(&addr, allowed).await.unwrap();
+        assert_ne!(response.code, code::NO_PERMISSION, "{role}: {response:?}");
+        assert_eq!(client.ask_at(&addr, refused).await.unwrap().code, code::NO_PERMISSION, "{role}");
     }
     story.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn an_import_does_what_its_plan_says_and_widens_nothing() {
-    let story = Story::begin_with(ClusterOptions::new("access-import")).await;
-    let (cluster, at) = (&story.cluster, story.cluster.broker_addr(story.whole().await));
+    let group = TestGroup::start_with(ClusterOptions::new("access-import")).await;
+    let (cluster, addr) = (&group.cluster, group.cluster.broker_addr(group.wait_for_convergence().await));
     let file = "accounts:
 - {accessKey: root, secretKey: secret, admin: true}
 - {accessKey: second, secretKey: pw, admin: true}
@@ -68,7 +68,7 @@ async fn an_import_does_what_its_plan_says_and_widens_nothing() {
 - {accessKey: limited, secretKey: other, admin: true}
 ";
     files::write(&cluster.dir().join("plain_acl.yml"), file).unwrap();
-    let import = format!("importAcl -b {at} plain_acl.yml");
+    let import = format!("importAcl -b {addr} plain_acl.yml");
     let plan = verb(cluster, &format!("{import} --plan")).await;
     assert_eq!(verb(cluster, &import).await, plan.replace("would be taken over", "are taken over"));
     assert!(plan.starts_with("2 users") && plan.contains("user second: only a super user"), "{plan}");
@@ -77,28 +77,28 @@ async fn an_import_does_what_its_plan_says_and_widens_nothing() {
 
     verb(cluster, "access enforce --force").await;
     let limited = admin(cluster, Some(("limited", "pw"))).await;
-    for (topic, wanted) in [(TOPIC, code::SUCCESS), ("payroll", code::NO_PERMISSION)] {
-        assert_eq!(limited.ask_at(&at, send(topic, "", b"oars")).await.unwrap().code, wanted, "{topic}");
+    for (topic, expected) in [(TOPIC, code::SUCCESS), ("payroll", code::NO_PERMISSION)] {
+        assert_eq!(limited.ask_at(&addr, send(topic, "", b"oars")).await.unwrap().code, expected, "{topic}");
     }
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_fix_undoes_no_deliberate_rule() {
-    let (story, root, app) = guarded(ClusterOptions::new("access-fix"), "observe").await;
-    let (cluster, at) = (&story.cluster, story.leader_addr().await);
+    let (group, root, app) = start_guarded(ClusterOptions::new("access-fix"), "observe").await;
+    let (cluster, addr) = (&group.cluster, group.leader_addr().await);
     write_tools_yml(cluster, ROOT).await;
-    let create_acl = format!("createAcl -b {at} -s User:app -a Pub");
+    let create_acl = format!("createAcl -b {addr} -s User:app -a Pub");
     verb(cluster, &format!("{create_acl} -r 'Topic:secret*' -d Deny")).await;
     verb(cluster, &format!("{create_acl} -r 'Topic:inner*' -d Allow -i 10.0.0.0/8")).await;
     for topic in ["secret1", "inner1", "orders"] {
-        app.ask_at(&at, send(topic, "", b"oars")).await.unwrap();
+        app.ask_at(&addr, send(topic, "", b"oars")).await.unwrap();
     }
-    root.create_user_at(&at, &user("gone", "pw", "Normal")).await.unwrap();
-    admin(cluster, Some(("gone", "pw"))).await.ask_at(&at, send(TOPIC, "", b"oars")).await.unwrap();
-    root.delete_user_at(&at, "gone").await.unwrap();
-    let offset = stored(&root, &at, "payroll", "", b"oars").await;
-    admin(cluster, Some(("app", "wrong"))).await.ask_at(&at, view(offset)).await.unwrap();
+    root.create_user_at(&addr, &user("gone", "pw", "Normal")).await.unwrap();
+    admin(cluster, Some(("gone", "pw"))).await.ask_at(&addr, send(TOPIC, "", b"oars")).await.unwrap();
+    root.delete_user_at(&addr, "gone").await.unwrap();
+    let offset = stored(&root, &addr, "payroll", "", b"oars").await;
+    admin(cluster, Some(("app", "wrong"))).await.ask_at(&addr, view(offset)).await.unwrap();
 
     let fix = verb(cluster, "accessReport --fix").await;
     let commands: Vec<_> = fix.lines().filter(|line| !line.starts_with('#')).collect();
@@ -109,20 +109,20 @@ async fn a_fix_undoes_no_deliberate_rule() {
     for reported in ["Deny Pub Topic:secret*", "Topic:inner* from 10.0.0.0/8", "User:gone does not exist"] {
         assert!(fix.contains(reported), "{fix}");
     }
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn the_audit_line_names_the_verified_user_and_the_real_subject() {
-    let (story, root, _) = guarded(ClusterOptions::new("access-audit"), "off").await;
-    let (cluster, at) = (&story.cluster, story.cluster.broker_addr(0));
+    let (group, root, _) = start_guarded(ClusterOptions::new("access-audit"), "off").await;
+    let (cluster, addr) = (&group.cluster, group.cluster.broker_addr(0));
     let acl =
         Command::request(RequestCode::AUTH_CREATE_ACL).with_body(allowed(&["Topic:audited"]).to_bytes());
-    root.ask_at(&at, acl.with("subject", "User:decoy").with("username", "decoy")).await.unwrap();
+    root.ask_at(&addr, acl.with("subject", "User:decoy").with("username", "decoy")).await.unwrap();
     let delete = Command::request(RequestCode::DELETE_SUBSCRIPTIONGROUP).with("groupName", "audited");
     let impostor = admin(cluster, Some(("root", "wrong"))).await;
-    impostor.ask_at(&at, delete.with("consumerGroup", "decoy")).await.unwrap();
-    let lines = eventually("both audit lines", WAIT, async || {
+    impostor.ask_at(&addr, delete.with("consumerGroup", "decoy")).await.unwrap();
+    let lines = eventually("both audit lines", WAIT_TIMEOUT, async || {
         let log = files::read(&cluster.dir().join("n0.1.log")).unwrap();
         let lines =
             log.lines().filter(|line| line.contains("asked for a change") && line.contains(":audited"));
@@ -132,23 +132,23 @@ async fn the_audit_line_names_the_verified_user_and_the_real_subject() {
     assert!(lines[0].contains(r#"user="root""#) && lines[0].contains(r#"subject="User:app""#), "{lines:?}");
     assert!(lines[1].contains(r#"claimed="root""#) && !lines[1].contains("user="), "{lines:?}");
     assert!(!lines.concat().contains("decoy"), "{lines:?}");
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
 async fn control_characters_of_clients_do_not_reach_a_terminal() {
-    let story = Story::begin_with(ClusterOptions::new("access-terminal")).await;
-    let (cluster, at) = (&story.cluster, story.leader_addr().await);
-    stored(&admin(cluster, None).await, &at, TOPIC, "TAGS\u{1}\u{1b}[2J\u{2}", b"oars").await;
+    let group = TestGroup::start_with(ClusterOptions::new("access-terminal")).await;
+    let (cluster, addr) = (&group.cluster, group.leader_addr().await);
+    stored(&admin(cluster, None).await, &addr, TOPIC, "TAGS\u{1}\u{1b}[2J\u{2}", b"oars").await;
     let print = format!("$TRIREME admin printMsg -t {TOPIC}");
-    eventually("the raw tag in a pipe", WAIT, async || {
+    eventually("the raw tag in a pipe", WAIT_TIMEOUT, async || {
         shell(cluster, &format!("{print} || true")).await.contains("\u{1b}[2J").then_some(())
     })
     .await;
     // `script` runs the command on a pseudo-terminal.
     let shown = shell(cluster, &format!("script -qec '{print}' /dev/null")).await;
     assert!(shown.contains(r"\u001b[2J") && !shown.contains('\u{1b}'), "{shown:?}");
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 const ATTACHED: &str = r#"
@@ -166,7 +166,7 @@ require = { acked = 1, faults = { transfer-storm = 1 } }
 
 #[tokio::test]
 async fn bench_and_chaos_attach_take_their_user_and_tls_from_tools_yml() {
-    let _turn = crate::story::turn().await;
+    let _permit = crate::fixture::permit().await;
     let options = ClusterOptions::new("access-tools-yml")
         .with("accessMode", "enforce")
         .with("httpAccess", "users")
@@ -180,7 +180,7 @@ async fn bench_and_chaos_attach_take_their_user_and_tls_from_tools_yml() {
         cluster.start_node(node).await.unwrap();
     }
     write_tools_yml(&cluster, &format!("{ROOT}tls: true\n")).await;
-    eventually("all nodes to serve", WAIT, async || {
+    eventually("all nodes to serve", WAIT_TIMEOUT, async || {
         let line = "$TRIREME admin health && $TRIREME admin listUser -c RaftCluster && echo serving; true";
         shell(&cluster, line).await.ends_with("serving\n").then_some(())
     })

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
-use harness::outcome::{Outcome, of_mutation};
+use harness::outcome::{Outcome, classify};
 use harness::raw_client::{Queue, RawClient};
-use harness::{WAIT, body};
+use harness::{WAIT_TIMEOUT, body};
 use protocol::message::batch::{self, BatchItem};
 use protocol::{Command, RequestCode, ResponseCode};
 use tokio::sync::watch;
@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::wire::Wire;
-use crate::story::Story;
+use crate::fixture::TestGroup;
 
 /// A topic with a deduplication window and one queue.
 pub const DEDUP_TOPIC: &str = "dedup";
@@ -73,7 +73,7 @@ impl SendRecord {
     /// The outcome according to the response. That of a one-way send is unknown.
     pub fn outcome(&self) -> Outcome {
         match &self.response {
-            Some((response, _)) => of_mutation(&Ok(response.clone())),
+            Some((response, _)) => classify(&Ok(response.clone())),
             None => Outcome::Unknown("no response".to_owned()),
         }
     }
@@ -136,7 +136,7 @@ impl Producers {
         let starts: Vec<Progress> = self.progress.iter().map(|progress| *progress.borrow()).collect();
         for (progress, start) in self.progress.iter().zip(starts) {
             let mut receiver = progress.clone();
-            let waited = timeout(WAIT, receiver.wait_for(|now| is_done(&start, now))).await;
+            let waited = timeout(WAIT_TIMEOUT, receiver.wait_for(|now| is_done(&start, now))).await;
             let is_done = matches!(waited, Ok(Ok(_)));
             drop(waited);
             assert!(is_done, "waited for {what}: from {start:?} to {:?}", *progress.borrow());
@@ -146,7 +146,7 @@ impl Producers {
     /// Waits for all responses, and returns the sends of each connection in the order in which they were written.
     pub async fn stop(self) -> Vec<Vec<SendRecord>> {
         self.stop.send_replace(true);
-        timeout(WAIT, self.tasks.join_all()).await.expect("a send never got a response")
+        timeout(WAIT_TIMEOUT, self.tasks.join_all()).await.expect("a send never got a response")
     }
 }
 
@@ -194,7 +194,7 @@ impl Producer {
             _ => 1,
         };
         let values: Vec<String> = (0..count).map(|member| format!("{id}-{number}-{member}")).collect();
-        let queues = Story::queues();
+        let queues = TestGroup::queues();
         let queue = match kind {
             SendKind::Original | SendKind::Repeat => Queue { topic: DEDUP_TOPIC.into(), queue_id: 0 },
             _ => queues[number % queues.len()].clone(),

@@ -7,7 +7,7 @@ use harness::raw_client::{Queue, RawClient};
 use protocol::message::id::parse_offset_message_id;
 
 use super::pipeline::{DEDUP_TOPIC, SendKind, SendRecord};
-use crate::story::{ASK_WITHIN, Story};
+use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 
 #[derive(Clone, Debug)]
 struct Location {
@@ -23,11 +23,12 @@ impl Log {
     /// Reads every queue from the node at `addr`, and asserts that no message is stored twice.
     pub async fn read(client: &RawClient, addr: &str) -> Self {
         let mut stored = HashMap::new();
-        for queue in Story::queues().into_iter().chain([Queue { topic: DEDUP_TOPIC.into(), queue_id: 0 }]) {
-            let end = client.max_offset(addr, &queue, ASK_WITHIN).await.unwrap();
+        for queue in TestGroup::queues().into_iter().chain([Queue { topic: DEDUP_TOPIC.into(), queue_id: 0 }])
+        {
+            let end = client.max_offset(addr, &queue, REQUEST_TIMEOUT).await.unwrap();
             let mut next = 0;
             while next < end {
-                let page = client.pull(addr, &queue, next, 256, ASK_WITHIN).await.unwrap();
+                let page = client.pull(addr, &queue, next, 256, REQUEST_TIMEOUT).await.unwrap();
                 assert!(!page.messages.is_empty(), "nothing at {queue} offset {next}, below its end {end}");
                 for message in page.messages {
                     assert_eq!(message.queue_offset, next);

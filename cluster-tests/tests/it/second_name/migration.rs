@@ -7,14 +7,16 @@ use std::time::Duration;
 use client::{Consume, ConsumeFrom, PushConsumer, ReceivedMessage};
 use harness::outcome::Outcome;
 use harness::raw_client::{Queue, RawClient};
-use harness::{ClientProxyOptions, Cluster, ClusterOptions, GROUP_NAME, WAIT, eventually, files, node_name};
+use harness::{
+    ClientProxyOptions, Cluster, ClusterOptions, GROUP_NAME, WAIT_TIMEOUT, eventually, files, node_name,
+};
 use protocol::perm;
 use serde_json::Value;
 use tokio::process::Command;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::story::{GROUP, Story, TOPIC};
+use crate::fixture::{GROUP, TOPIC, TestGroup};
 
 /// As in RocketMQ's clients.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
@@ -90,8 +92,9 @@ async fn produce(namesrv: String, progress: watch::Sender<Progress>) -> Progress
 /// Waits until the producer's state meets `condition`, and it has then sent every key again.
 async fn wait_until(progress: &watch::Receiver<Progress>, what: &str, condition: impl Fn(&Progress) -> bool) {
     let is_met = async || Some(progress.borrow()).filter(|now| condition(now)).map(|now| now.sent);
-    let sent = eventually(what, WAIT + REFRESH_INTERVAL, is_met).await;
-    eventually("more sends", WAIT, async || (progress.borrow().sent > sent + KEYS).then_some(())).await;
+    let sent = eventually(what, WAIT_TIMEOUT + REFRESH_INTERVAL, is_met).await;
+    eventually("more sends", WAIT_TIMEOUT, async || (progress.borrow().sent > sent + KEYS).then_some(()))
+        .await;
 }
 
 async fn admin(cluster: &Cluster, line: &str) {
@@ -124,16 +127,16 @@ async fn reconfigure(cluster: &Cluster, node: usize, address: &str) {
 
 #[tokio::test]
 async fn a_group_moves_from_the_second_name_to_a_proxy_under_load() {
-    let story = Story::begin_with(ClusterOptions::new("leave-second").with("secondName", true)).await;
-    let cluster = &story.cluster;
+    let group = TestGroup::start_with(ClusterOptions::new("leave-second").with("secondName", true)).await;
+    let cluster = &group.cluster;
     let warnings = |start: u32| {
         let log = files::read(&cluster.dir().join(format!("n0.{start}.log"))).unwrap();
         log.matches("secondName is deprecated").count()
     };
     admin(cluster, "health --wait 120").await;
-    let queues = Story::queues().len();
-    eventually("both names in the route", WAIT, async || {
-        let route = story.client.route(&cluster.namesrv_addr(), TOPIC, WAIT).await.ok()?;
+    let queues = TestGroup::queues().len();
+    eventually("both names in the route", WAIT_TIMEOUT, async || {
+        let route = group.client.route(&cluster.namesrv_addr(), TOPIC, WAIT_TIMEOUT).await.ok()?;
         (entries(&route).len() == 2 * queues).then_some(())
     })
     .await;
@@ -165,18 +168,21 @@ async fn a_group_moves_from_the_second_name_to_a_proxy_under_load() {
             && entries.iter().all(|entry| entry.name == GROUP_NAME && entry.addr == address)
     };
     wait_until(&progress, "the producer to refresh its route", |now| is_behind_proxy(&now.entries)).await;
-    let leader = story.whole().await;
+    let leader = group.wait_for_convergence().await;
     for node in [leader + 1, leader + 2, leader] {
         reconfigure(cluster, node % 3, &address).await;
     }
     wait_until(&progress, "sends after the last restart", |_| true).await;
-    let route = story.client.route(&cluster.namesrv_addr(), TOPIC, WAIT).await.unwrap();
+    let route = group.client.route(&cluster.namesrv_addr(), TOPIC, WAIT_TIMEOUT).await.unwrap();
     assert!(is_behind_proxy(&entries(&route)), "{route}");
 
     drop(progress);
     let Progress { sent, failures, .. } = producer.await.unwrap();
     assert_eq!(failures, [""; 0]);
-    eventually("every message", WAIT, async || (received.lock().unwrap().len() >= sent).then_some(())).await;
+    eventually("every message", WAIT_TIMEOUT, async || {
+        (received.lock().unwrap().len() >= sent).then_some(())
+    })
+    .await;
     consumer.shutdown().await;
     for queue in 0..queues {
         let received = received.lock().unwrap();
@@ -187,5 +193,5 @@ async fn a_group_moves_from_the_second_name_to_a_proxy_under_load() {
     }
     assert_eq!([warnings(1), warnings(2)], [1, 0]);
     proxy.stop().await.unwrap();
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::bail;
-use web::views::Refusal;
+use web::views::ErrorBody;
 
 use super::leader::post;
 use crate::context::Context;
@@ -12,7 +12,7 @@ use crate::verb::Verb;
 use crate::report::Report;
 
 /// A node answers this at once.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Flags of `bootstrap`.
 #[derive(Debug, clap::Args)]
@@ -39,9 +39,9 @@ impl Verb for Bootstrap {
                  certain that the missing ones never held anything, or are lost for good"
             );
         }
-        let answer = post(context, &self.http, "/group/found?force=true", PATIENCE).await?;
-        if !answer.is_ok() {
-            bail!("{}: {}", self.http, Refusal::of(&answer).error);
+        let response = post(context, &self.http, "/group/found?force=true", REQUEST_TIMEOUT).await?;
+        if !response.is_ok() {
+            bail!("{}: {}", self.http, ErrorBody::from_response(&response).error);
         }
         Ok(Report::Done(format!(
             "{} waits for the missing members no longer: it founds the group, or comes back to it, as soon as a majority is there",

@@ -21,15 +21,15 @@ impl Verb for BrokerStatus {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
         let nodes = context.nodes(&self.target).await?;
-        let is_one = nodes.len() == 1;
+        let is_single_node = nodes.len() == 1;
         let show = async |addr: &str| {
-            let facts = admin.runtime_info_at(addr).await?;
-            let mut facts: Map<String, Value> =
-                facts.into_iter().map(|(name, value)| (name, value.into())).collect();
-            if !is_one {
-                facts.insert("addr".to_owned(), addr.into());
+            let fields = admin.runtime_info_at(addr).await?;
+            let mut fields: Map<String, Value> =
+                fields.into_iter().map(|(name, value)| (name, value.into())).collect();
+            if !is_single_node {
+                fields.insert("addr".to_owned(), addr.into());
             }
-            context.print_item(&Report::Facts(facts))
+            context.print_item(&Report::Fields(fields))
         };
         context.at_each(&nodes, show).await?;
         Ok(Report::Silence)

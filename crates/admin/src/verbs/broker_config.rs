@@ -26,7 +26,7 @@ impl Verb for GetBrokerConfig {
         let admin = context.admin().await?;
         let target = Target::from(self.target);
         let nodes = context.nodes(&target).await?;
-        let is_one = nodes.len() == 1;
+        let is_single_node = nodes.len() == 1;
         let leaders = if context.is_classic() && target.cluster.is_some() {
             context.leaders(&target).await?
         } else {
@@ -40,14 +40,14 @@ impl Verb for GetBrokerConfig {
                     classic(addr, &leaders, &config),
                 ));
             }
-            let mut facts = properties(&admin.broker_config_at(addr).await?);
+            let mut fields = properties(&admin.broker_config_at(addr).await?);
             if let Some(key) = &self.key {
-                facts.retain(|name, _| name.to_ascii_lowercase().contains(&key.to_ascii_lowercase()));
+                fields.retain(|name, _| name.to_ascii_lowercase().contains(&key.to_ascii_lowercase()));
             }
-            if !is_one {
-                facts.insert("addr".to_owned(), addr.into());
+            if !is_single_node {
+                fields.insert("addr".to_owned(), addr.into());
             }
-            context.print_item(&Report::Facts(facts))
+            context.print_item(&Report::Fields(fields))
         };
         context.at_each(&nodes, show).await?;
         Ok(Report::Silence)
@@ -56,13 +56,13 @@ impl Verb for GetBrokerConfig {
 
 /// As RocketMQ's tool prints the configuration of a node; with `-c` it says whose follower each is.
 fn classic(addr: &str, leaders: &[String], config: &Map<String, Value>) -> String {
-    let whose = match leaders.first() {
+    let title = match leaders.first() {
         None => addr.to_owned(),
         Some(_) if leaders.iter().any(|leader| leader == addr) => format!("Master: {addr}"),
         Some(leader) => format!("My Master: {leader}=====Slave: {addr}"),
     };
     let pairs = config.iter().map(|(name, value)| printf("%-50s=  %s", [name.as_str(), &plain(value)]));
-    std::iter::once(format!("============{whose}============")).chain(pairs).collect::<Vec<_>>().join("\n")
+    std::iter::once(format!("============{title}============")).chain(pairs).collect::<Vec<_>>().join("\n")
 }
 
 /// Reads `name=value` lines as brokers and name servers write them.
@@ -107,8 +107,8 @@ impl Verb for UpdateBrokerConfig {
             .await?;
         let classic: Vec<_> =
             nodes.iter().map(|addr| format!("update broker config success, {addr}")).collect();
-        let ours = format!("{}={} at {}", self.key, self.value, nodes.join(", "));
-        Ok(Report::done(ours, classic.join("\n")))
+        let message = format!("{}={} at {}", self.key, self.value, nodes.join(", "));
+        Ok(Report::done(message, classic.join("\n")))
     }
 }
 
@@ -117,10 +117,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_become_sorted_facts() {
-        let facts = properties("b=2\n# note\na = 1=1\nnothing\n");
+    fn properties_are_parsed_and_sorted() {
+        let fields = properties("b=2\n# note\na = 1=1\nnothing\n");
         assert_eq!(
-            facts.iter().map(|(name, value)| format!("{name}:{value}")).collect::<Vec<_>>(),
+            fields.iter().map(|(name, value)| format!("{name}:{value}")).collect::<Vec<_>>(),
             ["a:\"1=1\"", "b:\"2\""]
         );
     }

@@ -62,11 +62,11 @@ impl Verb for BrokerConsumeStats {
                     json!(offsets.broker_offset),
                     json!(offsets.consumer_offset),
                     json!(diff),
-                    json!(time::text_or_nothing(offsets.last_timestamp)),
+                    json!(time::format_or_empty(offsets.last_timestamp)),
                 ]);
             }
         }
         let total = json!({"diffTotal": stats.total_diff});
-        Ok(Report::Parts(vec![("queues", Report::Table(table)), ("total", Report::facts(total))]))
+        Ok(Report::Sections(vec![("queues", Report::Table(table)), ("total", Report::fields(total))]))
     }
 }

@@ -62,43 +62,44 @@ impl ClusterList {
         {
             return Err(ClientError::NoCluster { cluster: cluster.clone() }.into());
         }
-        let wanted = |cluster: &&String| self.cluster.as_ref().is_none_or(|wanted| wanted == *cluster);
+        let selected = |cluster: &&String| self.cluster.as_ref().is_none_or(|selected| selected == *cluster);
         let mut nodes = Vec::new();
-        for cluster in info.cluster_addr_table.keys().filter(wanted) {
-            let known = admin.nodes_of_cluster(cluster).await?;
-            let addrs: BTreeSet<String> = known.iter().map(|(_, _, addr)| addr.clone()).collect();
-            let http =
-                known.iter().filter_map(|(name, _, addr)| Some((http_addr(addr, "").ok()?, name.clone())));
-            let absent = status::absent(context, &http.collect::<Vec<_>>(), &addrs).await;
-            let name_of = known.first().map(|(name, _, _)| name.clone());
-            for (name, id, addr) in known {
+        for cluster in info.cluster_addr_table.keys().filter(selected) {
+            let registered = admin.nodes_of_cluster(cluster).await?;
+            let addrs: BTreeSet<String> = registered.iter().map(|(_, _, addr)| addr.clone()).collect();
+            let http = registered
+                .iter()
+                .filter_map(|(name, _, addr)| Some((http_addr(addr, "").ok()?, name.clone())));
+            let absent = status::unregistered(context, &http.collect::<Vec<_>>(), &addrs).await;
+            let broker_name = registered.first().map(|(name, _, _)| name.clone());
+            for (name, id, addr) in registered {
                 // A node that does not answer is worth a row of its own.
-                let facts = admin.runtime_info_at(&addr).await;
+                let stats = admin.runtime_info_at(&addr).await;
                 let mut node = json!({"cluster": cluster, "brokerName": name, "brokerId": id, "addr": addr});
-                let told = match (facts, self.more) {
-                    (Ok(facts), false) => load(&facts, context.now_ms()),
-                    (Ok(facts), true) => totals(&facts),
+                let fields = match (stats, self.more) {
+                    (Ok(stats), false) => load(&stats, context.now_ms()),
+                    (Ok(stats), true) => totals(&stats),
                     (Err(error), _) => json!({ "error": error.to_string() }),
                 };
-                for (name, fact) in told.as_object().into_iter().flatten() {
-                    node[name] = fact.clone();
+                for (name, field) in fields.as_object().into_iter().flatten() {
+                    node[name] = field.clone();
                 }
                 nodes.push(node);
             }
             for (addr, (node, cause)) in absent {
                 let cause = if cause.is_empty() { "not registered".to_owned() } else { cause };
-                nodes.push(json!({"cluster": cluster, "brokerName": name_of, "brokerId": null, "node": node, "addr": addr, "error": cause}));
+                nodes.push(json!({"cluster": cluster, "brokerName": broker_name, "brokerId": null, "node": node, "addr": addr, "error": cause}));
             }
         }
         let table = if self.more { totals_table(&nodes) } else { load_table(&nodes) };
-        let report = Report::Shown(Box::new(Report::Table(table)), Value::Array(nodes.clone()));
+        let report = Report::WithJson(Box::new(Report::Table(table)), Value::Array(nodes.clone()));
         Ok((report, nodes))
     }
 }
 
 /// Every node that is dead, paused or cannot be reached, with the cause.
 fn missing(nodes: &[Value]) -> Vec<String> {
-    let of = |node: &Value| {
+    let describe = |node: &Value| {
         let cause = node["error"].as_str()?;
         let addr = node["addr"].as_str().unwrap_or_default();
         Some(match node["node"].as_str() {
@@ -106,7 +107,7 @@ fn missing(nodes: &[Value]) -> Vec<String> {
             None => format!("{addr}: {cause}"),
         })
     };
-    nodes.iter().filter_map(of).collect()
+    nodes.iter().filter_map(describe).collect()
 }
 
 fn load_table(nodes: &[Value]) -> Table {
@@ -124,25 +125,25 @@ fn load_table(nodes: &[Value]) -> Table {
         ("active", "Active"),
     ]);
     for node in nodes {
-        let fact = |name: &str| node[name].clone();
+        let field = |name: &str| node[name].clone();
         let load = |tps: &str, queue: &str| {
-            let waiting = &node[format!("{queue}QueueSize")];
+            let queued = &node[format!("{queue}QueueSize")];
             let head_ms = &node[format!("{queue}QueueHeadWaitMs")];
-            node[tps].as_f64().map(|tps| format!("{tps:.1} ({waiting}, {head_ms} ms)"))
+            node[tps].as_f64().map(|tps| format!("{tps:.1} ({queued}, {head_ms} ms)"))
         };
-        let is_there = node["error"].is_null();
+        let is_reachable = node["error"].is_null();
         table.push(vec![
-            fact("cluster"),
-            fact("brokerName"),
-            fact("brokerId"),
-            fact("addr"),
-            if is_there { fact("version") } else { json!("no answer") },
-            fact("role"),
+            field("cluster"),
+            field("brokerName"),
+            field("brokerId"),
+            field("addr"),
+            if is_reachable { field("version") } else { json!("no answer") },
+            field("role"),
             json!(load("inTps", "send")),
             json!(load("outTps", "pull")),
-            fact("earliestMessageHours"),
+            field("earliestMessageHours"),
             json!(node["diskRatio"].as_f64().map(|ratio| format!("{:.1} %", ratio * 100.0))),
-            fact("active"),
+            field("active"),
         ]);
     }
     table
@@ -161,25 +162,25 @@ fn totals_table(nodes: &[Value]) -> Table {
         ("error", "Error"),
     ]);
     for node in nodes {
-        let fact = |name: &str| node[name].clone();
+        let field = |name: &str| node[name].clone();
         table.push(vec![
-            fact("cluster"),
-            fact("brokerName"),
-            fact("brokerId"),
-            fact("addr"),
-            fact("inTotalYesterday"),
-            fact("outTotalYesterday"),
-            fact("inTotalToday"),
-            fact("outTotalToday"),
-            fact("error"),
+            field("cluster"),
+            field("brokerName"),
+            field("brokerId"),
+            field("addr"),
+            field("inTotalYesterday"),
+            field("outTotalYesterday"),
+            field("inTotalToday"),
+            field("outTotalToday"),
+            field("error"),
         ]);
     }
     table
 }
 
 /// What a node has to do, as numbers.
-fn load(facts: &BTreeMap<String, String>, now_ms: i64) -> Value {
-    let text = |name: &str| facts.get(name).map_or("", String::as_str);
+fn load(stats: &BTreeMap<String, String>, now_ms: i64) -> Value {
+    let text = |name: &str| stats.get(name).map_or("", String::as_str);
     let number = |name: &str| text(name).parse::<i64>().ok();
     // Three numbers: of 10 s, a minute, ten minutes. The name has one r or two, by release.
     let rate = |names: &[&str]| {
@@ -207,13 +208,13 @@ fn load(facts: &BTreeMap<String, String>, now_ms: i64) -> Value {
 }
 
 /// Messages of yesterday and of today.
-fn totals(facts: &BTreeMap<String, String>) -> Value {
-    let number = |name: &str| facts.get(name).and_then(|text| text.parse::<i64>().ok()).unwrap_or(0);
-    let day = |what: &str| {
-        let today = number(&format!("{what}TotalTodayMorning"));
+fn totals(stats: &BTreeMap<String, String>) -> Value {
+    let number = |name: &str| stats.get(name).and_then(|text| text.parse::<i64>().ok()).unwrap_or(0);
+    let day = |prefix: &str| {
+        let today = number(&format!("{prefix}TotalTodayMorning"));
         (
-            today - number(&format!("{what}TotalYesterdayMorning")),
-            number(&format!("{what}TotalTodayNow")) - today,
+            today - number(&format!("{prefix}TotalYesterdayMorning")),
+            number(&format!("{prefix}TotalTodayNow")) - today,
         )
     };
     let ((in_yesterday, in_today), (out_yesterday, out_today)) = (day("msgPut"), day("msgGet"));
@@ -238,7 +239,7 @@ mod tests {
 
     /// S25: the exit status was 0 whoever was dead.
     #[test]
-    fn whoever_is_missing_is_told_with_the_cause() {
+    fn missing_nodes_are_reported_with_the_cause() {
         let nodes = [
             json!({"addr": "a:1", "brokerId": 0}),
             json!({"addr": "a:2", "brokerId": 2, "error": "no answer within 3s"}),
@@ -249,13 +250,13 @@ mod tests {
     }
 
     #[test]
-    fn load_is_read_from_the_facts_of_either_release() {
+    fn load_accepts_both_spellings() {
         for name in ["getTransferredTps", "getTransferedTps"] {
-            let facts = BTreeMap::from([
+            let stats = BTreeMap::from([
                 (name.to_owned(), "12.34 5.0 1.0".to_owned()),
                 ("pullThreadPoolQueueSize".to_owned(), "3".to_owned()),
             ]);
-            let node = load(&facts, 0);
+            let node = load(&stats, 0);
             assert_eq!((&node["outTps"], &node["pullQueueSize"]), (&json!(12.34), &json!(3)));
         }
     }

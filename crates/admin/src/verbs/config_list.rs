@@ -42,10 +42,10 @@ impl Verb for UpdateTopicList {
                         admin.create_topic_at(addr, topic).await?;
                     }
                 }
-                done => done?,
+                result => result?,
             }
         }
-        Ok(done(&format!("{} topics", topics.len()), "topic", &addrs))
+        Ok(confirmation(&format!("{} topics", topics.len()), "topic", &addrs))
     }
 }
 
@@ -83,17 +83,17 @@ impl Verb for UpdateSubGroupList {
         }
         // RocketMQ's tool has other words for one broker than for a cluster.
         let kind = if self.target.broker.is_some() { "group" } else { "subscription group" };
-        Ok(done(&format!("{} groups", groups.len()), kind, &addrs))
+        Ok(confirmation(&format!("{} groups", groups.len()), kind, &addrs))
     }
 }
 
-/// `what` is set at all of these; RocketMQ's tool has a line for each.
-fn done(what: &str, kind: &str, addrs: &[String]) -> Report {
+/// `description` is set at all of these; RocketMQ's tool has a line for each.
+fn confirmation(description: &str, kind: &str, addrs: &[String]) -> Report {
     let line = |addr: &String| {
         format!("submit batch of {kind} config to {addr} success, please check the result later.")
     };
     let classic: Vec<_> = addrs.iter().map(line).collect();
-    Report::done(format!("{what} are set at {}", addrs.join(", ")), classic.join("\n"))
+    Report::done(format!("{description} are set at {}", addrs.join(", ")), classic.join("\n"))
 }
 
 /// Reads the list of a file: an array, or the values of the member `table`.
@@ -130,8 +130,8 @@ mod tests {
         let export = br#"{"topicConfigTable":{"A":{"topicName":"A","perm":4}},"exportTime":1}"#;
         let topics: Vec<TopicConfig> = parse(export, "topicConfigTable").unwrap();
         assert_eq!((topics.len(), topics[0].perm), (1, client::protocol::perm::READ));
-        for wrong in ["[]", "7", "{}", "nonsense"] {
-            assert!(parse::<TopicConfig>(wrong.as_bytes(), "topicConfigTable").is_err(), "{wrong}");
+        for invalid in ["[]", "7", "{}", "nonsense"] {
+            assert!(parse::<TopicConfig>(invalid.as_bytes(), "topicConfigTable").is_err(), "{invalid}");
         }
     }
 }

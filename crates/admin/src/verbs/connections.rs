@@ -40,10 +40,10 @@ impl Verb for ConsumerConnection {
             "messageModel": connection.message_model.name(),
             "consumeFromWhere": connection.consume_from_where.name(),
         });
-        Ok(Report::Parts(vec![
+        Ok(Report::Sections(vec![
             ("connections", members(&connection.connection_set)),
             ("subscriptions", Report::Table(subscriptions)),
-            ("group", Report::facts(kind)),
+            ("group", Report::fields(kind)),
         ]))
     }
 }
@@ -94,14 +94,14 @@ impl Verb for Producers {
             ("lastUpdated", "Last heard"),
         ]);
         for (group, producers) in &table.data {
-            for one in producers {
+            for client in producers {
                 rows.push(vec![
                     json!(group),
-                    json!(one.client_id),
-                    json!(one.remote_ip.trim_start_matches('/')),
-                    json!(one.language),
-                    json!(release(one.version)),
-                    json!(time::text_or_nothing(one.last_update_timestamp)),
+                    json!(client.client_id),
+                    json!(client.remote_ip.trim_start_matches('/')),
+                    json!(client.language),
+                    json!(version_name(client.version)),
+                    json!(time::format_or_empty(client.last_update_timestamp)),
                 ]);
             }
         }
@@ -116,17 +116,17 @@ fn members(connections: &[Connection]) -> Report {
         ("language", "Language"),
         ("version", "Version"),
     ]);
-    for one in connections {
+    for client in connections {
         table.push(vec![
-            json!(one.client_id),
-            json!(one.client_addr),
-            json!(one.language),
-            json!(release(one.version)),
+            json!(client.client_id),
+            json!(client.client_addr),
+            json!(client.language),
+            json!(version_name(client.version)),
         ]);
     }
     Report::Table(table)
 }
 
-fn release(number: i32) -> String {
+fn version_name(number: i32) -> String {
     version::name(number).map_or_else(|| number.to_string(), str::to_owned)
 }

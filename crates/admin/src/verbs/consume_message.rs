@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use client::ReceivedMessage;
 use serde_json::json;
 
-use super::period::{Period, Range};
-use super::walk::Walk;
+use super::period::{PeriodArgs, StoreTimeRange};
+use super::scan::QueueScan;
 use crate::charset::Charset;
 use crate::context::Context;
 use crate::report::{self, Report, Table};
@@ -52,16 +52,16 @@ impl Verb for ConsumeMessage {
     ];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        let walk = Walk {
+        let scan = QueueScan {
             topic: &self.topic,
             expression: "*",
             broker: self.broker.as_deref(),
             queue_id: self.queue,
-            from: self.offset,
-            range: Range::read(context, self.begin.as_deref(), self.end.as_deref())?,
+            start_offset: self.offset,
+            range: StoreTimeRange::parse(context, self.begin.as_deref(), self.end.as_deref())?,
             count_max: self.count as usize,
         };
-        walk.run(context, |message| print(context, message, Charset::Utf8, true)).await?;
+        scan.run(context, |message| print(context, message, Charset::Utf8, true)).await?;
         Ok(Report::Silence)
     }
 }
@@ -76,7 +76,7 @@ pub(crate) struct PrintMsg {
     #[arg(short = 's', long = "subExpression", value_name = "TAGS", default_value = "*")]
     expression: String,
     #[command(flatten)]
-    period: Period,
+    period: PeriodArgs,
     /// Whether the body is printed
     #[arg(short = 'd', long = "printBody", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "true")]
     body: JavaBool,
@@ -94,16 +94,16 @@ impl Verb for PrintMsg {
     const EXAMPLES: &'static [&'static str] = &["-t TopicTest", "-t TopicTest -s 'TagA || TagB' -d false"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        let walk = Walk {
+        let scan = QueueScan {
             topic: &self.topic,
             expression: &self.expression,
             broker: None,
             queue_id: None,
-            from: None,
+            start_offset: None,
             range: self.period.range(context)?,
             count_max: usize::MAX,
         };
-        walk.run(context, |message| print(context, message, self.charset, self.body.0)).await?;
+        scan.run(context, |message| print(context, message, self.charset, self.body.0)).await?;
         Ok(Report::Silence)
     }
 }
@@ -124,7 +124,7 @@ pub(crate) struct PrintMsgByQueue {
     #[arg(short = 's', long = "subExpression", value_name = "TAGS", default_value = "*")]
     expression: String,
     #[command(flatten)]
-    period: Period,
+    period: PeriodArgs,
     /// Whether messages are printed; if not given, unless they are counted
     #[arg(short = 'p', long = "print", alias = "print msg", value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
     print: Option<JavaBool>,
@@ -146,24 +146,24 @@ impl Verb for PrintMsgByQueue {
         &["-t TopicTest -a RaftNode00 -i 0 -d true", "-t TopicTest -a RaftNode00 -i 0 -f true"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        let walk = Walk {
+        let scan = QueueScan {
             topic: &self.topic,
             expression: &self.expression,
             broker: Some(&self.broker),
             queue_id: Some(self.queue),
-            from: None,
+            start_offset: None,
             range: self.period.range(context)?,
             count_max: usize::MAX,
         };
-        let prints = self.print.map_or(!self.count.0, |print| print.0);
+        let should_print = self.print.map_or(!self.count.0, |print| print.0);
         let mut by_tag: BTreeMap<String, u64> = BTreeMap::new();
-        let see = |message: &ReceivedMessage| {
+        let visit = |message: &ReceivedMessage| {
             if let Some(tag) = message.tag() {
                 *by_tag.entry(tag.to_owned()).or_default() += 1;
             }
-            if prints { print(context, message, self.charset, self.body.0) } else { Ok(()) }
+            if should_print { print(context, message, self.charset, self.body.0) } else { Ok(()) }
         };
-        walk.run(context, see).await?;
+        scan.run(context, visit).await?;
         Ok(if self.count.0 { counts(by_tag) } else { Report::Silence })
     }
 }
@@ -173,7 +173,7 @@ fn print(context: &Context, message: &ReceivedMessage, charset: Charset, body: b
     if !body {
         value.as_object_mut().expect("a message is an object").remove("body");
     }
-    context.print_item(&Report::facts(value))
+    context.print_item(&Report::fields(value))
 }
 
 /// The most frequent tag first.

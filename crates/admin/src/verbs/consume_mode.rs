@@ -49,13 +49,13 @@ impl Verb for SetConsumeMode {
             "topic[{}] group[{}] consume mode[{}] popShareQueueNum[{}]",
             self.topic, self.group, mode.mode, self.share
         ));
-        let ours = format!(
+        let message = format!(
             "group {} gets at topic {} by {}, at {}",
             self.group,
             self.topic,
             mode.mode,
             addrs.join(", ")
         );
-        Ok(Report::done(ours, classic.join("\n")))
+        Ok(Report::done(message, classic.join("\n")))
     }
 }

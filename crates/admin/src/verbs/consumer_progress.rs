@@ -37,17 +37,22 @@ impl Verb for ConsumerProgress {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
         match &self.group {
-            Some(group) => one(admin, group, self.topic.as_deref(), self.show_client.0).await,
-            None => all(admin).await,
+            Some(group) => group_progress(admin, group, self.topic.as_deref(), self.show_client.0).await,
+            None => all_groups(admin).await,
         }
     }
 }
 
-async fn one(admin: &Admin, group: &str, topic: Option<&str>, show_client: bool) -> anyhow::Result<Report> {
+async fn group_progress(
+    admin: &Admin,
+    group: &str,
+    topic: Option<&str>,
+    show_client: bool,
+) -> anyhow::Result<Report> {
     let stats = admin.consume_stats(group, topic).await?;
     if topic.is_some() && stats.offset_table.values().all(|offsets| offsets.consumer_offset == 0) {
         // Brokers answer for a group that does not exist as for one that has consumed nothing.
-        known(admin, group).await?;
+        ensure_group_exists(admin, group).await?;
     }
     if stats.offset_table.is_empty() {
         // An empty answer has two reasons that an operator wants to know.
@@ -79,19 +84,19 @@ async fn one(admin: &Admin, group: &str, topic: Option<&str>, show_client: bool)
             json!(owner),
             json!(offsets.broker_offset - offsets.consumer_offset),
             json!(offsets.pull_offset - offsets.consumer_offset),
-            json!(time::text_or_nothing(offsets.last_timestamp)),
+            json!(time::format_or_empty(offsets.last_timestamp)),
         ]);
     }
     let total = json!({
         "consumeTps": (stats.consume_tps * 100.0).round() / 100.0,
-        "diffTotal": waiting(&stats),
+        "diffTotal": total_lag(&stats),
         "inflightTotal": stats.offset_table.values().map(|offsets| offsets.pull_offset - offsets.consumer_offset).sum::<i64>(),
     });
-    Ok(Report::Parts(vec![("queues", Report::Table(table)), ("total", Report::facts(total))]))
+    Ok(Report::Sections(vec![("queues", Report::Table(table)), ("total", Report::fields(total))]))
 }
 
 /// Fails if no broker group knows the consumer group.
-async fn known(admin: &Admin, group: &str) -> anyhow::Result<()> {
+async fn ensure_group_exists(admin: &Admin, group: &str) -> anyhow::Result<()> {
     for data in admin.cluster_info().await?.broker_addr_table.values() {
         let Some(addr) = data.leader_addr() else { continue };
         if admin.group_configs_at(addr).await?.subscription_group_table.contains_key(group) {
@@ -101,7 +106,7 @@ async fn known(admin: &Admin, group: &str) -> anyhow::Result<()> {
     anyhow::bail!("no broker group knows consumer group {group}")
 }
 
-fn waiting(stats: &ConsumeStats) -> i64 {
+fn total_lag(stats: &ConsumeStats) -> i64 {
     stats.offset_table.values().map(|offsets| offsets.broker_offset - offsets.consumer_offset).sum()
 }
 
@@ -126,7 +131,7 @@ async fn owners(
     Ok(owners)
 }
 
-async fn all(admin: &Admin) -> anyhow::Result<Report> {
+async fn all_groups(admin: &Admin) -> anyhow::Result<Report> {
     let mut table = Table::new(&[
         ("group", "Group"),
         ("count", "Members"),
@@ -144,10 +149,14 @@ async fn all(admin: &Admin) -> anyhow::Result<Report> {
             Err(ClientError::Refused { .. }) => ConsumeStats::default(), // no offsets yet
             Err(error) => return Err(error.into()),
         };
-        let (count, release, kind, model) = match admin.consumer_connection(group).await {
+        let (count, version_name, kind, model) = match admin.consumer_connection(group).await {
             Ok(connection) => {
-                let release =
-                    connection.connection_set.iter().map(|one| one.version).min().and_then(version::name);
+                let version_name = connection
+                    .connection_set
+                    .iter()
+                    .map(|client| client.version)
+                    .min()
+                    .and_then(version::name);
                 let kind = match connection.consume_type {
                     ConsumeType::ConsumeActively => "PULL",
                     ConsumeType::ConsumePassively => "PUSH",
@@ -155,7 +164,7 @@ async fn all(admin: &Admin) -> anyhow::Result<Report> {
                 };
                 (
                     connection.connection_set.len(),
-                    json!(release),
+                    json!(version_name),
                     json!(kind),
                     json!(connection.message_model.name()),
                 )
@@ -167,11 +176,11 @@ async fn all(admin: &Admin) -> anyhow::Result<Report> {
         table.push(vec![
             json!(group),
             json!(count),
-            release,
+            version_name,
             kind,
             model,
             json!(tps),
-            json!(waiting(&stats)),
+            json!(total_lag(&stats)),
         ]);
     }
     Ok(Report::Table(table))

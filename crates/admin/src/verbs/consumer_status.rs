@@ -48,12 +48,12 @@ impl Verb for ConsumerStatus {
                 connection.connection_set.into_iter().map(|connection| connection.client_id).collect()
             }
         };
-        let is_one = clients.len() == 1;
+        let is_single_client = clients.len() == 1;
         let mut all = Map::new();
         for client in clients {
             let info = match admin.consumer_running_info(&self.group, &client, self.threads.0).await {
                 Ok(info) => lenient::parse(&info)?,
-                Err(error) if is_one => return Err(error.into()),
+                Err(error) if is_single_client => return Err(error.into()),
                 // One that does not answer is worth telling.
                 Err(error) => json!({ "error": error.to_string() }),
             };
@@ -64,8 +64,8 @@ impl Verb for ConsumerStatus {
             true => to_files(context, &all)?,
             false => String::new(),
         };
-        let shown = Report::Shown(Box::new(shown(&all)), Value::Object(all));
-        Ok(Report::Classic(Box::new(shown), classic))
+        let report = Report::WithJson(Box::new(report(&all)), Value::Object(all));
+        Ok(Report::Classic(Box::new(report), classic))
     }
 }
 
@@ -74,27 +74,28 @@ fn to_files(context: &Context, all: &Map<String, Value>) -> anyhow::Result<Strin
     let now_ms = context.now_ms();
     let format = "%-10s %-40s %-20s %s";
     let mut lines = vec![printf(format, ["#Index", "#ClientId", "#Version", "#ConsumerRunningInfoFile"])];
-    let (answered, silent): (Vec<_>, Vec<_>) = all.iter().partition(|(_, info)| info["error"].is_null());
-    for (client, info) in silent {
+    let (responsive, unresponsive): (Vec<_>, Vec<_>) =
+        all.iter().partition(|(_, info)| info["error"].is_null());
+    for (client, info) in unresponsive {
         print_error(&format!("mqadmin: {client} does not answer: {}", plain(&info["error"])));
     }
-    for (at, (client, info)) in (1..).zip(&answered) {
+    for (index, (client, info)) in (1..).zip(&responsive) {
         // The client chose its name: it may not lead out of the directory.
         let path = format!("{now_ms}/{}", client.replace(['/', '\\'], "_"));
         file::write(context.disk(), Path::new(&path), &running_info::text(info))?;
         let version = plain(&info["properties"]["PROP_CLIENT_VERSION"]);
-        lines.push(printf(format, [&format!("{at}"), *client, &version, &path]));
+        lines.push(printf(format, [&format!("{index}"), *client, &version, &path]));
     }
-    Ok(lines.join("\n") + &running_info::verdict(&answered, now_ms))
+    Ok(lines.join("\n") + &running_info::analysis_at(&responsive, now_ms))
 }
 
 /// Everything as tables.
-fn shown(all: &Map<String, Value>) -> Report {
-    Report::Parts(vec![
+fn report(all: &Map<String, Value>) -> Report {
+    Report::Sections(vec![
         ("clients", Report::Table(clients(all))),
         ("queues", Report::Table(queues(all))),
         ("topics", Report::Table(topics(all))),
-        ("subscriptions", Report::Done(agreement(all))),
+        ("subscriptions", Report::Done(subscription_check(all))),
         ("threads", Report::Done(threads(all))),
     ])
 }
@@ -110,14 +111,14 @@ fn clients(all: &Map<String, Value>) -> Table {
         ("error", "Error"),
     ]);
     for (client, info) in all {
-        let fact = |name: &str| info["properties"][name].clone();
+        let field = |name: &str| info["properties"][name].clone();
         let start = info["properties"]["PROP_CONSUMER_START_TIMESTAMP"].as_str();
-        let start = start.and_then(|text| text.parse().ok()).map(time::text);
+        let start = start.and_then(|text| text.parse().ok()).map(time::format);
         table.push(vec![
             json!(client),
-            fact("PROP_CLIENT_VERSION"),
-            fact("PROP_CONSUME_TYPE"),
-            fact("PROP_CONSUMEORDERLY"),
+            field("PROP_CLIENT_VERSION"),
+            field("PROP_CONSUME_TYPE"),
+            field("PROP_CONSUMEORDERLY"),
             json!(start),
             json!(subscriptions(info).join(", ")),
             info["error"].clone(),
@@ -148,19 +149,19 @@ fn queues(all: &Map<String, Value>) -> Table {
         ("lastConsume", "Last consumed"),
     ]);
     for (client, info) in all {
-        for (queue, place) in info["mqTable"].as_object().into_iter().flatten() {
+        for (queue, state) in info["mqTable"].as_object().into_iter().flatten() {
             // The name of the queue is JSON in JSON.
             let queue = lenient::parse(queue.as_bytes()).unwrap_or_default();
-            let at = |name: &str| json!(time::text_or_nothing(place[name].as_i64().unwrap_or(0)));
+            let timestamp = |name: &str| json!(time::format_or_empty(state[name].as_i64().unwrap_or(0)));
             table.push(vec![
                 json!(client),
                 queue["topic"].clone(),
                 queue["brokerName"].clone(),
                 queue["queueId"].clone(),
-                place["commitOffset"].clone(),
-                place["cachedMsgCount"].clone(),
-                at("lastPullTimestamp"),
-                at("lastConsumeTimestamp"),
+                state["commitOffset"].clone(),
+                state["cachedMsgCount"].clone(),
+                timestamp("lastPullTimestamp"),
+                timestamp("lastConsumeTimestamp"),
             ]);
         }
     }
@@ -180,16 +181,16 @@ fn topics(all: &Map<String, Value>) -> Table {
     ]);
     for (client, info) in all {
         for (topic, status) in info["statusTable"].as_object().into_iter().flatten() {
-            let fact = |name: &str| status[name].clone();
+            let field = |name: &str| status[name].clone();
             table.push(vec![
                 json!(client),
                 json!(topic),
-                fact("pullRT"),
-                fact("pullTPS"),
-                fact("consumeRT"),
-                fact("consumeOKTPS"),
-                fact("consumeFailedTPS"),
-                fact("consumeFailedMsgs"),
+                field("pullRT"),
+                field("pullTPS"),
+                field("consumeRT"),
+                field("consumeOKTPS"),
+                field("consumeFailedTPS"),
+                field("consumeFailedMsgs"),
             ]);
         }
     }
@@ -197,10 +198,10 @@ fn topics(all: &Map<String, Value>) -> Table {
 }
 
 /// Members that subscribe to different things take messages from each other: worth a warning.
-fn agreement(all: &Map<String, Value>) -> String {
-    let mut answered = all.values().filter(|info| info["error"].is_null()).map(subscriptions);
-    match answered.next() {
-        Some(first) if answered.any(|other| other != first) => {
+fn subscription_check(all: &Map<String, Value>) -> String {
+    let mut responsive = all.values().filter(|info| info["error"].is_null()).map(subscriptions);
+    match responsive.next() {
+        Some(first) if responsive.any(|other| other != first) => {
             "WARNING: the members of this group do not subscribe to the same".to_owned()
         }
         _ => "All members subscribe to the same.".to_owned(),
@@ -218,11 +219,11 @@ mod tests {
 
     #[test]
     fn members_that_disagree_are_warned_about() {
-        let of = |tags: &str| json!({"subscriptionSet": [{"topic": "T", "subString": tags}]});
+        let member = |tags: &str| json!({"subscriptionSet": [{"topic": "T", "subString": tags}]});
         let all = |one: Value, other: Value| Map::from_iter([("a".to_owned(), one), ("b".to_owned(), other)]);
-        assert!(agreement(&all(of("*"), of("*"))).starts_with("All"));
-        assert!(agreement(&all(of("*"), of("TagA"))).starts_with("WARNING"));
-        assert!(agreement(&all(of("*"), json!({"error": "gone"}))).starts_with("All"));
+        assert!(subscription_check(&all(member("*"), member("*"))).starts_with("All"));
+        assert!(subscription_check(&all(member("*"), member("TagA"))).starts_with("WARNING"));
+        assert!(subscription_check(&all(member("*"), json!({"error": "gone"}))).starts_with("All"));
     }
 
     #[test]

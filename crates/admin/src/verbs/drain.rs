@@ -4,21 +4,21 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use tokio::time::sleep;
-use web::views::{Refusal, Status};
+use web::views::{ErrorBody, Status};
 
-use super::leader::{Nodes, ask_status, post};
+use super::leader::{NodeSelector, post, query_status};
 use super::status::available_voters;
 use crate::context::Context;
 use crate::report::Report;
 use crate::verb::Verb;
 
 /// Time for the node to ask its peers and answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the node is asked whether it is drained.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Builds of this feature level and above refuse by themselves a drain that loses the majority.
-const CHECKS_MAJORITY_SINCE: u16 = 9;
+const QUORUM_CHECK_FEATURE_LEVEL: u16 = 9;
 
 /// Flags of `drain`.
 #[derive(Debug, clap::Args)]
@@ -27,7 +27,7 @@ pub(crate) struct Drain {
     #[arg(value_name = "NODE")]
     node: String,
     #[command(flatten)]
-    nodes: Nodes,
+    nodes: NodeSelector,
     /// The broker group, where several have a node of this name
     #[arg(short = 'g', long = "group", value_name = "GROUP")]
     group: Option<String>,
@@ -50,26 +50,28 @@ impl Verb for Drain {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let Self { node, wait, off, .. } = &self;
         let (addr, status) = self.find(context).await?;
-        let mut left_ms = self.request(context, &addr, &status).await?;
+        let mut remaining_ms = self.request(context, &addr, &status).await?;
         if *off {
             return Ok(Report::Done(format!("{node} takes part as before")));
         }
-        while *wait && left_ms > 0 {
-            sleep(LOOK).await;
-            let status = Status::ask(&*context.config().platform.net, &addr, PATIENCE).await?;
-            let Some(left) = status.drained_in_ms else {
+        while *wait && remaining_ms > 0 {
+            sleep(POLL_INTERVAL).await;
+            let status = Status::fetch(&*context.config().platform.net, &addr, REQUEST_TIMEOUT).await?;
+            let Some(remaining) = status.drained_in_ms else {
                 bail!("{node} was told that it is not stopped after all")
             };
-            left_ms = left;
+            remaining_ms = remaining;
         }
         if *wait {
             // Another node may have failed, or begun to drain, in the meantime.
-            let again = self.request(context, &addr, &status).await;
-            again.with_context(|| format!("{node} is still draining; `drain {node} --off` ends that"))?;
+            let recheck = self.request(context, &addr, &status).await;
+            recheck.with_context(|| format!("{node} is still draining; `drain {node} --off` ends that"))?;
         }
-        Ok(Report::Done(match left_ms {
+        Ok(Report::Done(match remaining_ms {
             0 => format!("{node} can be stopped: no client needs it"),
-            left_ms => format!("{node} drains, and can be stopped in {} s", left_ms.div_ceil(1_000)),
+            remaining_ms => {
+                format!("{node} drains, and can be stopped in {} s", remaining_ms.div_ceil(1_000))
+            }
         }))
     }
 }
@@ -78,7 +80,7 @@ impl Drain {
     /// Starts or ends the drain, and returns for how many milliseconds clients may still need the node.
     async fn request(&self, context: &Context, addr: &str, status: &Status) -> anyhow::Result<u64> {
         let (node, voters) = (&self.node, status.voters.len());
-        if !self.off && !self.force && voters > 1 && status.feature_level.build < CHECKS_MAJORITY_SINCE {
+        if !self.off && !self.force && voters > 1 && status.feature_level.build < QUORUM_CHECK_FEATURE_LEVEL {
             let others = available_voters(context, &self.nodes, &status.group).await?;
             let others = others.iter().filter(|other| *other != node).count();
             if 2 * others <= voters {
@@ -93,42 +95,42 @@ impl Drain {
             (_, true) => "/drain?force=true",
             _ => "/drain",
         };
-        let answer = post(context, addr, path, PATIENCE).await?;
-        match answer.status {
-            _ if answer.is_ok() => Ok(answer.json()["drainedInMs"].as_u64().unwrap_or_default()),
+        let response = post(context, addr, path, REQUEST_TIMEOUT).await?;
+        match response.status {
+            _ if response.is_ok() => Ok(response.json()["drainedInMs"].as_u64().unwrap_or_default()),
             404 => bail!(
                 "{node} runs an older build that cannot drain. If it leads, run `trireme admin transferLeader` and wait 35 s for clients to \
                  refresh their routes. Then stop it"
             ),
-            409 => bail!("{node} does not drain: {} with --force", Refusal::of(&answer).error),
-            _ => bail!("{node} does not drain: {}", Refusal::of(&answer).error),
+            409 => bail!("{node} does not drain: {} with --force", ErrorBody::from_response(&response).error),
+            _ => bail!("{node} does not drain: {}", ErrorBody::from_response(&response).error),
         }
     }
 
     /// The HTTP address of the node, and its status.
     async fn find(&self, context: &Context) -> anyhow::Result<(String, Status)> {
-        let (mut found, mut known, mut silent) = (Vec::new(), Vec::new(), Vec::new());
-        for (addr, _, status) in ask_status(context, self.nodes.find(context).await?).await {
+        let (mut matches, mut known, mut unreachable) = (Vec::new(), Vec::new(), Vec::new());
+        for (addr, _, status) in query_status(context, self.nodes.find(context).await?).await {
             match status {
                 Ok(status) => {
-                    let is_meant = self.group.as_ref().is_none_or(|group| *group == status.group);
-                    if is_meant && status.node == self.node {
-                        found.push((addr, status.clone()));
+                    let is_in_group = self.group.as_ref().is_none_or(|group| *group == status.group);
+                    if is_in_group && status.node == self.node {
+                        matches.push((addr, status.clone()));
                     }
                     known.push(format!("{} of {}", status.node, status.group));
                 }
-                Err(error) => silent.push(format!("{addr}: {error:#}")),
+                Err(error) => unreachable.push(format!("{addr}: {error:#}")),
             }
         }
-        match &found[..] {
-            [one] => Ok(one.clone()),
+        match &matches[..] {
+            [only] => Ok(only.clone()),
             [] => {
-                let silent = if silent.is_empty() {
+                let unreachable = if unreachable.is_empty() {
                     String::new()
                 } else {
-                    format!("; no answer from {}", silent.join(", "))
+                    format!("; no answer from {}", unreachable.join(", "))
                 };
-                bail!("no node is called {:?}; there are {}{silent}", self.node, known.join(", "))
+                bail!("no node is called {:?}; there are {}{unreachable}", self.node, known.join(", "))
             }
             several => {
                 let groups: Vec<_> = several.iter().map(|(_, status)| status.group.as_str()).collect();

@@ -38,33 +38,33 @@ async fn followers(context: &Context, target: &Target) -> anyhow::Result<Report>
             ("inSync", "In sync"),
             ("transferredByteInSecond", "Bytes/s"),
         ]);
-        for one in &status.ha_connection_info {
+        for follower in &status.ha_connection_info {
             table.push(vec![
-                json!(one.addr),
-                json!(one.slave_ack_offset),
-                json!(one.diff),
-                json!(one.in_sync),
-                json!(one.transferred_byte_in_second),
+                json!(follower.addr),
+                json!(follower.slave_ack_offset),
+                json!(follower.diff),
+                json!(follower.in_sync),
+                json!(follower.transferred_byte_in_second),
             ]);
         }
         if !status.master {
-            let facts = json!({
+            let fields = json!({
                 "addr": addr,
                 "master": false,
                 "commitLogMaxOffset": status.master_commit_log_max_offset,
                 "note": "a follower; the leader tells how all of them are",
             });
-            context.print_item(&Report::facts(facts))?;
+            context.print_item(&Report::fields(fields))?;
             continue;
         }
-        let facts = json!({
+        let fields = json!({
             "addr": addr,
             "master": status.master,
             "masterCommitLogMaxOffset": status.master_commit_log_max_offset,
             "inSyncSlaveNums": status.in_sync_slave_nums,
         });
-        context.print_item(&Report::Parts(vec![
-            ("broker", Report::facts(facts)),
+        context.print_item(&Report::Sections(vec![
+            ("broker", Report::fields(fields)),
             ("followers", Report::Table(table)),
         ]))?;
     }

@@ -94,13 +94,13 @@ impl Verb for UpdateOrderConf {
             }
             _ => {
                 let conf = admin.get_kv(names::ORDER_TOPIC_NAMESPACE, &self.topic).await?;
-                let ours = Report::facts(json!({"topic": self.topic, "orderConf": conf}));
+                let report = Report::fields(json!({"topic": self.topic, "orderConf": conf}));
                 let classic = format!(
                     "get orderConf success. topic=[{}], orderConf=[{}] ",
                     self.topic,
                     plain(&json!(conf))
                 );
-                Ok(Report::Classic(Box::new(ours), classic))
+                Ok(Report::Classic(Box::new(report), classic))
             }
         }
     }

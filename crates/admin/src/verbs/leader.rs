@@ -7,25 +7,25 @@ use ::client::protocol::signature::HttpProof;
 use anyhow::{Context as _, bail};
 use platform::Net;
 use serde_json::json;
-use web::client::{self, Answer, AskError};
-use web::views::{self, Ask, Refusal, Status, ViewError};
+use web::client::{self, HttpError, HttpResponse};
+use web::views::{self, Consistency, ErrorBody, Status, ViewError};
 
 use crate::context::Context;
 use crate::report::{Report, Table};
 use crate::verb::Verb;
 
 /// Time for one question over HTTP; `/leader` itself waits a second for a majority.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for a node to tell where its HTTP views are.
-const CONFIG_PATIENCE: Duration = Duration::from_secs(1);
+const CONFIG_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for a change of leader.
-const TRANSFER_PATIENCE: Duration = Duration::from_secs(10);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Where a node's HTTP port is, counted from its client port, unless its configuration says otherwise.
-const HTTP_PORTS_ABOVE: u16 = 2;
+const HTTP_PORT_OFFSET: u16 = 2;
 
 /// Which nodes to ask.
 #[derive(Debug, Default, clap::Args)]
-pub(crate) struct Nodes {
+pub(crate) struct NodeSelector {
     /// HTTP addresses of nodes, host:port; without them the name server tells which nodes there are
     #[arg(short = 'a', long = "httpAddr", value_name = "ADDR", num_args = 1..)]
     http: Vec<String>,
@@ -38,7 +38,7 @@ pub(crate) struct Nodes {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Leader {
     #[command(flatten)]
-    nodes: Nodes,
+    nodes: NodeSelector,
     /// What each node believes, at once and without asking a majority
     #[arg(long)]
     local: bool,
@@ -50,7 +50,7 @@ impl Verb for Leader {
     const EXAMPLES: &'static [&'static str] = &["", "--local", "-a 127.0.0.1:30913 127.0.0.1:30923"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        let ask = if self.local { Ask::Local } else { Ask::Majority };
+        let consistency = if self.local { Consistency::Local } else { Consistency::Quorum };
         let mut table = Table::new(&[
             ("asked", "Asked"),
             ("group", "Group"),
@@ -60,14 +60,14 @@ impl Verb for Leader {
             ("confirmed", "Confirmed"),
             ("error", "Error"),
         ]);
-        let mut is_known = false;
+        let mut has_leader = false;
         let nodes = self.nodes.find(context).await?;
-        let ask = move |net: Arc<dyn Net>, addr: String| async move {
-            views::Leader::ask(&*net, &addr, ask, PATIENCE).await
+        let query = move |net: Arc<dyn Net>, addr: String| async move {
+            views::Leader::fetch(&*net, &addr, consistency, REQUEST_TIMEOUT).await
         };
-        for (addr, group, answer) in ask_all(context, nodes, ask).await {
-            let (leader, at, term, confirmed, error) = match answer {
-                Ok(told) => (told.leader, told.addr, Some(told.term), Some(told.linearizable), None),
+        for (addr, group, response) in query_all(context, nodes, query).await {
+            let (leader, leader_addr, term, confirmed, error) = match response {
+                Ok(view) => (view.leader, view.addr, Some(view.term), Some(view.linearizable), None),
                 Err(error) => match error.downcast::<ViewError>() {
                     Ok(ViewError::Refused { refusal, .. }) => {
                         (refusal.believed_leader, None, refusal.term, None, Some(refusal.error))
@@ -76,18 +76,18 @@ impl Verb for Leader {
                     Err(error) => (None, None, None, None, Some(format!("{error:#}"))),
                 },
             };
-            is_known |= leader.is_some() && error.is_none();
+            has_leader |= leader.is_some() && error.is_none();
             table.push(vec![
                 json!(addr),
                 json!(group),
                 json!(leader),
-                json!(at),
+                json!(leader_addr),
                 json!(term),
                 json!(confirmed),
                 json!(error),
             ]);
         }
-        if !is_known {
+        if !has_leader {
             context.print(&Report::Table(table))?;
             bail!("no node knows a leader");
         }
@@ -99,7 +99,7 @@ impl Verb for Leader {
 #[derive(Debug, clap::Args)]
 pub(crate) struct TransferLeader {
     #[command(flatten)]
-    nodes: Nodes,
+    nodes: NodeSelector,
     /// The node that shall lead, such as n2; the one with the longest log if not given
     #[arg(long = "to", value_name = "NODE")]
     to: Option<String>,
@@ -115,12 +115,12 @@ impl Verb for TransferLeader {
             .to
             .as_ref()
             .map_or("/leader/transfer".to_owned(), |node| format!("/leader/transfer?to={node}"));
-        let mut last = None;
+        let mut last_error = None;
         for (addr, _) in self.nodes.find(context).await? {
-            match post(context, &addr, &path, TRANSFER_PATIENCE).await {
-                Ok(answer) if answer.is_ok() => {
-                    let answer = answer.json();
-                    let name = |what: &str| answer[what].as_str().unwrap_or("?").to_owned();
+            match post(context, &addr, &path, TRANSFER_TIMEOUT).await {
+                Ok(response) if response.is_ok() => {
+                    let response = response.json();
+                    let name = |key: &str| response[key].as_str().unwrap_or("?").to_owned();
                     let (leader, from) = (name("leader"), name("from"));
                     let is_same = leader == from;
                     return Ok(Report::Done(if is_same {
@@ -129,16 +129,16 @@ impl Verb for TransferLeader {
                         format!("{leader} leads now, {from} did")
                     }));
                 }
-                Ok(answer) if answer.status == 409 => {} // not the leader; another may be
-                Ok(answer) => last = Some(Refusal::of(&answer).error),
-                Err(error) => last = Some(error.to_string()),
+                Ok(response) if response.status == 409 => {} // not the leader; another may be
+                Ok(response) => last_error = Some(ErrorBody::from_response(&response).error),
+                Err(error) => last_error = Some(error.to_string()),
             }
         }
-        bail!("{}", last.unwrap_or_else(|| "none of the nodes leads".to_owned()))
+        bail!("{}", last_error.unwrap_or_else(|| "none of the nodes leads".to_owned()))
     }
 }
 
-impl Nodes {
+impl NodeSelector {
     /// The one cluster that is meant, if it is named.
     pub(super) fn cluster(&self) -> Option<&str> {
         self.cluster.as_deref()
@@ -158,7 +158,7 @@ impl Nodes {
         for cluster in clusters {
             for (name, _, addr) in admin.nodes_of_cluster(&cluster).await? {
                 // One that does not answer is looked for where it is by default.
-                let config = tokio::time::timeout(CONFIG_PATIENCE, admin.broker_config_at(&addr)).await;
+                let config = tokio::time::timeout(CONFIG_TIMEOUT, admin.broker_config_at(&addr)).await;
                 let config = config.ok().and_then(Result::ok).unwrap_or_default();
                 nodes.push((http_addr(&addr, &config)?, name));
             }
@@ -174,69 +174,70 @@ impl Nodes {
 pub(super) fn http_addr(addr: &str, config: &str) -> anyhow::Result<String> {
     let (host, port) =
         addr.rsplit_once(':').with_context(|| format!("broker address {addr:?} has no port"))?;
-    let set = config
+    let configured = config
         .lines()
         .find_map(|line| line.strip_prefix("httpPort="))
         .and_then(|port| port.trim().parse::<u16>().ok());
-    let port: u16 = match set {
+    let port: u16 = match configured {
         Some(port) => port,
         None => port
             .parse::<u16>()
             .with_context(|| format!("port of broker address {addr:?}"))?
-            .saturating_add(HTTP_PORTS_ABOVE),
+            .saturating_add(HTTP_PORT_OFFSET),
     };
     Ok(format!("{host}:{port}"))
 }
 
 /// Asks all nodes at once, so that one that hangs costs its own time only. Keeps their order.
-pub(super) async fn ask_all<T, F>(
+pub(super) async fn query_all<T, F>(
     context: &Context,
     nodes: Vec<(String, String)>,
-    ask: impl Fn(Arc<dyn Net>, String) -> F,
+    query: impl Fn(Arc<dyn Net>, String) -> F,
 ) -> Vec<(String, String, anyhow::Result<T>)>
 where
     T: Send + 'static,
     F: Future<Output = Result<T, ViewError>> + Send + 'static,
 {
     let net = context.config().platform.net;
-    let asked: Vec<_> = nodes
+    let tasks: Vec<_> = nodes
         .into_iter()
         .map(|(addr, group)| {
-            let asking = tokio::spawn(ask(net.clone(), addr.clone()));
-            (addr, group, asking)
+            let task = tokio::spawn(query(net.clone(), addr.clone()));
+            (addr, group, task)
         })
         .collect();
-    let mut answers = Vec::new();
-    for (addr, group, asking) in asked {
-        let answer = match asking.await {
-            Ok(answer) => answer.map_err(anyhow::Error::from),
+    let mut responses = Vec::new();
+    for (addr, group, task) in tasks {
+        let response = match task.await {
+            Ok(response) => response.map_err(anyhow::Error::from),
             Err(error) => Err(error.into()),
         };
-        answers.push((addr, group, answer));
+        responses.push((addr, group, response));
     }
-    answers
+    responses
 }
 
 /// The status of all nodes, asked at once.
-pub(super) async fn ask_status(
+pub(super) async fn query_status(
     context: &Context,
     nodes: Vec<(String, String)>,
 ) -> Vec<(String, String, anyhow::Result<Status>)> {
-    ask_all(context, nodes, |net, addr| async move { Status::ask(&*net, &addr, PATIENCE).await }).await
+    query_all(context, nodes, |net, addr| async move { Status::fetch(&*net, &addr, REQUEST_TIMEOUT).await })
+        .await
 }
 
 pub(super) async fn post(
     context: &Context,
     addr: &str,
     path: &str,
-    patience: Duration,
-) -> Result<Answer, AskError> {
+    timeout: Duration,
+) -> Result<HttpResponse, HttpError> {
     let net = context.config().platform.net;
     match context.credentials() {
-        None => client::post(&*net, addr, path, patience).await,
+        None => client::post(&*net, addr, path, timeout).await,
         Some(user) => {
-            let proof = HttpProof::new(&user, "POST", path, context.now_ms() as u64).to_string();
-            client::post_as(&*net, addr, path, &proof, patience).await
+            let signature = HttpProof::new(&user, "POST", path, context.now_ms() as u64).to_string();
+            client::post_authorized(&*net, addr, path, &signature, timeout).await
         }
     }
 }
@@ -246,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn http_is_where_the_configuration_says_or_two_ports_above() {
+    fn http_port_is_configured_or_two_above_the_client_port() {
         assert_eq!(http_addr("10.0.0.1:30911", "").unwrap(), "10.0.0.1:30913");
         assert_eq!(http_addr("10.0.0.1:30911", "brokerName=x\nhttpPort=8080\n").unwrap(), "10.0.0.1:8080");
         assert!(http_addr("nowhere", "").is_err());

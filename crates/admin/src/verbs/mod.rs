@@ -1,7 +1,6 @@
 //! The verbs, one file a verb or a small family. Names and flags are RocketMQ's.
 
 mod access;
-mod again;
 mod allocate_mq;
 mod bootstrap;
 mod broker;
@@ -24,8 +23,10 @@ mod namesrv_config;
 mod period;
 mod query_cq;
 mod query_msg;
+mod redeliver;
 mod reset_offset;
 mod running_info;
+mod scan;
 mod send_message;
 mod send_rt;
 mod stats_all;
@@ -37,7 +38,6 @@ mod topic_status;
 mod trace;
 mod track;
 mod update_topic;
-mod walk;
 mod write_perm;
 
 use clap::{ArgMatches, Command, FromArgMatches};

@@ -16,13 +16,13 @@ impl Verb for GetNamesrvConfig {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
-        let is_one = admin.namesrv_addrs().len() == 1;
+        let is_single_server = admin.namesrv_addrs().len() == 1;
         for addr in admin.namesrv_addrs() {
-            let mut facts = properties(&admin.namesrv_config_at(addr).await?);
-            if !is_one || context.is_classic() {
-                facts.insert("addr".to_owned(), addr.as_str().into());
+            let mut fields = properties(&admin.namesrv_config_at(addr).await?);
+            if !is_single_server || context.is_classic() {
+                fields.insert("addr".to_owned(), addr.as_str().into());
             }
-            context.print_item(&Report::Facts(facts))?;
+            context.print_item(&Report::Fields(fields))?;
         }
         Ok(Report::Silence)
     }

@@ -63,7 +63,7 @@ impl Verb for QueryCq {
 }
 
 /// The first place of an answer: a broker that was asked for what is gone begins with what is left.
-fn first(body: &Value, index: i64) -> i64 {
+fn first_offset(body: &Value, index: i64) -> i64 {
     index.max(body["minQueueIndex"].as_i64().unwrap_or(0))
 }
 
@@ -75,24 +75,26 @@ fn report(body: &Value, addr: &str, index: i64, is_filtered: bool) -> Report {
         ("tagsCode", "Tag hash"),
         ("eval", "Passes"),
     ]);
-    for (at, unit) in (first(body, index)..).zip(body["queueData"].as_array().into_iter().flatten()) {
-        let fact = |name: &str| unit[name].clone();
+    for (queue_offset, entry) in
+        (first_offset(body, index)..).zip(body["queueData"].as_array().into_iter().flatten())
+    {
+        let field = |name: &str| entry[name].clone();
         table.push(vec![
-            json!(at),
-            fact("physicOffset"),
-            fact("physicSize"),
-            fact("tagsCode"),
-            if is_filtered { fact("eval") } else { Value::Null },
+            json!(queue_offset),
+            field("physicOffset"),
+            field("physicSize"),
+            field("tagsCode"),
+            if is_filtered { field("eval") } else { Value::Null },
         ]);
     }
-    let mut facts =
+    let mut fields =
         json!({"addr": addr, "minQueueIndex": body["minQueueIndex"], "maxQueueIndex": body["maxQueueIndex"]});
     for name in ["subscriptionData", "filterData"] {
         if !body[name].is_null() {
-            facts[name] = body[name].clone();
+            fields[name] = body[name].clone();
         }
     }
-    Report::Parts(vec![("queue", Report::facts(facts)), ("units", Report::Table(table))])
+    Report::Sections(vec![("queue", Report::fields(fields)), ("units", Report::Table(table))])
 }
 
 /// As RocketMQ's tool has it, which ends each part with a rule. Source: RocketMQ `QueryConsumeQueueCommand`, `ConsumeQueueData`.
@@ -106,14 +108,16 @@ fn classic(body: &Value, index: i64) -> String {
     }
     let [max, min] = ["maxQueueIndex", "minQueueIndex"].map(|name| plain(&body[name]));
     parts.push(format!("Queue data: \nmax: {max}, min: {min}\n"));
-    for (at, unit) in (first(body, index)..).zip(body["queueData"].as_array().into_iter().flatten()) {
+    for (queue_offset, entry) in
+        (first_offset(body, index)..).zip(body["queueData"].as_array().into_iter().flatten())
+    {
         let [offset, size, tag, data, bits, msg] =
             ["physicOffset", "physicSize", "tagsCode", "extendDataJson", "bitMap", "msg"]
-                .map(|name| or_null(&unit[name]));
-        let passes = unit["eval"] == true;
+                .map(|name| or_null(&entry[name]));
+        let matches = entry["eval"] == true;
         parts.push(format!(
-            "idx: {at}\nConsumeQueueData{{physicOffset={offset}, physicSize={size}, tagsCode={tag}, extendDataJson='{data}', \
-             bitMap='{bits}', eval={passes}, msg='{msg}'}}\n"
+            "idx: {queue_offset}\nConsumeQueueData{{physicOffset={offset}, physicSize={size}, tagsCode={tag}, extendDataJson='{data}', \
+             bitMap='{bits}', eval={matches}, msg='{msg}'}}\n"
         ));
     }
     parts.push(String::new());
@@ -126,8 +130,8 @@ mod tests {
 
     #[test]
     fn a_queue_is_written_as_rocketmq_writes_it() {
-        let unit = json!({"physicOffset": 1, "physicSize": 2, "tagsCode": 3});
-        let body = json!({"minQueueIndex": 5, "maxQueueIndex": 7, "queueData": [unit]});
+        let entry = json!({"physicOffset": 1, "physicSize": 2, "tagsCode": 3});
+        let body = json!({"minQueueIndex": 5, "maxQueueIndex": 7, "queueData": [entry]});
         let text = classic(&body, 6);
         let lines: Vec<_> = text.lines().collect();
         assert_eq!(lines[..2], ["Queue data: ", "max: 7, min: 5"]);
@@ -139,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_counted_from_what_is_left() {
+    fn offsets_start_at_the_oldest_retained_entry() {
         let body = json!({"minQueueIndex": 5, "maxQueueIndex": 7, "queueData": [{"physicOffset": 1}]});
         assert!(report(&body, "a:1", 0, false).to_json().contains(r#""index":5"#));
         assert!(report(&body, "a:1", 6, false).to_json().contains(r#""index":6"#));

@@ -4,10 +4,10 @@ use anyhow::bail;
 use client::{Admin, ClientError, MessageQueue, PullConsumer, PullOptions, ReceivedMessage, TimeRange};
 use serde_json::json;
 
-use super::again::{Push, push, resend};
-use super::period::Period;
+use super::period::PeriodArgs;
+use super::redeliver::{PushTarget, push, resend};
+use super::scan::GROUP;
 use super::track::with_track;
-use super::walk::GROUP;
 use crate::charset::Charset;
 use crate::context::Context;
 use crate::report::{Report, Table};
@@ -24,7 +24,7 @@ pub(crate) struct QueryMsgById {
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: Option<String>,
     #[command(flatten)]
-    push: Push,
+    push: PushTarget,
     /// Send the message to its topic once more
     #[arg(short = 's', long = "sendMessage", value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
     send: Option<JavaBool>,
@@ -83,8 +83,8 @@ impl QueryMsgById {
             return Err(if is_unique_key { error.context(hint) } else { error });
         };
         // A unique key may happen to read as an offset id too.
-        let found = admin.messages_by_unique_key(topic, id, TimeRange::ALL).await?;
-        match found.into_iter().next() {
+        let messages = admin.messages_by_unique_key(topic, id, TimeRange::ALL).await?;
+        match messages.into_iter().next() {
             Some(message) => Ok(message),
             None if is_unique_key => bail!("no message {id} in topic {topic}"),
             None => Err(error.into()),
@@ -102,7 +102,7 @@ pub(crate) struct QueryMsgByKey {
     #[arg(short = 'k', long = "msgKey", value_name = "KEY")]
     key: String,
     #[command(flatten)]
-    period: Period,
+    period: PeriodArgs,
     /// At most this many messages
     #[arg(short = 'm', long = "maxNum", value_name = "N", default_value_t = 64)]
     count: i32,
@@ -119,7 +119,8 @@ impl Verb for QueryMsgByKey {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let range = self.period.range(context)?.into();
-        let found = context.admin().await?.messages_by_key(&self.topic, &self.key, self.count, range).await?;
+        let messages =
+            context.admin().await?.messages_by_key(&self.topic, &self.key, self.count, range).await?;
         let mut table = Table::new(&[
             ("msgId", "Message id"),
             ("offsetMsgId", "Offset message id"),
@@ -128,14 +129,14 @@ impl Verb for QueryMsgByKey {
             ("queueOffset", "Offset"),
             ("storeTimestamp", "Stored"),
         ]);
-        for message in &found {
+        for message in &messages {
             table.push(vec![
                 json!(message.msg_id()),
                 json!(message.offset_msg_id()),
                 json!(message.queue.broker_name),
                 json!(message.queue.queue_id),
                 json!(message.queue_offset),
-                json!(time::text(message.store_timestamp_ms)),
+                json!(time::format(message.store_timestamp_ms)),
             ]);
         }
         Ok(Report::Table(table))
@@ -155,7 +156,7 @@ pub(crate) struct QueryMsgByUniqueKey {
     #[arg(short = 'a', long = "showAll")]
     all: bool,
     #[command(flatten)]
-    push: Push,
+    push: PushTarget,
     /// Accepted for RocketMQ's sake
     #[arg(short = 'c', long = "cluster", hide = true)]
     cluster: Option<String>,
@@ -173,15 +174,15 @@ impl Verb for QueryMsgByUniqueKey {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
-        let found = admin.messages_by_unique_key(&self.topic, &self.id, TimeRange::ALL).await?;
-        if found.is_empty() {
+        let messages = admin.messages_by_unique_key(&self.topic, &self.id, TimeRange::ALL).await?;
+        if messages.is_empty() {
             bail!("no message {} in topic {}", self.id, self.topic);
         }
         if let Some((group, client)) = self.push.member() {
-            return push(admin, group, client, &found[0]).await;
+            return push(admin, group, client, &messages[0]).await;
         }
-        let shown = if self.all { found.len() } else { 1 };
-        for message in &found[..shown] {
+        let count = if self.all { messages.len() } else { 1 };
+        for message in &messages[..count] {
             context.print_item(&with_track(context, message, Charset::Utf8).await?)?;
         }
         Ok(Report::Silence)

@@ -60,7 +60,7 @@ impl Verb for ResetOffsetByTime {
         let ms = if let ResetTo::Time(ms) = to { ms } else { -1 };
         let to = match (self.queue, self.offset) {
             (Some(queue_id), Some(offset)) => ResetTo::Offset { queue_id, offset },
-            (Some(queue_id), None) => one_queue(admin, &self.topic, queue_id, to).await?,
+            (Some(queue_id), None) => resolve_in_queue(admin, &self.topic, queue_id, to).await?,
             (None, _) => to,
         };
         let offsets = match &self.broker {
@@ -68,7 +68,7 @@ impl Verb for ResetOffsetByTime {
             None => reset(admin, &self.topic, &self.group, to, self.force.0).await?,
         };
         let report = table(&offsets);
-        let classic = self.classic(ms, &offsets, &classic::print(Self::NAME, &report));
+        let classic = self.classic(ms, &offsets, &classic::render(Self::NAME, &report));
         Ok(Report::Classic(Box::new(report), classic))
     }
 }
@@ -78,20 +78,20 @@ impl ResetOffsetByTime {
     fn classic(&self, ms: i64, offsets: &BTreeMap<MessageQueue, i64>, table: &str) -> String {
         let Self { group, topic, timestamp, .. } = self;
         let times = format!("timestamp(string)[{timestamp}], timestamp(long)[{ms}]");
-        let head = format!("start reset consumer offset by specified, group[{group}], topic[{topic}]");
+        let header = format!("start reset consumer offset by specified, group[{group}], topic[{topic}]");
         match (self.queue, &self.broker, offsets.values().next()) {
             (Some(queue), Some(broker), Some(offset)) => {
                 format!(
-                    "{head}, queueId[{queue}], broker[{broker}], {times}\nreset consumer offset to {offset}"
+                    "{header}, queueId[{queue}], broker[{broker}], {times}\nreset consumer offset to {offset}"
                 )
             }
-            _ => format!("{head}, force[{}], {times}\n{table}", self.force.0),
+            _ => format!("{header}, force[{}], {times}\n{table}", self.force.0),
         }
     }
 }
 
 /// What a time means for one queue.
-async fn one_queue(admin: &Admin, topic: &str, queue_id: i32, to: ResetTo) -> anyhow::Result<ResetTo> {
+async fn resolve_in_queue(admin: &Admin, topic: &str, queue_id: i32, to: ResetTo) -> anyhow::Result<ResetTo> {
     let route = client::TopicRoute::new(&admin.topic_route(topic).await?);
     let queues = route.read_queues(topic);
     let Some(queue) = queues.iter().find(|queue| queue.queue_id == queue_id) else {
@@ -197,10 +197,10 @@ impl Verb for CloneGroupOffset {
                 continue;
             }
             let stats = admin.consume_stats_at(&addr, &self.source, Some(&self.topic)).await?;
-            for (queue, places) in stats.offset_table {
+            for (queue, progress) in stats.offset_table {
                 let queue = MessageQueue::from(queue);
-                admin.store_offset(&self.destination, &queue, places.consumer_offset).await?;
-                offsets.insert(queue, places.consumer_offset);
+                admin.store_offset(&self.destination, &queue, progress.consumer_offset).await?;
+                offsets.insert(queue, progress.consumer_offset);
             }
         }
         if offsets.is_empty() {

@@ -11,7 +11,7 @@ use crate::time;
 
 /// RocketMQ holds subscriptions against each other only after this time, in milliseconds: during a rolling upgrade of the
 /// application they differ for a while.
-const STARTED_FOR_MS: i64 = 120_000;
+const SUBSCRIPTION_GRACE_MS: i64 = 120_000;
 
 /// A queue with messages in memory of which none was consumed for this time, in milliseconds, is worth a line.
 const BLOCKED_AFTER_MS: i64 = 60_000;
@@ -36,29 +36,29 @@ pub(super) fn text(info: &Value) -> String {
 }
 
 /// The members' verdict on their group: whether they subscribe to the same, and which queues stand still.
-pub(super) fn verdict(members: &[(&String, &Value)], now_ms: i64) -> String {
+pub(super) fn analysis_at(members: &[(&String, &Value)], now_ms: i64) -> String {
     let Some((_, first)) = members.first() else { return String::new() };
     let started_ms = number(&first["properties"]["PROP_CONSUMER_START_TIMESTAMP"]);
-    let is_old = started_ms > 0 && now_ms - started_ms > STARTED_FOR_MS;
+    let is_settled = started_ms > 0 && now_ms - started_ms > SUBSCRIPTION_GRACE_MS;
     let is_same = members.iter().all(|(_, info)| topics(info) == topics(first));
-    if is_push(first) && is_old && !is_same {
+    if is_push(first) && is_settled && !is_same {
         return "\n\nWARN: Different subscription in the same group of consumer!!!".to_owned();
     }
-    let stuck: String = members.iter().map(|(client, info)| stuck(client, info, now_ms)).collect();
-    format!("\n\nSame subscription in the same group of consumer\n\nRebalance OK\n{stuck}")
+    let stalled: String = members.iter().map(|(client, info)| stalled(client, info, now_ms)).collect();
+    format!("\n\nSame subscription in the same group of consumer\n\nRebalance OK\n{stalled}")
 }
 
-fn properties(heading: &str, of: &Value) -> String {
+fn properties(heading: &str, object: &Value) -> String {
     let line = |(name, value): (&String, &Value)| printf("%-40s: %s\n", [name, &plain(value)]);
-    format!("{heading}\n{}", of.as_object().into_iter().flatten().map(line).collect::<String>())
+    format!("{heading}\n{}", object.as_object().into_iter().flatten().map(line).collect::<String>())
 }
 
 fn subscriptions(info: &Value) -> String {
     let mut all: Vec<_> = info["subscriptionSet"].as_array().into_iter().flatten().collect();
-    all.sort_by_key(|one| (plain(&one["topic"]), plain(&one["subString"])));
-    let line = |(at, one): (usize, &Value)| {
-        let cells = ["topic", "classFilterMode", "subString"].map(|name| plain(&one[name]));
-        format!("{at:03} {}", printf("Topic: %-40s ClassFilter: %-8s SubExpression: %s\n", cells))
+    all.sort_by_key(|subscription| (plain(&subscription["topic"]), plain(&subscription["subString"])));
+    let line = |(index, subscription): (usize, &Value)| {
+        let cells = ["topic", "classFilterMode", "subString"].map(|name| plain(&subscription[name]));
+        format!("{index:03} {}", printf("Topic: %-40s ClassFilter: %-8s SubExpression: %s\n", cells))
     };
     let lines: String = (1..).zip(all).map(line).collect();
     format!("#Consumer Subscription#\n{lines}")
@@ -67,16 +67,17 @@ fn subscriptions(info: &Value) -> String {
 /// Topics with their expressions: what makes subscriptions the same.
 fn topics(info: &Value) -> Vec<(String, String)> {
     let all = info["subscriptionSet"].as_array().into_iter().flatten();
-    let mut all: Vec<_> = all.map(|one| (plain(&one["topic"]), plain(&one["subString"]))).collect();
+    let mut all: Vec<_> =
+        all.map(|subscription| (plain(&subscription["topic"]), plain(&subscription["subString"]))).collect();
     all.sort();
     all
 }
 
 /// The queues of a table, whose names are JSON in JSON, in order.
-fn in_order(table: &Value) -> Vec<([String; 3], &Value)> {
-    let named = |(name, place): (&String, _)| {
+fn sorted_queues(table: &Value) -> Vec<([String; 3], &Value)> {
+    let named = |(name, state): (&String, _)| {
         let queue = lenient::parse(name.as_bytes()).unwrap_or_default();
-        (["topic", "brokerName", "queueId"].map(|name| plain(&queue[name])), place)
+        (["topic", "brokerName", "queueId"].map(|name| plain(&queue[name])), state)
     };
     let mut all: Vec<_> = table.as_object().into_iter().flatten().map(named).collect();
     all.sort_by_key(|([topic, broker, id], _)| (topic.clone(), broker.clone(), id.parse().unwrap_or(0)));
@@ -84,27 +85,27 @@ fn in_order(table: &Value) -> Vec<([String; 3], &Value)> {
 }
 
 fn offsets(info: &Value) -> String {
-    let head = ["#Topic", "#Broker Name", "#QID", "#Consumer Offset"];
-    let mut text = printf("#Consumer Offset#\n%-64s  %-32s  %-4s  %-20s\n", head);
-    for ([topic, broker, id], place) in in_order(&info["mqTable"]) {
-        let offset = plain(&place["commitOffset"]);
+    let header = ["#Topic", "#Broker Name", "#QID", "#Consumer Offset"];
+    let mut text = printf("#Consumer Offset#\n%-64s  %-32s  %-4s  %-20s\n", header);
+    for ([topic, broker, id], state) in sorted_queues(&info["mqTable"]) {
+        let offset = plain(&state["commitOffset"]);
         text.push_str(&printf("%-32s  %-32s  %-4s  %-20s\n", [topic, broker, id, offset]));
     }
     text
 }
 
-/// A table of queues, with what `tell` makes of each.
-fn queues((heading, topic): (&str, &str), table: &Value, tell: impl Fn(&Value) -> String) -> String {
-    let head = ["#Topic", "#Broker Name", "#QID", "#ProcessQueueInfo"];
-    let mut text = printf(&format!("{heading}\n{topic}  %-32s  %-4s  %-20s\n"), head);
-    for ([name, broker, id], place) in in_order(table) {
-        text.push_str(&printf(&format!("{topic}  %-32s  %-4s  %s\n"), [name, broker, id, tell(place)]));
+/// A table of queues, with what `describe` makes of each.
+fn queues((heading, topic): (&str, &str), table: &Value, describe: impl Fn(&Value) -> String) -> String {
+    let header = ["#Topic", "#Broker Name", "#QID", "#ProcessQueueInfo"];
+    let mut text = printf(&format!("{heading}\n{topic}  %-32s  %-4s  %-20s\n"), header);
+    for ([name, broker, id], state) in sorted_queues(table) {
+        text.push_str(&printf(&format!("{topic}  %-32s  %-4s  %s\n"), [name, broker, id, describe(state)]));
     }
     text
 }
 
-fn process_queue(place: &Value) -> String {
-    const FACTS: [&str; 14] = [
+fn process_queue(state: &Value) -> String {
+    const FIELDS: [&str; 14] = [
         "commitOffset",
         "cachedMsgMinOffset",
         "cachedMsgMaxOffset",
@@ -120,8 +121,8 @@ fn process_queue(place: &Value) -> String {
         "lastPullTimestamp",
         "lastConsumeTimestamp",
     ];
-    let fact = |name: &&str| {
-        let value = &place[*name];
+    let field = |name: &&str| {
+        let value = &state[*name];
         let text = match value {
             _ if name.ends_with("Timestamp") => compact_time(number(value)),
             // Clients in other languages leave some out.
@@ -131,22 +132,22 @@ fn process_queue(place: &Value) -> String {
         };
         format!("{name}={text}")
     };
-    format!("ProcessQueueInfo [{}]", FACTS.iter().map(fact).collect::<Vec<_>>().join(", "))
+    format!("ProcessQueueInfo [{}]", FIELDS.iter().map(field).collect::<Vec<_>>().join(", "))
 }
 
-fn pop_queue(place: &Value) -> String {
+fn pop_queue(state: &Value) -> String {
     let [waiting, dropped, last] =
-        ["waitAckCount", "droped", "lastPopTimestamp"].map(|name| plain(&place[name]));
+        ["waitAckCount", "droped", "lastPopTimestamp"].map(|name| plain(&state[name]));
     format!("PopProcessQueueInfo [waitAckCount:{waiting}, droped:{dropped}, lastPopTimestamp:{last}]")
 }
 
 /// `20261121112302123`.
 fn compact_time(epoch_ms: i64) -> String {
-    time::text(epoch_ms).chars().filter(char::is_ascii_digit).collect()
+    time::format(epoch_ms).chars().filter(char::is_ascii_digit).collect()
 }
 
 fn rates(info: &Value) -> String {
-    let head = [
+    let header = [
         "#Topic",
         "#Pull RT",
         "#Pull TPS",
@@ -155,7 +156,7 @@ fn rates(info: &Value) -> String {
         "#ConsumeFailed TPS",
         "#ConsumeFailedMsgsInHour",
     ];
-    let mut text = printf("#Consumer RT&TPS#\n%-64s  %14s %14s %14s %14s %18s %25s\n", head);
+    let mut text = printf("#Consumer RT&TPS#\n%-64s  %14s %14s %14s %14s %18s %25s\n", header);
     for (topic, status) in info["statusTable"].as_object().into_iter().flatten() {
         let [pull_ms, pulled, consume_ms, consumed, failed] =
             ["pullRT", "pullTPS", "consumeRT", "consumeOKTPS", "consumeFailedTPS"]
@@ -177,28 +178,28 @@ fn is_push(info: &Value) -> bool {
 }
 
 /// A line for each queue that a member holds and does not get on with.
-fn stuck(client: &str, info: &Value, now_ms: i64) -> String {
+fn stalled(client: &str, info: &Value, now_ms: i64) -> String {
     if !is_push(info) {
         return String::new();
     }
     let is_orderly = info["properties"]["PROP_CONSUMEORDERLY"] == "true";
-    let line = |([topic, broker, id], place): ([String; 3], &Value)| {
+    let line = |([topic, broker, id], state): ([String; 3], &Value)| {
         let queue = format!("{client} MessageQueue [topic={topic}, brokerName={broker}, queueId={id}]");
-        let (unlocks, is_locked) = (number(&place["tryUnlockTimes"]), place["locked"] == true);
-        let locked_ms = now_ms - number(&place["lastLockTimestamp"]);
-        let idle_ms = now_ms - number(&place["lastConsumeTimestamp"]);
+        let (unlocks, is_locked) = (number(&state["tryUnlockTimes"]), state["locked"] == true);
+        let locked_ms = now_ms - number(&state["lastLockTimestamp"]);
+        let idle_ms = now_ms - number(&state["lastConsumeTimestamp"]);
         match is_orderly {
             true if !is_locked => Some(format!("{queue} can't lock for a while, {locked_ms}ms\n")),
-            true if place["droped"] == true && unlocks > 0 => {
+            true if state["droped"] == true && unlocks > 0 => {
                 Some(format!("{queue} unlock {unlocks} times, still failed\n"))
             }
-            false if idle_ms > BLOCKED_AFTER_MS && number(&place["cachedMsgCount"]) > 0 => {
+            false if idle_ms > BLOCKED_AFTER_MS && number(&state["cachedMsgCount"]) > 0 => {
                 Some(format!("{queue} can't consume for a while, maybe blocked, {idle_ms}ms\n"))
             }
             _ => None,
         }
     };
-    in_order(&info["mqTable"]).into_iter().filter_map(line).collect()
+    sorted_queues(&info["mqTable"]).into_iter().filter_map(line).collect()
 }
 
 #[cfg(test)]
@@ -231,9 +232,9 @@ mod tests {
             format!("001 Topic: {:<40} ClassFilter: {:<8} SubExpression: TagA || TagB", "T", "false");
         assert!(lines.contains(&subscription.as_str()), "{text}");
         let offset = |queue, offset| format!("{:<32}  {:<32}  {queue:<4}  {offset:<20}", "T", "b");
-        let at =
+        let position =
             |line: String| lines.iter().position(|other| *other == line).unwrap_or_else(|| panic!("{text}"));
-        assert_eq!(at(offset(9, 8)) + 1, at(offset(10, 7)), "queues go by their number");
+        assert_eq!(position(offset(9, 8)) + 1, position(offset(10, 7)), "queues go by their number");
         assert!(text.contains("ProcessQueueInfo [commitOffset=7, cachedMsgMinOffset=0"), "{text}");
         assert!(text.contains("          1.23           0.00"), "{text}");
     }
@@ -241,16 +242,16 @@ mod tests {
     #[test]
     fn members_that_disagree_for_long_are_warned_about() {
         let (one, other, name) = (member("*"), member("TagA"), "c".to_owned());
-        let verdict = |now_ms| verdict(&[(&name, &one), (&name, &other)], now_ms);
-        assert!(verdict(500_000).starts_with("\n\nWARN: Different subscription"));
-        assert!(verdict(2_000).starts_with("\n\nSame subscription"));
+        let analysis_at = |now_ms| analysis_at(&[(&name, &one), (&name, &other)], now_ms);
+        assert!(analysis_at(500_000).starts_with("\n\nWARN: Different subscription"));
+        assert!(analysis_at(2_000).starts_with("\n\nSame subscription"));
     }
 
     #[test]
-    fn a_queue_that_stands_still_has_a_line() {
+    fn a_stalled_queue_is_reported() {
         let (info, name) = (member("*"), "c".to_owned());
-        let verdict = verdict(&[(&name, &info)], 100_005);
-        assert!(verdict.ends_with(
+        let analysis = analysis_at(&[(&name, &info)], 100_005);
+        assert!(analysis.ends_with(
             "Rebalance OK\nc MessageQueue [topic=T, brokerName=b, queueId=10] can't consume for a while, maybe blocked, 100000ms\n"
         ));
     }

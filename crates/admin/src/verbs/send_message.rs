@@ -66,11 +66,11 @@ impl Verb for SendMessage {
 
 /// Where a message went.
 pub(super) fn sent(sent: &client::SendResult) -> Report {
-    Report::facts(json!({
+    Report::fields(json!({
             "brokerName": sent.queue.broker_name,
             "queueId": sent.queue.queue_id,
             "queueOffset": sent.queue_offset,
-            "sendResult": status(sent.status),
+            "sendResult": status_name(sent.status),
             "msgId": sent.msg_id,
             "offsetMsgId": sent.offset_msg_id,
             "node": sent.node,
@@ -78,8 +78,8 @@ pub(super) fn sent(sent: &client::SendResult) -> Report {
 }
 
 /// The status by RocketMQ's name.
-pub(super) fn status(status: SendStatus) -> &'static str {
-    match status {
+pub(super) fn status_name(status_name: SendStatus) -> &'static str {
+    match status_name {
         SendStatus::Ok => "SEND_OK",
         SendStatus::FlushDiskTimeout => "FLUSH_DISK_TIMEOUT",
         SendStatus::FlushSlaveTimeout => "FLUSH_SLAVE_TIMEOUT",

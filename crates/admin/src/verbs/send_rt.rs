@@ -6,7 +6,7 @@ use anyhow::bail;
 use client::{ClientError, Message, Producer, QueueChoice, SendError, SendOptions, SendResult};
 use serde_json::{Value, json};
 
-use super::send_message::status;
+use super::send_message::status_name;
 use crate::context::Context;
 use crate::report::{Report, Table};
 use crate::time;
@@ -15,7 +15,7 @@ use crate::verb::{JavaBool, Verb};
 /// The group that tools measure as.
 const GROUP: &str = "TOOLS_PRODUCER";
 /// Bytes of the message that opens the connection before anything is measured.
-const FIRST_BYTES: u32 = 16;
+const WARMUP_BYTES: u32 = 16;
 
 /// Flags of `checkMsgSendRT`.
 #[derive(Debug, clap::Args)]
@@ -61,23 +61,23 @@ impl CheckMsgSendRt {
         if queues.is_empty() {
             return Err(ClientError::NoQueue { topic: self.topic.clone(), what: "send to" }.into());
         }
-        let mut times = Times::default();
+        let mut stats = SendStats::default();
         for queue in queues.iter().cycle().take(self.amount as usize) {
             let options = SendOptions { queue: QueueChoice::Queue(queue.clone()), ..SendOptions::default() };
             let message = Message::new(&self.topic, body(self.size));
-            let (result, took) = timed(context, producer.send_with(message, options)).await;
-            times.add(&result, took);
+            let (result, elapsed) = timed(context, producer.send_with(message, options)).await;
+            stats.add(&result, elapsed);
             table.push(vec![
                 json!(queue.broker_name),
                 json!(queue.queue_id),
                 json!(result.is_ok()),
-                json!(ms(took)),
+                json!(ms(elapsed)),
                 error(&result),
             ]);
         }
         let total =
-            json!({"avgRtMs": times.average_ms(), "successCount": times.sent, "failCount": times.failed});
-        Ok(Report::Parts(vec![("sends", Report::Table(table)), ("total", Report::facts(total))]))
+            json!({"avgRtMs": stats.average_ms(), "successCount": stats.sent, "failCount": stats.failed});
+        Ok(Report::Sections(vec![("sends", Report::Table(table)), ("total", Report::fields(total))]))
     }
 }
 
@@ -124,14 +124,14 @@ impl SendMsgStatus {
             ("queueId", "Queue"),
             ("queueOffset", "Offset"),
         ]);
-        producer.send(Message::new(&self.broker, body(FIRST_BYTES))).await?;
+        producer.send(Message::new(&self.broker, body(WARMUP_BYTES))).await?;
         for _ in 0..self.count {
-            let (sent, took) =
+            let (sent, elapsed) =
                 timed(context, producer.send(Message::new(&self.broker, body(self.size)))).await;
             let sent = sent?;
             table.push(vec![
-                json!(ms(took)),
-                json!(status(sent.status)),
+                json!(ms(elapsed)),
+                json!(status_name(sent.status)),
                 json!(sent.msg_id),
                 json!(sent.offset_msg_id),
                 json!(sent.queue.broker_name),
@@ -227,17 +227,17 @@ impl ClusterRt {
                 continue;
             }
             for group in groups {
-                let (times, last) = self.send_all(context, producer, group).await;
-                let now = time::text(context.now_ms());
-                let average = times.average_ms();
+                let (stats, last_error) = self.send_all(context, producer, group).await;
+                let now = time::format(context.now_ms());
+                let average = stats.average_ms();
                 lines.push(format!("{now}|{}|{cluster}|{group}|{average:.0}", self.room));
                 table.push(vec![
                     json!(cluster),
                     json!(group),
                     json!(average),
-                    json!(times.sent),
-                    json!(times.failed),
-                    last,
+                    json!(stats.sent),
+                    json!(stats.failed),
+                    last_error,
                 ]);
             }
         }
@@ -247,35 +247,35 @@ impl ClusterRt {
         Ok(if self.lines.0 { Report::Done(lines.join("\n")) } else { Report::Table(table) })
     }
 
-    async fn send_all(&self, context: &Context, producer: &Producer, group: &str) -> (Times, Value) {
-        let mut times = Times::default();
-        let mut last = Value::Null;
+    async fn send_all(&self, context: &Context, producer: &Producer, group: &str) -> (SendStats, Value) {
+        let mut stats = SendStats::default();
+        let mut last_error = Value::Null;
         for _ in 0..self.amount {
-            let (result, took) = timed(context, producer.send(Message::new(group, body(self.size)))).await;
-            times.add(&result, took);
+            let (result, elapsed) = timed(context, producer.send(Message::new(group, body(self.size)))).await;
+            stats.add(&result, elapsed);
             if result.is_err() {
-                last = error(&result);
+                last_error = error(&result);
             }
         }
-        (times, last)
+        (stats, last_error)
     }
 }
 
 /// A number of sends, and how long all but the first took: that one opens connections.
 #[derive(Debug, Default)]
-struct Times {
+struct SendStats {
     sent: u32,
     failed: u32,
     first: Duration,
     others: Duration,
 }
 
-impl Times {
-    fn add<T>(&mut self, result: &Result<T, SendError>, took: Duration) {
+impl SendStats {
+    fn add<T>(&mut self, result: &Result<T, SendError>, elapsed: Duration) {
         if self.sent + self.failed == 0 {
-            self.first = took;
+            self.first = elapsed;
         } else {
-            self.others += took;
+            self.others += elapsed;
         }
         *(if result.is_ok() { &mut self.sent } else { &mut self.failed }) += 1;
     }
@@ -292,9 +292,9 @@ async fn timed(
     context: &Context,
     send: impl Future<Output = Result<SendResult, SendError>>,
 ) -> (Result<SendResult, SendError>, Duration) {
-    let begun = context.monotonic();
+    let start = context.monotonic();
     let result = send.await;
-    (result, context.monotonic().saturating_sub(begun))
+    (result, context.monotonic().saturating_sub(start))
 }
 
 fn error<T>(result: &Result<T, SendError>) -> Value {
@@ -302,8 +302,8 @@ fn error<T>(result: &Result<T, SendError>) -> Value {
 }
 
 /// Milliseconds with two places.
-fn ms(took: Duration) -> f64 {
-    (took.as_secs_f64() * 100_000.0).round() / 100.0
+fn ms(elapsed: Duration) -> f64 {
+    (elapsed.as_secs_f64() * 100_000.0).round() / 100.0
 }
 
 fn body(bytes: u32) -> Vec<u8> {
@@ -316,12 +316,12 @@ mod tests {
 
     #[test]
     fn the_first_send_does_not_count_unless_it_is_the_only_one() {
-        let mut times = Times::default();
-        times.add(&Ok(()), Duration::from_millis(500));
-        assert!((times.average_ms() - 500.0).abs() < 0.01);
-        times.add(&Ok(()), Duration::from_millis(2));
-        times.add(&Ok(()), Duration::from_millis(4));
-        assert!((times.average_ms() - 3.0).abs() < 0.01);
-        assert_eq!((times.sent, times.failed), (3, 0));
+        let mut stats = SendStats::default();
+        stats.add(&Ok(()), Duration::from_millis(500));
+        assert!((stats.average_ms() - 500.0).abs() < 0.01);
+        stats.add(&Ok(()), Duration::from_millis(2));
+        stats.add(&Ok(()), Duration::from_millis(4));
+        assert!((stats.average_ms() - 3.0).abs() < 0.01);
+        assert_eq!((stats.sent, stats.failed), (3, 0));
     }
 }

@@ -39,7 +39,7 @@ impl Verb for StatsAll {
         let mut topics = admin.topics().await?;
         topics.sort();
         topics.retain(|topic| match &self.topic {
-            Some(wanted) => topic == wanted,
+            Some(selected) => topic == selected,
             None => !topic.starts_with(names::RETRY_PREFIX) && !topic.starts_with(names::DLQ_PREFIX),
         });
         for topic in topics {
@@ -62,12 +62,15 @@ impl Verb for StatsAll {
                     continue;
                 }
                 let stats = admin.consume_stats(&group, Some(&topic)).await.unwrap_or_default();
-                let waiting: i64 =
-                    stats.offset_table.values().map(|one| one.broker_offset - one.consumer_offset).sum();
+                let lag: i64 = stats
+                    .offset_table
+                    .values()
+                    .map(|offsets| offsets.broker_offset - offsets.consumer_offset)
+                    .sum();
                 table.push(vec![
                     json!(topic),
                     json!(group),
-                    json!(waiting.max(0)),
+                    json!(lag.max(0)),
                     json!(incoming.tps()),
                     json!(outgoing.tps()),
                     json!(incoming.day),
@@ -81,12 +84,12 @@ impl Verb for StatsAll {
 
 /// One statistic over all broker groups.
 #[derive(Default)]
-struct Sum {
+struct StatTotal {
     tps: f64,
     day: i64,
 }
 
-impl Sum {
+impl StatTotal {
     fn tps(&self) -> f64 {
         (self.tps * 100.0).round() / 100.0
     }
@@ -100,12 +103,12 @@ impl Sum {
 /// What was counted in a day.
 pub(super) fn day_sum(data: &BrokerStatsData) -> i64 {
     // A young broker has not filled its longer spans yet.
-    let spans = [&data.stats_day, &data.stats_hour, &data.stats_minute];
-    spans.iter().map(|span| span.sum).find(|sum| *sum != 0).unwrap_or(0)
+    let windows = [&data.stats_day, &data.stats_hour, &data.stats_minute];
+    windows.iter().map(|window| window.sum).find(|sum| *sum != 0).unwrap_or(0)
 }
 
-async fn sum(admin: &Admin, topic: &str, name: &str, key: &str) -> Result<Sum, ClientError> {
-    let mut sum = Sum::default();
+async fn sum(admin: &Admin, topic: &str, name: &str, key: &str) -> Result<StatTotal, ClientError> {
+    let mut sum = StatTotal::default();
     for (_, addr) in admin.leaders_of_topic(topic).await? {
         match admin.broker_stats_at(&addr, name, key).await {
             Ok(data) => sum.add(&data),

@@ -9,19 +9,19 @@ use anyhow::bail;
 use serde_json::{Value, json};
 use web::views::{self, Role};
 
-use super::leader::{Nodes, ask_status};
+use super::leader::{NodeSelector, query_status};
 use crate::context::Context;
 use crate::report::{Report, Table};
 use crate::verb::Verb;
 
 /// How often `health` looks again with `--watch` and `--wait`.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Flags of `status`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Status {
     #[command(flatten)]
-    nodes: Nodes,
+    nodes: NodeSelector,
 }
 
 impl Verb for Status {
@@ -31,7 +31,7 @@ impl Verb for Status {
     const EXAMPLES: &'static [&'static str] = &["", "-a 127.0.0.1:30913", "--json"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        let rows = look(context, &self.nodes).await?;
+        let rows = collect_rows(context, &self.nodes).await?;
         let mut table = Table::new(&[
             ("node", "Node"),
             ("group", "Group"),
@@ -67,15 +67,15 @@ impl Verb for Status {
                 json!(row.contact_ms),
                 json!(disk.map(|disk| disk.used_percent)),
                 json!(status.map(|status| &status.flush)),
-                if row.wrong.is_empty() { Value::Null } else { json!(row.wrong.join("; ")) },
+                if row.problems.is_empty() { Value::Null } else { json!(row.problems.join("; ")) },
             ]);
         }
-        let wrong = wrong(&rows);
-        if wrong.is_empty() {
+        let problems = problems(&rows);
+        if problems.is_empty() {
             return Ok(Report::Table(table));
         }
         context.print(&Report::Table(table))?;
-        bail!("not well: {}", wrong.join("; "))
+        bail!("not well: {}", problems.join("; "))
     }
 }
 
@@ -83,7 +83,7 @@ impl Verb for Status {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Health {
     #[command(flatten)]
-    nodes: Nodes,
+    nodes: NodeSelector,
     /// Look again every second, and tell each change, until Ctrl-C
     #[arg(long, conflicts_with = "wait")]
     watch: bool,
@@ -99,53 +99,53 @@ impl Verb for Health {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let deadline = context.monotonic() + Duration::from_secs(self.wait.unwrap_or(0));
-        let mut told: Option<Vec<String>> = None;
+        let mut last_problems: Option<Vec<String>> = None;
         loop {
             // A name server that does not answer is as wrong as a node that does not.
-            let (rows, wrong) = match look(context, &self.nodes).await {
+            let (rows, problems) = match collect_rows(context, &self.nodes).await {
                 Ok(rows) => {
-                    let wrong = wrong(&rows);
-                    (rows, wrong)
+                    let problems = problems(&rows);
+                    (rows, problems)
                 }
                 Err(error) => (Vec::new(), vec![format!("{error:#}")]),
             };
-            let report = health(&rows, &wrong);
-            let is_over = wrong.is_empty() || context.monotonic() >= deadline;
+            let report = health(&rows, &problems);
+            let is_timed_out = problems.is_empty() || context.monotonic() >= deadline;
             if self.watch {
-                if told.as_ref() != Some(&wrong) {
+                if last_problems.as_ref() != Some(&problems) {
                     context.print(&report)?;
                 }
-                told = Some(wrong);
-            } else if wrong.is_empty() {
+                last_problems = Some(problems);
+            } else if problems.is_empty() {
                 return Ok(report);
-            } else if is_over {
+            } else if is_timed_out {
                 context.print(&report)?;
-                let count = wrong.len();
+                let count = problems.len();
                 bail!("{count} {} wrong", if count == 1 { "thing is" } else { "things are" });
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-fn health(rows: &[Row], wrong: &[String]) -> Report {
-    let value = json!({"healthy": wrong.is_empty(), "wrong": wrong, "nodes": rows.len()});
-    let text = if wrong.is_empty() {
-        let leads = |row: &Row| {
+fn health(rows: &[NodeRow], problems: &[String]) -> Report {
+    let value = json!({"healthy": problems.is_empty(), "wrong": problems, "nodes": rows.len()});
+    let text = if problems.is_empty() {
+        let describe_leader = |row: &NodeRow| {
             let status = row.status.as_ref().filter(|status| status.role == Role::Leader)?;
             Some(format!("{} leads {} in term {}", row.node, row.group, status.term))
         };
-        let leaders: Vec<_> = rows.iter().filter_map(leads).collect();
+        let leaders: Vec<_> = rows.iter().filter_map(describe_leader).collect();
         format!("well: {} nodes; {}", rows.len(), leaders.join("; "))
     } else {
-        format!("not well:\n  {}", wrong.join("\n  "))
+        format!("not well:\n  {}", problems.join("\n  "))
     };
-    Report::Shown(Box::new(Report::Done(text)), value)
+    Report::WithJson(Box::new(Report::Done(text)), value)
 }
 
 /// One voter, or a node that was asked for.
 #[derive(Debug, Default)]
-struct Row {
+struct NodeRow {
     /// `n0`; empty where nobody could tell.
     node: String,
     group: String,
@@ -156,32 +156,32 @@ struct Row {
     /// How many entries it lacks, as the leader knows.
     lag: Option<u64>,
     contact_ms: Option<u64>,
-    wrong: Vec<String>,
+    problems: Vec<String>,
 }
 
 /// Asks every node that is known, and then every one that those name and that was not asked.
-async fn look(context: &Context, nodes: &Nodes) -> anyhow::Result<Vec<Row>> {
-    let found = nodes.find(context).await?;
-    let mut answers = ask_status(context, found).await;
-    let asked: BTreeSet<String> = answers.iter().map(|(addr, _, _)| addr.clone()).collect();
-    let statuses: Vec<_> = answers.iter().filter_map(|(_, _, answer)| answer.as_ref().ok()).collect();
+async fn collect_rows(context: &Context, nodes: &NodeSelector) -> anyhow::Result<Vec<NodeRow>> {
+    let addrs = nodes.find(context).await?;
+    let mut responses = query_status(context, addrs).await;
+    let queried: BTreeSet<String> = responses.iter().map(|(addr, _, _)| addr.clone()).collect();
+    let statuses: Vec<_> = responses.iter().filter_map(|(_, _, response)| response.as_ref().ok()).collect();
     // A node that moved is known by its old address to those that met it before.
-    let answers_elsewhere =
+    let responds_elsewhere =
         |node: &str, group: &str| statuses.iter().any(|status| status.node == node && status.group == group);
     let others: BTreeMap<String, String> = statuses
         .iter()
         .flat_map(|status| addresses(status).map(|(node, http)| (node, http, &status.group)))
-        .filter(|(node, http, group)| !asked.contains(*http) && !answers_elsewhere(node, group))
+        .filter(|(node, http, group)| !queried.contains(*http) && !responds_elsewhere(node, group))
         .map(|(_, http, group)| (http.to_owned(), group.clone()))
         .collect();
-    answers.extend(ask_status(context, others.into_iter().collect()).await);
-    Ok(rows(answers))
+    responses.extend(query_status(context, others.into_iter().collect()).await);
+    Ok(rows(responses))
 }
 
 /// The names of the voters of `group` that can be counted on for a majority.
 pub(super) async fn available_voters(
     context: &Context,
-    nodes: &Nodes,
+    nodes: &NodeSelector,
     group: &str,
 ) -> anyhow::Result<Vec<String>> {
     let is_available = |status: &views::Status| {
@@ -191,7 +191,7 @@ pub(super) async fn available_voters(
             && !status.disk_full
             && status.drained_in_ms.is_none()
     };
-    let statuses = look(context, nodes).await?.into_iter().filter_map(|row| row.status);
+    let statuses = collect_rows(context, nodes).await?.into_iter().filter_map(|row| row.status);
     Ok(statuses.filter(is_available).map(|status| status.node).collect())
 }
 
@@ -202,30 +202,30 @@ fn addresses(status: &views::Status) -> impl Iterator<Item = (&str, &str)> {
     peers.chain(members).filter_map(|(node, http)| Some((node.as_str(), http.as_deref()?)))
 }
 
-type Answer = (String, String, anyhow::Result<views::Status>);
+type StatusResponse = (String, String, anyhow::Result<views::Status>);
 
-fn rows(answers: Vec<Answer>) -> Vec<Row> {
+fn rows(responses: Vec<StatusResponse>) -> Vec<NodeRow> {
     let statuses: Vec<views::Status> =
-        answers.iter().filter_map(|(_, _, answer)| answer.as_ref().ok().cloned()).collect();
-    let mut rows: Vec<Row> = Vec::new();
-    for (http, group, answer) in answers {
-        let mut row = Row { group, http, ..Row::default() };
-        match answer {
+        responses.iter().filter_map(|(_, _, response)| response.as_ref().ok().cloned()).collect();
+    let mut rows: Vec<NodeRow> = Vec::new();
+    for (http, group, response) in responses {
+        let mut row = NodeRow { group, http, ..NodeRow::default() };
+        match response {
             Ok(status) => {
                 (row.node, row.group) = (status.node.clone(), status.group.clone());
-                row.wrong.clone_from(&status.alarms);
-                if row.wrong.is_empty() {
-                    row.wrong.extend(status.fatal.clone());
+                row.problems.clone_from(&status.alarms);
+                if row.problems.is_empty() {
+                    row.problems.extend(status.fatal.clone());
                 }
                 row.status = Some(status);
             }
             Err(error) => {
-                let named = statuses.iter().find_map(|status| {
+                let identity = statuses.iter().find_map(|status| {
                     let (node, _) = addresses(status).find(|(_, http)| *http == row.http)?;
                     Some((node.to_owned(), status.group.clone()))
                 });
-                (row.node, row.group) = named.unwrap_or((String::new(), row.group));
-                row.wrong.push(format!("{error:#}"));
+                (row.node, row.group) = identity.unwrap_or((String::new(), row.group));
+                row.problems.push(format!("{error:#}"));
             }
         }
         rows.push(row);
@@ -235,14 +235,14 @@ fn rows(answers: Vec<Answer>) -> Vec<Row> {
     for status in &statuses {
         for voter in &status.voters {
             if !rows.iter().any(|row| row.group == status.group && row.node == *voter) {
-                let wrong = vec!["no node knows its HTTP address".to_owned()];
+                let problems = vec!["no node knows its HTTP address".to_owned()];
                 let (node, group) = (voter.clone(), status.group.clone());
-                rows.push(Row { node, group, wrong, ..Row::default() });
+                rows.push(NodeRow { node, group, problems, ..NodeRow::default() });
             }
         }
     }
     for row in &mut rows {
-        complete(row, &statuses);
+        add_leader_view(row, &statuses);
     }
     rows.sort_by(|one, other| {
         (&one.group, &one.node, &one.http).cmp(&(&other.group, &other.node, &other.http))
@@ -251,66 +251,68 @@ fn rows(answers: Vec<Answer>) -> Vec<Row> {
 }
 
 /// Of the addresses of one node only one that answers counts, or the first if none does.
-fn drop_former_addresses(rows: &mut Vec<Row>) {
-    let node = |row: &Row| (row.group.clone(), row.node.clone());
-    let mut told: BTreeSet<_> = rows.iter().filter(|row| row.status.is_some()).map(node).collect();
-    rows.retain(|row| row.status.is_some() || row.node.is_empty() || told.insert(node(row)));
+fn drop_former_addresses(rows: &mut Vec<NodeRow>) {
+    let node = |row: &NodeRow| (row.group.clone(), row.node.clone());
+    let mut seen: BTreeSet<_> = rows.iter().filter(|row| row.status.is_some()).map(node).collect();
+    rows.retain(|row| row.status.is_some() || row.node.is_empty() || seen.insert(node(row)));
 }
 
 /// Adds what the leader knows of a node.
-fn complete(row: &mut Row, statuses: &[views::Status]) {
+fn add_leader_view(row: &mut NodeRow, statuses: &[views::Status]) {
     let leader = statuses.iter().find(|status| status.role == Role::Leader && status.group == row.group);
     let Some(leader) = leader else { return };
     if let Some(peer) = leader.peers.iter().find(|peer| peer.id == row.node) {
         (row.lag, row.contact_ms) = (peer.lag_entries, peer.last_contact_ms);
     }
     let member = leader.members.iter().find(|member| member.id == row.node);
-    row.wrong.extend(member.and_then(|member| member.error.clone()));
+    row.problems.extend(member.and_then(|member| member.error.clone()));
 }
 
 /// Everything that is wrong, each with whom it concerns.
-fn wrong(rows: &[Row]) -> Vec<String> {
-    let mut wrong: Vec<String> = Vec::new();
+fn problems(rows: &[NodeRow]) -> Vec<String> {
+    let mut problems: Vec<String> = Vec::new();
     for row in rows {
-        let who = if row.node.is_empty() { &row.http } else { &row.node };
-        wrong.extend(row.wrong.iter().map(|what| format!("{who} of {}: {what}", row.group)));
+        let subject = if row.node.is_empty() { &row.http } else { &row.node };
+        problems.extend(row.problems.iter().map(|problem| format!("{subject} of {}: {problem}", row.group)));
     }
     let groups: BTreeSet<&str> = rows.iter().map(|row| row.group.as_str()).collect();
     for group in groups {
-        let leads = |row: &Row| row.group == group && row.status.as_ref().is_some_and(views::Status::leads);
-        if !rows.iter().any(leads) {
-            wrong.push(format!("nobody leads {group}"));
+        let is_leader = |row: &NodeRow| {
+            row.group == group && row.status.as_ref().is_some_and(views::Status::is_ready_leader)
+        };
+        if !rows.iter().any(is_leader) {
+            problems.push(format!("nobody leads {group}"));
         }
     }
-    wrong
+    problems
 }
 
-/// Client addresses of voters that a node knows and `known` does not name, with node and cause; for `clusterList`.
-pub(super) async fn absent(
+/// Client addresses of voters that a node knows and `registered` does not name, with node and cause; for `clusterList`.
+pub(super) async fn unregistered(
     context: &Context,
     nodes: &[(String, String)],
-    known: &BTreeSet<String>,
+    registered: &BTreeSet<String>,
 ) -> BTreeMap<String, (String, String)> {
-    let mut absent = BTreeMap::new();
-    for (_, _, answer) in ask_status(context, nodes.to_vec()).await {
-        let Ok(status) = answer else { continue };
+    let mut unregistered = BTreeMap::new();
+    for (_, _, response) in query_status(context, nodes.to_vec()).await {
+        let Ok(status) = response else { continue };
         for peer in status.peers {
-            if let Some(addr) = peer.remoting.filter(|addr| !known.contains(addr)) {
-                let told = absent.entry(addr).or_insert_with(|| (peer.id, String::new()));
+            if let Some(addr) = peer.remoting.filter(|addr| !registered.contains(addr)) {
+                let entry = unregistered.entry(addr).or_insert_with(|| (peer.id, String::new()));
                 if let Some(cause) = peer.error {
-                    told.1 = cause;
+                    entry.1 = cause;
                 }
             }
         }
     }
-    absent
+    unregistered
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn answer(http: &str, group: &str, status: Value) -> Answer {
+    fn response(http: &str, group: &str, status: Value) -> StatusResponse {
         (http.to_owned(), group.to_owned(), Ok(serde_json::from_value(status).unwrap()))
     }
 
@@ -325,45 +327,45 @@ mod tests {
         let peers = json!([{"id": "n1", "http": "h:1", "lagEntries": 3, "lastContactMs": 9}, {"id": "n2", "lagEntries": null}]);
         let members = json!([{"id": "n0"}, {"id": "n1"}, {"id": "n2", "error": "nothing listens at h:2"}]);
         let follower = json!({"node": "n1", "group": "g", "role": "follower", "alarms": [], "peers": [], "voters": ["n0", "n1", "n2"]});
-        let answers = vec![answer("h:0", "g", leader(&peers, &members)), answer("h:1", "", follower)];
-        let rows = rows(answers);
+        let responses = vec![response("h:0", "g", leader(&peers, &members)), response("h:1", "", follower)];
+        let rows = rows(responses);
         let shown: Vec<_> = rows.iter().map(|row| (row.node.as_str(), row.lag)).collect();
         assert_eq!(shown, [("n0", None), ("n1", Some(3)), ("n2", None)]);
         let expected = ["n2 of g: no node knows its HTTP address", "n2 of g: nothing listens at h:2"];
-        assert_eq!(wrong(&rows), expected);
-        assert!(health(&rows, &wrong(&rows)).to_text().starts_with("not well:\n  n2 of g: no node"));
+        assert_eq!(problems(&rows), expected);
+        assert!(health(&rows, &problems(&rows)).to_text().starts_with("not well:\n  n2 of g: no node"));
     }
 
     #[test]
     fn a_node_that_does_not_answer_is_named_by_its_peers() {
         let peers = json!([{"id": "n1", "http": "h:1"}, {"id": "n2", "http": "h:2"}]);
-        let answers = vec![
-            answer("h:0", "g", leader(&peers, &json!([]))),
+        let responses = vec![
+            response("h:0", "g", leader(&peers, &json!([]))),
             ("h:1".to_owned(), "g".to_owned(), Err(anyhow::anyhow!("no answer"))),
-            answer("h:2", "g", json!({"node": "n2", "group": "g", "alarms": ["fenced"]})),
+            response("h:2", "g", json!({"node": "n2", "group": "g", "alarms": ["fenced"]})),
         ];
-        assert_eq!(wrong(&rows(answers)), ["n1 of g: no answer", "n2 of g: fenced"]);
+        assert_eq!(problems(&rows(responses)), ["n1 of g: no answer", "n2 of g: fenced"]);
     }
 
     #[test]
-    fn a_node_that_has_moved_is_well() {
+    fn a_node_that_has_moved_is_healthy() {
         let members = json!([{"id": "n1", "http": "new:1"}]);
-        let met = json!([{"id": "n1", "http": "old:1"}]);
+        let peers_seen = json!([{"id": "n1", "http": "old:1"}]);
         let n0 = json!({"node": "n0", "group": "g", "role": "leader", "ready": true, "alarms": [], "voters": ["n0", "n1"],
-            "peers": met, "membership": members});
+            "peers": peers_seen, "membership": members});
         let n1 =
             json!({"node": "n1", "group": "g", "role": "follower", "alarms": [], "voters": ["n0", "n1"]});
         let gone = ("old:1".to_owned(), "g".to_owned(), Err(anyhow::anyhow!("no answer")));
-        let rows = rows(vec![answer("h:0", "g", n0), gone, answer("new:1", "g", n1)]);
-        assert_eq!(wrong(&rows), [""; 0]);
+        let rows = rows(vec![response("h:0", "g", n0), gone, response("new:1", "g", n1)]);
+        assert_eq!(problems(&rows), [""; 0]);
         assert_eq!(rows.len(), 2);
     }
 
     #[test]
-    fn a_group_without_a_leader_is_not_well() {
+    fn a_group_without_a_leader_is_unhealthy() {
         let follower =
             json!({"node": "n1", "group": "g", "role": "follower", "alarms": [], "voters": ["n1"]});
-        let rows = rows(vec![answer("h:1", "g", follower)]);
-        assert_eq!(wrong(&rows), ["nobody leads g"]);
+        let rows = rows(vec![response("h:1", "g", follower)]);
+        assert_eq!(problems(&rows), ["nobody leads g"]);
     }
 }

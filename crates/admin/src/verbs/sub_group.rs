@@ -88,13 +88,13 @@ impl Verb for UpdateSubGroup {
         }
         let mut classic: Vec<_> =
             addrs.iter().map(|addr| format!("create subscription group to {addr} success.")).collect();
-        classic.push(in_java(&config)?);
+        classic.push(java_string(&config)?);
         Ok(Report::done(format!("group {} is set at {}", self.group, addrs.join(", ")), classic.join("\n")))
     }
 }
 
 /// As RocketMQ prints a group's configuration.
-fn in_java(config: &SubscriptionGroupConfig) -> anyhow::Result<String> {
+fn java_string(config: &SubscriptionGroupConfig) -> anyhow::Result<String> {
     let config = serde_json::to_value(config)?;
     let fields = config.as_object().into_iter().flatten();
     let fields: Vec<_> = fields.map(|(name, value)| format!("{name}={}", plain(value))).collect();
@@ -132,11 +132,12 @@ impl Verb for DeleteSubGroup {
                 admin.delete_topic(cluster, &topic).await?;
             }
         }
-        let of =
+        let in_cluster =
             target.cluster.as_ref().map_or_else(String::new, |cluster| format!(" in cluster [{cluster}]"));
         let group = &self.group;
-        let line =
-            |addr: &String| format!("delete subscription group [{group}] from broker [{addr}]{of} success.");
+        let line = |addr: &String| {
+            format!("delete subscription group [{group}] from broker [{addr}]{in_cluster} success.")
+        };
         let classic: Vec<_> = addrs.iter().map(line).collect();
         Ok(Report::done(format!("group {group} is removed from {}", addrs.join(", ")), classic.join("\n")))
     }
@@ -158,7 +159,7 @@ impl Verb for GetConsumerConfig {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
         let info = admin.cluster_info().await?;
-        let mut found = Vec::new();
+        let mut group_configs = Vec::new();
         for data in info.broker_addr_table.values() {
             let Some(addr) = data.leader_addr() else { continue };
             let mut configs = admin.group_configs_at(addr).await?.subscription_group_table;
@@ -166,13 +167,14 @@ impl Verb for GetConsumerConfig {
                 let mut config = serde_json::to_value(config)?;
                 config["cluster"] = json!(data.cluster);
                 config["brokerName"] = json!(data.broker_name);
-                found.push(config);
+                group_configs.push(config);
             }
         }
-        if found.is_empty() {
+        if group_configs.is_empty() {
             bail!("no broker group knows consumer group {}", self.group);
         }
-        let facts: Vec<_> = found.iter().map(|config| Report::facts(config.clone()).to_text()).collect();
-        Ok(Report::Shown(Box::new(Report::Done(facts.join("\n\n"))), Value::Array(found)))
+        let texts: Vec<_> =
+            group_configs.iter().map(|config| Report::fields(config.clone()).to_text()).collect();
+        Ok(Report::WithJson(Box::new(Report::Done(texts.join("\n\n"))), Value::Array(group_configs)))
     }
 }

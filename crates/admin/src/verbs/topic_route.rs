@@ -98,9 +98,9 @@ fn as_json(route: &TopicRouteData) -> String {
 /// As RocketMQ's tool lists it with `-l`.
 fn list(route: &TopicRouteData) -> String {
     const FORMAT: &str = "%-45s %-32s %-50s %-10s %-11s %-5s";
-    const RULE: usize = 158;
-    let heads = ["#ClusterName", "#BrokerName", "#BrokerAddrs", "#ReadQueue", "#WriteQueue", "#Perm"];
-    let mut lines = vec![printf(FORMAT, heads)];
+    const RULE_WIDTH: usize = 158;
+    let headers = ["#ClusterName", "#BrokerName", "#BrokerAddrs", "#ReadQueue", "#WriteQueue", "#Perm"];
+    let mut lines = vec![printf(FORMAT, headers)];
     let (mut reads, mut writes) = (0, 0);
     for data in &route.queue_datas {
         let group = route.broker_datas.iter().find(|group| group.broker_name == data.broker_name);
@@ -117,7 +117,7 @@ fn list(route: &TopicRouteData) -> String {
         lines.push(printf(FORMAT, cells));
         (reads, writes) = (reads + data.read_queue_nums, writes + data.write_queue_nums);
     }
-    lines.push("-".repeat(RULE));
+    lines.push("-".repeat(RULE_WIDTH));
     let total =
         ["Total:", &route.queue_datas.len().to_string(), "", &reads.to_string(), &writes.to_string(), ""];
     lines.push(printf(FORMAT, total));

@@ -51,17 +51,18 @@ impl Verb for TopicStatus {
             ("maxOffset", "Max offset"),
             ("lastUpdated", "Last message"),
         ]);
-        for (queue, ends) in &stats.offset_table {
+        for (queue, offsets) in &stats.offset_table {
             table.push(vec![
                 json!(queue.broker_name),
                 json!(queue.queue_id),
-                json!(ends.min_offset),
-                json!(ends.max_offset),
-                json!(time::text_or_nothing(ends.last_update_timestamp)),
+                json!(offsets.min_offset),
+                json!(offsets.max_offset),
+                json!(time::format_or_empty(offsets.last_update_timestamp)),
             ]);
         }
-        let messages: i64 = stats.offset_table.values().map(|ends| ends.max_offset - ends.min_offset).sum();
+        let messages: i64 =
+            stats.offset_table.values().map(|offsets| offsets.max_offset - offsets.min_offset).sum();
         let total = json!({"messages": messages, "topicPutTps": stats.topic_put_tps});
-        Ok(Report::Parts(vec![("queues", Report::Table(table)), ("total", Report::facts(total))]))
+        Ok(Report::Sections(vec![("queues", Report::Table(table)), ("total", Report::fields(total))]))
     }
 }

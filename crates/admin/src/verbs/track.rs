@@ -7,7 +7,7 @@ use client::protocol::command::heartbeat::{ConsumeType, MessageModel};
 use client::{Admin, ClientError, ReceivedMessage};
 use serde_json::{Value, json};
 
-use super::leader::Nodes;
+use super::leader::NodeSelector;
 use crate::charset::Charset;
 use crate::context::Context;
 use crate::report::{self, Report, Table};
@@ -19,44 +19,44 @@ pub(super) async fn with_track(
     charset: Charset,
 ) -> anyhow::Result<Report> {
     let admin = context.admin().await?;
-    let mut parts = vec![("message", Report::facts(report::message_value(message, charset)))];
+    let mut sections = vec![("message", Report::fields(report::message_value(message, charset)))];
     let mut table = Table::new(&[("consumerGroup", "Consumer group"), ("track", "Has it")]);
     // A topic that is gone has no groups to ask for; the message is worth showing all the same.
     for group in admin.groups_of_topic(&message.topic).await.unwrap_or_default() {
         let mut track = track(admin, message, &group).await.unwrap_or_else(|error| error.to_string());
         if track == CONSUMED
-            && let Some(who) = skipped_by(context, message, &group).await
+            && let Some(skipped) = skipped_by(context, message, &group).await
         {
-            track = who;
+            track = skipped;
         }
         table.push(vec![json!(group), Value::from(track)]);
     }
-    parts.push(("track", Report::Table(table)));
-    Ok(Report::Parts(parts))
+    sections.push(("track", Report::Table(table)));
+    Ok(Report::Sections(sections))
 }
 
 /// The word for a message that lies before a group's offset.
 const CONSUMED: &str = "CONSUMED";
 /// How long a node may take to tell what happened to it.
-const EVENTS_WITHIN: Duration = Duration::from_secs(1);
+const EVENTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Who moved the group past the message, and when, as far as the nodes remember: then nobody may have consumed it.
 async fn skipped_by(context: &Context, message: &ReceivedMessage, group: &str) -> Option<String> {
     let net = context.config().platform.net;
-    for (addr, _) in Nodes::default().find(context).await.ok()? {
-        let Ok(answer) = web::client::get(&*net, &addr, "/events", EVENTS_WITHIN).await else { continue };
-        let answer = answer.json();
+    for (addr, _) in NodeSelector::default().find(context).await.ok()? {
+        let Ok(response) = web::client::get(&*net, &addr, "/events", EVENTS_TIMEOUT).await else { continue };
+        let response = response.json();
         let skips = |event: &&Value| {
-            let is_it =
+            let is_match =
                 event["kind"] == "offsets" && event["group"] == group && event["topic"] == message.topic;
-            let passes = |queue: &Value| {
+            let covers_message = |queue: &Value| {
                 let from = queue["from"].as_i64().unwrap_or(0);
                 queue["queueId"] == message.queue.queue_id
                     && (from..queue["to"].as_i64().unwrap_or(0)).contains(&message.queue_offset)
             };
-            is_it && event["queues"].as_array().into_iter().flatten().any(passes)
+            is_match && event["queues"].as_array().into_iter().flatten().any(covers_message)
         };
-        if let Some(event) = answer["events"].as_array().into_iter().flatten().rfind(skips) {
+        if let Some(event) = response["events"].as_array().into_iter().flatten().rfind(skips) {
             let text = |name: &str| event[name].as_str().unwrap_or("?").to_owned();
             return Some(format!("SKIPPED by {} at {}", text("by"), text("at")));
         }
@@ -88,9 +88,9 @@ async fn track(admin: &Admin, message: &ReceivedMessage, group: &str) -> Result<
             && queue.topic == message.queue.topic
             && offsets.consumer_offset > message.queue_offset
     });
-    let is_filtered = subscription.is_some_and(|of| {
+    let is_filtered = subscription.is_some_and(|data| {
         let tag = message.tag().unwrap_or_default();
-        !of.tags_set.is_empty() && !of.tags_set.iter().any(|wanted| wanted == tag)
+        !data.tags_set.is_empty() && !data.tags_set.iter().any(|subscribed| subscribed == tag)
     });
     Ok(match (is_consumed, is_filtered) {
         (true, true) => "CONSUMED_BUT_FILTERED",

@@ -76,11 +76,11 @@ impl Verb for UpdateTopic {
                 broker_names.map(|name| format!("{name}:{}", self.write_queues)).collect();
             let conf = conf.join(";");
             admin.put_kv(names::ORDER_TOPIC_NAMESPACE, &self.topic, &conf).await?;
-            let whose = if self.target.broker.is_some() { "broker" } else { "cluster" };
-            classic.push(format!("set {whose} orderConf. isOrder=true, orderConf=[{conf}]"));
+            let scope = if self.target.broker.is_some() { "broker" } else { "cluster" };
+            classic.push(format!("set {scope} orderConf. isOrder=true, orderConf=[{conf}]"));
         }
-        classic.push(in_java(&config));
-        let ours = format!(
+        classic.push(java_string(&config));
+        let message = format!(
             "topic {} has {} queues to read, {} to write, permission {}, at {}",
             self.topic,
             self.read_queues,
@@ -88,12 +88,12 @@ impl Verb for UpdateTopic {
             perm::text(self.perm),
             addrs.join(", ")
         );
-        Ok(Report::done(ours, classic.join("\n")))
+        Ok(Report::done(message, classic.join("\n")))
     }
 }
 
 /// As RocketMQ prints a topic's configuration.
-fn in_java(config: &TopicConfig) -> String {
+fn java_string(config: &TopicConfig) -> String {
     let attributes: Vec<_> =
         config.attributes.iter().map(|(name, value)| format!("{name}={value}")).collect();
     format!(

@@ -7,17 +7,17 @@ use std::sync::Arc;
 use super::log::Log;
 
 /// Length of what follows the head, number of the entry, checksum.
-pub(super) const HEAD_BYTES: usize = 16;
+pub(super) const HEADER_BYTES: usize = 16;
 
 /// An entry's head: its number and how many bytes it has with the head; `None` until it is all there.
-fn whole(bytes: &[u8]) -> Option<(u64, usize)> {
-    let head = bytes.get(..HEAD_BYTES)?;
-    let length = u32::from_be_bytes(head[..4].try_into().expect("four bytes")) as usize;
-    let number = u64::from_be_bytes(head[4..12].try_into().expect("eight bytes"));
-    let entry = bytes.get(HEAD_BYTES..HEAD_BYTES + length)?;
-    let checksum = u32::from_be_bytes(head[12..].try_into().expect("four bytes"));
+fn parse_entry(bytes: &[u8]) -> Option<(u64, usize)> {
+    let header = bytes.get(..HEADER_BYTES)?;
+    let length = u32::from_be_bytes(header[..4].try_into().expect("four bytes")) as usize;
+    let index = u64::from_be_bytes(header[4..12].try_into().expect("eight bytes"));
+    let entry = bytes.get(HEADER_BYTES..HEADER_BYTES + length)?;
+    let checksum = u32::from_be_bytes(header[12..].try_into().expect("four bytes"));
     assert_eq!(crc32c::crc32c(entry), checksum, "an entry changed on its way");
-    Some((number, HEAD_BYTES + length))
+    Some((index, HEADER_BYTES + length))
 }
 
 /// Serves one leader on a thread of its own, until that is gone.
@@ -41,8 +41,8 @@ fn follow(listener: &TcpListener, log: &Log) -> io::Result<()> {
         }
         filled += read;
         let (mut used, mut last) = (0, None);
-        while let Some((number, bytes)) = whole(&input[used..filled]) {
-            (last, used) = (Some(number), used + bytes);
+        while let Some((index, bytes)) = parse_entry(&input[used..filled]) {
+            (last, used) = (Some(index), used + bytes);
         }
         if let Some(last) = last {
             log.append(&input[..used])?;

@@ -12,13 +12,13 @@ use protocol::frame;
 use rustix::event::epoll;
 use rustix::fd::OwnedFd;
 
-use super::follower::HEAD_BYTES;
+use super::follower::HEADER_BYTES;
 use super::log::Log;
 
 /// Entries on the way at a time. More make each smaller, and each costs three syncs.
 const WINDOW: usize = 3;
 
-const DOOR: u64 = 0;
+const LISTENER: u64 = 0;
 const SYNCED: u64 = 1;
 const FIRST_FOLLOWER: u64 = 2;
 const FIRST_CLIENT: u64 = 4;
@@ -31,30 +31,30 @@ struct Client {
 
 /// One entry on the way: its number, and whom to answer what.
 struct Entry {
-    number: u64,
-    asked: Vec<(usize, i32)>,
+    index: u64,
+    requests: Vec<(usize, i32)>,
 }
 
 struct Leader {
     epoll: OwnedFd,
-    door: TcpListener,
+    listener: TcpListener,
     followers: [TcpStream; 2],
     /// The last entry that each log has: the own one and those of the followers.
-    stored: [u64; 3],
+    durable_index: [u64; 3],
     log: Arc<Log>,
     to_sync: Sender<u64>,
     synced: Receiver<u64>,
     /// Rings when the own log was synced.
-    bell: UnixStream,
+    wakeup_rx: UnixStream,
     clients: Vec<Option<Client>>,
-    next: Vec<u8>,
-    asked: Vec<(usize, i32)>,
-    on_the_way: VecDeque<Entry>,
-    number: u64,
+    next_entry: Vec<u8>,
+    requests: Vec<(usize, i32)>,
+    in_flight: VecDeque<Entry>,
+    last_index: u64,
 }
 
-/// Serves `door` on a thread of its own, until the process ends.
-pub(super) fn start(door: TcpListener, followers: [SocketAddr; 2], log: Arc<Log>) -> io::Result<()> {
+/// Serves `listener` on a thread of its own, until the process ends.
+pub(super) fn start(listener: TcpListener, followers: [SocketAddr; 2], log: Arc<Log>) -> io::Result<()> {
     let connect = |addr| {
         let stream = TcpStream::connect(addr)?;
         stream.set_nodelay(true)?;
@@ -62,48 +62,50 @@ pub(super) fn start(door: TcpListener, followers: [SocketAddr; 2], log: Arc<Log>
     };
     let followers = [connect(followers[0])?, connect(followers[1])?];
     let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-    let (bell, rope) = UnixStream::pair()?;
-    bell.set_nonblocking(true)?;
-    door.set_nonblocking(true)?;
+    let (wakeup_rx, wakeup_tx) = UnixStream::pair()?;
+    wakeup_rx.set_nonblocking(true)?;
+    listener.set_nonblocking(true)?;
     let watch = |fd: &dyn std::os::fd::AsFd, number| {
         epoll::add(&epoll, fd.as_fd(), epoll::EventData::new_u64(number), epoll::EventFlags::IN)
     };
-    watch(&door, DOOR)?;
-    watch(&bell, SYNCED)?;
+    watch(&listener, LISTENER)?;
+    watch(&wakeup_rx, SYNCED)?;
     for (follower, number) in followers.iter().zip(FIRST_FOLLOWER..) {
         watch(follower, number)?;
     }
     let (to_sync, syncs) = channel();
     let (has_synced, synced) = channel();
-    let own = Arc::clone(&log);
-    std::thread::Builder::new().name("sync".into()).spawn(move || sync(&own, &syncs, &has_synced, rope))?;
+    let local_log = Arc::clone(&log);
+    std::thread::Builder::new()
+        .name("sync".into())
+        .spawn(move || sync(&local_log, &syncs, &has_synced, wakeup_tx))?;
     let leader = Leader {
         epoll,
-        door,
+        listener,
         followers,
-        stored: [0; 3],
+        durable_index: [0; 3],
         log,
         to_sync,
         synced,
-        bell,
+        wakeup_rx,
         clients: Vec::new(),
-        next: vec![0; HEAD_BYTES],
-        asked: Vec::new(),
-        on_the_way: VecDeque::new(),
-        number: 0,
+        next_entry: vec![0; HEADER_BYTES],
+        requests: Vec::new(),
+        in_flight: VecDeque::new(),
+        last_index: 0,
     };
     std::thread::Builder::new().name("leader".into()).spawn(move || leader.run())?;
     Ok(())
 }
 
 /// Syncs the leader's log; several entries that came meanwhile at once.
-fn sync(log: &Log, wanted: &Receiver<u64>, done: &Sender<u64>, mut rope: UnixStream) {
-    while let Ok(first) = wanted.recv() {
-        let last = wanted.try_iter().last().unwrap_or(first);
+fn sync(log: &Log, requests: &Receiver<u64>, done: &Sender<u64>, mut wakeup_tx: UnixStream) {
+    while let Ok(first) = requests.recv() {
+        let last = requests.try_iter().last().unwrap_or(first);
         if log.sync().is_err() || done.send(last).is_err() {
             return;
         }
-        let _ = rope.write(&[0]);
+        let _ = wakeup_tx.write(&[0]);
     }
 }
 
@@ -115,24 +117,27 @@ impl Leader {
             epoll::wait(&self.epoll, rustix::buffer::spare_capacity(&mut events), None)?;
             for event in &events {
                 match event.data.u64() {
-                    DOOR => self.accept()?,
+                    LISTENER => self.accept()?,
                     SYNCED => {
-                        let _ = self.bell.read(&mut [0; 64]);
-                        self.stored[0] = self.synced.try_iter().last().unwrap_or(self.stored[0]);
+                        let _ = self.wakeup_rx.read(&mut [0; 64]);
+                        self.durable_index[0] =
+                            self.synced.try_iter().last().unwrap_or(self.durable_index[0]);
                     }
-                    number @ FIRST_FOLLOWER..FIRST_CLIENT => self.hear((number - FIRST_FOLLOWER) as usize)?,
-                    number => self.take((number - FIRST_CLIENT) as usize)?,
+                    number @ FIRST_FOLLOWER..FIRST_CLIENT => {
+                        self.read_ack((number - FIRST_FOLLOWER) as usize)?
+                    }
+                    number => self.read_requests((number - FIRST_CLIENT) as usize)?,
                 }
             }
-            self.answer();
-            if !self.asked.is_empty() && self.on_the_way.len() < WINDOW {
-                self.store()?;
+            self.respond();
+            if !self.requests.is_empty() && self.in_flight.len() < WINDOW {
+                self.append_entry()?;
             }
         }
     }
 
     fn accept(&mut self) -> io::Result<()> {
-        while let Ok((stream, _)) = self.door.accept() {
+        while let Ok((stream, _)) = self.listener.accept() {
             stream.set_nodelay(true)?;
             let number = FIRST_CLIENT + self.clients.len() as u64;
             epoll::add(&self.epoll, &stream, epoll::EventData::new_u64(number), epoll::EventFlags::IN)?;
@@ -142,19 +147,19 @@ impl Leader {
     }
 
     /// A follower says how far it is.
-    fn hear(&mut self, follower: usize) -> io::Result<()> {
+    fn read_ack(&mut self, follower: usize) -> io::Result<()> {
         let mut number = [0; 8];
         self.followers[follower].read_exact(&mut number)?;
-        self.stored[follower + 1] = u64::from_be_bytes(number);
+        self.durable_index[follower + 1] = u64::from_be_bytes(number);
         Ok(())
     }
 
     /// Takes what a client has sent into the next entry.
-    fn take(&mut self, number: usize) -> io::Result<()> {
+    fn read_requests(&mut self, number: usize) -> io::Result<()> {
         let Some(client) = &mut self.clients[number] else { return Ok(()) };
-        let begin = client.input.len();
-        client.input.resize(begin + (1 << 18), 0);
-        let read = match client.stream.read(&mut client.input[begin..]) {
+        let start = client.input.len();
+        client.input.resize(start + (1 << 18), 0);
+        let read = match client.stream.read(&mut client.input[start..]) {
             Ok(read) => read,
             Err(error) if error.kind() == ErrorKind::Interrupted => 0,
             Err(_) => {
@@ -162,7 +167,7 @@ impl Leader {
                 return Ok(());
             }
         };
-        client.input.truncate(begin + read);
+        client.input.truncate(start + read);
         if read == 0 {
             self.clients[number] = None;
             return Ok(());
@@ -171,39 +176,41 @@ impl Leader {
             if client.input.len() < bytes {
                 break;
             }
-            self.next.extend_from_slice(&client.input[..bytes]);
+            self.next_entry.extend_from_slice(&client.input[..bytes]);
             let request = frame::decode(&mut client.input).map_err(io::Error::other)?;
-            self.asked.extend(request.map(|request| (number, request.opaque)));
+            self.requests.extend(request.map(|request| (number, request.opaque)));
         }
         Ok(())
     }
 
-    fn store(&mut self) -> io::Result<()> {
-        self.number += 1;
-        let (head, entry) = self.next.split_at_mut(HEAD_BYTES);
-        head[..4].copy_from_slice(&(entry.len() as u32).to_be_bytes());
-        head[4..12].copy_from_slice(&self.number.to_be_bytes());
-        head[12..].copy_from_slice(&crc32c::crc32c(entry).to_be_bytes());
+    fn append_entry(&mut self) -> io::Result<()> {
+        self.last_index += 1;
+        let (header, entry) = self.next_entry.split_at_mut(HEADER_BYTES);
+        header[..4].copy_from_slice(&(entry.len() as u32).to_be_bytes());
+        header[4..12].copy_from_slice(&self.last_index.to_be_bytes());
+        header[12..].copy_from_slice(&crc32c::crc32c(entry).to_be_bytes());
         for follower in &mut self.followers {
-            follower.write_all(&self.next)?;
+            follower.write_all(&self.next_entry)?;
         }
-        self.log.append(&self.next)?;
-        let _ = self.to_sync.send(self.number);
-        self.on_the_way.push_back(Entry { number: self.number, asked: std::mem::take(&mut self.asked) });
-        self.next.truncate(HEAD_BYTES);
+        self.log.append(&self.next_entry)?;
+        let _ = self.to_sync.send(self.last_index);
+        self.in_flight
+            .push_back(Entry { index: self.last_index, requests: std::mem::take(&mut self.requests) });
+        self.next_entry.truncate(HEADER_BYTES);
         Ok(())
     }
 
     /// Answers what two of three logs have.
-    fn answer(&mut self) {
-        let mut stored = self.stored;
-        stored.sort_unstable();
-        let mut offset = self.number;
-        while self.on_the_way.front().is_some_and(|entry| entry.number <= stored[1]) {
-            for (client, opaque) in self.on_the_way.pop_front().map(|entry| entry.asked).unwrap_or_default() {
+    fn respond(&mut self) {
+        let mut durable_index = self.durable_index;
+        durable_index.sort_unstable();
+        let mut offset = self.last_index;
+        while self.in_flight.front().is_some_and(|entry| entry.index <= durable_index[1]) {
+            for (client, opaque) in self.in_flight.pop_front().map(|entry| entry.requests).unwrap_or_default()
+            {
                 offset += 1;
                 if let Some(client) = &mut self.clients[client] {
-                    write_answer(&mut client.output, opaque, offset);
+                    write_response(&mut client.output, opaque, offset);
                 }
             }
         }
@@ -215,8 +222,8 @@ impl Leader {
 }
 
 /// As a broker answers a send.
-fn write_answer(out: &mut Vec<u8>, opaque: i32, offset: u64) {
-    let begin = out.len();
+fn write_response(out: &mut Vec<u8>, opaque: i32, offset: u64) {
+    let start = out.len();
     out.extend_from_slice(&[0; 8]);
     let _ = write!(
         out,
@@ -224,9 +231,9 @@ fn write_answer(out: &mut Vec<u8>, opaque: i32, offset: u64) {
          \"MSG_REGION\":\"DefaultRegion\",\"TRACE_ON\":\"true\"}},\"flag\":1,\"language\":\"JAVA\",\"opaque\":{opaque},\
          \"serializeTypeCurrentRPC\":\"JSON\",\"version\":475}}"
     );
-    let header_bytes = (out.len() - begin - 8) as u32;
-    out[begin..begin + 4].copy_from_slice(&(header_bytes + 4).to_be_bytes());
-    out[begin + 4..begin + 8].copy_from_slice(&header_bytes.to_be_bytes());
+    let header_bytes = (out.len() - start - 8) as u32;
+    out[start..start + 4].copy_from_slice(&(header_bytes + 4).to_be_bytes());
+    out[start + 4..start + 8].copy_from_slice(&header_bytes.to_be_bytes());
 }
 
 #[cfg(test)]
@@ -234,10 +241,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_a_frame() {
+    fn a_response_is_a_valid_frame() {
         let mut out = Vec::new();
-        write_answer(&mut out, 7, 9);
-        let answer = frame::decode(&mut BytesMut::from(&out[..])).unwrap().unwrap();
-        assert_eq!((answer.opaque, answer.code, answer.is_response()), (7, 0, true));
+        write_response(&mut out, 7, 9);
+        let response = frame::decode(&mut BytesMut::from(&out[..])).unwrap().unwrap();
+        assert_eq!((response.opaque, response.code, response.is_response()), (7, 0, true));
     }
 }

@@ -7,9 +7,9 @@ use anyhow::{Context, Result, bail, ensure};
 use platform::{Disk, OsDisk, PortBlock, TokioNet};
 use rustix::process::Signal;
 
-use super::{Cluster, GROUP_NAME, Member, WAIT, end, own_host, text};
-use crate::process::Surroundings;
-use crate::view::Run;
+use super::{Cluster, GROUP_NAME, Member, WAIT_TIMEOUT, own_host, properties_text, terminate};
+use crate::process::Environment;
+use crate::view::ProcessState;
 use crate::{files, wait};
 
 const NAMESRV_PORT: u16 = 1;
@@ -65,7 +65,7 @@ impl Cluster {
     /// Starts a proxy in front of this cluster and waits until it is ready.
     ///
     /// # Errors
-    /// If it does not start, or is not ready within [`WAIT`].
+    /// If it does not start, or is not ready within [`WAIT_TIMEOUT`].
     pub async fn start_proxy(&self, options: ClientProxyOptions) -> Result<ClientProxy> {
         let proxy = self.prepare_proxy(options)?;
         proxy.start().await?;
@@ -102,7 +102,7 @@ impl Cluster {
         ];
         let defaults = defaults.map(|(name, value)| (name.to_owned(), value));
         let all: Vec<_> = defaults.into_iter().chain(properties).collect();
-        files::write(&proxy.member.config, &text(&all))?;
+        files::write(&proxy.member.config, &properties_text(&all))?;
         Ok(proxy)
     }
 }
@@ -146,12 +146,13 @@ impl ClientProxy {
 
     /// Whether the process is running.
     pub fn is_running(&self) -> bool {
-        self.member.look() == Run::Up
+        self.member.poll_state() == ProcessState::Up
     }
 
     /// The exit status, if the process ended without being killed or stopped from here.
     pub fn unexpected_exit(&self) -> Option<String> {
-        (self.member.look() == Run::Ended).then(|| self.member.state().ending.clone().unwrap_or_default())
+        (self.member.poll_state() == ProcessState::Crashed)
+            .then(|| self.member.state().exit_status.clone().unwrap_or_default())
     }
 
     /// Starts the process, without waiting for it to become ready.
@@ -159,10 +160,10 @@ impl ClientProxy {
     /// # Errors
     /// If it is running already, or cannot be started.
     pub async fn start(&self) -> Result<()> {
-        self.member.spawn(&self.dir, &self.binary, Surroundings::default()).await
+        self.member.spawn(&self.dir, &self.binary, Environment::default()).await
     }
 
-    /// Waits until `/readyz` returns 200, for at most [`WAIT`].
+    /// Waits until `/readyz` returns 200, for at most [`WAIT_TIMEOUT`].
     ///
     /// # Errors
     /// If the process exits, or at the deadline.
@@ -171,7 +172,7 @@ impl ClientProxy {
             self.get("/readyz").await.map_or_else(|error| format!("{error:#}\n"), |_| String::new())
         };
         let is_settled = |problem: &String| (problem.is_empty() || !self.is_running()).then_some(());
-        wait::until("the proxy to be ready", WAIT, self.dir.clone(), probe, is_settled).await?;
+        wait::poll_until("the proxy to be ready", WAIT_TIMEOUT, self.dir.clone(), probe, is_settled).await?;
         if !self.is_running() {
             let exit = self.unexpected_exit().unwrap_or_else(|| "not started".to_owned());
             bail!(
@@ -188,7 +189,7 @@ impl ClientProxy {
     /// # Errors
     /// If it is not running.
     pub async fn kill(&self) -> Result<()> {
-        end(&self.member, Signal::KILL).await
+        terminate(&self.member, Signal::KILL).await
     }
 
     /// Sends SIGTERM and waits for the exit.
@@ -196,7 +197,7 @@ impl ClientProxy {
     /// # Errors
     /// If it is not running, or does not exit in time.
     pub async fn stop(&self) -> Result<()> {
-        end(&self.member, Signal::TERM).await
+        terminate(&self.member, Signal::TERM).await
     }
 
     /// The body of a successful `GET` on its HTTP port.

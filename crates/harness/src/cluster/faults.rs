@@ -9,8 +9,8 @@ use anyhow::{Context, Result};
 
 use super::Cluster;
 use crate::hang::Hang;
-use crate::rig::{self, SyncTrouble};
-use crate::slow::{self, SlowReads};
+use crate::rig::{self, SyncFault};
+use crate::slow_reads::{self, SlowReads};
 use crate::view::node_name;
 
 impl Cluster {
@@ -37,7 +37,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If it cannot be put there.
-    pub async fn put_back(&self, id: usize, copy: &Path) -> Result<()> {
+    pub async fn restore_store(&self, id: usize, copy: &Path) -> Result<()> {
         self.wipe(id).await?;
         rig::copy_dir(copy, &self.store_dir(id)).await
     }
@@ -50,13 +50,13 @@ impl Cluster {
         rig::flip_bit(&self.store_dir(id), choice)
     }
 
-    /// Changes a bit of the `number`th entry of a node's first segment, `at` bytes from the entry's beginning, and says which
+    /// Changes a bit of the `number`th entry of a node's first segment, `offset` bytes from the entry's beginning, and says which
     /// log index it has. The node may run.
     ///
     /// # Errors
     /// If it has no such entry.
-    pub fn damage_entry(&self, id: usize, number: usize, at: u64) -> Result<u64> {
-        rig::damage_entry(&self.store_dir(id), number, at)
+    pub fn damage_entry(&self, id: usize, number: usize, offset: u64) -> Result<u64> {
+        rig::damage_entry(&self.store_dir(id), number, offset)
     }
 
     /// Changes what stands in a node's first segment: `old` becomes `new`, which is as long. The node may run.
@@ -79,8 +79,8 @@ impl Cluster {
     ///
     /// # Errors
     /// If there is no shim, with the reason.
-    pub fn trouble_syncs(&self, id: usize, trouble: SyncTrouble, is_on: bool) -> Result<()> {
-        self.rig.trouble_syncs(id, trouble, is_on)
+    pub fn set_sync_fault(&self, id: usize, fault: SyncFault, is_on: bool) -> Result<()> {
+        self.rig.set_sync_fault(id, fault, is_on)
     }
 
     /// Sets a node's wall clock wrong by `ms`; 0 sets it right.
@@ -96,8 +96,8 @@ impl Cluster {
     ///
     /// # Errors
     /// If its clock cannot be set.
-    pub fn stood_still(&self, id: usize, time: Duration) -> Result<()> {
-        self.rig.stood_still(id, time.as_millis() as i64)
+    pub fn set_suspended_time(&self, id: usize, time: Duration) -> Result<()> {
+        self.rig.set_suspended_time(id, time.as_millis() as i64)
     }
 
     /// Takes all room on a node's disk.
@@ -131,7 +131,7 @@ impl Cluster {
         }
         self.kill_together(ids).await?;
         for id in ids {
-            self.rig.revive_disk(&self.store_dir(*id)).await?;
+            self.rig.remount_disk(&self.store_dir(*id)).await?;
         }
         Ok(())
     }
@@ -140,18 +140,18 @@ impl Cluster {
     ///
     /// # Errors
     /// If the group was started without readers, or the node does not run.
-    pub async fn hold_log(&self, id: usize) -> Result<()> {
+    pub async fn block_log(&self, id: usize) -> Result<()> {
         let process = self.nodes[id].process.lock().await;
-        process.as_ref().with_context(|| format!("{} does not run", node_name(id)))?.hold_log()
+        process.as_ref().with_context(|| format!("{} does not run", node_name(id)))?.block_log()
     }
 
     /// Lets the reader go on.
     ///
     /// # Errors
-    /// As [`Cluster::hold_log`].
-    pub async fn release_log(&self, id: usize) -> Result<()> {
+    /// As [`Cluster::block_log`].
+    pub async fn unblock_log(&self, id: usize) -> Result<()> {
         let process = self.nodes[id].process.lock().await;
-        process.as_ref().with_context(|| format!("{} does not run", node_name(id)))?.release_log()
+        process.as_ref().with_context(|| format!("{} does not run", node_name(id)))?.unblock_log()
     }
 
     /// Takes the store of a node which is down out of the page cache.
@@ -159,7 +159,7 @@ impl Cluster {
     /// # Errors
     /// If it cannot be read.
     pub fn evict_store(&self, id: usize) -> Result<()> {
-        slow::evict(&self.store_dir(id))
+        slow_reads::evict(&self.store_dir(id))
     }
 
     /// Lets a running node read `bytes_per_second` at most from its disk, until [`Cluster::end_slow_reads`].

@@ -16,7 +16,7 @@ impl Cluster {
         if let Some(hosts) = &self.hosts {
             return hosts.cut(directions).await;
         }
-        let links = self.links.as_ref().context(UNCUT)?;
+        let links = self.links.as_ref().context(NO_LINKS)?;
         for (from, to) in directions {
             links.cut_one_way(*from, *to);
         }
@@ -27,13 +27,13 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Cluster::cut_links`].
-    pub async fn join_links(&self, directions: &[(usize, usize)]) -> Result<()> {
+    pub async fn restore_links(&self, directions: &[(usize, usize)]) -> Result<()> {
         if let Some(hosts) = &self.hosts {
-            return hosts.join(directions).await;
+            return hosts.restore(directions).await;
         }
-        let links = self.links.as_ref().context(UNCUT)?;
+        let links = self.links.as_ref().context(NO_LINKS)?;
         for (from, to) in directions {
-            links.join_one_way(*from, *to);
+            links.restore_one_way(*from, *to);
         }
         Ok(())
     }
@@ -51,4 +51,4 @@ impl Cluster {
     }
 }
 
-const UNCUT: &str = "the nodes reach each other directly, and nothing can cut them";
+const NO_LINKS: &str = "the nodes reach each other directly, and nothing can cut them";

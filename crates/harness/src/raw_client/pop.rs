@@ -8,23 +8,23 @@ use protocol::message::{self, properties};
 use protocol::pop::{Handle, Origin, Parts};
 use protocol::{Command, RequestCode, ResponseCode};
 
-use super::{Pulled, RawClient, field, pulled};
-use crate::outcome::{Outcome, of_mutation};
+use super::{PulledMessage, RawClient, field, parse_message};
+use crate::outcome::{Outcome, classify};
 
 /// Where a group begins that is new: `ConsumeInitMode.MIN` of RocketMQ.
 const FROM_FIRST: i32 = 0;
 
 /// A message that its consumer has for a time.
 #[derive(Clone, Debug)]
-pub struct Popped {
+pub struct PoppedMessage {
     /// The message.
-    pub message: Pulled,
+    pub message: PulledMessage,
     topic: String,
     handle: Handle,
 }
 
 impl RawClient {
-    /// At most `count` messages of a topic, each for `lease`; none if there is none within `hold`.
+    /// At most `count` messages of a topic, each for `lease`; none if there is none within `poll_time`.
     ///
     /// # Errors
     /// No answer, an answer that is not one to a pop, a unit that cannot be read. Messages may be taken then.
@@ -34,47 +34,47 @@ impl RawClient {
         topic: &str,
         count: u32,
         lease: Duration,
-        hold: Duration,
-        within: Duration,
-    ) -> Result<Vec<Popped>> {
+        poll_time: Duration,
+        timeout: Duration,
+    ) -> Result<Vec<PoppedMessage>> {
         let request = Command::request(RequestCode::POP_MESSAGE)
             .with("consumerGroup", self.group())
             .with("topic", topic)
             .with("queueId", -1)
             .with("maxMsgNums", count)
             .with("invisibleTime", lease.as_millis() as u64)
-            .with("pollTime", hold.as_millis() as u64)
+            .with("pollTime", poll_time.as_millis() as u64)
             .with("bornTime", self.clock.wall_ms())
             .with("initMode", FROM_FIRST)
             .with("expType", "TAG")
             .with("exp", "*");
-        let reply = self.call(addr, request, within).await?;
-        match reply.code {
-            ResponseCode::SUCCESS => popped(&reply),
+        let response = self.call(addr, request, timeout).await?;
+        match response.code {
+            ResponseCode::SUCCESS => parse_popped(&response),
             ResponseCode::POLLING_TIMEOUT | ResponseCode::PULL_NOT_FOUND => Ok(Vec::new()),
-            code => bail!("pop of {topic} at {addr}: code {code} {}", reply.remark.unwrap_or_default()),
+            code => bail!("pop of {topic} at {addr}: code {code} {}", response.remark.unwrap_or_default()),
         }
     }
 
     /// One attempt to say that a message is done.
-    pub async fn ack(&self, addr: &str, popped: &Popped, within: Duration) -> Outcome {
-        let request = self.about(RequestCode::ACK_MESSAGE, popped);
-        of_mutation(&self.call(addr, request, within).await)
+    pub async fn ack(&self, addr: &str, popped: &PoppedMessage, timeout: Duration) -> Outcome {
+        let request = self.handle_request(RequestCode::ACK_MESSAGE, popped);
+        classify(&self.call(addr, request, timeout).await)
     }
 
     /// One attempt to have a message come again after `lease` from now, unless it is done by then. Its handle is another one
     /// afterwards.
-    pub async fn come_later(
+    pub async fn change_invisible_time(
         &self,
         addr: &str,
-        popped: &mut Popped,
+        popped: &mut PoppedMessage,
         lease: Duration,
-        within: Duration,
+        timeout: Duration,
     ) -> Outcome {
-        let request = self.about(RequestCode::CHANGE_MESSAGE_INVISIBLETIME, popped);
-        let answer = self.call(addr, request.with("invisibleTime", lease.as_millis() as u64), within).await;
-        match (of_mutation(&answer), answer) {
-            (Outcome::Acked, Ok(reply)) => match take_handle(&reply, &mut popped.handle) {
+        let request = self.handle_request(RequestCode::CHANGE_MESSAGE_INVISIBLETIME, popped);
+        let result = self.call(addr, request.with("invisibleTime", lease.as_millis() as u64), timeout).await;
+        match (classify(&result), result) {
+            (Outcome::Acked, Ok(response)) => match update_handle(&response, &mut popped.handle) {
                 Ok(()) => Outcome::Acked,
                 Err(error) => Outcome::Unknown(format!("unreadable handle: {error:#}")),
             },
@@ -82,7 +82,7 @@ impl RawClient {
         }
     }
 
-    fn about(&self, code: i32, popped: &Popped) -> Command {
+    fn handle_request(&self, code: i32, popped: &PoppedMessage) -> Command {
         Command::request(code)
             .with("consumerGroup", self.group())
             .with("topic", &*popped.topic)
@@ -92,19 +92,19 @@ impl RawClient {
     }
 }
 
-fn take_handle(reply: &Command, handle: &mut Handle) -> Result<()> {
-    handle.pop_ms = field(reply, "popTime")? as i64;
-    handle.invisible_ms = field(reply, "invisibleTime")? as i64;
-    handle.revive_queue_id = field(reply, "reviveQid")? as i32;
+fn update_handle(response: &Command, handle: &mut Handle) -> Result<()> {
+    handle.pop_ms = field(response, "popTime")? as i64;
+    handle.invisible_ms = field(response, "invisibleTime")? as i64;
+    handle.revive_queue_id = field(response, "reviveQid")? as i32;
     Ok(())
 }
 
 /// The messages of an answer. One that comes again has its handle with it; that of others is made of the header.
-fn popped(reply: &Command) -> Result<Vec<Popped>> {
-    let info = |name: &str| reply.ext.get(name).unwrap_or_default();
+fn parse_popped(response: &Command) -> Result<Vec<PoppedMessage>> {
+    let info = |name: &str| response.ext.get(name).unwrap_or_default();
     let parts = Parts::read(info("startOffsetInfo"), info("msgOffsetInfo"));
     let mut all = Vec::new();
-    for unit in message::walk(&reply.body) {
+    for unit in message::walk(&response.body) {
         let view = message::parse(unit?)?;
         let handle = match view.property(properties::POP_CK) {
             Some(text) => text.parse()?,
@@ -122,11 +122,11 @@ fn popped(reply: &Command) -> Result<Vec<Popped>> {
                     queue_id: view.queue_id,
                     offset: Some(view.queue_offset),
                 };
-                take_handle(reply, &mut handle)?;
+                update_handle(response, &mut handle)?;
                 handle
             }
         };
-        all.push(Popped { topic: view.topic.to_owned(), message: pulled(&view)?, handle });
+        all.push(PoppedMessage { topic: view.topic.to_owned(), message: parse_message(&view)?, handle });
     }
     Ok(all)
 }

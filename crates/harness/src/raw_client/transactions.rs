@@ -11,7 +11,7 @@ use remoting::{Connection, Handler, Responder};
 
 use super::{Queue, RawClient, sign};
 use crate::body::{self, Body};
-use crate::outcome::{Outcome, of_mutation};
+use crate::outcome::{Outcome, classify};
 
 /// `sysFlag` of a half message. Source: RocketMQ `MessageSysFlag.TRANSACTION_PREPARED_TYPE`.
 const PREPARED: i32 = 4;
@@ -21,7 +21,7 @@ const ROLLBACK: i32 = 12;
 
 /// Where a half message waits for the end of its transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Half {
+pub struct HalfMessage {
     queue_offset: String,
     commitlog_offset: String,
     message_id: String,
@@ -31,41 +31,41 @@ pub struct Half {
 pub type Decide = dyn Fn(&Body) -> Option<bool> + Send + Sync;
 
 /// Answers what brokers ask about half messages.
-struct Questions {
+struct CheckBackHandler {
     group: Arc<str>,
     user: Option<Credentials>,
     decide: Box<Decide>,
 }
 
-impl Handler for Questions {
-    fn on_request(&self, connection: &Arc<Connection>, question: Command, responder: Responder) {
-        if question.code != RequestCode::CHECK_TRANSACTION_STATE {
+impl Handler for CheckBackHandler {
+    fn on_request(&self, connection: &Arc<Connection>, request: Command, responder: Responder) {
+        if request.code != RequestCode::CHECK_TRANSACTION_STATE {
             let code = ResponseCode::REQUEST_CODE_NOT_SUPPORTED;
-            return responder.send(Command::response_to(&question, code));
+            return responder.send(Command::response_to(&request, code));
         }
-        let asked = |name: &str| question.ext.get(name).unwrap_or_default().to_owned();
-        let half = Half {
-            queue_offset: asked("tranStateTableOffset"),
-            commitlog_offset: asked("commitLogOffset"),
-            message_id: asked("msgId"),
+        let field = |name: &str| request.ext.get(name).unwrap_or_default().to_owned();
+        let half = HalfMessage {
+            queue_offset: field("tranStateTableOffset"),
+            commitlog_offset: field("commitLogOffset"),
+            message_id: field("msgId"),
         };
-        let Ok(unit) = message::parse(&question.body) else { return };
+        let Ok(unit) = message::parse(&request.body) else { return };
         let Ok(body) = body::decode(unit.body) else { return };
         if let Some(commits) = (self.decide)(&body) {
             // What does not arrive is asked again.
-            let answer = end(&self.group, &half, commits, true).oneway();
-            let _ = connection.oneway(sign(self.user.as_ref(), answer));
+            let response = end_request(&self.group, &half, commits, true).oneway();
+            let _ = connection.oneway(sign(self.user.as_ref(), response));
         }
     }
 }
 
-fn end(group: &str, half: &Half, commits: bool, was_asked: bool) -> Command {
+fn end_request(group: &str, half: &HalfMessage, commits: bool, is_check_back: bool) -> Command {
     Command::request(RequestCode::END_TRANSACTION)
         .with("producerGroup", group)
         .with("tranStateTableOffset", &*half.queue_offset)
         .with("commitLogOffset", &*half.commitlog_offset)
         .with("commitOrRollback", if commits { COMMIT } else { ROLLBACK })
-        .with("fromTransactionCheck", was_asked)
+        .with("fromTransactionCheck", is_check_back)
         .with("msgId", &*half.message_id)
 }
 
@@ -74,39 +74,39 @@ impl RawClient {
     /// connections and the same credentials.
     #[must_use]
     pub fn transactional(&self, group: &str, decide: Box<Decide>) -> Self {
-        let questions = Questions { group: group.into(), user: self.user.clone(), decide };
-        self.sibling(group, Some(Arc::new(questions)))
+        let handler = CheckBackHandler { group: group.into(), user: self.user.clone(), decide };
+        self.sibling(group, Some(Arc::new(handler)))
     }
 
     /// Tells a broker that it can ask this producer, until the connection closes.
     ///
     /// # Errors
     /// No answer, or one with another code than success.
-    pub async fn announce(&self, addr: &str, client_id: &str, within: Duration) -> Result<()> {
+    pub async fn heartbeat(&self, addr: &str, client_id: &str, timeout: Duration) -> Result<()> {
         let group = self.group();
         let body = format!(
             r#"{{"clientID":"{client_id}","consumerDataSet":[],"producerDataSet":[{{"groupName":"{group}"}}]}}"#
         );
-        let beat = Command::request(RequestCode::HEART_BEAT).with_body(body.into_bytes());
-        self.ask(addr, beat, within).await.map(drop)
+        let request = Command::request(RequestCode::HEART_BEAT).with_body(body.into_bytes());
+        self.call_ok(addr, request, timeout).await.map(drop)
     }
 
     /// One attempt to store one half message, and where it waits if it is acknowledged.
-    pub async fn begin(
+    pub async fn send_half(
         &self,
         addr: &str,
         queue: &Queue,
         body: Vec<u8>,
         unique_key: &str,
-        within: Duration,
-    ) -> (Outcome, Option<Half>) {
+        timeout: Duration,
+    ) -> (Outcome, Option<HalfMessage>) {
         let group = self.group();
         let properties =
             format!("UNIQ_KEY\u{1}{unique_key}\u{2}TRAN_MSG\u{1}true\u{2}PGROUP\u{1}{group}\u{2}");
         let request = self.send_request(queue, body, &properties).with("f", PREPARED);
-        let answer = self.call(addr, request, within).await;
-        match (of_mutation(&answer), answer) {
-            (Outcome::Acked, Ok(reply)) => match half(&reply, unique_key) {
+        let result = self.call(addr, request, timeout).await;
+        match (classify(&result), result) {
+            (Outcome::Acked, Ok(response)) => match parse_half(&response, unique_key) {
                 Some(half) => (Outcome::Acked, Some(half)),
                 None => (Outcome::Unknown("unreadable acknowledgement of a half message".to_owned()), None),
             },
@@ -115,15 +115,21 @@ impl RawClient {
     }
 
     /// One attempt to end a transaction, and to have it confirmed.
-    pub async fn end(&self, addr: &str, half: &Half, commits: bool, within: Duration) -> Outcome {
-        of_mutation(&self.call(addr, end(self.group(), half, commits, false), within).await)
+    pub async fn end_transaction(
+        &self,
+        addr: &str,
+        half: &HalfMessage,
+        commits: bool,
+        timeout: Duration,
+    ) -> Outcome {
+        classify(&self.call(addr, end_request(self.group(), half, commits, false), timeout).await)
     }
 }
 
-fn half(reply: &Command, unique_key: &str) -> Option<Half> {
-    let (_, commitlog_offset) = parse_offset_message_id(reply.ext.get("msgId")?).ok()?;
-    Some(Half {
-        queue_offset: reply.ext.get("queueOffset")?.to_owned(),
+fn parse_half(response: &Command, unique_key: &str) -> Option<HalfMessage> {
+    let (_, commitlog_offset) = parse_offset_message_id(response.ext.get("msgId")?).ok()?;
+    Some(HalfMessage {
+        queue_offset: response.ext.get("queueOffset")?.to_owned(),
         commitlog_offset: commitlog_offset.to_string(),
         message_id: unique_key.to_owned(),
     })

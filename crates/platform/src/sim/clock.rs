@@ -11,7 +11,7 @@ use crate::clock::Clock;
 pub struct SimClock {
     start: Instant,
     /// For how long the monotonic clock stood still.
-    stood_still_ms: AtomicU64,
+    suspended_ms: AtomicU64,
     wall_ms_at_start: AtomicU64,
 }
 
@@ -20,15 +20,15 @@ impl SimClock {
     pub fn at(wall_ms: u64) -> Self {
         Self {
             start: Instant::now(),
-            stood_still_ms: AtomicU64::new(0),
+            suspended_ms: AtomicU64::new(0),
             wall_ms_at_start: AtomicU64::new(wall_ms),
         }
     }
 
     /// The machine was suspended for so long, up to now: its monotonic clock stood still, and its wall clock has been put right.
-    pub fn was_suspended(&self, time: Duration) {
+    pub fn record_suspension(&self, time: Duration) {
         let ms = time.as_millis() as u64;
-        self.stood_still_ms.fetch_add(ms, Ordering::Relaxed);
+        self.suspended_ms.fetch_add(ms, Ordering::Relaxed);
         self.wall_ms_at_start.fetch_add(ms, Ordering::Relaxed);
     }
 
@@ -45,7 +45,7 @@ impl Clock for SimClock {
     }
 
     fn monotonic(&self) -> Duration {
-        let stood_still = Duration::from_millis(self.stood_still_ms.load(Ordering::Relaxed));
-        self.start.elapsed().saturating_sub(stood_still)
+        let suspended = Duration::from_millis(self.suspended_ms.load(Ordering::Relaxed));
+        self.start.elapsed().saturating_sub(suspended)
     }
 }

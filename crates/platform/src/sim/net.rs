@@ -24,9 +24,9 @@ use super::Trace;
 use crate::net::{Connection, Listener, Net};
 
 /// Bytes on their way in one direction of a connection; more wait with their writer.
-const ON_THE_WAY_MAX: usize = 256 << 10;
+const IN_FLIGHT_BYTES_MAX: usize = 256 << 10;
 /// One write in so many is a short one.
-const SHORT_ONE_IN: u32 = 16;
+const SHORT_WRITE_ONE_IN: u32 = 16;
 /// One piece in so many takes ten times as long as others.
 const SLOW_ONE_IN: u32 = 100;
 /// Where the ports of those who connect begin.
@@ -63,7 +63,7 @@ struct State {
 }
 
 impl State {
-    fn passes(&self, from: IpAddr, to: IpAddr) -> bool {
+    fn is_reachable(&self, from: IpAddr, to: IpAddr) -> bool {
         !self.cuts.contains(&(from, to)) && !self.down.contains(&from) && !self.down.contains(&to)
     }
 
@@ -107,13 +107,13 @@ impl SimNet {
     }
 
     /// Everything passes from one host to the other again, and what waited arrives piece by piece, as TCP sends it again.
-    pub fn mend_slowly(&self, from: IpAddr, to: IpAddr) {
-        self.each_pipe(|pipe| {
+    pub fn heal_slowly(&self, from: IpAddr, to: IpAddr) {
+        self.for_each_pipe(|pipe| {
             if (pipe.from, pipe.to) != (from, to) {
                 return;
             }
             let mut arrival = Instant::now();
-            for (at, _) in &mut lock(&pipe.state).pieces {
+            for (at, _) in &mut lock(&pipe.state).packets {
                 arrival += lock(&self.0.state).latency();
                 *at = arrival;
             }
@@ -139,7 +139,7 @@ impl SimNet {
 
     /// Breaks all connections between two hosts.
     pub fn reset(&self, a: IpAddr, b: IpAddr) {
-        self.each_pipe(|pipe| {
+        self.for_each_pipe(|pipe| {
             if (pipe.from, pipe.to) == (a, b) || (pipe.from, pipe.to) == (b, a) {
                 lock(&pipe.state).is_reset = true;
             }
@@ -150,10 +150,10 @@ impl SimNet {
     fn change(&self, change: impl FnOnce(&mut State)) {
         change(&mut lock(&self.0.state));
         self.0.changes.notify_waiters();
-        self.each_pipe(Pipe::wake);
+        self.for_each_pipe(Pipe::wake);
     }
 
-    fn each_pipe(&self, mut act: impl FnMut(&Pipe)) {
+    fn for_each_pipe(&self, mut act: impl FnMut(&Pipe)) {
         let pipes: Vec<_> = {
             let mut state = lock(&self.0.state);
             state.pipes.retain(|pipe| pipe.strong_count() > 0);
@@ -164,8 +164,8 @@ impl SimNet {
         }
     }
 
-    fn passes(&self, from: IpAddr, to: IpAddr) -> bool {
-        lock(&self.0.state).passes(from, to)
+    fn is_reachable(&self, from: IpAddr, to: IpAddr) -> bool {
+        lock(&self.0.state).is_reachable(from, to)
     }
 
     fn pipe(&self, from: IpAddr, to: IpAddr) -> (Half<Read>, Half<Write>) {
@@ -210,7 +210,7 @@ impl Net for SimHost {
                 state.latency() + state.latency()
             };
             sleep(round_trip).await;
-            while !net.passes(self.ip, to) || !net.passes(to, self.ip) {
+            while !net.is_reachable(self.ip, to) || !net.is_reachable(to, self.ip) {
                 net.0.changes.notified().await;
             }
             let local = {
@@ -268,7 +268,7 @@ struct Pipe {
 #[derive(Default)]
 struct PipeState {
     /// With the instants at which they arrive, which do not fall.
-    pieces: VecDeque<(Instant, Vec<u8>)>,
+    packets: VecDeque<(Instant, Vec<u8>)>,
     bytes: usize,
     is_closed: bool,
     is_reader_gone: bool,
@@ -305,17 +305,17 @@ struct Read {
 struct Write;
 
 trait Side {
-    fn leave(state: &mut PipeState);
+    fn on_drop(state: &mut PipeState);
 }
 
 impl Side for Read {
-    fn leave(state: &mut PipeState) {
+    fn on_drop(state: &mut PipeState) {
         state.is_reader_gone = true;
     }
 }
 
 impl Side for Write {
-    fn leave(state: &mut PipeState) {
+    fn on_drop(state: &mut PipeState) {
         state.is_closed = true;
     }
 }
@@ -323,7 +323,7 @@ impl Side for Write {
 impl<S: Side> Drop for Half<S> {
     fn drop(&mut self) {
         let mut state = lock(&self.pipe.state);
-        S::leave(&mut state);
+        S::on_drop(&mut state);
         state.wake();
     }
 }
@@ -335,25 +335,25 @@ impl AsyncRead for Half<Read> {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        let passes = this.pipe.net.passes(this.pipe.from, this.pipe.to);
+        let is_reachable = this.pipe.net.is_reachable(this.pipe.from, this.pipe.to);
         loop {
             let mut state = lock(&this.pipe.state);
             if state.is_reset {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             }
             state.reader = Some(cx.waker().clone());
-            if !passes {
+            if !is_reachable {
                 return Poll::Pending;
             }
-            let Some((at, piece)) = state.pieces.front_mut() else {
+            let Some((at, packet)) = state.packets.front_mut() else {
                 return if state.is_closed { Poll::Ready(Ok(())) } else { Poll::Pending };
             };
             if *at <= Instant::now() {
-                let bytes = piece.len().min(buf.remaining());
-                buf.put_slice(&piece[..bytes]);
-                piece.drain(..bytes);
-                if piece.is_empty() {
-                    state.pieces.pop_front();
+                let bytes = packet.len().min(buf.remaining());
+                buf.put_slice(&packet[..bytes]);
+                packet.drain(..bytes);
+                if packet.is_empty() {
+                    state.packets.pop_front();
                 }
                 state.bytes -= bytes;
                 if let Some(writer) = state.writer.take() {
@@ -363,9 +363,9 @@ impl AsyncRead for Half<Read> {
             }
             let mut arrival = Box::pin(sleep_until(*at));
             drop(state);
-            let is_there = arrival.as_mut().poll(cx).is_ready();
+            let has_arrived = arrival.as_mut().poll(cx).is_ready();
             this.side.next_at = Some(arrival);
-            if !is_there {
+            if !has_arrived {
                 return Poll::Pending;
             }
         }
@@ -376,28 +376,28 @@ impl AsyncWrite for Half<Write> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let pipe = &self.pipe;
         let shared = &pipe.net.0;
-        let (passes, latency, is_short) = {
+        let (is_reachable, latency, is_short) = {
             let mut net = lock(&shared.state);
-            (net.passes(pipe.from, pipe.to), net.latency(), net.rng.random_ratio(1, SHORT_ONE_IN))
+            (net.is_reachable(pipe.from, pipe.to), net.latency(), net.rng.random_ratio(1, SHORT_WRITE_ONE_IN))
         };
         let mut state = lock(&pipe.state);
-        if state.is_reset || (state.is_reader_gone && passes) {
+        if state.is_reset || (state.is_reader_gone && is_reachable) {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        if state.bytes >= ON_THE_WAY_MAX {
+        if state.bytes >= IN_FLIGHT_BYTES_MAX {
             state.writer = Some(cx.waker().clone());
             return Poll::Pending;
         }
         let bytes = if is_short { buf.len().div_ceil(2) } else { buf.len() };
         let now = Instant::now();
-        let at = state.pieces.back().map_or(now + latency, |(last, _)| (*last).max(now + latency));
-        state.pieces.push_back((at, buf[..bytes].to_vec()));
+        let at = state.packets.back().map_or(now + latency, |(last, _)| (*last).max(now + latency));
+        state.packets.push_back((at, buf[..bytes].to_vec()));
         state.bytes += bytes;
         if let Some(reader) = state.reader.take() {
             reader.wake();
         }
         let at_ms = now.duration_since(shared.start).as_millis() as u64;
-        shared.trace.note(&format!("{at_ms} {}>{}", pipe.from, pipe.to), &buf[..bytes]);
+        shared.trace.record(&format!("{at_ms} {}>{}", pipe.from, pipe.to), &buf[..bytes]);
         Poll::Ready(Ok(bytes))
     }
 
@@ -423,7 +423,7 @@ mod tests {
 
     const A: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
     const B: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 2));
-    const WHILE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     async fn connected(seed: u64) -> (SimNet, Connection, Connection) {
         let net = SimNet::new(StdRng::seed_from_u64(seed), 20, Trace::default());
@@ -436,13 +436,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_one_end_writes_the_other_reads_in_order_and_later() {
+    async fn bytes_arrive_in_order() {
         for seed in 0..20 {
             println!("seed {seed}");
             let (_net, mut a, mut b) = connected(seed).await;
             let sent: Vec<u8> = (0..5_000_u32).map(|n| n as u8).collect();
-            for piece in sent.chunks(777) {
-                a.writer.write_all(piece).await.unwrap();
+            for packet in sent.chunks(777) {
+                a.writer.write_all(packet).await.unwrap();
             }
             drop(a);
             let mut read = Vec::new();
@@ -453,13 +453,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_cut_link_holds_what_is_sent_over_it_until_it_is_whole() {
+    async fn cut_link_delays_data_until_healed() {
         let (net, mut a, mut b) = connected(1).await;
         net.set_cut(A, B, true);
         a.writer.write_all(b"oars").await.unwrap();
         let mut read = [0; 4];
-        assert!(timeout(WHILE, b.reader.read_exact(&mut read)).await.is_err());
-        assert!(timeout(WHILE, net.host(A).connect("10.0.0.2:7")).await.is_err());
+        assert!(timeout(TIMEOUT, b.reader.read_exact(&mut read)).await.is_err());
+        assert!(timeout(TIMEOUT, net.host(A).connect("10.0.0.2:7")).await.is_err());
         b.writer.write_all(b"back").await.unwrap();
         a.reader.read_exact(&mut read).await.unwrap();
         assert_eq!(&read, b"back", "the other way is not cut");
@@ -469,12 +469,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_end_of_a_host_that_is_down_is_heard_of_when_it_is_up_again() {
+    async fn peer_sees_the_close_once_a_down_host_is_back() {
         let (net, mut a, b) = connected(2).await;
         net.set_down(B, true);
         drop(b);
         let mut read = [0; 1];
-        assert!(timeout(WHILE, a.reader.read(&mut read)).await.is_err());
+        assert!(timeout(TIMEOUT, a.reader.read(&mut read)).await.is_err());
         a.writer.write_all(b"x").await.unwrap();
         net.set_down(B, false);
         assert_eq!(a.reader.read(&mut read).await.unwrap(), 0);

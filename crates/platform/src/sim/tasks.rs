@@ -63,7 +63,7 @@ impl SimTasks {
         }
     }
 
-    pub(crate) fn later<T: Send + 'static>(
+    pub(crate) fn spawn_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> JoinHandle<io::Result<T>> {
@@ -79,28 +79,28 @@ impl SimTasks {
         jobs_max: Option<usize>,
         work: impl Work<J>,
     ) -> (SimJobs<J>, SimWorker) {
-        let desk = Arc::new(Desk {
+        let core = Arc::new(WorkerCore {
             state: Mutex::new(State {
                 queue: VecDeque::new(),
                 work: Some(Box::new(work)),
-                has_untold: false,
+                needs_notify: false,
                 has_ended: false,
             }),
-            news: Notify::new(),
+            changed: Notify::new(),
             machine: self.clone(),
             jobs_max: jobs_max.unwrap_or(usize::MAX),
         });
-        let task = task_group::spawn(run(Arc::downgrade(&desk)));
-        let end: Arc<dyn End> = Arc::clone(&desk) as Arc<dyn End>;
-        let jobs = SimJobs(Arc::new(Queue { desk }));
+        let task = task_group::spawn(run(Arc::downgrade(&core)));
+        let end: Arc<dyn Shutdown> = Arc::clone(&core) as Arc<dyn Shutdown>;
+        let jobs = SimJobs(Arc::new(Queue { core }));
         (jobs, SimWorker { end, task })
     }
 }
 
 /// What a worker, its task and its queue have in common.
-struct Desk<J> {
+struct WorkerCore<J> {
     state: Mutex<State<J>>,
-    news: Notify,
+    changed: Notify,
     machine: SimTasks,
     jobs_max: usize,
 }
@@ -109,84 +109,84 @@ struct State<J> {
     queue: VecDeque<J>,
     work: Option<Box<dyn Work<J>>>,
     /// Jobs were taken, and nobody was told yet.
-    has_untold: bool,
+    needs_notify: bool,
     /// No more jobs come.
     has_ended: bool,
 }
 
 impl<J: 'static> State<J> {
-    fn tell(&mut self) {
-        if std::mem::take(&mut self.has_untold)
+    fn notify(&mut self) {
+        if std::mem::take(&mut self.needs_notify)
             && let Some(work) = &mut self.work
         {
-            work.tell();
+            work.notify();
         }
     }
 
-    fn take(&mut self) {
-        self.tell();
+    fn process(&mut self) {
+        self.notify();
         let jobs = Vec::from(std::mem::take(&mut self.queue));
         if let Some(work) = self.work.as_mut().filter(|_| !jobs.is_empty()) {
-            work.take(jobs);
-            self.has_untold = true;
+            work.process(jobs);
+            self.needs_notify = true;
         }
     }
 }
 
-impl<J: 'static> Desk<J> {
-    fn hurry(&self) {
+impl<J: 'static> WorkerCore<J> {
+    fn drain(&self) {
         if self.machine.is_off() {
             // Whoever waits for one of them holds up the simulation's only thread: he is to see that nobody is there.
             let queue = std::mem::take(&mut lock(&self.state).queue);
             return drop(queue);
         }
         let mut state = lock(&self.state);
-        state.take();
-        state.tell();
+        state.process();
+        state.notify();
     }
 }
 
-async fn run<J: Send + 'static>(desk: Weak<Desk<J>>) {
+async fn run<J: Send + 'static>(core: Weak<WorkerCore<J>>) {
     loop {
-        let Some(at) = desk.upgrade() else { return };
-        if at.machine.is_off() {
+        let Some(worker) = core.upgrade() else { return };
+        if worker.machine.is_off() {
             return;
         }
-        let (is_empty, has_ended, patience) = {
-            let mut state = lock(&at.state);
-            let patience = state.work.as_mut().and_then(|work| work.patience());
-            (state.queue.is_empty(), state.has_ended, patience)
+        let (is_empty, has_ended, idle_timeout) = {
+            let mut state = lock(&worker.state);
+            let idle_timeout = state.work.as_mut().and_then(|work| work.idle_timeout());
+            (state.queue.is_empty(), state.has_ended, idle_timeout)
         };
-        match (is_empty, has_ended, patience) {
+        match (is_empty, has_ended, idle_timeout) {
             (true, true, _) => return,
             (true, false, None) => {
-                at.news.notified().await;
+                worker.changed.notified().await;
                 continue;
             }
-            (true, false, Some(patience)) => {
-                if timeout(patience, at.news.notified()).await.is_ok() {
+            (true, false, Some(idle_timeout)) => {
+                if timeout(idle_timeout, worker.changed.notified()).await.is_ok() {
                     continue;
                 }
             }
             (false, ..) => {}
         }
-        at.machine.step().await;
-        if at.machine.is_off() {
+        worker.machine.step().await;
+        if worker.machine.is_off() {
             return;
         }
         {
-            let mut state = lock(&at.state);
+            let mut state = lock(&worker.state);
             let state = &mut *state;
             match &mut state.work {
-                Some(work) if state.queue.is_empty() && is_empty => work.idle(),
-                _ => state.take(),
+                Some(work) if state.queue.is_empty() && is_empty => work.on_idle(),
+                _ => state.process(),
             }
         }
-        at.machine.step().await;
-        if at.machine.is_off() {
+        worker.machine.step().await;
+        if worker.machine.is_off() {
             return;
         }
-        lock(&at.state).tell();
+        lock(&worker.state).notify();
     }
 }
 
@@ -200,51 +200,51 @@ impl<J> Clone for SimJobs<J> {
 }
 
 struct Queue<J> {
-    desk: Arc<Desk<J>>,
+    core: Arc<WorkerCore<J>>,
 }
 
 impl<J> Drop for Queue<J> {
     fn drop(&mut self) {
-        lock(&self.desk.state).has_ended = true;
-        self.desk.news.notify_one();
+        lock(&self.core.state).has_ended = true;
+        self.core.changed.notify_one();
     }
 }
 
 impl<J: 'static> SimJobs<J> {
     /// A full queue is worked off, since its owner would wait for that.
     pub(crate) fn send(&self, job: J) -> bool {
-        let is_full = lock(&self.0.desk.state).queue.len() >= self.0.desk.jobs_max;
+        let is_full = lock(&self.0.core.state).queue.len() >= self.0.core.jobs_max;
         if is_full {
-            self.0.desk.hurry();
+            self.0.core.drain();
         }
-        lock(&self.0.desk.state).queue.push_back(job);
-        self.0.desk.news.notify_one();
+        lock(&self.0.core.state).queue.push_back(job);
+        self.0.core.changed.notify_one();
         true
     }
 
     pub(crate) fn try_send(&self, job: J) -> bool {
-        let mut state = lock(&self.0.desk.state);
-        let has_room = state.queue.len() < self.0.desk.jobs_max;
-        if has_room {
+        let mut state = lock(&self.0.core.state);
+        let has_capacity = state.queue.len() < self.0.core.jobs_max;
+        if has_capacity {
             state.queue.push_back(job);
-            self.0.desk.news.notify_one();
+            self.0.core.changed.notify_one();
         }
-        has_room
+        has_capacity
     }
 
-    pub(crate) fn hurry(&self) {
-        self.0.desk.hurry();
+    pub(crate) fn drain(&self) {
+        self.0.core.drain();
     }
 }
 
 /// Ends a worker, whatever its jobs are.
-trait End: Send + Sync {
+trait Shutdown: Send + Sync {
     fn end(&self);
 }
 
-impl<J: Send + 'static> End for Desk<J> {
+impl<J: Send + 'static> Shutdown for WorkerCore<J> {
     fn end(&self) {
-        self.hurry();
+        self.drain();
         // Dropped without the lock: what the work owns may hold the other end of another queue.
         let work = lock(&self.state).work.take();
         drop(work);
@@ -253,7 +253,7 @@ impl<J: Send + 'static> End for Desk<J> {
 
 /// A running simulated worker.
 pub struct SimWorker {
-    end: Arc<dyn End>,
+    end: Arc<dyn Shutdown>,
     task: JoinHandle<()>,
 }
 
@@ -274,51 +274,51 @@ mod tests {
 
     /// What was taken, and how much of it was told.
     #[derive(Default)]
-    struct Seen {
+    struct Progress {
         taken: Vec<u32>,
-        told: usize,
+        notified: usize,
     }
 
-    struct Recorder(Arc<Mutex<Seen>>);
+    struct Recorder(Arc<Mutex<Progress>>);
 
     impl Work<u32> for Recorder {
-        fn patience(&mut self) -> Option<Duration> {
+        fn idle_timeout(&mut self) -> Option<Duration> {
             None
         }
 
-        fn take(&mut self, jobs: Vec<u32>) {
+        fn process(&mut self, jobs: Vec<u32>) {
             lock(&self.0).taken.extend(jobs);
         }
 
-        fn tell(&mut self) {
-            let mut seen = lock(&self.0);
-            seen.told = seen.taken.len();
+        fn notify(&mut self) {
+            let mut progress = lock(&self.0);
+            progress.notified = progress.taken.len();
         }
     }
 
-    fn start(seed: u64) -> (SimTasks, Arc<Mutex<Seen>>, SimJobs<u32>, SimWorker) {
+    fn start(seed: u64) -> (SimTasks, Arc<Mutex<Progress>>, SimJobs<u32>, SimWorker) {
         let tasks = SimTasks::new(StdRng::seed_from_u64(seed), 3);
-        let seen = Arc::new(Mutex::new(Seen::default()));
-        let (jobs, worker) = tasks.start(Some(4), Recorder(Arc::clone(&seen)));
-        (tasks, seen, jobs, worker)
+        let progress = Arc::new(Mutex::new(Progress::default()));
+        let (jobs, worker) = tasks.start(Some(4), Recorder(Arc::clone(&progress)));
+        (tasks, progress, jobs, worker)
     }
 
     #[tokio::test(start_paused = true)]
-    async fn jobs_are_done_in_order_and_told_later() {
+    async fn jobs_run_in_order_and_are_notified_later() {
         let mut was_between = false;
         for seed in 0..20 {
             println!("seed {seed}");
-            let (_tasks, seen, jobs, worker) = start(seed);
+            let (_tasks, progress, jobs, worker) = start(seed);
             for job in 0..100 {
                 jobs.send(job);
                 sleep(Duration::from_millis(1)).await;
-                let seen = lock(&seen);
-                was_between |= seen.told < seen.taken.len();
+                let progress = lock(&progress);
+                was_between |= progress.notified < progress.taken.len();
             }
             drop(jobs);
             assert!(worker.join());
-            assert_eq!(lock(&seen).taken, (0..100).collect::<Vec<_>>());
-            assert_eq!(lock(&seen).told, 100);
+            assert_eq!(lock(&progress).taken, (0..100).collect::<Vec<_>>());
+            assert_eq!(lock(&progress).notified, 100);
         }
         assert!(was_between, "nothing ever happened between a job and the news of it");
     }

@@ -35,18 +35,18 @@ impl Hasher for Fnv {
 }
 
 impl Trace {
-    /// Something happened to `what`, with these bytes.
-    pub fn note(&self, what: &str, bytes: &[u8]) {
+    /// Something happened to `label`, with these bytes.
+    pub fn record(&self, label: &str, bytes: &[u8]) {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         state.events += 1;
-        state.hash.write(what.as_bytes());
+        state.hash.write(label.as_bytes());
         state.hash.write(bytes);
         // Where two runs of one seed part ways, this shows it first.
         tracing::trace!(
             event = state.events,
             hash = format_args!("{:016x}", state.hash.finish()),
             bytes = bytes.len(),
-            "{what}"
+            "{label}"
         );
     }
 

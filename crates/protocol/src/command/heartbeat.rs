@@ -137,13 +137,13 @@ impl crate::json::FromJson for Option<SubscriptionData> {
 impl HeartbeatData {
     /// The fingerprint of the whole heartbeat: the hash code of its text without what differs each time.
     pub fn fingerprint(&self) -> i32 {
-        let mut plain = self.clone();
-        plain.client_id.clear();
-        plain.heartbeat_fingerprint = 0;
-        plain.without_sub = false;
-        let consumers = plain.consumer_data_set.iter_mut();
+        let mut normalized = self.clone();
+        normalized.client_id.clear();
+        normalized.heartbeat_fingerprint = 0;
+        normalized.without_sub = false;
+        let consumers = normalized.consumer_data_set.iter_mut();
         consumers.flat_map(|data| &mut data.subscription_data_set).for_each(|data| data.sub_version = 0);
-        java_hash_code(&String::from_utf8_lossy(&plain.to_bytes()))
+        java_hash_code(&String::from_utf8_lossy(&normalized.to_bytes()))
     }
 }
 

@@ -231,20 +231,24 @@ impl FromJson for BatchAckRequest {
 impl FromJson for BatchAck {
     /// Members have a short name and a long one, and both are read.
     fn from_json(value: &Value) -> Result<Self, JsonError> {
-        fn either<T: FromJson + Default>(of: Members<'_>, short: &str, long: &str) -> Result<T, JsonError> {
-            of.optional(short)?.map_or_else(|| of.read(long), Ok)
+        fn either<T: FromJson + Default>(
+            members: Members<'_>,
+            short: &str,
+            long: &str,
+        ) -> Result<T, JsonError> {
+            members.optional(short)?.map_or_else(|| members.read(long), Ok)
         }
-        let of = Members::of(value)?;
-        let bits: Value = either(of, "b", "bitSet")?;
+        let members = Members::of(value)?;
+        let bits: Value = either(members, "b", "bitSet")?;
         Ok(Self {
-            consumer_group: either(of, "c", "consumerGroup")?,
-            topic: either(of, "t", "topic")?,
-            retry: either(of, "r", "retry")?,
-            start_offset: either(of, "so", "startOffset")?,
-            queue_id: either(of, "q", "queueId")?,
-            revive_queue_id: either(of, "rq", "reviveQueueId")?,
-            pop_ms: either(of, "pt", "popTime")?,
-            invisible_ms: either(of, "it", "invisibleTime")?,
+            consumer_group: either(members, "c", "consumerGroup")?,
+            topic: either(members, "t", "topic")?,
+            retry: either(members, "r", "retry")?,
+            start_offset: either(members, "so", "startOffset")?,
+            queue_id: either(members, "q", "queueId")?,
+            revive_queue_id: either(members, "rq", "reviveQueueId")?,
+            pop_ms: either(members, "pt", "popTime")?,
+            invisible_ms: either(members, "it", "invisibleTime")?,
             bits: read_bits(&bits).ok_or_else(|| JsonError::member("b", "Base64 or an array of bytes"))?,
         })
     }
@@ -264,7 +268,7 @@ mod tests {
 
     /// The body that a proxy of 5.3.3 sends.
     #[test]
-    fn a_batch_ack_names_offsets_by_bits_and_its_members_by_either_name() {
+    fn a_batch_ack_round_trips_and_accepts_short_and_long_names() {
         let body = br#"{"acks":[{"b":"Cw==","c":"CG","it":60000,"pt":1700000000000,"q":3,"r":"0","rq":4,"so":120,"t":"T"}],"brokerName":"broker-a"}"#;
         let read = BatchAckRequest::read(body).unwrap();
         let [ack] = &read.acks[..] else { panic!("{read:?}") };

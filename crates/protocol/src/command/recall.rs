@@ -109,7 +109,7 @@ mod tests {
         "djEgUmF3VCBicm9rZXItYSAxNzk1MjQ3OTQ3MDAxIEFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFB";
 
     #[test]
-    fn a_handle_is_what_a_java_broker_gives() {
+    fn a_handle_matches_the_java_brokers() {
         let handle = RecallHandle {
             topic: "RawT".into(),
             broker_name: "broker-a".into(),
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_handle_is_refused() {
+    fn invalid_handles_are_rejected() {
         for wrong in ["", "bm90IGEgaGFuZGxl", "!", "djEgYSBiIGMgZA==", "djI=", "\u{e4}"] {
             assert_eq!(RecallHandle::decode(wrong), Err(HandleError), "{wrong:?}");
         }

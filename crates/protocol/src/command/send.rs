@@ -48,7 +48,7 @@ pub struct SendRequest {
 }
 
 /// The field names of one of the two forms.
-struct Names {
+struct FieldNames {
     producer_group: &'static str,
     topic: &'static str,
     default_topic: &'static str,
@@ -64,7 +64,7 @@ struct Names {
     batch: &'static str,
 }
 
-const LONG: Names = Names {
+const LONG: FieldNames = FieldNames {
     producer_group: "producerGroup",
     topic: "topic",
     default_topic: "defaultTopic",
@@ -80,7 +80,7 @@ const LONG: Names = Names {
     batch: "batch",
 };
 
-const SHORT: Names = Names {
+const SHORT: FieldNames = FieldNames {
     producer_group: "a",
     topic: "b",
     default_topic: "c",
@@ -148,7 +148,7 @@ impl SendRequest {
         self.write_names(ext, &LONG);
     }
 
-    fn write_names(&self, ext: &mut ExtFields, names: &Names) {
+    fn write_names(&self, ext: &mut ExtFields, names: &FieldNames) {
         let bool_text = |value: bool| if value { "true" } else { "false" };
         ext.insert(names.producer_group, &self.producer_group);
         ext.insert(names.topic, &self.topic);

@@ -23,39 +23,39 @@ const _: () = assert!(FIXED_BYTES == 21);
 /// # Errors
 /// If a length is impossible, or bytes are left over.
 pub(crate) fn decode(header: &[u8]) -> Result<Command, HeaderError> {
-    let mut fields = Fields(header);
-    let mut command = Command::request(i32::from(fields.i16("code")?));
+    let mut reader = HeaderReader(header);
+    let mut command = Command::request(i32::from(reader.i16("code")?));
     command.encoding = HeaderEncoding::Binary;
-    command.language = Language::from_number(fields.take("language", 1)?[0]);
-    command.version = i32::from(fields.i16("version")?);
-    command.opaque = fields.i32("opaque")?;
-    command.flag = fields.i32("flag")?;
-    let remark_bytes = fields.length("remark")?;
-    let remark = fields.take("remark", remark_bytes)?;
+    command.language = Language::from_number(reader.take("language", 1)?[0]);
+    command.version = i32::from(reader.i16("version")?);
+    command.opaque = reader.i32("opaque")?;
+    command.flag = reader.i32("flag")?;
+    let remark_bytes = reader.length("remark")?;
+    let remark = reader.take("remark", remark_bytes)?;
     if !remark.is_empty() {
         command.remark = Some(text::lossy(remark).into_owned());
     }
-    let map_bytes = fields.i32("map length")?;
+    let map_bytes = reader.i32("map length")?;
     if let Ok(map_bytes) = usize::try_from(map_bytes) {
-        command.ext = map(fields.take("map", map_bytes)?)?;
-        if !fields.0.is_empty() {
-            return Err(HeaderError::TrailingBytes { bytes: fields.0.len() });
+        command.ext = decode_map(reader.take("map", map_bytes)?)?;
+        if !reader.0.is_empty() {
+            return Err(HeaderError::TrailingBytes { bytes: reader.0.len() });
         }
     }
     Ok(command)
 }
 
 /// Reads the entries of the map. One with an empty name or value is not an entry: Java reads those as null.
-fn map(entries: &[u8]) -> Result<ExtFields, HeaderError> {
-    let mut fields = Fields(entries);
+fn decode_map(entries: &[u8]) -> Result<ExtFields, HeaderError> {
+    let mut reader = HeaderReader(entries);
     let mut ext = ExtFields::with_capacity(entries.len());
-    while !fields.0.is_empty() {
-        let name_bytes = fields.i16("name length")?;
+    while !reader.0.is_empty() {
+        let name_bytes = reader.i16("name length")?;
         let name_bytes = usize::try_from(name_bytes)
             .map_err(|_| HeaderError::NegativeLength { field: "name", length: i32::from(name_bytes) })?;
-        let name = text::lossy(fields.take("name", name_bytes)?);
-        let value_bytes = fields.length("value")?;
-        let value = fields.take("value", value_bytes)?;
+        let name = text::lossy(reader.take("name", name_bytes)?);
+        let value_bytes = reader.length("value")?;
+        let value = reader.take("value", value_bytes)?;
         if !name.is_empty() && !value.is_empty() {
             ext.push_with(&name, |text| {
                 text.push_str(&text::lossy(value));
@@ -109,9 +109,9 @@ fn length(field: &'static str, bytes: usize) -> Result<i32, FrameError> {
 }
 
 /// What is left to read of a header.
-struct Fields<'a>(&'a [u8]);
+struct HeaderReader<'a>(&'a [u8]);
 
-impl<'a> Fields<'a> {
+impl<'a> HeaderReader<'a> {
     fn take(&mut self, field: &'static str, bytes: usize) -> Result<&'a [u8], HeaderError> {
         let (taken, left) = self.0.split_at_checked(bytes).ok_or(HeaderError::Truncated {
             field,

@@ -23,7 +23,7 @@ pub(crate) fn decode(header: &[u8]) -> Result<Command, HeaderError> {
     command.version = 0;
     command.language = Language::Java;
     scanner.expect(b'{')?;
-    while scanner.more_before(b'}')? {
+    while scanner.has_next(b'}')? {
         let name = scanner.name(0)?;
         match &*name {
             "code" => command.code = number("code", &scanner.scalar(0)?)?,
@@ -52,8 +52,8 @@ fn ext_fields(scanner: &mut Scanner<'_>, header_bytes: usize) -> Result<ExtField
         };
     }
     scanner.skip_byte();
-    let mut ext = ExtFields::with_capacity(header_bytes - scanner.at());
-    while scanner.more_before(b'}')? {
+    let mut ext = ExtFields::with_capacity(header_bytes - scanner.position());
+    while scanner.has_next(b'}')? {
         let name = scanner.name(1)?;
         if matches!(scanner.peek()?, b'"' | b'\'') {
             ext.push_with(&name, |text| scanner.string_into(text))?;
@@ -147,7 +147,7 @@ fn put_string(out: &mut Vec<u8>, text: &str) {
         return out.put_u8(b'"');
     }
     let mut plain_from = 0;
-    for (at, byte) in bytes.iter().copied().enumerate() {
+    for (index, byte) in bytes.iter().copied().enumerate() {
         let short = match byte {
             b'"' | b'\\' => byte,
             b'\n' => b'n',
@@ -156,8 +156,8 @@ fn put_string(out: &mut Vec<u8>, text: &str) {
             0..=0x1f => 0,
             _ => continue,
         };
-        out.put_slice(&bytes[plain_from..at]);
-        plain_from = at + 1;
+        out.put_slice(&bytes[plain_from..index]);
+        plain_from = index + 1;
         if short == 0 {
             out.put_slice(&[
                 b'\\',

@@ -101,7 +101,7 @@ impl FromJson for i64 {
     /// A number, a number in quotes, or a boolean as 0 or 1.
     fn from_json(value: &Value) -> Result<Self, JsonError> {
         let read = match value {
-            Value::Number(number) => number.as_i64().or_else(|| whole(number.as_f64()?)),
+            Value::Number(number) => number.as_i64().or_else(|| truncate(number.as_f64()?)),
             Value::String(text) if text.is_empty() || text == "null" => Some(0),
             Value::String(text) => text.trim().parse().ok(),
             Value::Bool(value) => Some(Self::from(*value)),
@@ -113,7 +113,7 @@ impl FromJson for i64 {
 }
 
 /// A fraction cut to its whole part, as Java's `longValue` does, if it fits.
-fn whole(value: f64) -> Option<i64> {
+fn truncate(value: f64) -> Option<i64> {
     const BOUND: f64 = 9.3e18;
     (value.abs() < BOUND).then_some(value as i64)
 }

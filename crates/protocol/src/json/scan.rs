@@ -10,7 +10,7 @@ pub(crate) const DEPTH_MAX: usize = 64;
 /// Reads one JSON text from front to back, with fastjson's tolerance: single quotes, bare names, stray commas.
 pub(crate) struct Scanner<'a> {
     text: &'a str,
-    at: usize,
+    position: usize,
 }
 
 /// A value that is read without building anything.
@@ -27,27 +27,27 @@ pub(crate) enum Scalar<'a> {
 
 impl<'a> Scanner<'a> {
     pub(crate) fn new(text: &'a str) -> Self {
-        Self { text, at: 0 }
+        Self { text, position: 0 }
     }
 
     /// The byte offset of what comes next.
-    pub(crate) fn at(&self) -> usize {
-        self.at
+    pub(crate) fn position(&self) -> usize {
+        self.position
     }
 
     /// The next byte that is not white space, without taking it.
     #[inline]
     pub(crate) fn peek(&mut self) -> Result<u8, JsonError> {
         let bytes = self.text.as_bytes();
-        while bytes.get(self.at).is_some_and(u8::is_ascii_whitespace) {
-            self.at += 1;
+        while bytes.get(self.position).is_some_and(u8::is_ascii_whitespace) {
+            self.position += 1;
         }
-        bytes.get(self.at).copied().ok_or(JsonError::Truncated { at: self.at })
+        bytes.get(self.position).copied().ok_or(JsonError::Truncated { at: self.position })
     }
 
     /// Takes the byte that [`Self::peek`] showed.
     pub(crate) fn skip_byte(&mut self) {
-        self.at += 1;
+        self.position += 1;
     }
 
     /// Takes `byte`, or fails.
@@ -56,7 +56,7 @@ impl<'a> Scanner<'a> {
         if self.peek()? != byte {
             return Err(self.unexpected());
         }
-        self.at += 1;
+        self.position += 1;
         Ok(())
     }
 
@@ -70,21 +70,21 @@ impl<'a> Scanner<'a> {
 
     /// The error for what comes next.
     pub(crate) fn unexpected(&self) -> JsonError {
-        let found = self.text.get(self.at..).and_then(|rest| rest.chars().next());
-        found.map_or(JsonError::Truncated { at: self.at }, |found| JsonError::Unexpected {
-            at: self.at,
+        let found = self.text.get(self.position..).and_then(|rest| rest.chars().next());
+        found.map_or(JsonError::Truncated { at: self.position }, |found| JsonError::Unexpected {
+            at: self.position,
             found,
         })
     }
 
     /// Skips any commas, and says whether a member follows before `end`, which is taken if it comes.
     #[inline]
-    pub(crate) fn more_before(&mut self, end: u8) -> Result<bool, JsonError> {
+    pub(crate) fn has_next(&mut self, end: u8) -> Result<bool, JsonError> {
         loop {
             match self.peek()? {
-                b',' => self.at += 1,
+                b',' => self.position += 1,
                 byte if byte == end => {
-                    self.at += 1;
+                    self.position += 1;
                     return Ok(false);
                 }
                 _ => return Ok(true),
@@ -99,9 +99,9 @@ impl<'a> Scanner<'a> {
         let name = match self.peek()? {
             b'"' | b'\'' => self.string()?,
             b'{' => {
-                let start = self.at;
+                let start = self.position;
                 self.skip_nested(depth + 1)?;
-                Cow::Borrowed(&self.text[start..self.at])
+                Cow::Borrowed(&self.text[start..self.position])
             }
             _ => Cow::Borrowed(self.bare()?),
         };
@@ -114,9 +114,9 @@ impl<'a> Scanner<'a> {
         match self.peek()? {
             b'"' | b'\'' => self.string().map(Scalar::Text),
             b'{' | b'[' => {
-                let start = self.at;
+                let start = self.position;
                 self.skip_nested(depth + 1)?;
-                Ok(Scalar::Nested(&self.text[start..self.at]))
+                Ok(Scalar::Nested(&self.text[start..self.position]))
             }
             _ => self.literal(),
         }
@@ -124,14 +124,14 @@ impl<'a> Scanner<'a> {
 
     /// A value that is neither quoted nor nested.
     pub(crate) fn literal(&mut self) -> Result<Scalar<'a>, JsonError> {
-        let start = self.at;
+        let start = self.position;
         match self.bare()? {
             "null" => Ok(Scalar::Null),
             "true" => Ok(Scalar::Bool(true)),
             "false" => Ok(Scalar::Bool(false)),
             number if is_number(number) => Ok(Scalar::Number(number)),
             _ => {
-                self.at = start;
+                self.position = start;
                 Err(self.unexpected())
             }
         }
@@ -141,14 +141,14 @@ impl<'a> Scanner<'a> {
     #[inline]
     pub(crate) fn string(&mut self) -> Result<Cow<'a, str>, JsonError> {
         let quote = self.peek()?;
-        let start = self.at + 1;
+        let start = self.position + 1;
         let rest = &self.text.as_bytes()[start..];
         let plain = plain_bytes(rest, quote);
         let plain = plain.ok_or(JsonError::Truncated { at: self.text.len() })?;
-        self.at = start + plain;
-        let head = &self.text[start..self.at];
+        self.position = start + plain;
+        let head = &self.text[start..self.position];
         if rest[plain] == quote {
-            self.at += 1;
+            self.position += 1;
             return Ok(Cow::Borrowed(head));
         }
         let mut out = head.to_owned();
@@ -159,26 +159,26 @@ impl<'a> Scanner<'a> {
     /// A quoted text, appended to `out` with its escapes resolved. After an error `out` holds a part of it.
     pub(crate) fn string_into(&mut self, out: &mut String) -> Result<(), JsonError> {
         let quote = self.peek()?;
-        self.at += 1;
+        self.position += 1;
         self.escaped_tail(quote, out)
     }
 
     /// The rest of a quoted text, and its closing quote.
     fn escaped_tail(&mut self, quote: u8, out: &mut String) -> Result<(), JsonError> {
         loop {
-            let rest = &self.text.as_bytes()[self.at..];
+            let rest = &self.text.as_bytes()[self.position..];
             let plain = plain_bytes(rest, quote);
             let plain = plain.ok_or(JsonError::Truncated { at: self.text.len() })?;
             let found = rest[plain];
-            out.push_str(&self.text[self.at..self.at + plain]);
-            self.at += plain + 1;
+            out.push_str(&self.text[self.position..self.position + plain]);
+            self.position += plain + 1;
             if found == quote {
                 return Ok(());
             }
             // Message properties have two of them each.
-            let escape = self.text.as_bytes()[self.at..].first_chunk();
+            let escape = self.text.as_bytes()[self.position..].first_chunk();
             if let Some(separator) = escape.and_then(|escape| separator(*escape)) {
-                self.at += SEPARATOR_BYTES;
+                self.position += SEPARATOR_BYTES;
                 out.push(separator);
                 continue;
             }
@@ -189,10 +189,10 @@ impl<'a> Scanner<'a> {
 
     /// What stands for the escape whose backslash was just taken.
     fn escape(&mut self) -> Result<char, JsonError> {
-        let at = self.at;
+        let at = self.position;
         let bytes = self.text.as_bytes();
         let kind = *bytes.get(at).ok_or(JsonError::Truncated { at })?;
-        self.at += 1;
+        self.position += 1;
         let plain = match kind {
             b'"' | b'\'' | b'\\' | b'/' => kind,
             b'b' => 0x08,
@@ -218,14 +218,14 @@ impl<'a> Scanner<'a> {
         if !(0xD800..0xDC00).contains(&first) {
             return Ok(char::from_u32(first).unwrap_or(char::REPLACEMENT_CHARACTER));
         }
-        if !self.text.as_bytes()[self.at..].starts_with(b"\\u") {
+        if !self.text.as_bytes()[self.position..].starts_with(b"\\u") {
             return Ok(char::REPLACEMENT_CHARACTER);
         }
-        let before_second = self.at;
-        self.at += 2;
+        let before_second = self.position;
+        self.position += 2;
         let second = self.hex(4)?;
         if !(0xDC00..0xE000).contains(&second) {
-            self.at = before_second;
+            self.position = before_second;
             return Ok(char::REPLACEMENT_CHARACTER);
         }
         let value = 0x10000 + ((first - 0xD800) << 10) + (second - 0xDC00);
@@ -233,20 +233,20 @@ impl<'a> Scanner<'a> {
     }
 
     fn hex(&mut self, digits: usize) -> Result<u32, JsonError> {
-        let at = self.at;
+        let at = self.position;
         let text = self.text.as_bytes().get(at..at + digits).ok_or(JsonError::Truncated { at })?;
         let mut value = 0;
         for digit in text {
             value = value * 16 + char::from(*digit).to_digit(16).ok_or(JsonError::Escape { at })?;
         }
-        self.at += digits;
+        self.position += digits;
         Ok(value)
     }
 
     /// Takes everything up to the next delimiter; at least one byte.
     fn bare(&mut self) -> Result<&'a str, JsonError> {
         self.peek()?;
-        let rest = &self.text[self.at..];
+        let rest = &self.text[self.position..];
         let ends = |c: &u8| {
             c.is_ascii_whitespace() || matches!(c, b':' | b',' | b'{' | b'}' | b'[' | b']' | b'"' | b'\'')
         };
@@ -254,7 +254,7 @@ impl<'a> Scanner<'a> {
         if bytes == 0 {
             return Err(self.unexpected());
         }
-        self.at += bytes;
+        self.position += bytes;
         Ok(&rest[..bytes])
     }
 
@@ -264,9 +264,9 @@ impl<'a> Scanner<'a> {
             return Err(JsonError::TooDeep { limit: DEPTH_MAX });
         }
         let is_object = self.peek()? == b'{';
-        self.at += 1;
+        self.position += 1;
         let end = if is_object { b'}' } else { b']' };
-        while self.more_before(end)? {
+        while self.has_next(end)? {
             if is_object {
                 self.name(depth)?;
             }

@@ -66,7 +66,7 @@ impl<'a> Builder<'a> {
     fn array(&mut self, depth: usize) -> Result<Value, JsonError> {
         self.scanner.skip_byte();
         let mut items = Vec::new();
-        while self.scanner.more_before(b']')? {
+        while self.scanner.has_next(b']')? {
             items.push(self.value(depth + 1)?);
         }
         Ok(Value::Array(items))
@@ -75,7 +75,7 @@ impl<'a> Builder<'a> {
     fn object(&mut self, depth: usize) -> Result<Value, JsonError> {
         self.scanner.skip_byte();
         let mut members = Map::new();
-        while self.scanner.more_before(b'}')? {
+        while self.scanner.has_next(b'}')? {
             let is_object_key = self.scanner.peek()? == b'{';
             let mut name = self.scanner.name(depth)?;
             if is_object_key {

@@ -211,7 +211,7 @@ pub fn parse(unit: &[u8]) -> Result<MessageView<'_>, UnitError> {
         return Err(UnitError::Truncated { needed: UNIT_BYTES_MIN + extra, got: unit.len() });
     }
 
-    let mut tail = Tail { unit, at: BODY_AT + extra };
+    let mut tail = Tail { unit, position: BODY_AT + extra };
     let body_bytes = read_i32(unit, BODY_SIZE_AT + extra);
     let body = tail.take("body", body_bytes)?;
     let topic_bytes = match version {
@@ -221,8 +221,8 @@ pub fn parse(unit: &[u8]) -> Result<MessageView<'_>, UnitError> {
     let topic = tail.take("topic", topic_bytes)?;
     let properties_bytes = i32::from(i16::from_be_bytes(tail.array()?));
     let properties = tail.take("properties", properties_bytes)?;
-    if tail.at != claimed {
-        return Err(UnitError::SizeMismatch { claimed, computed: tail.at });
+    if tail.position != claimed {
+        return Err(UnitError::SizeMismatch { claimed, computed: tail.position });
     }
 
     Ok(MessageView {
@@ -261,58 +261,58 @@ pub fn prepared_transaction_offset(unit: &[u8]) -> Result<i64, UnitError> {
         return Err(UnitError::Truncated { needed: UNIT_BYTES_MIN, got: unit.len() });
     }
     let (born_extra, store_extra) = host_extras(read_i32(unit, SYS_FLAG_AT));
-    let at = PREPARED_TRANSACTION_OFFSET_AT + born_extra + store_extra;
-    let needed = at + size_of::<i64>();
+    let position = PREPARED_TRANSACTION_OFFSET_AT + born_extra + store_extra;
+    let needed = position + size_of::<i64>();
     if unit.len() < needed {
         return Err(UnitError::Truncated { needed, got: unit.len() });
     }
-    Ok(read_i64(unit, at))
+    Ok(read_i64(unit, position))
 }
 
 /// The part of a unit whose offsets depend on lengths inside it.
 struct Tail<'a> {
     unit: &'a [u8],
-    at: usize,
+    position: usize,
 }
 
 impl<'a> Tail<'a> {
     fn take(&mut self, field: &'static str, length: i32) -> Result<&'a [u8], UnitError> {
         let bytes = usize::try_from(length).map_err(|_| UnitError::NegativeLength { field, length })?;
-        let end = self.at + bytes;
-        let taken = self.unit.get(self.at..end);
+        let end = self.position + bytes;
+        let taken = self.unit.get(self.position..end);
         let taken = taken.ok_or(UnitError::SizeMismatch { claimed: self.unit.len(), computed: end })?;
-        self.at = end;
+        self.position = end;
         Ok(taken)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], UnitError> {
-        let rest = &self.unit[self.at..];
-        let computed = self.at + N;
+        let rest = &self.unit[self.position..];
+        let computed = self.position + N;
         let taken = rest.first_chunk::<N>();
         let taken = taken.ok_or(UnitError::SizeMismatch { claimed: self.unit.len(), computed })?;
-        self.at = computed;
+        self.position = computed;
         Ok(*taken)
     }
 }
 
-fn read_i32(bytes: &[u8], at: usize) -> i32 {
-    let field = bytes[at..].first_chunk().expect("the caller has checked the length");
+fn read_i32(bytes: &[u8], position: usize) -> i32 {
+    let field = bytes[position..].first_chunk().expect("the caller has checked the length");
     i32::from_be_bytes(*field)
 }
 
-fn read_i64(bytes: &[u8], at: usize) -> i64 {
-    let field = bytes[at..].first_chunk().expect("the caller has checked the length");
+fn read_i64(bytes: &[u8], position: usize) -> i64 {
+    let field = bytes[position..].first_chunk().expect("the caller has checked the length");
     i64::from_be_bytes(*field)
 }
 
-fn read_host(unit: &[u8], at: usize, is_v6: bool, host: &'static str) -> Result<SocketAddr, UnitError> {
-    let rest = &unit[at..];
+fn read_host(unit: &[u8], position: usize, is_v6: bool, host: &'static str) -> Result<SocketAddr, UnitError> {
+    let rest = &unit[position..];
     let (ip, port_at) = if is_v6 {
         let octets: [u8; 16] = *rest.first_chunk().expect("the caller has checked the length");
-        (IpAddr::V6(Ipv6Addr::from(octets)), at + 16)
+        (IpAddr::V6(Ipv6Addr::from(octets)), position + 16)
     } else {
         let octets: [u8; 4] = *rest.first_chunk().expect("the caller has checked the length");
-        (IpAddr::V4(Ipv4Addr::from(octets)), at + 4)
+        (IpAddr::V4(Ipv4Addr::from(octets)), position + 4)
     };
     let port = read_i32(unit, port_at);
     let port = u16::try_from(port).map_err(|_| UnitError::Port { host, port })?;
@@ -456,8 +456,9 @@ pub fn seal_unit(unit: &mut [u8], queue_offset: i64, physical_offset: i64, store
     assert!(claimed == Ok(unit.len()), "sealing {} bytes that claim {claimed:?}", unit.len());
     let born_is_v6 = read_i32(unit, SYS_FLAG_AT) & sys_flag::BORN_HOST_V6 != 0;
     let store_timestamp_at = STORE_TIMESTAMP_AT + if born_is_v6 { V6_EXTRA_BYTES } else { 0 };
-    let mut put =
-        |at: usize, value: i64| unit[at..at + size_of::<i64>()].copy_from_slice(&value.to_be_bytes());
+    let mut put = |position: usize, value: i64| {
+        unit[position..position + size_of::<i64>()].copy_from_slice(&value.to_be_bytes())
+    };
     put(QUEUE_OFFSET_AT, queue_offset);
     put(PHYSICAL_OFFSET_AT, physical_offset);
     put(store_timestamp_at, store_timestamp_ms);

@@ -2,11 +2,11 @@
 
 /// Java's `String.hashCode`: over UTF-16 units, `h = 31 * h + unit`, wrapping.
 pub fn java_hash_code(text: &str) -> i32 {
-    hash_on(0, text)
+    extend_hash(0, text)
 }
 
 /// The hash code of a text that goes on with `text` behind one whose hash code is `hash`.
-fn hash_on(hash: i32, text: &str) -> i32 {
+fn extend_hash(hash: i32, text: &str) -> i32 {
     const POWERS: [i32; 4] = [31 * 31 * 31, 31 * 31, 31, 1];
     if !text.is_ascii() {
         return text
@@ -14,9 +14,9 @@ fn hash_on(hash: i32, text: &str) -> i32 {
             .fold(hash, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
     }
     // A byte is a unit then, and four of them wait for one product instead of four.
-    let (fours, rest) = text.as_bytes().as_chunks::<4>();
-    let hash = fours.iter().fold(hash, |hash, four| {
-        let sum: i32 = four.iter().zip(POWERS).map(|(byte, power)| i32::from(*byte) * power).sum();
+    let (chunks, rest) = text.as_bytes().as_chunks::<4>();
+    let hash = chunks.iter().fold(hash, |hash, chunk| {
+        let sum: i32 = chunk.iter().zip(POWERS).map(|(byte, power)| i32::from(*byte) * power).sum();
         hash.wrapping_mul(31 * 31 * 31 * 31).wrapping_add(sum)
     });
     rest.iter().fold(hash, |hash, byte| hash.wrapping_mul(31).wrapping_add(i32::from(*byte)))
@@ -30,7 +30,7 @@ pub fn tag_hash(tags: &str) -> i64 {
 /// The hash under which the key index files `topic#key`, which may come in parts: the hash code without its sign. The one
 /// number whose sign cannot be taken away becomes 0. Source: Java's `IndexFile`.
 pub fn index_key_hash(parts: &[&str]) -> i32 {
-    parts.iter().fold(0, |hash, part| hash_on(hash, part)).checked_abs().unwrap_or(0)
+    parts.iter().fold(0, |hash, part| extend_hash(hash, part)).checked_abs().unwrap_or(0)
 }
 
 /// The checksum of a stored body: CRC-32 (IEEE) without its top bit. Source: Java's `UtilAll.crc32`.

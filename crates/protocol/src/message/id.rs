@@ -49,7 +49,7 @@ pub fn push_offset_message_id(id: &mut String, store_host: SocketAddr, physical_
 /// # Errors
 /// If it is not such an id.
 pub fn parse_offset_message_id(id: &str) -> Result<(SocketAddr, i64), IdError> {
-    let bytes = bytes_of(id)?;
+    let bytes = decode_hex(id)?;
     let (ip, rest) = if let Some((octets, rest)) =
         bytes.split_first_chunk::<4>().filter(|_| id.len() == V4_CHARS)
     {
@@ -65,7 +65,7 @@ pub fn parse_offset_message_id(id: &str) -> Result<(SocketAddr, i64), IdError> {
     Ok((SocketAddr::new(ip, port), i64::from_be_bytes(*offset)))
 }
 
-fn bytes_of(id: &str) -> Result<Vec<u8>, IdError> {
+fn decode_hex(id: &str) -> Result<Vec<u8>, IdError> {
     if id.len() != V4_CHARS && id.len() != V6_CHARS {
         return Err(IdError::Length { chars: id.len() });
     }

@@ -37,7 +37,7 @@ pub fn get<'a>(properties: &'a str, name: &str) -> Option<&'a str> {
         (!value.is_empty()).then_some(value)
     };
     // The last of a name counts.
-    ends_of_names(bytes, *name.as_bytes().last()?).find_map(value_at)
+    find_name_ends(bytes, *name.as_bytes().last()?).find_map(value_at)
 }
 
 /// The unique key of a message that has nothing else in its properties for a broker to act on, as almost all: told in one walk.
@@ -62,7 +62,7 @@ pub fn plain_key(properties: &str) -> Option<&str> {
 ///
 /// Every message is asked for many properties on its way, and most it does not have. So eight places are looked at in one step,
 /// which finds none in most.
-fn ends_of_names(bytes: &[u8], last: u8) -> impl Iterator<Item = usize> {
+fn find_name_ends(bytes: &[u8], last: u8) -> impl Iterator<Item = usize> {
     const EACH: u64 = 0x0101_0101_0101_0101;
     const LOW: u64 = EACH * 0x7F;
     let word = |at: usize| bytes[at..].first_chunk().map_or(0, |word| u64::from_be_bytes(*word));

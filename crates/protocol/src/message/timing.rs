@@ -30,7 +30,7 @@ impl Timing {
         let ms = |name| view.property(name).and_then(|text| text.parse::<u64>().ok());
         let due_ms = ms(properties::TIMER_OUT_MS).unwrap_or(0).min(DUE_MS_MAX);
         let delay_s = ms(properties::TIMER_ENQUEUE_MS)
-            .map(|taken_ms| due_ms.saturating_sub(taken_ms).div_ceil(1_000))
+            .map(|enqueued_ms| due_ms.saturating_sub(enqueued_ms).div_ceil(1_000))
             .filter(|delay_s| *delay_s < DELAY_LONG)
             .map(|delay_s| delay_s as u32);
         Self { due_ms, delay_s }
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_timing_is_what_it_was_and_too_much_is_the_most() {
+    fn timings_round_trip_and_saturate() {
         let code = |due_ms, delay_s| Timing { due_ms, delay_s }.to_code();
         for (due_ms, delay_s) in [(0, Some(0)), (1_795_247_540_000, Some(259_200)), (DUE_MS_MAX, None)] {
             assert_eq!(Timing::from_code(code(due_ms, delay_s)), Timing { due_ms, delay_s });

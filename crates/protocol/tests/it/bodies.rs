@@ -54,7 +54,7 @@ fn bodies_are_as_lenient_as_in_5_3_3() {
 }
 
 /// Reads a recorded body as what it is and writes it again; `None` for those that we only hand on.
-fn again(code: i32, is_request: bool, body: &[u8]) -> Option<Result<Bytes, JsonError>> {
+fn reencode(code: i32, is_request: bool, body: &[u8]) -> Option<Result<Bytes, JsonError>> {
     macro_rules! body {
         ($($type:ident)::+) => {
             $($type)::+::read(body).map(|body| body.to_bytes())
@@ -116,7 +116,7 @@ const DROPPED: [&str; 6] =
 
 /// Takes away what may differ: null members and [`DROPPED`] ones of theirs, members of ours that theirs lacks (the
 /// defaults), and the types of numbers and texts.
-fn assert_holds(name: &str, theirs: &Value, ours: &Value) {
+fn assert_contains(name: &str, theirs: &Value, ours: &Value) {
     match (theirs, ours) {
         (Value::Object(theirs), Value::Object(ours)) => {
             for (member, value) in theirs
@@ -124,12 +124,12 @@ fn assert_holds(name: &str, theirs: &Value, ours: &Value) {
                 .filter(|(member, value)| !value.is_null() && !DROPPED.contains(&member.as_str()))
             {
                 let kept = ours.get(member).unwrap_or_else(|| panic!("{name}: {member} is lost"));
-                assert_holds(&format!("{name}.{member}"), value, kept);
+                assert_contains(&format!("{name}.{member}"), value, kept);
             }
         }
         (Value::Array(theirs), Value::Array(ours)) => {
             assert_eq!(theirs.len(), ours.len(), "{name}");
-            theirs.iter().zip(ours).for_each(|(theirs, ours)| assert_holds(name, theirs, ours));
+            theirs.iter().zip(ours).for_each(|(theirs, ours)| assert_contains(name, theirs, ours));
         }
         _ => {
             let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -150,7 +150,8 @@ fn recorded_bodies_are_read_and_nothing_is_lost() {
         if !recorded.is_request() && command.code != 0 || recorded.scenario().contains("unknown-enum") {
             continue;
         }
-        let Some(ours) = again(recorded.request_code() as i32, recorded.is_request(), recorded.body()) else {
+        let Some(ours) = reencode(recorded.request_code() as i32, recorded.is_request(), recorded.body())
+        else {
             continue;
         };
         let Ok(theirs) = json::parse(recorded.body()) else {
@@ -172,7 +173,7 @@ fn recorded_bodies_are_read_and_nothing_is_lost() {
                 continue;
             }
         };
-        assert_holds(&recorded.name(), &theirs, &ours);
+        assert_contains(&recorded.name(), &theirs, &ours);
         read += 1;
     }
     assert!(read > 300, "only {read}");
@@ -268,7 +269,7 @@ fn maps_of_queues_are_written_the_way_clients_split_them() {
 }
 
 #[test]
-fn fingerprints_are_javas() {
+fn fingerprints_match_java() {
     for case in cases(include_str!("../vectors/golden/heartbeat_fingerprint.json")) {
         let heartbeat = heartbeat::HeartbeatData::read(case["json"].as_str().unwrap().as_bytes()).unwrap();
         assert_eq!(i64::from(heartbeat.fingerprint()), case["fingerprint"].as_i64().unwrap(), "{case}");
@@ -276,7 +277,7 @@ fn fingerprints_are_javas() {
 }
 
 #[test]
-fn references_are_followed_and_cannot_blow_a_text_up() {
+fn references_are_resolved_within_a_budget() {
     let value =
         json::parse(br#"{"a":[{"x":1},{"$ref":"$.a[0]"}],"b":{"$ref":"$.nowhere"},"c":{"$ref":"$"}}"#)
             .unwrap();
@@ -300,7 +301,7 @@ fn texts_that_would_take_too_much_memory_are_refused() {
 }
 
 #[test]
-fn references_to_a_long_string_cannot_blow_a_text_up() {
+fn references_to_a_long_string_are_limited() {
     let with = |count: usize| {
         let references = vec![r#"{"$ref":"$.a"}"#; count].join(",");
         json::parse(format!(r#"{{"a":"{}","b":[{references}]}}"#, "x".repeat(1 << 20)).as_bytes())
@@ -310,7 +311,7 @@ fn references_to_a_long_string_cannot_blow_a_text_up() {
 }
 
 #[test]
-fn nested_object_keys_cannot_blow_a_text_up() {
+fn nested_object_keys_are_limited() {
     let nested = |depth: usize| format!(r#"{}"a":1}}{}"#, "{".repeat(depth + 1), ":1}".repeat(depth));
     assert!(json::parse(nested(2).as_bytes()).is_ok());
     assert!(matches!(json::parse(nested(20).as_bytes()), Err(JsonError::TooDeep { .. })));

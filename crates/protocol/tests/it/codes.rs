@@ -47,7 +47,7 @@ fn releases_have_their_ordinals() {
 }
 
 #[test]
-fn system_flag_bits_are_javas() {
+fn system_flag_bits_match_java() {
     for (name, value) in constants(include_str!("../vectors/golden/message_sys_flag.json")) {
         let ours = match name.as_str() {
             "COMPRESSED_FLAG" => sys_flag::COMPRESSED,
@@ -71,7 +71,7 @@ fn system_flag_bits_are_javas() {
 }
 
 #[test]
-fn property_names_are_javas() {
+fn property_names_match_java() {
     let names = constants(include_str!("../vectors/golden/message_property_names.json"));
     let value = |name: &str| {
         names

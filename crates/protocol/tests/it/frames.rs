@@ -59,7 +59,7 @@ fn every_recorded_header_is_read() {
 }
 
 #[test]
-fn what_was_decoded_encodes_and_decodes_to_the_same() {
+fn recorded_frames_round_trip() {
     for recorded in frames() {
         let command = decode_whole(recorded.bytes).unwrap().unwrap();
         for encoding in [HeaderEncoding::Json, HeaderEncoding::Binary] {
@@ -74,21 +74,21 @@ fn what_was_decoded_encodes_and_decodes_to_the_same() {
                 written.remark = written.remark.filter(|remark| !remark.is_empty());
                 written.ext = written.ext.iter().filter(|(_, value)| !value.is_empty()).collect();
             }
-            let again = decode_whole(&written.encode().unwrap()).unwrap().unwrap();
-            assert_eq!(again, written, "{} as {encoding:?}", recorded.name());
+            let decoded = decode_whole(&written.encode().unwrap()).unwrap().unwrap();
+            assert_eq!(decoded, written, "{} as {encoding:?}", recorded.name());
         }
     }
 }
 
 #[test]
-fn answers_of_java_brokers_are_written_byte_for_byte() {
+fn java_broker_responses_are_reproduced_byte_for_byte() {
     let mut same = 0;
     for recorded in frames().iter().filter(|recorded| !recorded.is_request()) {
         let command = decode_whole(recorded.bytes).unwrap().unwrap();
         // Java leaves the fields away where an answer has no header class; we always write them.
         let has_fields = recorded.line["header"].get("extFields").is_some();
-        let is_javas = recorded.line["header"].get("serializeTypeCurrentRPC").is_some();
-        if command.encoding == HeaderEncoding::Json && has_fields && is_javas {
+        let is_from_java = recorded.line["header"].get("serializeTypeCurrentRPC").is_some();
+        if command.encoding == HeaderEncoding::Json && has_fields && is_from_java {
             let ours = command.encode().unwrap();
             assert_eq!(ours, recorded.bytes, "{}: {ours:?}", recorded.name());
             same += 1;
@@ -105,8 +105,8 @@ fn binary_headers_are_written_byte_for_byte() {
         let fields = recorded.line["header"]["extFields"].as_object();
         let has_empty = fields.is_some_and(|fields| fields.values().any(|value| value == ""));
         // Java 5 writes fields twice when a request is signed; the last counts and is the one we keep.
-        let has_twice = command.ext.contains("Signature");
-        if command.encoding == HeaderEncoding::Binary && !has_empty && !has_twice {
+        let has_duplicates = command.ext.contains("Signature");
+        if command.encoding == HeaderEncoding::Binary && !has_empty && !has_duplicates {
             assert_eq!(command.encode().unwrap(), recorded.bytes, "{}", recorded.name());
             same += 1;
         }
@@ -115,7 +115,7 @@ fn binary_headers_are_written_byte_for_byte() {
 }
 
 #[test]
-fn a_frame_that_is_not_all_there_is_waited_for() {
+fn an_incomplete_frame_is_left_in_the_buffer() {
     let recorded: Vec<Recorded> = frames().into_iter().take(40).collect();
     for frame in &recorded {
         for cut in 0..frame.bytes.len() {
@@ -161,7 +161,7 @@ fn broken_frames_are_refused_as_recorded() {
 }
 
 #[test]
-fn impossible_lengths_are_refused_before_the_frame_is_there() {
+fn invalid_lengths_are_rejected_before_the_frame_is_complete() {
     let cases: [(&[u8], FrameError); 8] = [
         (&[0x7f, 0xff, 0xff, 0xff], FrameError::TooLong { bytes: 0x8000_0003, limit: 16_777_216 }),
         (&[0x80, 0, 0, 0], FrameError::Length { length: i32::MIN }),
@@ -267,17 +267,17 @@ fn a_body_shares_the_memory_it_was_read_into() {
 }
 
 #[test]
-fn a_head_goes_before_a_body_that_lies_elsewhere() {
+fn a_head_can_be_encoded_without_its_body() {
     let request = Command { opaque: -7, ..Command::request(11) };
-    let answer = Command::response_to(&request, 0).with("offset", 5).with_remark("tab\t\"quote\" \u{1}");
-    let head = answer.encode_head(3).unwrap();
+    let response = Command::response_to(&request, 0).with("offset", 5).with_remark("tab\t\"quote\" \u{1}");
+    let head = response.encode_head(3).unwrap();
     let expected = r#"{"code":0,"extFields":{"offset":"5"},"flag":1,"language":"JAVA","opaque":-7,"remark":"tab\t\"quote\" \u0001","serializeTypeCurrentRPC":"JSON","version":479}"#;
     assert_eq!(&head[8..], expected.as_bytes());
     assert_eq!(head[..4], (4 + expected.len() as u32 + 3).to_be_bytes());
     let mut whole = BytesMut::from(&head[..]);
     whole.extend_from_slice(b"abc");
-    let again = decode(&mut whole).unwrap().unwrap();
-    assert_eq!(again, answer.with_body(Bytes::from_static(b"abc")));
+    let decoded = decode(&mut whole).unwrap().unwrap();
+    assert_eq!(decoded, response.with_body(Bytes::from_static(b"abc")));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use protocol::message::{body_crc, decompress, hash, id, java_hash_code, properti
 use crate::vectors::{cases, cases_of, frames, hex, is_exception};
 
 #[test]
-fn hashes_are_javas() {
+fn hashes_match_java() {
     for case in cases(include_str!("../vectors/golden/string_hash_code.json")) {
         let input = case["input"].as_str().unwrap();
         assert_eq!(i64::from(java_hash_code(input)), case["hashCode"].as_i64().unwrap(), "{input:?}");
@@ -22,15 +22,15 @@ fn hashes_are_javas() {
     }
     for case in cases(include_str!("../vectors/golden/index_key_hash.json")) {
         let key = case["key"].as_str().unwrap();
-        let wanted = case["indexKeyHash"].as_i64().unwrap();
-        assert_eq!(i64::from(hash::index_key_hash(&[key])), wanted, "{key}");
+        let expected = case["indexKeyHash"].as_i64().unwrap();
+        assert_eq!(i64::from(hash::index_key_hash(&[key])), expected, "{key}");
         let parts: Vec<&str> = key.split_inclusive('#').collect();
-        assert_eq!(i64::from(hash::index_key_hash(&parts)), wanted, "{key}");
+        assert_eq!(i64::from(hash::index_key_hash(&parts)), expected, "{key}");
     }
 }
 
 #[test]
-fn offset_message_ids_are_javas() {
+fn offset_message_ids_match_java() {
     for case in cases(include_str!("../vectors/golden/offset_msg_id.json")) {
         let ip: IpAddr = case["host"].as_str().unwrap().parse().unwrap();
         let host = SocketAddr::new(ip, case["port"].as_u64().unwrap() as u16);
@@ -50,7 +50,7 @@ fn offset_message_ids_are_javas() {
 }
 
 #[test]
-fn recorded_unique_keys_have_the_layout_that_ours_have() {
+fn unique_keys_match_the_recorded_layout() {
     for case in cases(include_str!("../vectors/golden/uniq_id.json")) {
         let key = case["id"].as_str().unwrap();
         let bytes = hex(key);
@@ -151,7 +151,7 @@ fn recorded_batches_are_read() {
 }
 
 #[test]
-fn broken_batches_are_refused_with_what_is_wrong() {
+fn malformed_batches_are_rejected_with_the_cause() {
     let mut bytes = BytesMut::new();
     let item = BatchItem { flag: 7, body: b"AB", properties: Cow::Borrowed("k\u{1}v\u{2}") };
     batch::encode(&item, &mut bytes).unwrap();

@@ -63,7 +63,7 @@ fn pieces(chars: &'static [char], chars_max: usize) -> impl Strategy<Value = Str
 }
 
 #[test]
-fn one_property_is_what_all_of_them_say() {
+fn get_agrees_with_parse() {
     let text = pieces(&['a', 'b', 'ü', '\u{1}', '\u{1}', '\u{2}'], 60);
     check((text, pieces(&['a', 'b', 'ü'], 3)), |(text, name)| {
         let last = properties::parse(&text).rev().find(|(found, _)| *found == name);
@@ -73,19 +73,19 @@ fn one_property_is_what_all_of_them_say() {
 }
 
 #[test]
-fn hash_codes_are_javas_for_any_text() {
+fn hash_codes_match_java_for_any_text() {
     let ascii = proptest::collection::vec(0..=127_u8, 0..40)
         .prop_map(|bytes| bytes.into_iter().map(char::from).collect::<String>());
     check(prop_oneof![ascii, text(40)], |text| {
         let units = text.encode_utf16().map(i32::from);
-        let javas = units.fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit));
-        prop_assert_eq!(hash::java_hash_code(&text), javas);
+        let expected = units.fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit));
+        prop_assert_eq!(hash::java_hash_code(&text), expected);
         Ok(())
     });
 }
 
 #[test]
-fn commands_survive_both_encodings() {
+fn commands_round_trip_in_both_encodings() {
     check(command(), |command| {
         let mut buf = BytesMut::from(&command.encode().unwrap()[..]);
         buf.extend_from_slice(b"next");
@@ -133,7 +133,7 @@ fn ext_fields_behave_like_a_map() {
 }
 
 #[test]
-fn units_survive_and_seal() {
+fn sealed_units_round_trip() {
     let numbers = (any::<i32>(), any::<i32>(), any::<i32>(), any::<i64>(), any::<i32>(), any::<i64>());
     let sealed = (any::<i64>(), any::<i64>(), any::<i64>());
     let body = proptest::collection::vec(any::<u8>(), 0..300);
@@ -195,7 +195,7 @@ fn units_survive_and_seal() {
 }
 
 #[test]
-fn batches_survive() {
+fn batches_round_trip() {
     let item = (any::<i32>(), proptest::collection::vec(any::<u8>(), 0..60), text(20));
     check(proptest::collection::vec(item, 0..8), |items| {
         let items: Vec<BatchItem<'_>> = items
@@ -210,14 +210,14 @@ fn batches_survive() {
         for item in &items {
             batch::encode(item, &mut out).unwrap();
         }
-        let again: Vec<_> = batch::decode(&out).map(Result::unwrap).collect();
-        prop_assert_eq!(again, items);
+        let decoded: Vec<_> = batch::decode(&out).map(Result::unwrap).collect();
+        prop_assert_eq!(decoded, items);
         Ok(())
     });
 }
 
 #[test]
-fn properties_survive() {
+fn properties_round_trip() {
     let name = "[a-zA-Z_ 中]{1,8}";
     check(proptest::collection::btree_map(name, "[^\u{2}]{1,8}", 0..10), |map| {
         let text = properties::to_text(map.iter().map(|(name, value)| (name.as_str(), value.as_str())));

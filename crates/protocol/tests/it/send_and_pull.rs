@@ -27,16 +27,16 @@ const EXTRA_FIELDS: [&str; 14] = [
 ];
 
 /// Answer fields that the header of their answer does not carry.
-const EXTRA_ANSWER_FIELDS: [&str; 2] = ["recallHandle", "batchUniqId"];
+const EXTRA_RESPONSE_FIELDS: [&str; 2] = ["recallHandle", "batchUniqId"];
 
 /// Reads a header, writes it, and expects what was there to be there again.
-fn reads_and_writes<H: Header>(name: &str, command: &Command) -> Result<(), FieldError> {
+fn round_trip<H: Header>(name: &str, command: &Command) -> Result<(), FieldError> {
     let header = H::read(command)?;
     let mut written = ExtFields::new();
     header.write(&mut written);
     for (field, value) in command.ext.iter() {
         if EXTRA_FIELDS.contains(&field)
-            || EXTRA_ANSWER_FIELDS.contains(&field)
+            || EXTRA_RESPONSE_FIELDS.contains(&field)
             || written.get(field) == Some(value)
         {
             continue;
@@ -60,83 +60,69 @@ fn request_check(code: i32, name: &str, command: &Command) -> Option<Result<(), 
             })
         }
         request::SEND_MESSAGE_V2 | request::SEND_BATCH_MESSAGE | request::SEND_REPLY_MESSAGE_V2 => {
-            reads_and_writes::<send::SendRequest>(name, command)
+            round_trip::<send::SendRequest>(name, command)
         }
-        request::PULL_MESSAGE | request::LITE_PULL_MESSAGE => {
-            reads_and_writes::<pull::PullRequest>(name, command)
-        }
-        request::QUERY_MESSAGE => reads_and_writes::<query::QueryMessage>(name, command),
-        request::VIEW_MESSAGE_BY_ID => reads_and_writes::<query::ViewMessage>(name, command),
-        request::QUERY_CONSUME_QUEUE => reads_and_writes::<query::QueryConsumeQueue>(name, command),
-        request::QUERY_CONSUMER_OFFSET => reads_and_writes::<offset::QueryConsumerOffset>(name, command),
-        request::UPDATE_CONSUMER_OFFSET => reads_and_writes::<offset::UpdateConsumerOffset>(name, command),
-        request::SEARCH_OFFSET_BY_TIMESTAMP => reads_and_writes::<offset::SearchOffset>(name, command),
-        request::GET_MIN_OFFSET => reads_and_writes::<offset::QueueOffsetRequest>(name, command),
-        request::GET_EARLIEST_MSG_STORETIME => reads_and_writes::<offset::EarliestStoreTime>(name, command),
-        request::INVOKE_BROKER_TO_RESET_OFFSET => reads_and_writes::<offset::ResetOffset>(name, command),
-        request::QUERY_CORRECTION_OFFSET => reads_and_writes::<offset::QueryCorrectionOffset>(name, command),
-        request::CLONE_GROUP_OFFSET => reads_and_writes::<offset::CloneGroupOffset>(name, command),
-        request::INVOKE_BROKER_TO_GET_CONSUMER_STATUS => {
-            reads_and_writes::<offset::ConsumerStatus>(name, command)
-        }
-        request::UNREGISTER_CLIENT => reads_and_writes::<heartbeat::UnregisterClient>(name, command),
-        request::GET_CONSUMER_LIST_BY_GROUP => reads_and_writes::<heartbeat::GetConsumerList>(name, command),
+        request::PULL_MESSAGE | request::LITE_PULL_MESSAGE => round_trip::<pull::PullRequest>(name, command),
+        request::QUERY_MESSAGE => round_trip::<query::QueryMessage>(name, command),
+        request::VIEW_MESSAGE_BY_ID => round_trip::<query::ViewMessage>(name, command),
+        request::QUERY_CONSUME_QUEUE => round_trip::<query::QueryConsumeQueue>(name, command),
+        request::QUERY_CONSUMER_OFFSET => round_trip::<offset::QueryConsumerOffset>(name, command),
+        request::UPDATE_CONSUMER_OFFSET => round_trip::<offset::UpdateConsumerOffset>(name, command),
+        request::SEARCH_OFFSET_BY_TIMESTAMP => round_trip::<offset::SearchOffset>(name, command),
+        request::GET_MIN_OFFSET => round_trip::<offset::QueueOffsetRequest>(name, command),
+        request::GET_EARLIEST_MSG_STORETIME => round_trip::<offset::EarliestStoreTime>(name, command),
+        request::INVOKE_BROKER_TO_RESET_OFFSET => round_trip::<offset::ResetOffset>(name, command),
+        request::QUERY_CORRECTION_OFFSET => round_trip::<offset::QueryCorrectionOffset>(name, command),
+        request::CLONE_GROUP_OFFSET => round_trip::<offset::CloneGroupOffset>(name, command),
+        request::INVOKE_BROKER_TO_GET_CONSUMER_STATUS => round_trip::<offset::ConsumerStatus>(name, command),
+        request::UNREGISTER_CLIENT => round_trip::<heartbeat::UnregisterClient>(name, command),
+        request::GET_CONSUMER_LIST_BY_GROUP => round_trip::<heartbeat::GetConsumerList>(name, command),
         request::NOTIFY_CONSUMER_IDS_CHANGED => {
-            reads_and_writes::<heartbeat::NotifyConsumerIdsChanged>(name, command)
+            round_trip::<heartbeat::NotifyConsumerIdsChanged>(name, command)
         }
-        request::CONSUMER_SEND_MSG_BACK => reads_and_writes::<send::SendBackRequest>(name, command),
-        request::END_TRANSACTION => reads_and_writes::<send::EndTransaction>(name, command),
-        request::CHECK_TRANSACTION_STATE => reads_and_writes::<send::CheckTransactionState>(name, command),
-        request::PUSH_REPLY_MESSAGE_TO_CLIENT => reads_and_writes::<send::PushReply>(name, command),
-        request::RECALL_MESSAGE => reads_and_writes::<send::RecallMessage>(name, command),
-        request::REGISTER_BROKER => reads_and_writes::<route::RegisterBroker>(name, command),
-        request::UNREGISTER_BROKER => reads_and_writes::<route::UnregisterBroker>(name, command),
-        request::QUERY_DATA_VERSION => reads_and_writes::<route::QueryDataVersion>(name, command),
-        request::BROKER_HEARTBEAT => reads_and_writes::<route::BrokerHeartbeat>(name, command),
-        request::GET_ROUTEINFO_BY_TOPIC => reads_and_writes::<route::GetRouteInfo>(name, command),
-        request::GET_BROKER_MEMBER_GROUP => reads_and_writes::<route::GetBrokerMemberGroup>(name, command),
-        request::PUT_KV_CONFIG => reads_and_writes::<route::PutKvConfig>(name, command),
-        request::GET_KV_CONFIG => reads_and_writes::<route::GetKvConfig>(name, command),
-        request::DELETE_KV_CONFIG => reads_and_writes::<route::DeleteKvConfig>(name, command),
-        request::GET_KVLIST_BY_NAMESPACE => reads_and_writes::<route::GetKvList>(name, command),
+        request::CONSUMER_SEND_MSG_BACK => round_trip::<send::SendBackRequest>(name, command),
+        request::END_TRANSACTION => round_trip::<send::EndTransaction>(name, command),
+        request::CHECK_TRANSACTION_STATE => round_trip::<send::CheckTransactionState>(name, command),
+        request::PUSH_REPLY_MESSAGE_TO_CLIENT => round_trip::<send::PushReply>(name, command),
+        request::RECALL_MESSAGE => round_trip::<send::RecallMessage>(name, command),
+        request::REGISTER_BROKER => round_trip::<route::RegisterBroker>(name, command),
+        request::UNREGISTER_BROKER => round_trip::<route::UnregisterBroker>(name, command),
+        request::QUERY_DATA_VERSION => round_trip::<route::QueryDataVersion>(name, command),
+        request::BROKER_HEARTBEAT => round_trip::<route::BrokerHeartbeat>(name, command),
+        request::GET_ROUTEINFO_BY_TOPIC => round_trip::<route::GetRouteInfo>(name, command),
+        request::GET_BROKER_MEMBER_GROUP => round_trip::<route::GetBrokerMemberGroup>(name, command),
+        request::PUT_KV_CONFIG => round_trip::<route::PutKvConfig>(name, command),
+        request::GET_KV_CONFIG => round_trip::<route::GetKvConfig>(name, command),
+        request::DELETE_KV_CONFIG => round_trip::<route::DeleteKvConfig>(name, command),
+        request::GET_KVLIST_BY_NAMESPACE => round_trip::<route::GetKvList>(name, command),
         request::WIPE_WRITE_PERM_OF_BROKER | request::ADD_WRITE_PERM_OF_BROKER => {
-            reads_and_writes::<route::WritePerm>(name, command)
+            round_trip::<route::WritePerm>(name, command)
         }
-        request::DELETE_TOPIC_IN_NAMESRV => reads_and_writes::<route::DeleteTopicInNamesrv>(name, command),
-        request::REGISTER_TOPIC_IN_NAMESRV => reads_and_writes::<route::RegisterTopic>(name, command),
-        request::GET_TOPICS_BY_CLUSTER => reads_and_writes::<route::GetTopicsByCluster>(name, command),
-        request::UPDATE_AND_CREATE_TOPIC => reads_and_writes::<admin::CreateTopic>(name, command),
+        request::DELETE_TOPIC_IN_NAMESRV => round_trip::<route::DeleteTopicInNamesrv>(name, command),
+        request::REGISTER_TOPIC_IN_NAMESRV => round_trip::<route::RegisterTopic>(name, command),
+        request::GET_TOPICS_BY_CLUSTER => round_trip::<route::GetTopicsByCluster>(name, command),
+        request::UPDATE_AND_CREATE_TOPIC => round_trip::<admin::CreateTopic>(name, command),
         request::DELETE_TOPIC_IN_BROKER
         | request::GET_TOPIC_STATS_INFO
-        | request::QUERY_TOPIC_CONSUME_BY_WHO => reads_and_writes::<admin::TopicRequest>(name, command),
-        request::GET_TOPIC_CONFIG => reads_and_writes::<admin::GetTopicConfig>(name, command),
-        request::GET_ALL_TOPIC_CONFIG => reads_and_writes::<admin::GetAllTopicConfig>(name, command),
-        request::DELETE_SUBSCRIPTIONGROUP => reads_and_writes::<admin::DeleteGroup>(name, command),
+        | request::QUERY_TOPIC_CONSUME_BY_WHO => round_trip::<admin::TopicRequest>(name, command),
+        request::GET_TOPIC_CONFIG => round_trip::<admin::GetTopicConfig>(name, command),
+        request::GET_ALL_TOPIC_CONFIG => round_trip::<admin::GetAllTopicConfig>(name, command),
+        request::DELETE_SUBSCRIPTIONGROUP => round_trip::<admin::DeleteGroup>(name, command),
         request::GET_SUBSCRIPTIONGROUP_CONFIG | request::QUERY_TOPICS_BY_CONSUMER => {
-            reads_and_writes::<admin::GroupRequest>(name, command)
+            round_trip::<admin::GroupRequest>(name, command)
         }
-        request::GET_CONSUMER_CONNECTION_LIST => {
-            reads_and_writes::<admin::GetConsumerConnections>(name, command)
-        }
-        request::GET_PRODUCER_CONNECTION_LIST => {
-            reads_and_writes::<admin::GetProducerConnections>(name, command)
-        }
-        request::GET_CONSUME_STATS => reads_and_writes::<admin::GetConsumeStats>(name, command),
+        request::GET_CONSUMER_CONNECTION_LIST => round_trip::<admin::GetConsumerConnections>(name, command),
+        request::GET_PRODUCER_CONNECTION_LIST => round_trip::<admin::GetProducerConnections>(name, command),
+        request::GET_CONSUME_STATS => round_trip::<admin::GetConsumeStats>(name, command),
         request::QUERY_CONSUME_TIME_SPAN | request::QUERY_SUBSCRIPTION_BY_CONSUMER => {
-            reads_and_writes::<admin::TopicGroupRequest>(name, command)
+            round_trip::<admin::TopicGroupRequest>(name, command)
         }
-        request::GET_BROKER_CONSUME_STATS => reads_and_writes::<admin::GetBrokerConsumeStats>(name, command),
-        request::VIEW_BROKER_STATS_DATA => reads_and_writes::<admin::ViewBrokerStats>(name, command),
-        request::UPDATE_AND_GET_GROUP_FORBIDDEN => {
-            reads_and_writes::<admin::UpdateGroupForbidden>(name, command)
-        }
-        request::GET_CONSUMER_RUNNING_INFO => {
-            reads_and_writes::<admin::GetConsumerRunningInfo>(name, command)
-        }
-        request::CONSUME_MESSAGE_DIRECTLY => reads_and_writes::<admin::ConsumeMessageDirectly>(name, command),
-        request::RESUME_CHECK_HALF_MESSAGE => {
-            reads_and_writes::<admin::ResumeCheckHalfMessage>(name, command)
-        }
+        request::GET_BROKER_CONSUME_STATS => round_trip::<admin::GetBrokerConsumeStats>(name, command),
+        request::VIEW_BROKER_STATS_DATA => round_trip::<admin::ViewBrokerStats>(name, command),
+        request::UPDATE_AND_GET_GROUP_FORBIDDEN => round_trip::<admin::UpdateGroupForbidden>(name, command),
+        request::GET_CONSUMER_RUNNING_INFO => round_trip::<admin::GetConsumerRunningInfo>(name, command),
+        request::CONSUME_MESSAGE_DIRECTLY => round_trip::<admin::ConsumeMessageDirectly>(name, command),
+        request::RESUME_CHECK_HALF_MESSAGE => round_trip::<admin::ResumeCheckHalfMessage>(name, command),
         _ => return None,
     })
 }
@@ -148,23 +134,21 @@ fn response_check(code: i32, name: &str, command: &Command) -> Option<Result<(),
         | request::SEND_MESSAGE_V2
         | request::SEND_BATCH_MESSAGE
         | request::SEND_REPLY_MESSAGE
-        | request::SEND_REPLY_MESSAGE_V2 => reads_and_writes::<send::SendResponse>(name, command),
-        request::PULL_MESSAGE | request::LITE_PULL_MESSAGE => {
-            reads_and_writes::<pull::PullResponse>(name, command)
-        }
-        request::QUERY_MESSAGE => reads_and_writes::<query::QueryMessageResponse>(name, command),
+        | request::SEND_REPLY_MESSAGE_V2 => round_trip::<send::SendResponse>(name, command),
+        request::PULL_MESSAGE | request::LITE_PULL_MESSAGE => round_trip::<pull::PullResponse>(name, command),
+        request::QUERY_MESSAGE => round_trip::<query::QueryMessageResponse>(name, command),
         request::QUERY_CONSUMER_OFFSET
         | request::SEARCH_OFFSET_BY_TIMESTAMP
         | request::GET_MAX_OFFSET
-        | request::GET_MIN_OFFSET => reads_and_writes::<offset::OffsetResponse>(name, command),
-        request::GET_EARLIEST_MSG_STORETIME => reads_and_writes::<offset::TimestampResponse>(name, command),
-        request::REGISTER_BROKER => reads_and_writes::<route::RegisterBrokerResponse>(name, command),
-        request::QUERY_DATA_VERSION => reads_and_writes::<route::QueryDataVersionResponse>(name, command),
-        request::GET_KV_CONFIG => reads_and_writes::<route::GetKvConfigResponse>(name, command),
-        request::WIPE_WRITE_PERM_OF_BROKER => reads_and_writes::<route::WipeWritePermResponse>(name, command),
-        request::ADD_WRITE_PERM_OF_BROKER => reads_and_writes::<route::AddWritePermResponse>(name, command),
-        request::GET_BROKER_CONFIG => reads_and_writes::<admin::GetBrokerConfigResponse>(name, command),
-        request::EXCHANGE_BROKER_HA_INFO => reads_and_writes::<admin::HaInfoResponse>(name, command),
+        | request::GET_MIN_OFFSET => round_trip::<offset::OffsetResponse>(name, command),
+        request::GET_EARLIEST_MSG_STORETIME => round_trip::<offset::TimestampResponse>(name, command),
+        request::REGISTER_BROKER => round_trip::<route::RegisterBrokerResponse>(name, command),
+        request::QUERY_DATA_VERSION => round_trip::<route::QueryDataVersionResponse>(name, command),
+        request::GET_KV_CONFIG => round_trip::<route::GetKvConfigResponse>(name, command),
+        request::WIPE_WRITE_PERM_OF_BROKER => round_trip::<route::WipeWritePermResponse>(name, command),
+        request::ADD_WRITE_PERM_OF_BROKER => round_trip::<route::AddWritePermResponse>(name, command),
+        request::GET_BROKER_CONFIG => round_trip::<admin::GetBrokerConfigResponse>(name, command),
+        request::EXCHANGE_BROKER_HA_INFO => round_trip::<admin::HaInfoResponse>(name, command),
         _ => return None,
     })
 }
@@ -174,7 +158,7 @@ fn command_of(recorded: &Recorded) -> Command {
 }
 
 #[test]
-fn requests_of_real_clients_are_read_by_their_headers() {
+fn recorded_request_headers_round_trip() {
     let mut read = 0;
     for recorded in frames().iter().filter(|frame| frame.is_request()) {
         let command = command_of(recorded);
@@ -194,7 +178,7 @@ fn requests_of_real_clients_are_read_by_their_headers() {
 }
 
 #[test]
-fn answers_of_real_brokers_are_read_by_their_headers() {
+fn recorded_response_headers_round_trip() {
     let mut read = 0;
     for recorded in frames().iter().filter(|frame| !frame.is_request()) {
         let command = command_of(recorded);
@@ -210,7 +194,7 @@ fn answers_of_real_brokers_are_read_by_their_headers() {
 }
 
 #[test]
-fn both_forms_of_a_send_say_the_same() {
+fn long_and_short_send_headers_are_equivalent() {
     let header = send::SendRequest {
         producer_group: "PG".to_owned(),
         topic: "T".to_owned(),

@@ -16,7 +16,7 @@ fn java_address(text: &Value) -> SocketAddr {
     text.as_str().unwrap().trim_start_matches('/').parse().unwrap()
 }
 
-fn again(view: &MessageView<'_>) -> BytesMut {
+fn reencode(view: &MessageView<'_>) -> BytesMut {
     let fields = UnitFields {
         topic: view.topic,
         queue_id: view.queue_id,
@@ -88,13 +88,13 @@ fn every_recorded_unit_is_read_as_java_reads_it() {
 }
 
 #[test]
-fn what_was_read_is_written_byte_for_byte() {
+fn recorded_units_are_reproduced_byte_for_byte() {
     let mut same = 0;
     for recorded in units().iter().filter(|recorded| recorded.line["decoded"] != false) {
         let view = parse(recorded.bytes).unwrap();
         // A body checksum of 0 says that none was made; we always make one.
         if view.body_crc != 0 {
-            assert_eq!(again(&view), recorded.bytes, "{}", recorded.line);
+            assert_eq!(reencode(&view), recorded.bytes, "{}", recorded.line);
             same += 1;
         }
     }
@@ -110,7 +110,7 @@ fn pulled_units_are_walked_and_written_again() {
     {
         for unit in walk(frame.body()) {
             let view = parse(unit.unwrap()).unwrap_or_else(|error| panic!("{}: {error}", frame.name()));
-            assert_eq!(again(&view), unit_of(&view), "{}", frame.name());
+            assert_eq!(reencode(&view), unit_of(&view), "{}", frame.name());
             count += 1;
         }
     }
@@ -143,7 +143,7 @@ fn units_are_written_as_the_java_library_writes_them() {
             assert_eq!(i64::from(view.sys_flag), encoded["sysFlag"].as_i64().unwrap(), "{case}");
             let message_id = id::offset_message_id(view.store_host, view.physical_offset);
             assert_eq!(message_id, encoded["decodedMsgId"], "{case}");
-            assert_eq!(again(&view), unit, "{case}");
+            assert_eq!(reencode(&view), unit, "{case}");
         }
     }
 }
@@ -216,7 +216,7 @@ fn long_topics_make_version_2_and_longer_fields_are_refused() {
 }
 
 #[test]
-fn broken_units_are_refused_with_what_is_wrong() {
+fn malformed_units_are_rejected_with_the_cause() {
     let unit = small_unit();
     let broken = |at: usize, bytes: &[u8]| {
         let mut unit = unit.clone();
@@ -237,9 +237,9 @@ fn broken_units_are_refused_with_what_is_wrong() {
     assert_eq!(broken(94, &[0xff]), UnitError::TopicNotUtf8);
     assert_eq!(parse(&unit[..7]), Err(UnitError::Truncated { needed: 8, got: 7 }));
 
-    let mut rotten = unit.clone();
-    rotten[88] ^= 1;
-    assert!(matches!(parse(&rotten).unwrap().verify_body(), Err(UnitError::BodyCrc { .. })));
+    let mut corrupt = unit.clone();
+    corrupt[88] ^= 1;
+    assert!(matches!(parse(&corrupt).unwrap().verify_body(), Err(UnitError::BodyCrc { .. })));
 }
 
 #[test]

@@ -120,8 +120,8 @@ pub fn units() -> Vec<RecordedUnit> {
     let mut units = Vec::new();
     for (listing, mut rest) in stores {
         for line in lines(listing) {
-            let (bytes, behind) = rest.split_at(line["length"].as_u64().unwrap() as usize);
-            rest = behind;
+            let (bytes, remainder) = rest.split_at(line["length"].as_u64().unwrap() as usize);
+            rest = remainder;
             units.push(RecordedUnit { line, bytes });
         }
         assert!(rest.is_empty(), "{} bytes are in no listing", rest.len());

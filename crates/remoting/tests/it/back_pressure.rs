@@ -9,25 +9,25 @@ use crate::support::*;
 #[tokio::test]
 async fn reading_stops_while_too_many_requests_are_open() {
     let config = ServerConfig { in_flight_requests_max: 4, ..ServerConfig::default() };
-    let (server, story) = server(config).await;
-    let mut raw = Raw::connect(&server).await;
+    let (server, handler) = server(config).await;
+    let mut raw = RawClient::connect(&server).await;
     for opaque in 0..10 {
         raw.send(opaque, request(HOLD, "")).await;
     }
-    wait_until("the first four", || story.held() == 4).await;
+    wait_until("the first four", || handler.held() == 4).await;
     // Others are served meanwhile, and long enough for a fifth to show if it could.
     let (client, addr) = (client(), server.local_addr().to_string());
     for _ in 0..100 {
         client.call(&addr, request(ECHO, ""), DEADLINE).await.unwrap();
     }
-    assert_eq!(story.held(), 4);
-    story.release(1);
+    assert_eq!(handler.held(), 4);
+    handler.release(1);
     assert!(raw.read().await.is_some());
-    wait_until("the fifth", || story.held() == 4).await;
-    assert_eq!(Story::count(&story.requests), 105);
+    wait_until("the fifth", || handler.held() == 4).await;
+    assert_eq!(TestHandler::count(&handler.requests), 105);
     for _ in 0..9 {
-        wait_until("one more", || story.held() > 0).await;
-        story.release(1);
+        wait_until("one more", || handler.held() > 0).await;
+        handler.release(1);
         assert!(raw.read().await.is_some());
     }
 }
@@ -35,10 +35,10 @@ async fn reading_stops_while_too_many_requests_are_open() {
 #[tokio::test]
 async fn reading_stops_while_replies_that_the_peer_does_not_read_pile_up() {
     let in_flight_bytes_max = 1 << 20;
-    let (server, story) = server(ServerConfig { in_flight_bytes_max, ..ServerConfig::default() }).await;
-    let mut raw = Raw::connect(&server).await;
-    let asked = 200;
-    for opaque in 0..asked {
+    let (server, handler) = server(ServerConfig { in_flight_bytes_max, ..ServerConfig::default() }).await;
+    let mut raw = RawClient::connect(&server).await;
+    let request_count = 200;
+    for opaque in 0..request_count {
         raw.send(opaque, request(LONG_AT_ONCE, "400000")).await;
     }
     let (client, addr) = (client(), server.local_addr().to_string());
@@ -49,7 +49,7 @@ async fn reading_stops_while_replies_that_the_peer_does_not_read_pile_up() {
             for _ in 0..200 {
                 client.call(&addr, request(ECHO, ""), DEADLINE).await.unwrap();
             }
-            let taken = Story::count(&story.requests) % 200;
+            let taken = TestHandler::count(&handler.requests) % 200;
             if taken == before && taken > 0 {
                 break;
             }
@@ -58,8 +58,8 @@ async fn reading_stops_while_replies_that_the_peer_does_not_read_pile_up() {
     })
     .await;
     // The sockets' own buffers hold a few MiB; 80 MB of replies were asked for.
-    assert!(before < asked as usize / 2, "{before} of {asked} requests were read");
-    for _ in 0..asked {
+    assert!(before < request_count as usize / 2, "{before} of {request_count} requests were read");
+    for _ in 0..request_count {
         assert_eq!(raw.read().await.unwrap().body.len(), 400_000);
     }
 }
@@ -74,9 +74,10 @@ async fn requests_to_a_peer_that_does_not_read_wait_then_fail_as_not_sent() {
     let connection = client.connection(&addr).await.unwrap();
     let big = || request(IGNORE, &"x".repeat(300_000));
     // Full for good when it stays full over a time in which the write task could have written.
-    let mut refused_in_a_row = 0;
-    while refused_in_a_row < 1_000 {
-        refused_in_a_row = if connection.oneway(big()).is_err() { refused_in_a_row + 1 } else { 0 };
+    let mut consecutive_rejections = 0;
+    while consecutive_rejections < 1_000 {
+        consecutive_rejections =
+            if connection.oneway(big()).is_err() { consecutive_rejections + 1 } else { 0 };
         tokio::task::yield_now().await;
     }
     let error = connection.oneway(big()).unwrap_err();

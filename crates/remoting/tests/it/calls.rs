@@ -10,8 +10,8 @@ use remoting::{CallError, Client, ClientConfig, NotSent, ServerConfig, Unknown};
 use crate::support::*;
 
 #[tokio::test]
-async fn a_call_gets_its_own_response_whatever_the_order_of_the_answers() {
-    let (server, story) = server(ServerConfig::default()).await;
+async fn responses_are_matched_in_any_order() {
+    let (server, recorder) = server(ServerConfig::default()).await;
     let (addr, client) = (server.local_addr().to_string(), client());
     let calls: Vec<_> = (0..50)
         .map(|n| {
@@ -23,19 +23,19 @@ async fn a_call_gets_its_own_response_whatever_the_order_of_the_answers() {
             })
         })
         .collect();
-    wait_until("all requests", || story.held() == 50).await;
-    story.release(50);
+    wait_until("all requests", || recorder.held() == 50).await;
+    recorder.release(50);
     for call in calls {
         within("an answered call", call).await.unwrap();
     }
     assert_eq!(server.connections().len(), 1, "one connection an address");
-    assert_eq!(story.opened.load(Ordering::SeqCst), 1);
+    assert_eq!(recorder.opened.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test]
-async fn long_replies_made_at_the_same_time_never_interleave() {
-    let (server, _story) = server(ServerConfig::default()).await;
-    let mut raw = Raw::connect(&server).await;
+async fn concurrent_large_replies_never_interleave() {
+    let (server, _handler) = server(ServerConfig::default()).await;
+    let mut raw = RawClient::connect(&server).await;
     for opaque in 0..40 {
         raw.send(opaque, request(LONG, &(400_000 + 4 * opaque).to_string())).await;
     }
@@ -51,10 +51,10 @@ async fn long_replies_made_at_the_same_time_never_interleave() {
 }
 
 #[tokio::test]
-async fn the_server_may_ask_too_and_a_client_without_a_handler_answers_code_3() {
-    let (server, _story) = server(ServerConfig::default()).await;
+async fn server_can_call_its_client() {
+    let (server, _handler) = server(ServerConfig::default()).await;
     let addr = server.local_addr().to_string();
-    let with_handler = Arc::new(Story::default());
+    let with_handler = Arc::new(TestHandler::default());
     for (handler, expected) in [
         (Some(with_handler.clone() as Arc<dyn remoting::Handler>), 0),
         (None, code::response::REQUEST_CODE_NOT_SUPPORTED),
@@ -67,26 +67,26 @@ async fn the_server_may_ask_too_and_a_client_without_a_handler_answers_code_3() 
         client.shutdown().await;
         wait_until("the server to notice", || server.connections().is_empty()).await;
     }
-    assert_eq!(Story::count(&with_handler.requests), 1);
+    assert_eq!(TestHandler::count(&with_handler.requests), 1);
 }
 
 #[tokio::test]
 async fn a_oneway_request_is_seen_and_never_answered() {
-    let (server, story) = server(ServerConfig::default()).await;
-    let mut raw = Raw::connect(&server).await;
+    let (server, recorder) = server(ServerConfig::default()).await;
+    let mut raw = RawClient::connect(&server).await;
     raw.send(1, request(ECHO, "a").oneway()).await;
     raw.send(2, request(ECHO, "b")).await;
     assert_eq!(raw.read().await.unwrap().opaque, 2);
-    assert_eq!(Story::count(&story.requests), 2);
+    assert_eq!(TestHandler::count(&recorder.requests), 2);
     let client = client();
     client.oneway(&server.local_addr().to_string(), request(IGNORE, "c")).await.unwrap();
-    wait_until("the one-way request", || Story::count(&story.requests) == 3).await;
+    wait_until("the one-way request", || TestHandler::count(&recorder.requests) == 3).await;
 }
 
 #[tokio::test]
-async fn an_answer_uses_the_header_encoding_of_its_request() {
-    let (server, _story) = server(ServerConfig::default()).await;
-    let mut raw = Raw::connect(&server).await;
+async fn response_uses_the_header_encoding_of_its_request() {
+    let (server, _handler) = server(ServerConfig::default()).await;
+    let mut raw = RawClient::connect(&server).await;
     for encoding in [HeaderEncoding::Binary, HeaderEncoding::Json] {
         raw.send(7, Command { encoding, ..request(ECHO, "x") }).await;
         assert_eq!(raw.read().await.unwrap().encoding, encoding);
@@ -95,7 +95,7 @@ async fn an_answer_uses_the_header_encoding_of_its_request() {
 
 #[tokio::test]
 async fn a_reply_that_does_not_fit_a_frame_becomes_code_1() {
-    let (server, _story) = server(ServerConfig::default()).await;
+    let (server, _handler) = server(ServerConfig::default()).await;
     let too_long = (protocol::FRAME_BYTES_MAX + 4).to_string();
     let response =
         client().call(&server.local_addr().to_string(), request(LONG, &too_long), DEADLINE).await.unwrap();
@@ -104,14 +104,14 @@ async fn a_reply_that_does_not_fit_a_frame_becomes_code_1() {
 }
 
 #[tokio::test]
-async fn refused_is_not_sent_and_no_answer_is_unknown() {
-    let (server, story) = server(ServerConfig::default()).await;
+async fn connect_failure_is_not_sent_and_timeout_is_unknown() {
+    let (server, recorder) = server(ServerConfig::default()).await;
     let (addr, client) = (server.local_addr().to_string(), client());
 
     let short = std::time::Duration::from_millis(20);
     let error = client.call(&addr, request(IGNORE, ""), short).await.unwrap_err();
     assert!(matches!(error, CallError::Unknown { reason: Unknown::Timeout(_), .. }), "{error}");
-    assert_eq!(Story::count(&story.requests), 1);
+    assert_eq!(TestHandler::count(&recorder.requests), 1);
     client.call(&addr, request(ECHO, ""), DEADLINE).await.expect("a time-out leaves the connection open");
 
     server.shutdown().await;
@@ -123,13 +123,13 @@ async fn refused_is_not_sent_and_no_answer_is_unknown() {
 }
 
 #[tokio::test]
-async fn a_lost_connection_is_made_again_by_the_next_call() {
-    let (server, story) = server(ServerConfig::default()).await;
+async fn next_call_reconnects() {
+    let (server, recorder) = server(ServerConfig::default()).await;
     let (addr, client) = (server.local_addr().to_string(), client());
     for round in 1..=3 {
         client.call(&addr, request(ECHO, ""), DEADLINE).await.unwrap();
-        assert_eq!(Story::count(&story.opened), round);
+        assert_eq!(TestHandler::count(&recorder.opened), round);
         client.close_addr(&addr);
-        wait_until("the server to notice", || Story::count(&story.closed) == round).await;
+        wait_until("the server to notice", || TestHandler::count(&recorder.closed) == round).await;
     }
 }

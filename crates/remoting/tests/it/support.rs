@@ -21,9 +21,9 @@ pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
 }
 
 /// Looks again and again until it sees it.
-pub async fn wait_until(what: &str, mut seen: impl FnMut() -> bool) {
+pub async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     within(what, async {
-        while !seen() {
+        while !condition() {
             tokio::task::yield_now().await;
         }
     })
@@ -32,7 +32,7 @@ pub async fn wait_until(what: &str, mut seen: impl FnMut() -> bool) {
 
 /// Answers by the request code, and counts what it is told.
 #[derive(Default)]
-pub struct Story {
+pub struct TestHandler {
     pub requests: AtomicUsize,
     pub opened: AtomicUsize,
     pub closed: AtomicUsize,
@@ -53,7 +53,7 @@ pub const LONG: i32 = 5;
 /// The same, before the handler returns.
 pub const LONG_AT_ONCE: i32 = 6;
 
-impl Handler for Story {
+impl Handler for TestHandler {
     fn on_request(&self, _connection: &Arc<Connection>, request: Command, responder: Responder) {
         self.requests.fetch_add(1, Ordering::SeqCst);
         match request.code {
@@ -85,7 +85,7 @@ impl Handler for Story {
     }
 }
 
-impl Story {
+impl TestHandler {
     pub fn count(counter: &AtomicUsize) -> usize {
         counter.load(Ordering::SeqCst)
     }
@@ -103,11 +103,11 @@ impl Story {
     }
 }
 
-pub async fn server(config: ServerConfig) -> (Server, Arc<Story>) {
-    let story = Arc::new(Story::default());
+pub async fn server(config: ServerConfig) -> (Server, Arc<TestHandler>) {
+    let handler = Arc::new(TestHandler::default());
     let server =
-        Server::start(&TokioNet, "127.0.0.1:0".parse().unwrap(), story.clone(), config).await.unwrap();
-    (server, story)
+        Server::start(&TokioNet, "127.0.0.1:0".parse().unwrap(), handler.clone(), config).await.unwrap();
+    (server, handler)
 }
 
 pub fn client() -> Client {
@@ -119,12 +119,12 @@ pub fn request(code: i32, body: &str) -> Command {
 }
 
 /// A peer that is only bytes.
-pub struct Raw {
+pub struct RawClient {
     socket: platform::Connection,
     buf: BytesMut,
 }
 
-impl Raw {
+impl RawClient {
     pub async fn connect(server: &Server) -> Self {
         let socket = platform::Net::connect(&TokioNet, &server.local_addr().to_string()).await.unwrap();
         Self { socket, buf: BytesMut::new() }

@@ -8,23 +8,23 @@ use proptest::prelude::*;
 use sql92::{Expression, SqlError, TEXT_BYTES_MAX};
 
 /// Far more than any of them takes on a machine that is busy with other tests.
-const SOON: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// On a stack as small as any that a broker reads expressions on.
 fn on_a_small_stack(text: String) -> Result<Expression, SqlError> {
-    let (tell, told) = mpsc::channel();
-    let beginning: String = text.chars().take(20).collect();
-    let reads = move || {
-        let read = Expression::parse(&text);
-        if let Ok(expression) = &read {
+    let (sender, receiver) = mpsc::channel();
+    let prefix: String = text.chars().take(20).collect();
+    let run = move || {
+        let parsed = Expression::parse(&text);
+        if let Ok(expression) = &parsed {
             let long = "1".repeat(32_000);
             let _ = expression.evaluate([("a", long.as_str()), ("b", "x")]);
             let _ = expression.to_string();
         }
-        tell.send(read).unwrap();
+        sender.send(parsed).unwrap();
     };
-    thread::Builder::new().stack_size(1 << 20).spawn(reads).unwrap();
-    told.recv_timeout(SOON).unwrap_or_else(|error| panic!("{beginning}…: {error}"))
+    thread::Builder::new().stack_size(1 << 20).spawn(run).unwrap();
+    receiver.recv_timeout(TIMEOUT).unwrap_or_else(|error| panic!("{prefix}…: {error}"))
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn depth_and_length_are_limited() {
 }
 
 #[test]
-fn long_expressions_are_read_and_evaluated_in_no_time() {
+fn long_expressions_are_parsed_and_evaluated_quickly() {
     for (first, repeated) in [
         ("a > b", " OR a > b"),
         ("a = 1", " AND a <> 2"),

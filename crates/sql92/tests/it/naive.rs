@@ -46,8 +46,9 @@ impl Sql {
         }
     }
 
-    fn truth(&self, of: &BTreeMap<&str, String>) -> Truth {
-        let number = |name: &str| of.get(name).map(|text| text.parse::<i32>().map_err(drop)).transpose();
+    fn truth(&self, properties: &BTreeMap<&str, String>) -> Truth {
+        let number =
+            |name: &str| properties.get(name).map(|text| text.parse::<i32>().map_err(drop)).transpose();
         let flip = |truth: Option<bool>, is_not: bool| truth.map(|holds| holds != is_not);
         Ok(match self {
             Self::Number(name, sign, value) => number(name)?.map(|number| match *sign {
@@ -57,29 +58,33 @@ impl Sql {
                 ">=" => number >= *value,
                 other => unreachable!("{other}"),
             }),
-            Self::Text(name, sign, value) => of.get(name).map(|text| (text == value) == (*sign == "=")),
-            Self::IsNull(name, is_not) => Some(of.contains_key(name) == *is_not),
-            Self::In(name, texts, is_not) => flip(of.get(name).map(|text| texts.contains(text)), *is_not),
+            Self::Text(name, sign, value) => {
+                properties.get(name).map(|text| (text == value) == (*sign == "="))
+            }
+            Self::IsNull(name, is_not) => Some(properties.contains_key(name) == *is_not),
+            Self::In(name, texts, is_not) => {
+                flip(properties.get(name).map(|text| texts.contains(text)), *is_not)
+            }
             Self::Between(name, low, high, is_not) => {
                 flip(number(name)?.map(|number| (*low..=*high).contains(&number)), *is_not)
             }
             Self::Contains(name, wanted, is_not) => {
-                let text = of.get(name).filter(|_| !wanted.is_empty());
+                let text = properties.get(name).filter(|_| !wanted.is_empty());
                 Some(text.is_some_and(|text| text.contains(wanted) != *is_not))
             }
-            Self::Not(inner) => inner.truth(of)?.map(|holds| !holds),
-            Self::And(parts) => return joined(parts, of, false),
-            Self::Or(parts) => return joined(parts, of, true),
+            Self::Not(inner) => inner.truth(properties)?.map(|holds| !holds),
+            Self::And(parts) => return joined(parts, properties, false),
+            Self::Or(parts) => return joined(parts, properties, true),
         })
     }
 }
 
 /// Two at a time, from the left.
-fn joined(parts: &[Sql], of: &BTreeMap<&str, String>, decisive: bool) -> Truth {
-    let mut truth = parts[0].truth(of)?;
+fn joined(parts: &[Sql], properties: &BTreeMap<&str, String>, decisive: bool) -> Truth {
+    let mut truth = parts[0].truth(properties)?;
     for part in &parts[1..] {
         if truth != Some(decisive) {
-            truth = match (truth, part.truth(of)?) {
+            truth = match (truth, part.truth(properties)?) {
                 (_, Some(holds)) if holds == decisive => Some(decisive),
                 (None, _) | (_, None) => None,
                 _ => Some(!decisive),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use platform::Net;
 use serde::{Deserialize, Serialize};
 
-use super::{ViewError, view};
+use super::{ViewError, fetch_view};
 
 /// How access control stands at a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +58,7 @@ impl Access {
     ///
     /// # Errors
     /// No answer, a refusal (404: an older build), or one that is not the view.
-    pub async fn ask(net: &dyn Net, addr: &str, within: Duration) -> Result<Self, ViewError> {
-        view(net, addr, "/access", within).await
+    pub async fn fetch(net: &dyn Net, addr: &str, timeout: Duration) -> Result<Self, ViewError> {
+        fetch_view(net, addr, "/access", timeout).await
     }
 }

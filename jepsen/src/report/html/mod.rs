@@ -13,31 +13,31 @@ use std::fmt::Write as _;
 use super::stats::percent;
 use super::{Quantiles, Results, Window};
 use crate::checker::{PROPERTIES, Validity, Verdict, Witness};
-use crate::diary::Note;
 use crate::history::{Event, FaultSpan, History, HistoryError};
-use crate::logs::Line;
+use crate::logs::LogLine;
+use crate::node_events::NodeEvent;
 use escape::{rich, text};
 use outage::Failover;
-use timeline::{colour, draw, told};
+use timeline::{color_class, describe, draw};
 
 const STYLE: &str = include_str!("style.css");
 /// What the nodes told this long before and after a witness stands beside it.
-const AROUND_NS: u64 = 2_000_000_000;
+const CONTEXT_NS: u64 = 2_000_000_000;
 /// So many words of the nodes stand beside a witness, at most.
-const NOTES_MAX: usize = 40;
+const NODE_LINES_MAX: usize = 40;
 /// A longer event is cut.
 const EVENT_CHARS_MAX: usize = 600;
 
 /// Everything that the page is made of.
-pub struct Material<'a> {
+pub struct ReportInput<'a> {
     /// The verdicts and figures.
     pub results: &'a Results,
     /// Everything that was taken down.
     pub events: &'a [Event],
     /// What the nodes told of themselves.
-    pub notes: &'a [Note],
+    pub node_events: &'a [NodeEvent],
     /// What the nodes logged around what is wrong.
-    pub logs: &'a [Line],
+    pub logs: &'a [LogLine],
     /// The scenario's text.
     pub scenario: &'a str,
 }
@@ -46,9 +46,9 @@ pub struct Material<'a> {
 ///
 /// # Errors
 /// If the events contradict each other.
-pub fn render_html(material: &Material<'_>) -> Result<String, HistoryError> {
-    let history = History::new(material.events)?;
-    let results = material.results;
+pub fn render_html(input: &ReportInput<'_>) -> Result<String, HistoryError> {
+    let history = History::new(input.events)?;
+    let results = input.results;
     let mut page = format!(
         "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\n\
          <title>{}: {}</title>\n<style>{STYLE}</style></head>\n<body><main>\n",
@@ -56,24 +56,24 @@ pub fn render_html(material: &Material<'_>) -> Result<String, HistoryError> {
         results.validity
     );
     let spans = history.fault_spans();
-    let failovers = outage::failovers(material.notes);
-    head(&mut page, results, &history);
-    anomalies(&mut page, material);
+    let failovers = outage::failovers(input.node_events);
+    summary(&mut page, results, &history);
+    anomalies(&mut page, input);
     page.push_str("<h2>What happened</h2>\n<div class=\"picture\">\n");
     page.push_str(&draw(&history, &results.nodes));
     page.push_str("</div>\n<p class=\"legend\"><i class=\"leads\"></i>leads <i class=\"process\"></i>processes <i class=\"network\"></i>network \
                    <i class=\"disk\"></i>disks <i class=\"around\"></i>surroundings. Point at a bar to read its times.</p>\n");
     outages(&mut page, results, &failovers);
-    promises(&mut page, results);
+    checks(&mut page, results);
     faults(&mut page, results, &spans);
-    figures(&mut page, results);
-    again(&mut page, material);
+    statistics(&mut page, results);
+    reproduction(&mut page, input);
     page.push_str("</main></body></html>\n");
     Ok(page)
 }
 
-fn head(page: &mut String, results: &Results, history: &History) {
-    let (class, word) = match results.validity {
+fn summary(page: &mut String, results: &Results, history: &History) {
+    let (class, label) = match results.validity {
         Validity::Valid => ("valid", "Every promise that was checked was kept"),
         Validity::Unknown | Validity::Unjudged => {
             ("unknown", "Nothing was found broken, but too little was seen")
@@ -86,18 +86,18 @@ fn head(page: &mut String, results: &Results, history: &History) {
         |id| results.verdicts.iter().find(|verdict| verdict.id == id).map_or(0, |verdict| verdict.anomalies);
     let _ = writeln!(
         page,
-        "<header class=\"{class}\"><p class=\"verdict\">{word}</p><h1>{}</h1><p>{}</p></header>",
+        "<header class=\"{class}\"><p class=\"verdict\">{label}</p><h1>{}</h1><p>{}</p></header>",
         text(&results.scenario),
         text(&results.subject)
     );
     if let Some(failure) = &results.harness_failure {
         let _ = writeln!(page, "<p class=\"note\">The run could not be finished: {}</p>", text(failure));
     }
-    let doubts = results.verdicts.iter().filter(|verdict| verdict.validity == Validity::Unknown);
-    let doubts: Vec<String> =
-        doubts.flat_map(|verdict| &verdict.notes).map(|note| format!("<li>{}</li>", rich(note))).collect();
-    if !doubts.is_empty() {
-        let _ = writeln!(page, "<div class=\"note\">What was missing:<ul>{}</ul></div>", doubts.concat());
+    let gaps = results.verdicts.iter().filter(|verdict| verdict.validity == Validity::Unknown);
+    let gaps: Vec<String> =
+        gaps.flat_map(|verdict| &verdict.notes).map(|note| format!("<li>{}</li>", rich(note))).collect();
+    if !gaps.is_empty() {
+        let _ = writeln!(page, "<div class=\"note\">What was missing:<ul>{}</ul></div>", gaps.concat());
     }
     let tiles = [
         (stats.acked.to_string(), "messages acknowledged"),
@@ -117,14 +117,14 @@ fn head(page: &mut String, results: &Results, history: &History) {
     page.push_str("</ul>\n");
 }
 
-fn anomalies(page: &mut String, material: &Material<'_>) {
-    let wrong: Vec<&Verdict> =
-        material.results.verdicts.iter().filter(|verdict| verdict.validity == Validity::Invalid).collect();
-    if wrong.is_empty() {
+fn anomalies(page: &mut String, input: &ReportInput<'_>) {
+    let failed: Vec<&Verdict> =
+        input.results.verdicts.iter().filter(|verdict| verdict.validity == Validity::Invalid).collect();
+    if failed.is_empty() {
         return;
     }
     page.push_str("<h2>What is wrong</h2>\n");
-    for verdict in wrong {
+    for verdict in failed {
         let shown = verdict.witnesses.len() as u64;
         let more = if verdict.anomalies > shown {
             format!(", the first {shown} of them here")
@@ -137,18 +137,18 @@ fn anomalies(page: &mut String, material: &Material<'_>) {
             verdict.id,
             text(verdict.name),
             verdict.anomalies,
-            promise(verdict.id)
+            description(verdict.id)
         );
         for witness in &verdict.witnesses {
-            self::witness(page, witness, material);
+            self::witness(page, witness, input);
         }
     }
 }
 
-fn witness(page: &mut String, witness: &Witness, material: &Material<'_>) {
+fn witness(page: &mut String, witness: &Witness, input: &ReportInput<'_>) {
     let _ = writeln!(page, "<section class=\"witness\"><p>{}</p>", text(&witness.what));
     let events: Vec<&Event> =
-        witness.events.iter().filter_map(|index| material.events.get(*index as usize)).collect();
+        witness.events.iter().filter_map(|index| input.events.get(*index as usize)).collect();
     if !events.is_empty() {
         page.push_str(
             "<table class=\"events\"><tr><th>event</th><th>at</th><th>in history.jsonl</th></tr>\n",
@@ -166,25 +166,25 @@ fn witness(page: &mut String, witness: &Witness, material: &Material<'_>) {
             );
         }
         page.push_str("</table>\n");
-        around(page, material, &events.iter().map(|event| event.time_ns).collect::<Vec<_>>());
+        node_context(page, input, &events.iter().map(|event| event.time_ns).collect::<Vec<_>>());
     }
     page.push_str("</section>\n");
 }
 
 /// What the nodes told and logged around these times.
-fn around(page: &mut String, material: &Material<'_>, times: &[u64]) {
-    let is_near = |at: u64| times.iter().any(|time| time.abs_diff(at) <= AROUND_NS);
-    let told = material.notes.iter().map(|note| (note.time_ns, &*note.node, note.text()));
-    let logged = material.logs.iter().map(|line| (line.time_ns, &*line.node, line.text.as_str()));
-    let mut lines: Vec<_> = told.chain(logged).filter(|(at, ..)| is_near(*at)).collect();
+fn node_context(page: &mut String, input: &ReportInput<'_>, times: &[u64]) {
+    let is_near = |at: u64| times.iter().any(|time| time.abs_diff(at) <= CONTEXT_NS);
+    let reported = input.node_events.iter().map(|note| (note.time_ns, &*note.node, note.text()));
+    let logged = input.logs.iter().map(|line| (line.time_ns, &*line.node, line.text.as_str()));
+    let mut lines: Vec<_> = reported.chain(logged).filter(|(at, ..)| is_near(*at)).collect();
     lines.sort_unstable();
     if lines.is_empty() {
         return;
     }
-    let more = lines.len().saturating_sub(NOTES_MAX);
+    let more = lines.len().saturating_sub(NODE_LINES_MAX);
     let _ =
         write!(page, "<details><summary>What the nodes said around it ({})</summary><table>", lines.len());
-    for (at, node, line) in lines.into_iter().take(NOTES_MAX) {
+    for (at, node, line) in lines.into_iter().take(NODE_LINES_MAX) {
         let _ = write!(
             page,
             "<tr><td>{:.3} s</td><td>{}</td><td>{}</td></tr>",
@@ -237,7 +237,7 @@ fn outage(page: &mut String, window: &Window, failover: Option<&Failover>, longe
             let _ = write!(
                 page,
                 "<td>{}</td><td>{:.0} ms</td><td>{:.0} ms</td><td>{:.0} ms</td><td>{first_ack}</td><td class=\"wide\"><span class=\"bar\">",
-                text(&last.by),
+                text(&last.new_leader),
                 last.detect,
                 last.elect,
                 last.ready
@@ -269,16 +269,16 @@ fn outage(page: &mut String, window: &Window, failover: Option<&Failover>, longe
 }
 
 /// What a checker's promise says, in a sentence.
-fn promise(id: &str) -> &'static str {
+fn description(id: &str) -> &'static str {
     PROPERTIES.iter().find(|property| property.id == id).map_or("", |property| property.promise)
 }
 
-fn promises(page: &mut String, results: &Results) {
+fn checks(page: &mut String, results: &Results) {
     page.push_str("<h2>What was promised, and what was found</h2>\n<table class=\"promises\">");
     let mut verdicts: Vec<&Verdict> = results.verdicts.iter().collect();
     verdicts.sort_by_key(|verdict| (verdict.id.len(), verdict.id));
     for verdict in verdicts {
-        let (class, word) = match verdict.validity {
+        let (class, label) = match verdict.validity {
             Validity::Valid => ("valid", "kept".to_owned()),
             Validity::Unknown => ("unknown", "unknown".to_owned()),
             Validity::Unjudged => ("unjudged", "not judged".to_owned()),
@@ -293,9 +293,9 @@ fn promises(page: &mut String, results: &Results) {
             .collect();
         let _ = writeln!(
             page,
-            "<tr><td>{}</td><td>{}{}</td><td class=\"{class}\">{word}</td></tr>",
+            "<tr><td>{}</td><td>{}{}</td><td class=\"{class}\">{label}</td></tr>",
             verdict.id,
-            promise(verdict.id),
+            description(verdict.id),
             notes.concat()
         );
     }
@@ -314,21 +314,26 @@ fn faults(page: &mut String, results: &Results, spans: &[FaultSpan<'_>]) {
         } else {
             format!("half within {p50:.0} ms, all within {max:.0} ms")
         };
-        let not_done = fault.skipped + fault.indeterminate;
+        let not_installed = fault.skipped + fault.indeterminate;
         let _ = writeln!(
             page,
-            "<tr><td>{kind}</td><td>{}</td><td>{not_done}</td><td>{next}</td></tr>",
+            "<tr><td>{kind}</td><td>{}</td><td>{not_installed}</td><td>{next}</td></tr>",
             fault.installed
         );
     }
     page.push_str("</table>\n<details><summary>Each of them</summary><ol class=\"faults\">\n");
     for span in spans {
-        let _ = writeln!(page, "<li class=\"{}\">{}</li>", colour(span.fault.function), text(&told(span)));
+        let _ = writeln!(
+            page,
+            "<li class=\"{}\">{}</li>",
+            color_class(span.fault.function),
+            text(&describe(span))
+        );
     }
     page.push_str("</ol></details>\n");
 }
 
-fn figures(page: &mut String, results: &Results) {
+fn statistics(page: &mut String, results: &Results) {
     let stats = &results.stats;
     page.push_str("<h2>Figures</h2>\n<table><tr><th>operation</th><th>begun</th><th>done</th><th>certainly not done</th><th>unknown</th></tr>\n");
     for (name, ops) in &stats.ops {
@@ -358,8 +363,8 @@ fn figures(page: &mut String, results: &Results) {
     }
 }
 
-fn again(page: &mut String, material: &Material<'_>) {
-    let results = material.results;
+fn reproduction(page: &mut String, input: &ReportInput<'_>) {
+    let results = input.results;
     let kinds: BTreeSet<&str> = results.stats.faults.keys().copied().collect();
     let what =
         if kinds.is_empty() { "the same load".to_owned() } else { "the same load and faults".to_owned() };
@@ -372,7 +377,7 @@ fn again(page: &mut String, material: &Material<'_>) {
              trireme chaos {}   # {what}, drawn from the same seed",
             results.again
         )),
-        text(material.scenario)
+        text(input.scenario)
     );
 }
 

@@ -1,10 +1,10 @@
 //! Each time without an acknowledgement, split into its parts by the words of the node that took over.
 
-use crate::diary::Note;
+use crate::node_events::NodeEvent;
 use crate::report::Window;
 
 /// How far a change of leader may lie outside of what clients saw of it.
-const AROUND_MS: f64 = 1_000.0;
+const MATCH_TOLERANCE_MS: f64 = 1_000.0;
 
 /// A change of leader, as the new one tells it, in milliseconds.
 #[derive(Clone, Debug, PartialEq)]
@@ -12,7 +12,7 @@ pub struct Failover {
     /// When it could serve, on the clock of the run.
     pub ready_at: f64,
     /// Who took over, and in which term.
-    pub by: String,
+    pub new_leader: String,
     /// From the last word of the old leader until it was missed.
     pub detect: f64,
     /// Until the new one was elected.
@@ -24,13 +24,13 @@ pub struct Failover {
 }
 
 impl Failover {
-    fn of(note: &Note) -> Option<Self> {
-        let part = |name: &str| note.event[name].as_f64();
+    fn from_event(event: &NodeEvent) -> Option<Self> {
+        let part = |name: &str| event.event[name].as_f64();
         // It is told when the last of its parts is over.
-        let told_after = part("registeredMs").into_iter().chain(part("firstAckMs")).fold(0.0, f64::max);
+        let reported_after = part("registeredMs").into_iter().chain(part("firstAckMs")).fold(0.0, f64::max);
         Some(Self {
-            ready_at: note.time_ns as f64 / 1e6 - told_after,
-            by: format!("{} in term {}", note.node, note.event["term"]),
+            ready_at: event.time_ns as f64 / 1e6 - reported_after,
+            new_leader: format!("{} in term {}", event.node, event.event["term"]),
             detect: part("detectMs")?,
             elect: part("electMs")?,
             ready: part("readyMs")?,
@@ -40,20 +40,20 @@ impl Failover {
 }
 
 /// All changes of leader.
-pub fn failovers(notes: &[Note]) -> Vec<Failover> {
-    notes.iter().filter(|note| note.kind() == "failover").filter_map(Failover::of).collect()
+pub fn failovers(events: &[NodeEvent]) -> Vec<Failover> {
+    events.iter().filter(|event| event.kind() == "failover").filter_map(Failover::from_event).collect()
 }
 
 /// For each outage the change of leader that ended it, if one did. Each change ends one outage, the nearest.
 pub fn ended_by<'a>(windows: &[Window], failovers: &'a [Failover]) -> Vec<Option<&'a Failover>> {
     let mut ended = vec![None; windows.len()];
     for failover in failovers {
-        let apart = |window: &Window| {
+        let distance = |window: &Window| {
             let (from, to) = (window.from_ms, window.from_ms + window.ms);
             (from - failover.ready_at).max(failover.ready_at - to).max(0.0)
         };
-        let near = windows.iter().enumerate().filter(|(_, window)| apart(window) < AROUND_MS);
-        if let Some((at, _)) = near.min_by(|(_, one), (_, other)| apart(one).total_cmp(&apart(other))) {
+        let near = windows.iter().enumerate().filter(|(_, window)| distance(window) < MATCH_TOLERANCE_MS);
+        if let Some((at, _)) = near.min_by(|(_, one), (_, other)| distance(one).total_cmp(&distance(other))) {
             ended[at] = Some(failover);
         }
     }
@@ -66,13 +66,13 @@ mod tests {
 
     #[test]
     fn an_outage_finds_the_change_of_leader_that_ended_it() {
-        let event = serde_json::json!({"kind": "failover", "term": 4, "detectMs": 310, "electMs": 40, "readyMs": 5,
+        let document = serde_json::json!({"kind": "failover", "term": 4, "detectMs": 310, "electMs": 40, "readyMs": 5,
             "registeredMs": 3, "firstAckMs": 20});
-        let note = Note { time_ns: 12_020_000_000, node: "n1".into(), event };
-        let other = Note { event: serde_json::json!({"kind": "boot"}), ..note.clone() };
-        let failovers = failovers(&[other, note]);
+        let event = NodeEvent { time_ns: 12_020_000_000, node: "n1".into(), event: document };
+        let other = NodeEvent { event: serde_json::json!({"kind": "boot"}), ..event.clone() };
+        let failovers = failovers(&[other, event]);
         assert_eq!(
-            (failovers.len(), failovers[0].ready_at, &*failovers[0].by),
+            (failovers.len(), failovers[0].ready_at, &*failovers[0].new_leader),
             (1, 12_000.0, "n1 in term 4")
         );
         let window = |from_ms| Window { from_ms, ms: 500.0, during: Vec::new() };

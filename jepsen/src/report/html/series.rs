@@ -3,15 +3,15 @@
 use crate::history::{FaultSpan, History, Outcome};
 
 /// No more stretches than this: each is at least two points of a chart wide.
-const STRETCHES_MAX: u64 = 500;
+const BUCKETS_MAX: u64 = 500;
 /// The shortest stretch: a tenth of a second.
-const NS_MIN: u64 = 100_000_000;
+const BUCKET_NS_MIN: u64 = 100_000_000;
 
 /// One stretch of time.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Stretch {
+pub struct Bucket {
     /// Sends that were begun.
-    pub begun: u64,
+    pub invoked: u64,
     /// Acknowledgements a second.
     pub acked_per_s: f64,
     /// Latency of what was acknowledged in it, in milliseconds: half, 99 of a hundred, all are not above it.
@@ -22,39 +22,40 @@ pub struct Stretch {
 #[derive(Clone, Debug)]
 pub struct Series {
     /// Length of each, in nanoseconds.
-    pub ns: u64,
+    pub bucket_ns: u64,
     /// In order.
-    pub stretches: Vec<Stretch>,
+    pub buckets: Vec<Bucket>,
 }
 
 impl Series {
     /// Of a history.
     pub fn of(history: &History) -> Self {
-        let ns = (history.end_ns / STRETCHES_MAX).max(NS_MIN);
-        let at = |time: u64| (time / ns) as usize;
-        let mut stretches = vec![Stretch::default(); at(history.end_ns) + 1];
-        let mut latencies = vec![Vec::new(); stretches.len()];
+        let bucket_ns = (history.end_ns / BUCKETS_MAX).max(BUCKET_NS_MIN);
+        let at = |time: u64| (time / bucket_ns) as usize;
+        let mut buckets = vec![Bucket::default(); at(history.end_ns) + 1];
+        let mut latencies = vec![Vec::new(); buckets.len()];
         for send in &history.sends {
-            stretches[at(send.invoked.ns)].begun += 1;
+            buckets[at(send.invoked.ns)].invoked += 1;
             if let (Outcome::Acked, Some(acked)) = (send.outcome, send.completed) {
                 latencies[at(acked.ns)].push(acked.ns - send.invoked.ns);
             }
         }
-        for (stretch, mut latencies) in stretches.iter_mut().zip(latencies) {
+        for (bucket, mut latencies) in buckets.iter_mut().zip(latencies) {
             latencies.sort_unstable();
-            stretch.acked_per_s = latencies.len() as f64 * 1e9 / ns as f64;
-            stretch.latency_ms = latencies.last().map(|max| {
-                let share = |share: usize| latencies[(latencies.len() - 1) * share / 100] as f64 / 1e6;
-                [share(50), share(99), *max as f64 / 1e6]
+            bucket.acked_per_s = latencies.len() as f64 * 1e9 / bucket_ns as f64;
+            bucket.latency_ms = latencies.last().map(|max| {
+                let percentile =
+                    |percentile: usize| latencies[(latencies.len() - 1) * percentile / 100] as f64 / 1e6;
+                [percentile(50), percentile(99), *max as f64 / 1e6]
             });
         }
-        Self { ns, stretches }
+        Self { bucket_ns, buckets }
     }
 }
 
 /// A time in which one node led, in nanoseconds.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Reign<'a> {
+pub struct Tenure<'a> {
     /// Who.
     pub node: &'a str,
     /// In which term, if the nodes tell terms.
@@ -66,31 +67,32 @@ pub struct Reign<'a> {
 }
 
 /// Who led when, as the nodes were seen. A leader that was killed led until then.
-pub fn reigns<'a>(history: &'a History, faults: &[FaultSpan<'_>]) -> Vec<Reign<'a>> {
-    let mut reigns: Vec<Reign<'a>> = Vec::new();
-    let told = history.sightings.iter().map(|seen| (seen.at.ns, &*seen.node, Some(seen.term), seen.leads));
-    let untold = history.termless_leaders.iter().map(|(at, node)| (at.ns, &**node, None, true));
-    for (at, node, term, leads) in told.chain(untold) {
-        if let Some(last) = reigns.last_mut().filter(|last| last.to == u64::MAX) {
-            let is_over = if leads { last.node != node || last.term != term } else { last.node == node };
+pub fn tenures<'a>(history: &'a History, faults: &[FaultSpan<'_>]) -> Vec<Tenure<'a>> {
+    let mut tenures: Vec<Tenure<'a>> = Vec::new();
+    let with_term =
+        history.samples.iter().map(|seen| (seen.at.ns, &*seen.node, Some(seen.term), seen.is_leader));
+    let without_term = history.termless_leaders.iter().map(|(at, node)| (at.ns, &**node, None, true));
+    for (at, node, term, is_leader) in with_term.chain(without_term) {
+        if let Some(last) = tenures.last_mut().filter(|last| last.to == u64::MAX) {
+            let is_over = if is_leader { last.node != node || last.term != term } else { last.node == node };
             if !is_over {
                 continue;
             }
             last.to = at;
         }
-        if leads {
-            reigns.push(Reign { node, term, from: at, to: u64::MAX });
+        if is_leader {
+            tenures.push(Tenure { node, term, from: at, to: u64::MAX });
         }
     }
-    for reign in &mut reigns {
-        reign.to = reign.to.min(history.end_ns);
+    for tenure in &mut tenures {
+        tenure.to = tenure.to.min(history.end_ns);
         let ends = faults.iter().filter(|span| {
-            span.fault.function.ends_process() && span.fault.nodes.iter().any(|node| **node == *reign.node)
+            span.fault.function.kills_process() && span.fault.nodes.iter().any(|node| **node == *tenure.node)
         });
-        let ended = ends.map(|span| span.from).filter(|end| (reign.from + 1..reign.to).contains(end)).min();
-        reign.to = ended.unwrap_or(reign.to);
+        let ended = ends.map(|span| span.from).filter(|end| (tenure.from + 1..tenure.to).contains(end)).min();
+        tenure.to = ended.unwrap_or(tenure.to);
     }
-    reigns
+    tenures
 }
 
 #[cfg(test)]
@@ -105,22 +107,22 @@ mod tests {
         script.status("n0", 1, "leader").status("n1", 1, "follower").fault(Function::Kill, "n0", "installed");
         script.status("n1", 2, "leader").status("n1", 3, "follower").status("n2", 3, "leader");
         let history = script.history();
-        let reigns = reigns(&history, &history.fault_spans());
-        let nodes: Vec<_> = reigns.iter().map(|reign| (reign.node, reign.term)).collect();
+        let tenures = tenures(&history, &history.fault_spans());
+        let nodes: Vec<_> = tenures.iter().map(|tenure| (tenure.node, tenure.term)).collect();
         let killed = history.faults[0].at.ns;
         assert!(nodes.ends_with(&[("n0", Some(1)), ("n1", Some(2)), ("n2", Some(3))]), "{nodes:?}");
-        let first = reigns.iter().find(|reign| reign.node == "n0" && reign.to == killed);
-        assert!(first.is_some(), "{reigns:?}");
-        assert_eq!(reigns.last().unwrap().to, history.end_ns);
+        let first = tenures.iter().find(|tenure| tenure.node == "n0" && tenure.to == killed);
+        assert!(first.is_some(), "{tenures:?}");
+        assert_eq!(tenures.last().unwrap().to, history.end_ns);
     }
 
     #[test]
-    fn each_acknowledgement_counts_in_its_stretch() {
+    fn each_acknowledgement_counts_in_its_bucket() {
         let mut script = Script::new();
         script.acked(1, "a", 0).acked(1, "b", 1).drain_all(&["a", "b"]);
         let series = Series::of(&script.history());
-        let acked: f64 = series.stretches.iter().map(|stretch| stretch.acked_per_s).sum();
-        assert_eq!((acked * series.ns as f64 / 1e9).round() as u64, 3, "two and the sentinel");
-        assert_eq!(series.stretches.iter().map(|stretch| stretch.begun).sum::<u64>(), 3);
+        let acked: f64 = series.buckets.iter().map(|bucket| bucket.acked_per_s).sum();
+        assert_eq!((acked * series.bucket_ns as f64 / 1e9).round() as u64, 3, "two and the sentinel");
+        assert_eq!(series.buckets.iter().map(|bucket| bucket.invoked).sum::<u64>(), 3);
     }
 }

@@ -6,7 +6,7 @@ use crate::checker::{check_all, overall};
 use crate::history::Function;
 use crate::report::stats;
 
-fn page(script: &Script, notes: &[Note]) -> String {
+fn page(script: &Script, notes: &[NodeEvent]) -> String {
     let history = script.history();
     let verdicts = check_all(&history);
     let results = Results {
@@ -20,10 +20,10 @@ fn page(script: &Script, notes: &[Note]) -> String {
         stats: stats(&history),
         verdicts,
     };
-    render_html(&Material {
+    render_html(&ReportInput {
         results: &results,
         events: script.events(),
-        notes,
+        node_events: notes,
         logs: &[],
         scenario: "name = \"x\"",
     })
@@ -31,12 +31,12 @@ fn page(script: &Script, notes: &[Note]) -> String {
 }
 
 #[test]
-fn a_lost_message_stands_there_with_its_events_and_what_the_nodes_said() {
+fn a_lost_message_is_shown_with_its_events_and_node_context() {
     let mut script = Script::new();
     script.fault(Function::Kill, "n0", "installed").acked(1, "a", 0).acked(1, "b", 1);
     script.drain("n0", &["a", "b"]).drain("n1", &["a", "b"]).drain("n2", &["a"]);
     let event = serde_json::json!({"kind": "boot", "text": "started <again>"});
-    let note = Note { time_ns: 1, node: "n1".into(), event };
+    let note = NodeEvent { time_ns: 1, node: "n1".into(), event };
     let page = page(&script, &[note]);
     assert!(page.contains("A promise was broken"));
     assert!(page.contains("b was acknowledged at t/0 offset 1, and n2 does not have it"));
@@ -48,7 +48,7 @@ fn a_lost_message_stands_there_with_its_events_and_what_the_nodes_said() {
 }
 
 #[test]
-fn two_messages_out_of_order_stand_there_with_their_offsets_and_times() {
+fn reordered_messages_are_shown_with_their_offsets_and_times() {
     let mut script = Script::new();
     script.over(7).invoke(1, "a").invoke(2, "b").ack(1, "a", 1).ack(2, "b", 0).drain_all(&["b", "a"]);
     let page = page(&script, &[]);
@@ -59,7 +59,7 @@ fn two_messages_out_of_order_stand_there_with_their_offsets_and_times() {
 }
 
 #[test]
-fn a_run_in_which_all_is_well_says_so() {
+fn a_valid_run_shows_no_anomalies() {
     let mut script = Script::new();
     script.acked(1, "a", 0).drain_all(&["a"]);
     let page = page(&script, &[]);

@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 
 use super::escape::text;
-use super::series::{Reign, Series, reigns};
-use crate::history::{FaultSpan, Function, History, Victim};
+use super::series::{Series, Tenure, tenures};
+use crate::history::{FaultCategory, FaultSpan, Function, History};
 
 const WIDTH: f64 = 1160.0;
 const LEFT: f64 = 74.0;
@@ -16,7 +16,7 @@ const PHASES: f64 = 20.0;
 /// Below this, a latency is drawn at the bottom.
 const LATENCY_MS_MIN: f64 = 0.5;
 /// About how wide a letter of the drawing is.
-const LETTER: f64 = 6.2;
+const CHAR_WIDTH: f64 = 6.2;
 
 struct Canvas {
     svg: String,
@@ -28,46 +28,46 @@ impl Canvas {
         LEFT + (WIDTH - LEFT - RIGHT) * ns as f64 / self.end_ns.max(1) as f64
     }
 
-    fn put(&mut self, element: &str) {
+    fn push(&mut self, element: &str) {
         self.svg.push_str(element);
         self.svg.push('\n');
     }
 
     fn rect(&mut self, class: &str, [x, y, width, height]: [f64; 4], title: &str) {
         let width = width.max(1.5);
-        self.put(&format!(
+        self.push(&format!(
             "<rect class=\"{class}\" x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height:.1}\"><title>{}</title></rect>",
             text(title)
         ));
     }
 
-    fn label(&mut self, class: &str, x: f64, y: f64, what: &str) {
-        self.put(&format!("<text class=\"{class}\" x=\"{x:.1}\" y=\"{y:.1}\">{}</text>", text(what)));
+    fn label(&mut self, class: &str, x: f64, y: f64, content: &str) {
+        self.push(&format!("<text class=\"{class}\" x=\"{x:.1}\" y=\"{y:.1}\">{}</text>", text(content)));
     }
 
     /// A label within a bar, if it fits.
-    fn label_within(&mut self, class: &str, [x, y, width]: [f64; 3], what: &str) {
-        if what.chars().count() as f64 * LETTER + 6.0 < width {
-            self.label(class, x + 4.0, y, what);
+    fn label_within(&mut self, class: &str, [x, y, width]: [f64; 3], content: &str) {
+        if content.chars().count() as f64 * CHAR_WIDTH + 6.0 < width {
+            self.label(class, x + 4.0, y, content);
         }
     }
 
-    fn horizontal(&mut self, y: f64, what: &str) {
-        self.put(&format!(
+    fn grid_line(&mut self, y: f64, content: &str) {
+        self.push(&format!(
             "<line class=\"grid\" x1=\"{LEFT}\" x2=\"{:.1}\" y1=\"{y:.1}\" y2=\"{y:.1}\"/>",
             WIDTH - RIGHT
         ));
-        self.label("axis end", LEFT - 6.0, y + 4.0, what);
+        self.label("axis end", LEFT - 6.0, y + 4.0, content);
     }
 }
 
 /// The class of a fault's colour.
-pub fn colour(function: Function) -> &'static str {
-    match function.victim() {
-        Victim::Process => "process",
-        Victim::Network => "network",
-        Victim::Disk => "disk",
-        Victim::Surroundings => "around",
+pub fn color_class(function: Function) -> &'static str {
+    match function.category() {
+        FaultCategory::Process => "process",
+        FaultCategory::Network => "network",
+        FaultCategory::Disk => "disk",
+        FaultCategory::Environment => "around",
     }
 }
 
@@ -80,7 +80,7 @@ pub fn draw(history: &History, names: &[String]) -> String {
     let charts_end = PHASES + 2.0 * CHART + GAP;
     let height = charts_end + GAP + lanes as f64 * LANE + 34.0;
     let mut canvas = Canvas { svg: String::new(), end_ns: history.end_ns };
-    canvas.put(&format!(
+    canvas.push(&format!(
         "<svg viewBox=\"0 0 {WIDTH} {height:.0}\" role=\"img\" aria-label=\"the run over time\">"
     ));
     phases(&mut canvas, history, charts_end);
@@ -88,9 +88,9 @@ pub fn draw(history: &History, names: &[String]) -> String {
     throughput(&mut canvas, &series, PHASES);
     latency(&mut canvas, &series, PHASES + CHART + GAP);
     let top = charts_end + GAP;
-    let reigns = reigns(history, &spans);
+    let tenures = tenures(history, &spans);
     for (number, name) in names.iter().enumerate() {
-        lane(&mut canvas, name, top + number as f64 * LANE, &spans, &reigns);
+        lane(&mut canvas, name, top + number as f64 * LANE, &spans, &tenures);
     }
     if has_others {
         let top = top + names.len() as f64 * LANE;
@@ -99,8 +99,8 @@ pub fn draw(history: &History, names: &[String]) -> String {
             bar(&mut canvas, span, top);
         }
     }
-    seconds(&mut canvas, top + lanes as f64 * LANE);
-    canvas.put("</svg>");
+    time_axis(&mut canvas, top + lanes as f64 * LANE);
+    canvas.push("</svg>");
     canvas.svg
 }
 
@@ -108,8 +108,9 @@ fn phases(canvas: &mut Canvas, history: &History, bottom: f64) {
     let ends = history.phases.iter().skip(1).map(|(at, _)| at.ns).chain([history.end_ns]);
     for ((at, name), end) in history.phases.iter().zip(ends) {
         let (x, width) = (canvas.x(at.ns), canvas.x(end) - canvas.x(at.ns));
-        canvas
-            .put(&format!("<line class=\"phase\" x1=\"{x:.1}\" x2=\"{x:.1}\" y1=\"0\" y2=\"{bottom:.1}\"/>"));
+        canvas.push(&format!(
+            "<line class=\"phase\" x1=\"{x:.1}\" x2=\"{x:.1}\" y1=\"0\" y2=\"{bottom:.1}\"/>"
+        ));
         canvas.label_within("axis", [x, 12.0, width], name);
     }
 }
@@ -117,34 +118,34 @@ fn phases(canvas: &mut Canvas, history: &History, bottom: f64) {
 fn bands(canvas: &mut Canvas, spans: &[FaultSpan<'_>], bottom: f64) {
     for span in spans {
         let (x, to) = (canvas.x(span.from), canvas.x(span.to));
-        let class = format!("band {}", colour(span.fault.function));
-        canvas.rect(&class, [x, PHASES, to - x, bottom - PHASES], &told(span));
+        let class = format!("band {}", color_class(span.fault.function));
+        canvas.rect(&class, [x, PHASES, to - x, bottom - PHASES], &describe(span));
     }
 }
 
 fn throughput(canvas: &mut Canvas, series: &Series, top: f64) {
-    let most = series.stretches.iter().map(|stretch| stretch.acked_per_s).fold(1.0, f64::max);
-    let step = round_step(most / 3.0);
+    let peak = series.buckets.iter().map(|bucket| bucket.acked_per_s).fold(1.0, f64::max);
+    let step = round_step(peak / 3.0);
     let bottom = top + CHART;
-    let scale = (CHART - 8.0) / most;
+    let scale = (CHART - 8.0) / peak;
     let mut at = 0.0;
-    while at <= most {
-        canvas.horizontal(bottom - at * scale, &format!("{at:.0}"));
+    while at <= peak {
+        canvas.grid_line(bottom - at * scale, &format!("{at:.0}"));
         at += step;
     }
     let mut path = format!("M{LEFT} {bottom:.1}");
-    for (number, stretch) in series.stretches.iter().enumerate() {
-        let (from, to) = (series.ns * number as u64, series.ns * (number as u64 + 1));
-        let y = bottom - stretch.acked_per_s * scale;
+    for (number, bucket) in series.buckets.iter().enumerate() {
+        let (from, to) = (series.bucket_ns * number as u64, series.bucket_ns * (number as u64 + 1));
+        let y = bottom - bucket.acked_per_s * scale;
         let _ = write!(path, "L{:.1} {y:.1}H{:.1}", canvas.x(from), canvas.x(to.min(canvas.end_ns)));
     }
     let end = canvas.x(canvas.end_ns);
-    canvas.put(&format!("<path class=\"acks\" d=\"{path}L{end:.1} {bottom:.1}Z\"/>"));
+    canvas.push(&format!("<path class=\"acks\" d=\"{path}L{end:.1} {bottom:.1}Z\"/>"));
     canvas.label("title", LEFT + 4.0, top + 14.0, "acknowledged messages a second");
 }
 
 fn latency(canvas: &mut Canvas, series: &Series, top: f64) {
-    let worst = series.stretches.iter().filter_map(|stretch| stretch.latency_ms).map(|[.., max]| max);
+    let worst = series.buckets.iter().filter_map(|bucket| bucket.latency_ms).map(|[.., max]| max);
     let worst = worst.fold(10.0, f64::max);
     let bottom = top + CHART;
     let scale = (CHART - 8.0) / (worst / LATENCY_MS_MIN).ln();
@@ -152,18 +153,18 @@ fn latency(canvas: &mut Canvas, series: &Series, top: f64) {
     let mut line = 1.0;
     while line <= worst {
         let named = if line < 1_000.0 { format!("{line:.0} ms") } else { format!("{:.0} s", line / 1_000.0) };
-        canvas.horizontal(y(line), &named);
+        canvas.grid_line(y(line), &named);
         line *= 10.0;
     }
     for (class, which) in [("max", 2), ("p99", 1), ("p50", 0)] {
         let mut path = String::new();
         let mut is_drawing = false;
-        for (number, stretch) in series.stretches.iter().enumerate() {
-            let Some(latency) = stretch.latency_ms else {
+        for (number, bucket) in series.buckets.iter().enumerate() {
+            let Some(latency) = bucket.latency_ms else {
                 is_drawing = false;
                 continue;
             };
-            let (from, to) = (series.ns * number as u64, series.ns * (number as u64 + 1));
+            let (from, to) = (series.bucket_ns * number as u64, series.bucket_ns * (number as u64 + 1));
             let (x, end) = (canvas.x(from), canvas.x(to.min(canvas.end_ns)));
             let _ = write!(
                 path,
@@ -173,7 +174,7 @@ fn latency(canvas: &mut Canvas, series: &Series, top: f64) {
             );
             is_drawing = true;
         }
-        canvas.put(&format!("<path class=\"line {class}\" d=\"{path}\"/>"));
+        canvas.push(&format!("<path class=\"line {class}\" d=\"{path}\"/>"));
     }
     canvas.label(
         "title",
@@ -183,13 +184,13 @@ fn latency(canvas: &mut Canvas, series: &Series, top: f64) {
     );
 }
 
-fn lane(canvas: &mut Canvas, name: &str, top: f64, spans: &[FaultSpan<'_>], reigns: &[Reign<'_>]) {
+fn lane(canvas: &mut Canvas, name: &str, top: f64, spans: &[FaultSpan<'_>], tenures: &[Tenure<'_>]) {
     canvas.label("axis end", LEFT - 6.0, top + 15.0, name);
     canvas.rect("lane", [LEFT, top + 3.0, WIDTH - LEFT - RIGHT, LANE - 6.0], name);
-    for reign in reigns.iter().filter(|reign| reign.node == name) {
-        let (x, to) = (canvas.x(reign.from), canvas.x(reign.to));
-        let term = reign.term.map_or_else(String::new, |term| format!(", term {term}"));
-        let title = format!("{name} led{term}, {:.1} s to {:.1} s", secs(reign.from), secs(reign.to));
+    for tenure in tenures.iter().filter(|tenure| tenure.node == name) {
+        let (x, to) = (canvas.x(tenure.from), canvas.x(tenure.to));
+        let term = tenure.term.map_or_else(String::new, |term| format!(", term {term}"));
+        let title = format!("{name} led{term}, {:.1} s to {:.1} s", secs(tenure.from), secs(tenure.to));
         canvas.rect("leads", [x, top + 3.0, to - x, LANE - 6.0], &title);
         canvas.label_within("on", [x, top + 15.5, to - x], &format!("leads{term}"));
     }
@@ -201,21 +202,26 @@ fn lane(canvas: &mut Canvas, name: &str, top: f64, spans: &[FaultSpan<'_>], reig
 fn bar(canvas: &mut Canvas, span: &FaultSpan<'_>, top: f64) {
     let (x, to) = (canvas.x(span.from), canvas.x(span.to));
     canvas.rect(
-        &format!("fault {}", colour(span.fault.function)),
+        &format!("fault {}", color_class(span.fault.function)),
         [x, top + 3.0, to - x, LANE - 6.0],
-        &told(span),
+        &describe(span),
     );
-    canvas.label_within("on", [x, top + 15.5, to - x], span.fault.function.word());
+    canvas.label_within("on", [x, top + 15.5, to - x], span.fault.function.as_str());
 }
 
 /// A fault in a sentence.
-pub fn told(span: &FaultSpan<'_>) -> String {
+pub fn describe(span: &FaultSpan<'_>) -> String {
     let nodes = span.fault.nodes.join(", ");
-    let why = span.fault.why.as_deref().map_or_else(String::new, |why| format!(" ({why})"));
-    format!("{} {nodes}{why}: {:.2} s to {:.2} s", span.fault.function.word(), secs(span.from), secs(span.to))
+    let why = span.fault.reason.as_deref().map_or_else(String::new, |why| format!(" ({why})"));
+    format!(
+        "{} {nodes}{why}: {:.2} s to {:.2} s",
+        span.fault.function.as_str(),
+        secs(span.from),
+        secs(span.to)
+    )
 }
 
-fn seconds(canvas: &mut Canvas, y: f64) {
+fn time_axis(canvas: &mut Canvas, y: f64) {
     let end = secs(canvas.end_ns);
     let step = round_step(end / 12.0).max(1.0);
     let mut at = 0.0;
@@ -230,10 +236,10 @@ fn secs(ns: u64) -> f64 {
     ns as f64 / 1e9
 }
 
-/// 1, 2 or 5 times a power of ten, not below `least`.
-fn round_step(least: f64) -> f64 {
-    let power = 10_f64.powf(least.max(1e-9).log10().floor());
-    [1.0, 2.0, 5.0, 10.0].map(|times| times * power).into_iter().find(|step| *step >= least).unwrap_or(least)
+/// 1, 2 or 5 times a power of ten, not below `min`.
+fn round_step(min: f64) -> f64 {
+    let power = 10_f64.powf(min.max(1e-9).log10().floor());
+    [1.0, 2.0, 5.0, 10.0].map(|times| times * power).into_iter().find(|step| *step >= min).unwrap_or(min)
 }
 
 #[cfg(test)]
@@ -242,8 +248,8 @@ mod tests {
 
     #[test]
     fn steps_are_round() {
-        for (least, step) in [(1.0, 1.0), (1.2, 2.0), (33.0, 50.0), (333.0, 500.0), (0.7, 1.0), (6.0, 10.0)] {
-            assert!((round_step(least) - step).abs() < 1e-6, "{least}: {}", round_step(least));
+        for (min, step) in [(1.0, 1.0), (1.2, 2.0), (33.0, 50.0), (333.0, 500.0), (0.7, 1.0), (6.0, 10.0)] {
+            assert!((round_step(min) - step).abs() < 1e-6, "{min}: {}", round_step(min));
         }
     }
 }

@@ -81,7 +81,7 @@ impl Client {
             sleep(Duration::from_millis(self.rng.random_range(0..=DECIDES_BEFORE_MS_MAX))).await;
         }
         let outcome = timeout(PATIENCE, node.propose_in(decided_in, proposal)).await;
-        self.trace.note(&id, format!("{to} {outcome:?}").as_bytes());
+        self.trace.record(&id, format!("{to} {outcome:?}").as_bytes());
         match outcome {
             Ok(Ok(receipt)) => {
                 if decided_in.is_some_and(|term| term != receipt.term) {

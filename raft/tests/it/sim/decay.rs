@@ -28,7 +28,7 @@ impl World {
         let base = offset - offset % SEGMENT_BYTES;
         let path = Path::new(SEGMENTS).join(format!("{base:020}"));
         self.note(&format!("the byte at {offset} of the log decays on {id}"));
-        self.machines[&id].disk.rot(&path, (offset - base) as usize);
+        self.machines[&id].disk.corrupt(&path, (offset - base) as usize);
         self.decayed.insert(path);
     }
 
@@ -36,7 +36,7 @@ impl World {
     pub fn decay_in(&mut self, id: NodeId, dir: &Path) {
         let disk = self.machines[&id].disk.clone();
         let spared = if dir == Path::new(SEGMENTS) { &BTreeSet::new() } else { &self.decayed };
-        let Some((path, at)) = disk.decay(dir, spared, &mut self.rng) else { return };
+        let Some((path, at)) = disk.corrupt_random(dir, spared, &mut self.rng) else { return };
         self.note(&format!("byte {at} of {} decays on {id}", path.display()));
         self.decayed.insert(path);
     }
@@ -77,13 +77,13 @@ impl World {
                 next = log.scrub(from, SEGMENT_BYTES);
             }
             for damage in log.damage() {
-                let stretch = &damage.stretch;
+                let stretch = &damage.range;
                 let is_mended = |other: &LogReader| {
-                    let given = other.intact(stretch.first_index, stretch.next_index);
+                    let given = other.read_intact(stretch.first_index, stretch.next_index);
                     log.repair(stretch, &given).is_ok_and(|missing| missing.is_empty())
                 };
                 let has_nobody = !logs.iter().any(is_mended) && logs.len() as u64 == COUNT;
-                log.note_everywhere(stretch, has_nobody);
+                log.set_lost(stretch, has_nobody);
             }
         }
     }

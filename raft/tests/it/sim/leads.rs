@@ -77,7 +77,7 @@ impl World {
             sleep(Duration::from_millis(1)).await;
             // The third node says nothing of itself to the old leader: only what it has answered arrives.
             for third in others.iter().filter(|other| **other != next) {
-                self.net.mend_slowly(ip(*third), ip(old));
+                self.net.heal_slowly(ip(*third), ip(old));
             }
             while !reading.is_finished() {
                 let serving = self.serving();

@@ -79,7 +79,7 @@ impl Ledger {
     }
 
     fn applied(&self, node: NodeId, entry: &StoredEntry) {
-        let (log_index, term) = (entry.head.log_index, entry.head.term);
+        let (log_index, term) = (entry.header.log_index, entry.header.term);
         let mut books = self.books();
         let bytes = entry.bytes.to_vec();
         let (first_term, first_bytes) =

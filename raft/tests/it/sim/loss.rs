@@ -56,7 +56,7 @@ impl World {
     /// Whether all nodes run and none of them may have forgotten anything.
     pub fn is_whole(&self) -> bool {
         let views = self.views();
-        let is_well = |id: &NodeId| !self.machines[id].has_fault && !self.machines[id].disk.is_cut();
+        let is_well = |id: &NodeId| !self.machines[id].has_fault && !self.machines[id].disk.is_powered_off();
         views.len() as u64 == COUNT
             && views.keys().all(is_well)
             && views.values().all(|view| !view.fenced && view.commit_index > 0)
@@ -172,7 +172,7 @@ impl World {
         self.note(&format!("the disk of {id} is put back"));
         self.mend().await;
         for machine in self.machines.values() {
-            machine.disk.cut_after(NEVER);
+            machine.disk.cut_power_after(NEVER);
         }
         self.end(id, End::PowerLoss).await;
         self.machine(id).disk = copy.disk;

@@ -100,7 +100,7 @@ impl Machine {
         let is_surprise = self.is_full && !self.knows_no_room && reason.contains("cannot make the segment");
         // What only this log had decayed, and its next start is one with an empty disk.
         let is_anew = reason.contains("the leader fills it");
-        self.has_fault || self.disk.is_cut() || is_surprise || is_anew
+        self.has_fault || self.disk.is_powered_off() || is_surprise || is_anew
     }
 
     /// Randomness of this start of this machine.
@@ -133,7 +133,7 @@ impl Machine {
         };
         let recorder = Recorder::default();
         let witness = Witness { node: self.id, recorder: recorder.clone(), ledger: ledger.clone() };
-        let opening = Node::open_here(self.config(count), platform, witness, Arc::new(Echo));
+        let opening = Node::start_on_current_runtime(self.config(count), platform, witness, Arc::new(Echo));
         let node = timeout(START_TIME_MAX, opening).await.expect("a start comes to an end")?;
         let (id, ledger, mut views) = (self.id, ledger.clone(), node.views());
         let watcher = tokio::spawn(async move {
@@ -156,7 +156,7 @@ impl Machine {
                 End::Shutdown => outcome = running.node.shutdown().await,
                 End::PowerLoss | End::Kill => {
                     running.tasks.stop();
-                    self.disk.cut_after(0);
+                    self.disk.cut_power_after(0);
                     running.node.crash().await;
                 }
             }

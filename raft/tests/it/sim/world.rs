@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use platform::mutants::plant;
+use platform::mutants::inject;
 use platform::sim::{SimNet, Trace};
 use platform::{RngSource, SeededRng};
 use raft::{NodeId, Proposal, StartError, View};
@@ -128,7 +128,7 @@ pub struct World {
 
 /// Runs one story from its seed, on a runtime of its own.
 pub fn run(seed: u64, story: Story) -> Outcome {
-    let _planted = story.mutant.map(plant);
+    let _planted = story.mutant.map(inject);
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
@@ -167,7 +167,7 @@ impl World {
     async fn live(&mut self, story: Story) {
         for id in 1..=COUNT {
             if story.lying_disks {
-                self.machines[&id].disk.lie_about_syncs_in(Path::new(SEGMENTS));
+                self.machines[&id].disk.ignore_syncs_in(Path::new(SEGMENTS));
             }
             if story.early_acknowledgements || matches!(story.plot, Plot::OnePower) {
                 self.machine(id).flush = FlushMode::Async { interval_ms: 500 };
@@ -175,7 +175,7 @@ impl World {
             if let Plot::Cut(cut, steps) = story.plot
                 && cut == id
             {
-                self.machine(id).disk.cut_after(steps);
+                self.machine(id).disk.cut_power_after(steps);
             }
             self.start(id).await;
         }
@@ -271,7 +271,7 @@ impl World {
     pub fn note(&self, what: &str) {
         let at_ms = self.begun.elapsed().as_millis();
         tracing::info!(seed = self.seed, at_ms, "{what}");
-        self.trace.note(what, &at_ms.to_be_bytes());
+        self.trace.record(what, &at_ms.to_be_bytes());
     }
 
     pub fn machine(&mut self, id: NodeId) -> &mut Machine {
@@ -292,7 +292,7 @@ impl World {
                 let node = machine.running.as_ref().unwrap().node.clone();
                 self.nodes.lock().unwrap().insert(id, node);
             }
-            Err(_) if machine.disk.is_cut() || machine.has_fault || machine.is_full => {
+            Err(_) if machine.disk.is_powered_off() || machine.has_fault || machine.is_full => {
                 self.end(id, End::PowerLoss).await;
             }
             Err(StartError::NoCheckpoint { .. }) => {
@@ -313,7 +313,7 @@ impl World {
         let (seed, net) = (self.rng.random(), self.net.clone());
         let machine = self.machine(id);
         let outcome = machine.end(how, &net, seed).await;
-        let is_cut = machine.disk.is_cut();
+        let is_cut = machine.disk.is_powered_off();
         if is_cut {
             // In the midst of the shutdown.
             machine.disk = machine.disk.crash(seed);
@@ -333,11 +333,11 @@ impl World {
         for machine in self.machines.values_mut() {
             let Some(running) = &machine.running else { continue };
             let view = running.node.view();
-            let has_no_room = running.node.log().room_left().is_some();
+            let has_no_room = running.node.log().remaining_capacity().is_some();
             // Whether the others still know what it did is for the node to find out.
             let halted = view.halted.filter(|why| !why.contains("damaged on every node"));
             let reason = view.fatal.or(halted);
-            if reason.is_some() || machine.disk.is_cut() {
+            if reason.is_some() || machine.disk.is_powered_off() {
                 failed.push(machine.id);
             }
             if let Some(reason) = reason.filter(|reason| !machine.is_excused(reason)) {
@@ -349,15 +349,16 @@ impl World {
                 self.ledger.violation(format!("a false alarm at node {}: {alarm}", machine.id));
             }
             machine.knows_no_room = has_no_room;
-            for path in machine.disk.synced_again().iter().filter(|path| path.starts_with(SEGMENTS)) {
+            for path in machine.disk.retried_syncs().iter().filter(|path| path.starts_with(SEGMENTS)) {
                 let (id, path) = (machine.id, path.display());
                 self.ledger.violation(format!("node {id} goes on with {path}, of which a sync has failed"));
             }
         }
         for id in failed {
             // After a failed sync the machine may go on, with a page cache that knows more than the disk.
-            let goes_on =
-                self.machines[&id].has_fault && !self.machines[&id].disk.is_cut() && self.rng.random();
+            let goes_on = self.machines[&id].has_fault
+                && !self.machines[&id].disk.is_powered_off()
+                && self.rng.random();
             self.end(id, if goes_on { End::Kill } else { End::PowerLoss }).await;
         }
     }
@@ -376,9 +377,9 @@ impl World {
                 // In the middle of one of the next writes or syncs.
                 let more = self.rng.random_range(1..60);
                 // A later cut would give the power back to a disk that has just lost it.
-                if let Some(id) = self.pick(true).filter(|id| !self.machines[id].disk.is_cut()) {
+                if let Some(id) = self.pick(true).filter(|id| !self.machines[id].disk.is_powered_off()) {
                     self.note(&format!("cut {id} after {more}"));
-                    self.machine(id).disk.cut_after(more);
+                    self.machine(id).disk.cut_power_after(more);
                 }
             }
             4 => {
@@ -416,7 +417,7 @@ impl World {
         let Some(id) = self.pick(false) else { return };
         if self.rng.random_ratio(1, 5) {
             let more = self.rng.random_range(1..60);
-            self.machine(id).disk.cut_after(more);
+            self.machine(id).disk.cut_power_after(more);
         }
         self.start(id).await;
     }
@@ -480,7 +481,7 @@ impl World {
         for id in 1..=COUNT {
             let machine = self.machine(id);
             machine.give_room();
-            let is_broken = machine.has_fault || machine.disk.is_cut();
+            let is_broken = machine.has_fault || machine.disk.is_powered_off();
             if machine.running.is_some() && is_broken {
                 self.end(id, End::PowerLoss).await;
             }

@@ -6,7 +6,7 @@ use rand::{Rng, SeedableRng};
 use super::*;
 use crate::node::clients::journal::TOMBSTONES_MAX;
 
-const NOBODY: BTreeSet<String> = BTreeSet::new();
+const NO_GROUPS: BTreeSet<String> = BTreeSet::new();
 
 struct Nodes {
     all: [Clients; 3],
@@ -36,7 +36,7 @@ impl Nodes {
         nodes
     }
 
-    fn beat(
+    fn heartbeat(
         &mut self,
         node: usize,
         connection: ConnectionId,
@@ -45,7 +45,7 @@ impl Nodes {
     ) -> GroupChange {
         let topics: Vec<_> =
             topics.iter().map(|topic| SubscriptionData::parse(topic, "a || b").unwrap()).collect();
-        let beat = ConsumerBeat {
+        let beat = ConsumerHeartbeat {
             group: "CG",
             consume_type: None,
             message_model: Some(MessageModel::Clustering),
@@ -63,7 +63,7 @@ impl Nodes {
 
     /// Polls until the end of the journal, and returns the groups to notify.
     fn sync(&mut self, reader: usize, source: usize) -> BTreeSet<String> {
-        let mut changed = NOBODY;
+        let mut changed = NO_GROUPS;
         for _ in 0..1_000 {
             let page = self.page(reader, source);
             let is_last = page.is_last;
@@ -93,7 +93,7 @@ impl Nodes {
 fn only_changes_are_sent() {
     let mut nodes = Nodes::new();
     for connection in 0..100 {
-        nodes.beat(0, connection, &format!("c{connection}"), &["T"]);
+        nodes.heartbeat(0, connection, &format!("c{connection}"), &["T"]);
     }
     nodes.all[0].register_producer("PG", &client(0, "c0"), 0);
     assert_eq!(nodes.sync(1, 0), group());
@@ -103,28 +103,32 @@ fn only_changes_are_sent() {
         nodes.all[0].consumers.subscription("CG", "T")
     );
 
-    nodes.beat(0, 5, "c5", &["T"]);
+    nodes.heartbeat(0, 5, "c5", &["T"]);
     nodes.all[0].register_producer("PG", &client(0, "c0"), 1);
     assert_eq!(nodes.page(1, 0).changes, []);
-    nodes.beat(0, 5, "c5", &["U"]);
+    nodes.heartbeat(0, 5, "c5", &["U"]);
     assert_eq!(nodes.page(1, 0).changes.len(), 1);
     assert_eq!((nodes.sync(1, 0), nodes.topics(1)), (group(), vec!["U"]));
-    assert_eq!(nodes.all[1].consumers.silent(u64::MAX), [0; 0], "only its own node disconnects a client");
+    assert_eq!(
+        nodes.all[1].consumers.idle_connections(u64::MAX),
+        [0; 0],
+        "only its own node disconnects a client"
+    );
 }
 
 #[test]
-fn a_move_is_no_change_in_either_order() {
+fn moving_between_nodes_triggers_no_rebalance_in_either_order() {
     for closes_first in [true, false] {
         let mut nodes = Nodes::new();
-        nodes.beat(0, 1, "a", &["T"]);
+        nodes.heartbeat(0, 1, "a", &["T"]);
         nodes.sync_all();
         for closes in [closes_first, !closes_first] {
             if closes {
-                assert_eq!(nodes.all[0].disconnect(1, Departure::Displaced, nodes.now_ms), NOBODY);
+                assert_eq!(nodes.all[0].disconnect(1, Departure::Displaced, nodes.now_ms), NO_GROUPS);
             } else {
-                assert!(!nodes.beat(1, 9, "a", &["T"]).affects_consumers());
+                assert!(!nodes.heartbeat(1, 9, "a", &["T"]).affects_consumers());
             }
-            assert_eq!(nodes.sync_all(), NOBODY);
+            assert_eq!(nodes.sync_all(), NO_GROUPS);
             assert!((0..3).all(|node| nodes.members(node) == ["a"]));
         }
         nodes.all[1].disconnect(9, Departure::Left, nodes.now_ms);
@@ -136,8 +140,8 @@ fn a_move_is_no_change_in_either_order() {
 #[test]
 fn a_client_that_left_does_not_linger_on_a_silent_node() {
     let mut nodes = Nodes::new();
-    nodes.beat(0, 1, "a", &["T"]);
-    nodes.beat(1, 1, "a", &["T"]);
+    nodes.heartbeat(0, 1, "a", &["T"]);
+    nodes.heartbeat(1, 1, "a", &["T"]);
     nodes.sync_all();
     nodes.all[1].disconnect(1, Departure::Left, nodes.now_ms);
     assert_eq!(nodes.all[1].poll_failed(0, nodes.now_ms + 1_500), group());
@@ -146,17 +150,17 @@ fn a_client_that_left_does_not_linger_on_a_silent_node() {
 #[test]
 fn an_unidentified_connection_from_the_same_address_extends_the_grace() {
     let mut nodes = Nodes::new();
-    nodes.beat(0, 1, "back", &["T"]);
+    nodes.heartbeat(0, 1, "back", &["T"]);
     let elsewhere = ClientInfo { addr: "10.0.0.2:1".parse().unwrap(), ..client(2, "gone") };
     let settings = nodes.all[0].consumers.settings("CG").unwrap();
     nodes.all[0].register_consumer(&settings, &elsewhere, 0);
     nodes.sync_all();
     let died_ms = nodes.now_ms;
-    assert_eq!(nodes.all[2].poll_failed(0, died_ms), NOBODY);
-    assert!(nodes.all[1].is_stranger("CG", 8) && !nodes.all[1].is_stranger("other", 8));
+    assert_eq!(nodes.all[2].poll_failed(0, died_ms), NO_GROUPS);
+    assert!(nodes.all[1].is_unregistered("CG", 8) && !nodes.all[1].is_unregistered("other", 8));
     nodes.all[1].register_unidentified("CG", &client(8, ""), died_ms);
     nodes.sync(2, 1);
-    assert_eq!(nodes.all[2].expire(died_ms + GRACE_MS - 1), NOBODY);
+    assert_eq!(nodes.all[2].expire(died_ms + GRACE_MS - 1), NO_GROUPS);
     assert_eq!((nodes.all[2].expire(died_ms + GRACE_MS), nodes.members(2)), (group(), vec!["back".into()]));
     assert_eq!(nodes.all[2].expire(died_ms + EXTENDED_GRACE_MS), group());
     assert!(!nodes.all[2].consumers.is_online("CG"));
@@ -165,7 +169,7 @@ fn an_unidentified_connection_from_the_same_address_extends_the_grace() {
 #[test]
 fn a_restarted_node_adopts_orphans_with_the_time_they_have_left() {
     let mut nodes = Nodes::new();
-    nodes.beat(0, 1, "a", &["T"]);
+    nodes.heartbeat(0, 1, "a", &["T"]);
     nodes.sync_all();
     let died_ms = nodes.now_ms;
     nodes.all[1].poll_failed(0, died_ms);
@@ -198,7 +202,7 @@ fn a_reader_that_missed_too_many_removals_gets_a_snapshot_in_pages() {
 }
 
 #[test]
-fn a_registry_is_complete_only_without_a_peer_that_may_be_serving_unseen() {
+fn a_registry_is_incomplete_while_an_unreachable_peer_may_be_serving() {
     let mut fresh = Clients::default();
     assert!(fresh.is_complete(&[], Leadership::Unknown, 0), "a single node");
     assert!(!fresh.is_complete(&[1], Leadership::Local, 0), "not polled yet");
@@ -220,7 +224,7 @@ fn a_registry_is_complete_only_without_a_peer_that_may_be_serving_unseen() {
 #[test]
 fn a_change_is_replicated_once_every_live_peer_has_acknowledged_it() {
     let mut nodes = Nodes::new();
-    nodes.beat(0, 1, "a", &["T"]);
+    nodes.heartbeat(0, 1, "a", &["T"]);
     let is_replicated = |nodes: &Nodes| nodes.all[0].is_replicated(&[1, 2], nodes.all[0].version());
     nodes.sync(1, 0);
     nodes.all[0].poll_failed(2, nodes.now_ms);
@@ -243,7 +247,7 @@ fn registries_converge_after_any_history() {
             nodes.now_ms += rng.random_range(0..500);
             match rng.random_range(0..20) {
                 0..6 => {
-                    nodes.beat(node, connection, &format!("c{}", connection % 4), &["T"]);
+                    nodes.heartbeat(node, connection, &format!("c{}", connection % 4), &["T"]);
                     connected.insert((node, connection));
                 }
                 choice @ 6..10 => {

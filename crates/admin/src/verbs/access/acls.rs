@@ -4,14 +4,14 @@ use anyhow::bail;
 use client::protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo};
 use serde_json::json;
 
-use super::users::done;
+use super::users::confirmation;
 use crate::context::{Context, Target};
 use crate::report::{Report, Table};
 use crate::verb::Verb;
 
 /// Flags of `createAcl` and `updateAcl`.
 #[derive(Debug, clap::Args)]
-struct Rule {
+struct RuleArgs {
     #[command(flatten)]
     target: Target,
     /// The user, as User:name
@@ -31,7 +31,7 @@ struct Rule {
     decision: String,
 }
 
-impl Rule {
+impl RuleArgs {
     async fn set(self, context: &Context, classic: &str) -> anyhow::Result<Report> {
         let trimmed = |texts: &[String]| texts.iter().map(|text| text.trim().to_owned()).collect::<Vec<_>>();
         let entry = |resource: String| PolicyEntryInfo {
@@ -49,7 +49,7 @@ impl Rule {
         let nodes = context.nodes(&self.target).await?;
         context.at_each(&nodes, async |addr| Ok(admin.set_acl_at(addr, &acl).await?)).await?;
         let resources = self.resources.join(", ");
-        Ok(done(classic, &format!("what {} may do with {resources} is set", self.subject), &nodes))
+        Ok(confirmation(classic, &format!("what {} may do with {resources} is set", self.subject), &nodes))
     }
 }
 
@@ -57,7 +57,7 @@ impl Rule {
 #[derive(Debug, clap::Args)]
 pub(crate) struct CreateAcl {
     #[command(flatten)]
-    rule: Rule,
+    rule: RuleArgs,
 }
 
 impl Verb for CreateAcl {
@@ -77,7 +77,7 @@ impl Verb for CreateAcl {
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpdateAcl {
     #[command(flatten)]
-    rule: Rule,
+    rule: RuleArgs,
 }
 
 impl Verb for UpdateAcl {
@@ -124,8 +124,12 @@ impl Verb for DeleteAcl {
                 Ok(()) => is_removed = true,
             }
         }
-        let what = resource.unwrap_or("everything");
-        Ok(done("delete acl", &format!("what was set for {} about {what} is removed", self.subject), &nodes))
+        let scope = resource.unwrap_or("everything");
+        Ok(confirmation(
+            "delete acl",
+            &format!("what was set for {} about {scope} is removed", self.subject),
+            &nodes,
+        ))
     }
 }
 

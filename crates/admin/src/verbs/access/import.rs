@@ -34,16 +34,16 @@ impl Verb for ImportAcl {
         &["-c RaftCluster plain_acl.yml --plan", "-c RaftCluster plain_acl.yml"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        let what = || format!("{} cannot be taken over", self.file.display());
-        let yaml = Yaml::read(&file::read(context.disk(), &self.file)?).with_context(what)?;
-        let PlainAcl { accounts, mut left_out } = plain_acl::read(&yaml).with_context(what)?;
+        let error_context = || format!("{} cannot be taken over", self.file.display());
+        let yaml = Yaml::read(&file::read(context.disk(), &self.file)?).with_context(error_context)?;
+        let PlainAcl { accounts, mut skipped } = plain_acl::read(&yaml).with_context(error_context)?;
         let admin = context.admin().await?;
         let nodes = context.nodes(&self.target).await?;
         // All decisions are made before the first change, so that `--plan` prints what the real run does.
-        let accounts = Destination::ask(admin, &nodes).await?.select(
+        let accounts = Destination::query(admin, &nodes).await?.select(
             accounts,
             context.credentials().as_ref(),
-            &mut left_out,
+            &mut skipped,
         );
         if !self.plan {
             for account in &accounts {
@@ -52,13 +52,13 @@ impl Verb for ImportAcl {
                     .with_context(|| format!("cannot import user {}", account.name))?;
             }
         }
-        let done = if self.plan { "would be taken over" } else { "are taken over" };
-        let mut text = format!("{} users {done}", accounts.len());
+        let outcome = if self.plan { "would be taken over" } else { "are taken over" };
+        let mut text = format!("{} users {outcome}", accounts.len());
         for account in &accounts {
             text = format!("{text}\n  {}", account.summary());
         }
-        if !left_out.is_empty() {
-            text = format!("{text}\nNot taken over:\n  {}", left_out.join("\n  "));
+        if !skipped.is_empty() {
+            text = format!("{text}\nNot taken over:\n  {}", skipped.join("\n  "));
         }
         Ok(Report::Done(text))
     }
@@ -84,7 +84,7 @@ struct Destination {
 }
 
 impl Destination {
-    async fn ask(admin: &Admin, nodes: &[String]) -> anyhow::Result<Self> {
+    async fn query(admin: &Admin, nodes: &[String]) -> anyhow::Result<Self> {
         let mut destination =
             Self { existing: BTreeSet::new(), is_super: true, may_create_first_super: true };
         for addr in nodes {
@@ -102,12 +102,12 @@ impl Destination {
         Ok(destination)
     }
 
-    /// The accounts that can be created, in the order to create them. The others are added to `left_out`.
+    /// The accounts that can be created, in the order to create them. The others are added to `skipped`.
     fn select(
         mut self,
         mut accounts: Vec<Account>,
         operator: Option<&Credentials>,
-        left_out: &mut Vec<String>,
+        skipped: &mut Vec<String>,
     ) -> Vec<Account> {
         let is_operator =
             |account: &Account| operator == Some(&Credentials::new(&account.name, &account.password));
@@ -116,7 +116,7 @@ impl Destination {
         accounts.retain(|account| {
             let name = &account.name;
             if self.existing.contains(name) {
-                left_out.push(format!("user {name}: there is one already, which stays as it is"));
+                skipped.push(format!("user {name}: there is one already, which stays as it is"));
                 return false;
             }
             if !account.is_super || self.is_super {
@@ -126,7 +126,7 @@ impl Destination {
                 self.is_super = is_operator(account);
                 return true;
             }
-            left_out.push(format!(
+            skipped.push(format!(
                 "user {name}: only a super user can create a super user; name one in tools.yml and import the file again"
             ));
             false

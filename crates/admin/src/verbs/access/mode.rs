@@ -5,15 +5,15 @@ use std::time::Duration;
 use anyhow::{bail, ensure};
 use tokio::time::sleep;
 
-use super::report::Seen;
+use super::report::AccessStatus;
 use crate::context::Context;
 use crate::report::Report;
 use crate::verb::Verb;
-use crate::verbs::leader::Nodes;
+use crate::verbs::leader::NodeSelector;
 
 /// All nodes go by a new mode within this time.
-const IN_FORCE_WITHIN: Duration = Duration::from_secs(5);
-const LOOK: Duration = Duration::from_millis(50);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What brokers do with requests of those who may not have them done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -33,7 +33,7 @@ pub(crate) struct AccessMode {
     #[arg(value_name = "MODE")]
     mode: Option<Mode>,
     #[command(flatten)]
-    nodes: Nodes,
+    nodes: NodeSelector,
     /// Enforce it though clients would be refused
     #[arg(long)]
     force: bool,
@@ -45,21 +45,21 @@ impl Verb for AccessMode {
     const EXAMPLES: &'static [&'static str] = &["", "observe", "enforce", "off"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        let seen = Seen::of(context, self.nodes.find(context).await?, 0).await?;
-        let Some(mode) = self.mode else { return Ok(Report::Done(seen.state(context.now_ms() as u64))) };
+        let status = AccessStatus::query(context, self.nodes.find(context).await?, 0).await?;
+        let Some(mode) = self.mode else { return Ok(Report::Done(status.describe(context.now_ms() as u64))) };
         if mode == Mode::Enforce {
             ensure!(
-                seen.super_users > 0,
+                status.super_users > 0,
                 "there is no super user, and everybody would be shut out: createUser -t Super makes one"
             );
             ensure!(
-                self.force || seen.denials.is_empty(),
+                self.force || status.denials.is_empty(),
                 "{}: accessReport tells who and why, and --force refuses them",
-                seen.summary()
+                status.summary()
             );
             // What a node has noted says nothing if it took no notes.
             ensure!(
-                self.force || seen.modes.iter().all(|mode| mode != "off"),
+                self.force || status.modes.iter().all(|mode| mode != "off"),
                 "nobody knows yet who would be refused: access observe, and look at accessReport after a while; or --force"
             );
         }
@@ -74,16 +74,16 @@ impl Verb for AccessMode {
                 admin.update_broker_config_at(&addr, &format!("accessMode={name}\n")).await?;
             }
         }
-        let deadline = context.monotonic() + IN_FORCE_WITHIN;
+        let deadline = context.monotonic() + APPLY_TIMEOUT;
         loop {
-            let seen = Seen::of(context, self.nodes.find(context).await?, 0).await?;
-            if seen.modes.len() == 1 && seen.modes.contains(&name) {
-                return Ok(Report::Done(seen.summary()));
+            let status = AccessStatus::query(context, self.nodes.find(context).await?, 0).await?;
+            if status.modes.len() == 1 && status.modes.contains(&name) {
+                return Ok(Report::Done(status.summary()));
             }
             if context.monotonic() >= deadline {
-                bail!("set, but not all nodes go by it yet: {}", seen.summary());
+                bail!("set, but not all nodes go by it yet: {}", status.summary());
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -15,10 +15,11 @@ use crate::yaml::Yaml;
 const SCALARS: [&str; 6] =
     ["accessKey", "secretKey", "whiteRemoteAddress", "admin", "defaultTopicPerm", "defaultGroupPerm"];
 /// Its lists of permissions, in the order in which RocketMQ 4 reads them: of two entries for one resource the later one counts.
-const LISTS: [(&str, Kind); 2] = [("groupPerms", Kind::Group), ("topicPerms", Kind::Topic)];
+const LISTS: [(&str, ResourceKind); 2] =
+    [("groupPerms", ResourceKind::Group), ("topicPerms", ResourceKind::Topic)];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum ResourceKind {
     Topic,
     Group,
 }
@@ -63,7 +64,7 @@ impl Account {
 pub(super) struct PlainAcl {
     pub(super) accounts: Vec<Account>,
     /// What was dropped or narrowed, one sentence each.
-    pub(super) left_out: Vec<String>,
+    pub(super) skipped: Vec<String>,
 }
 
 /// Translates a file.
@@ -74,33 +75,33 @@ pub(super) fn read(yaml: &Yaml) -> anyhow::Result<PlainAcl> {
     let items = yaml.items("accounts");
     ensure!(!items.is_empty(), "it has no accounts");
     for key in yaml.keys() {
-        let is_of_account =
+        let is_account_key =
             LISTS.iter().map(|(list, _)| list).chain(&SCALARS).any(|known| known.eq_ignore_ascii_case(key));
-        ensure!(!is_of_account, "{key} is outside of any account; check its indentation");
+        ensure!(!is_account_key, "{key} is outside of any account; check its indentation");
     }
-    let (mut accounts, mut left_out, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let (mut accounts, mut skipped, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     for address in yaml.items("globalWhiteRemoteAddresses") {
-        left_out.push(format!("address {address}: clients there needed no user, and need one now"));
+        skipped.push(format!("address {address}: clients there needed no user, and need one now"));
     }
     for item in items {
         let name = item.text("accessKey");
         if name.is_empty() || item.text("secretKey").is_empty() {
-            left_out.push(format!("an account without accessKey or secretKey {name:?}"));
+            skipped.push(format!("an account without accessKey or secretKey {name:?}"));
         } else if seen.insert(name) {
-            accounts.extend(account(item, name, &mut left_out));
+            accounts.extend(account(item, name, &mut skipped));
         } else {
-            left_out.push(format!("a second account named {name}: only the first one counts"));
+            skipped.push(format!("a second account named {name}: only the first one counts"));
         }
     }
-    Ok(PlainAcl { accounts, left_out })
+    Ok(PlainAcl { accounts, skipped })
 }
 
 /// `None` if a part of the account that cannot be translated may restrict the rest.
-fn account(yaml: &Yaml, name: &str, left_out: &mut Vec<String>) -> Option<Account> {
-    let mut reader = AccountReader { yaml, name, left_out, unreadable: Vec::new() };
+fn account(yaml: &Yaml, name: &str, skipped: &mut Vec<String>) -> Option<Account> {
+    let mut reader = AccountReader { yaml, name, skipped, unreadable: Vec::new() };
     reader.check_settings();
     let is_admin = reader.is_admin();
-    let defaults = [(Kind::Topic, "defaultTopicPerm"), (Kind::Group, "defaultGroupPerm")]
+    let defaults = [(ResourceKind::Topic, "defaultTopicPerm"), (ResourceKind::Group, "defaultGroupPerm")]
         .into_iter()
         .filter(|(_, key)| !yaml.text(key).is_empty())
         .map(|(kind, key)| (kind, reader.actions(yaml.text(key), &format!("{key}: {}", yaml.text(key)))))
@@ -111,7 +112,7 @@ fn account(yaml: &Yaml, name: &str, left_out: &mut Vec<String>) -> Option<Accoun
     let may_restrict =
         |text: &String| allows_unnamed || entries.iter().any(|entry| text.contains(&entry.name));
     if reader.unreadable.iter().any(may_restrict) {
-        left_out.push(format!(
+        skipped.push(format!(
             "user {name}: what cannot be translated may restrict its rights; correct the file and import it again"
         ));
         return None;
@@ -120,7 +121,7 @@ fn account(yaml: &Yaml, name: &str, left_out: &mut Vec<String>) -> Option<Accoun
     let is_super = is_admin && LISTS.iter().all(|(list, _)| yaml.items(list).is_empty());
     let is_limited_admin = is_admin && !is_super;
     if is_limited_admin {
-        left_out.push(format!(
+        skipped.push(format!(
             "admin: true of {name}: a super user would ignore its topicPerms and groupPerms, so it becomes a normal user that may \
              create and delete topics and groups, but not change properties or users"
         ));
@@ -131,7 +132,7 @@ fn account(yaml: &Yaml, name: &str, left_out: &mut Vec<String>) -> Option<Accoun
 
 /// The permission for one topic or group.
 struct Entry {
-    kind: Kind,
+    kind: ResourceKind,
     name: String,
     actions: Actions,
 }
@@ -140,18 +141,18 @@ struct Entry {
 struct AccountReader<'a> {
     yaml: &'a Yaml,
     name: &'a str,
-    left_out: &'a mut Vec<String>,
+    skipped: &'a mut Vec<String>,
     /// The text of each part whose meaning is unknown. Any of them may be a restriction.
     unreadable: Vec<String>,
 }
 
 impl AccountReader<'_> {
-    fn note(&mut self, what: &str, why: &str) {
-        self.left_out.push(format!("{what} of {}: {why}", self.name));
+    fn note(&mut self, subject: &str, reason: &str) {
+        self.skipped.push(format!("{subject} of {}: {reason}", self.name));
     }
 
-    fn note_unreadable(&mut self, what: &str, value: &Yaml, why: &str) {
-        self.note(what, why);
+    fn note_unreadable(&mut self, subject: &str, value: &Yaml, reason: &str) {
+        self.note(subject, reason);
         self.unreadable.push(value.to_string());
     }
 
@@ -202,50 +203,53 @@ impl AccountReader<'_> {
         entries
     }
 
-    fn entry(&mut self, item: &Yaml, kind: Kind) -> Option<Entry> {
-        let what = format!("{:?}", item.to_string());
+    fn entry(&mut self, item: &Yaml, kind: ResourceKind) -> Option<Entry> {
+        let subject = format!("{:?}", item.to_string());
         let parts = match item {
             Yaml::Text(text) => text.split_once('=').map(|(name, permission)| (name.trim(), permission)),
             _ => None,
         };
         let Some((name, permission)) = parts.filter(|(name, rest)| !name.is_empty() && !rest.contains('='))
         else {
-            self.note_unreadable(&what, item, "it is not name=PERMISSION");
+            self.note_unreadable(&subject, item, "it is not name=PERMISSION");
             return None;
         };
         if name.contains('*') {
-            self.note(&what, "RocketMQ 4 has no wildcards, so it matches nothing there");
+            self.note(&subject, "RocketMQ 4 has no wildcards, so it matches nothing there");
             return None;
         }
         // RocketMQ 4 stores the permission for a group under the name of its retry topic.
-        let group =
-            names::group_of_retry_topic(name).filter(|group| kind == Kind::Topic && !group.is_empty());
-        let (kind, name) = group.map_or((kind, name), |group| (Kind::Group, group));
-        Some(Entry { kind, name: name.to_owned(), actions: self.actions(permission, &what) })
+        let group = names::group_of_retry_topic(name)
+            .filter(|group| kind == ResourceKind::Topic && !group.is_empty());
+        let (kind, name) = group.map_or((kind, name), |group| (ResourceKind::Group, group));
+        Some(Entry { kind, name: name.to_owned(), actions: self.actions(permission, &subject) })
     }
 
     /// RocketMQ 4 knows exactly these spellings. Its right to consume includes asking for offsets.
-    fn actions(&mut self, permission: &str, what: &str) -> Actions {
+    fn actions(&mut self, permission: &str, subject: &str) -> Actions {
         match permission.trim() {
             "PUB" => &["Pub"],
             "SUB" => &["Sub", "Get"],
             "PUB|SUB" | "SUB|PUB" => &["Pub", "Sub", "Get"],
             "DENY" => &[],
             _ => {
-                self.note(what, "only PUB, SUB and PUB|SUB allow anything in RocketMQ 4, so it becomes DENY");
+                self.note(
+                    subject,
+                    "only PUB, SUB and PUB|SUB allow anything in RocketMQ 4, so it becomes DENY",
+                );
                 &[]
             }
         }
     }
 }
 
-fn policies(entries: &[Entry], defaults: &[(Kind, Actions)], is_admin: bool) -> Vec<PolicyInfo> {
+fn policies(entries: &[Entry], defaults: &[(ResourceKind, Actions)], is_admin: bool) -> Vec<PolicyInfo> {
     let (mut custom, mut fallback) = (Vec::new(), Vec::new());
     for Entry { kind, name, actions } in entries {
         custom.push(rule(*kind, name, actions));
         // In RocketMQ 4 an entry replaces the default. Here the default counts for actions that the entry omits.
-        let is_wider = |(of, default): &(Kind, Actions)| {
-            of == kind && default.iter().any(|action| !actions.contains(action))
+        let is_wider = |(default_kind, default): &(ResourceKind, Actions)| {
+            default_kind == kind && default.iter().any(|action| !actions.contains(action))
         };
         if !actions.is_empty() && defaults.iter().any(is_wider) {
             fallback.push(rule(*kind, name, &[]));
@@ -253,11 +257,13 @@ fn policies(entries: &[Entry], defaults: &[(Kind, Actions)], is_admin: bool) -> 
     }
     fallback.extend(defaults.iter().map(|(kind, actions)| rule(*kind, "*", actions)));
     // RocketMQ 4 lets everybody write there.
-    if !entries.iter().any(|entry| entry.kind == Kind::Topic && entry.name == names::TRACE_TOPIC) {
-        custom.push(rule(Kind::Topic, names::TRACE_TOPIC, &["Pub"]));
+    if !entries.iter().any(|entry| entry.kind == ResourceKind::Topic && entry.name == names::TRACE_TOPIC) {
+        custom.push(rule(ResourceKind::Topic, names::TRACE_TOPIC, &["Pub"]));
     }
     if is_admin {
-        custom.extend([Kind::Topic, Kind::Group].map(|kind| rule(kind, "*", &["Create", "Delete"])));
+        custom.extend(
+            [ResourceKind::Topic, ResourceKind::Group].map(|kind| rule(kind, "*", &["Create", "Delete"])),
+        );
     }
     let policies = [("Custom", custom), ("Default", fallback)].into_iter();
     policies
@@ -267,7 +273,7 @@ fn policies(entries: &[Entry], defaults: &[(Kind, Actions)], is_admin: bool) -> 
 }
 
 /// Allows `allowed`, or denies everything if that is empty.
-fn rule(kind: Kind, name: &str, allowed: Actions) -> PolicyEntryInfo {
+fn rule(kind: ResourceKind, name: &str, allowed: Actions) -> PolicyEntryInfo {
     let (decision, actions) = if allowed.is_empty() { ("Deny", &["All"][..]) } else { ("Allow", allowed) };
     PolicyEntryInfo {
         actions: actions.iter().map(|action| (*action).to_owned()).collect(),
@@ -288,11 +294,11 @@ mod tests {
     }
 
     /// The summary of an account with these settings, if it is imported, and what is left out.
-    fn one(settings: &str) -> (Option<String>, String) {
+    fn translate_account(settings: &str) -> (Option<String>, String) {
         let file = translate(&format!("accounts: [{{accessKey: a, secretKey: b, {settings}}}]"));
         (
             file.accounts.first().map(|account| account.summary().replace(TRACE, "trace")),
-            file.left_out.join("\n"),
+            file.skipped.join("\n"),
         )
     }
 
@@ -318,14 +324,14 @@ mod tests {
             ("topicPerms: ['%RETRY%g=DENY'], groupPerms: [g=SUB]", "Deny All Group:g, trace", ""),
             ("topicPerms: [{payroll: PUB}, orders=PUB]", "Allow Pub Topic:orders, trace", "payroll"),
         ] {
-            let (summary, left_out) = one(settings);
+            let (summary, skipped) = translate_account(settings);
             assert_eq!(summary, Some(format!("a (Normal): {rules}")), "{settings}");
-            assert!(left_out.contains(listed) && left_out.is_empty() == listed.is_empty(), "{left_out}");
+            assert!(skipped.contains(listed) && skipped.is_empty() == listed.is_empty(), "{skipped}");
         }
     }
 
     #[test]
-    fn an_account_with_an_unreadable_restriction_is_left_out() {
+    fn an_account_with_an_unreadable_restriction_is_skipped() {
         for settings in [
             "defaultTopicPerm: PUB, topicPerms: [{payroll: DENY}]",
             "defaultTopicPerm: PUB, topicPerms: {payroll: DENY}",
@@ -335,8 +341,8 @@ mod tests {
             "admin: true, topicPerms: [payroll]",
             "topicPerms: [payroll=PUB, {payroll: DENY}]",
         ] {
-            let (summary, left_out) = one(settings);
-            assert!(summary.is_none() && left_out.contains("user a:"), "{settings}: {summary:?} {left_out}");
+            let (summary, skipped) = translate_account(settings);
+            assert!(summary.is_none() && skipped.contains("user a:"), "{settings}: {summary:?} {skipped}");
         }
     }
 
@@ -371,7 +377,7 @@ accounts:
             ]
         );
         assert_eq!(file.accounts[1].password, "0012");
-        assert_eq!(file.left_out.len(), 4, "{:?}", file.left_out);
+        assert_eq!(file.skipped.len(), 4, "{:?}", file.skipped);
         let outdented = b"accounts: [{accessKey: a, secretKey: b}]\ntopicPerms: [payroll=DENY]";
         assert!(read(&Yaml::read(outdented).unwrap()).is_err());
         assert!(read(&Yaml::read(b"a: b").unwrap()).is_err());

@@ -6,24 +6,24 @@ use std::time::Duration;
 use anyhow::bail;
 use client::Admin;
 use serde_json::json;
-use web::views::{Access, Denial, Refusal};
+use web::views::{Access, Denial, ErrorBody};
 
-use super::rules::{Known, Rules, merged, rule_text};
+use super::rules::{ExistingRules, Rules, merge, rule_text};
 use crate::context::Context;
 use crate::report::{Report, Table};
 use crate::time;
 use crate::verb::Verb;
-use crate::verbs::leader::{Nodes, ask_all, post};
+use crate::verbs::leader::{NodeSelector, post, query_all};
 
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Flags of `accessReport`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AccessReport {
     #[command(flatten)]
-    nodes: Nodes,
+    nodes: NodeSelector,
     /// Only what was asked within this time, such as 30m, 12h or 7d
-    #[arg(long = "since", value_name = "TIME", value_parser = span_ms)]
+    #[arg(long = "since", value_name = "TIME", value_parser = parse_duration_ms)]
     since_ms: Option<u64>,
     /// Print the commands that allow it
     #[arg(long, conflicts_with = "clear")]
@@ -42,17 +42,17 @@ impl Verb for AccessReport {
         let nodes = self.nodes.find(context).await?;
         if self.clear {
             for (addr, _) in &nodes {
-                let answer = post(context, addr, "/access/clear", PATIENCE).await?;
-                if !answer.is_ok() {
-                    bail!("{addr}: {}", Refusal::of(&answer).error);
+                let response = post(context, addr, "/access/clear", REQUEST_TIMEOUT).await?;
+                if !response.is_ok() {
+                    bail!("{addr}: {}", ErrorBody::from_response(&response).error);
                 }
             }
             return Ok(Report::Done(format!("{} nodes take notes anew", nodes.len())));
         }
         let since = self.since_ms.map_or(0, |since_ms| (context.now_ms() as u64).saturating_sub(since_ms));
-        let seen = Seen::of(context, nodes, since).await?;
+        let status = AccessStatus::query(context, nodes, since).await?;
         if self.fix {
-            return fixes(context, &self.nodes, &seen).await;
+            return fixes(context, &self.nodes, &status).await;
         }
         let mut table = Table::new(&[
             ("user", "User"),
@@ -63,36 +63,36 @@ impl Verb for AccessReport {
             ("last", "Last"),
             ("reason", "Why"),
         ]);
-        for denial in &seen.denials {
+        for denial in &status.denials {
             let user = if denial.user.is_empty() { "(none)" } else { &denial.user };
             table.push(vec![
                 json!(user),
                 json!(denial.addr),
                 json!(denial.client_id),
-                json!(asks(denial)),
+                json!(request(denial)),
                 json!(denial.count),
-                json!(time::text(denial.last_ms as i64)),
+                json!(time::format(denial.last_ms as i64)),
                 json!(denial.reason),
             ]);
         }
-        let heading = Report::Done(seen.summary());
+        let heading = Report::Done(status.summary());
         let summary = json!({
-            "modes": seen.modes,
-            "refused": seen.refused(),
-            "clients": seen.clients.len(),
+            "modes": status.modes,
+            "refused": status.denied(),
+            "clients": status.clients.len(),
             "denials": table.to_value(),
         });
-        let parts = if seen.denials.is_empty() {
+        let report = if status.denials.is_empty() {
             heading
         } else {
-            Report::Parts(vec![("", heading), ("", Report::Table(table))])
+            Report::Sections(vec![("", heading), ("", Report::Table(table))])
         };
-        Ok(Report::Shown(Box::new(parts), summary))
+        Ok(Report::WithJson(Box::new(report), summary))
     }
 }
 
 /// Milliseconds of a time such as `7d`.
-fn span_ms(text: &str) -> anyhow::Result<u64> {
+fn parse_duration_ms(text: &str) -> anyhow::Result<u64> {
     let span: jiff::Span = text.parse()?;
     let span = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours())?;
     Ok(span.unsigned_abs().as_millis() as u64)
@@ -102,79 +102,86 @@ fn span_ms(text: &str) -> anyhow::Result<u64> {
 /// broker trims the resource of a rule, so a name with blanks would stand for another one too.
 fn is_pattern(denial: &Denial) -> bool {
     denial.actions != ["List"]
-        && denial.resource.contains(|one: char| matches!(one, '*' | ',') || one.is_whitespace())
+        && denial
+            .resource
+            .contains(|character: char| matches!(character, '*' | ',') || character.is_whitespace())
 }
 
-fn asks(denial: &Denial) -> String {
+fn request(denial: &Denial) -> String {
     format!("{} {}", denial.actions.join("|"), denial.resource).trim().to_owned()
 }
 
 /// What all nodes have noted.
-pub(super) struct Seen {
+pub(super) struct AccessStatus {
     /// The modes that nodes are in; one, but for a moment.
     pub(super) modes: BTreeSet<String>,
     pub(super) super_users: u64,
     users: u64,
     /// When the first certificate of a node ends, wall time in milliseconds.
-    certificate_ends_ms: Option<u64>,
+    certificate_expires_at_ms: Option<u64>,
     clients: BTreeSet<String>,
     pub(super) denials: Vec<Denial>,
 }
 
-impl Seen {
+impl AccessStatus {
     /// Asks `nodes`, HTTP addresses.
-    pub(super) async fn of(
+    pub(super) async fn query(
         context: &Context,
         nodes: Vec<(String, String)>,
         since_ms: u64,
     ) -> anyhow::Result<Self> {
-        let asked =
-            ask_all(context, nodes, |net, addr| async move { Access::ask(&*net, &addr, PATIENCE).await });
-        let mut seen = Self {
+        let responses = query_all(context, nodes, |net, addr| async move {
+            Access::fetch(&*net, &addr, REQUEST_TIMEOUT).await
+        });
+        let mut status = Self {
             modes: BTreeSet::new(),
             super_users: u64::MAX,
             users: 0,
-            certificate_ends_ms: None,
+            certificate_expires_at_ms: None,
             clients: BTreeSet::new(),
             denials: Vec::new(),
         };
         let mut merged: BTreeMap<_, Denial> = BTreeMap::new();
-        for (addr, _, answer) in asked.await {
-            let access = answer.map_err(|error| error.context(format!("{addr} does not tell")))?;
-            seen.modes.insert(access.mode);
-            seen.super_users = seen.super_users.min(access.super_users);
-            seen.users = seen.users.max(access.users);
-            seen.certificate_ends_ms =
-                seen.certificate_ends_ms.into_iter().chain(access.certificate_ends_ms).min();
-            seen.clients.extend(access.clients);
+        for (addr, _, response) in responses.await {
+            let access = response.map_err(|error| error.context(format!("{addr} does not tell")))?;
+            status.modes.insert(access.mode);
+            status.super_users = status.super_users.min(access.super_users);
+            status.users = status.users.max(access.users);
+            status.certificate_expires_at_ms =
+                status.certificate_expires_at_ms.into_iter().chain(access.certificate_ends_ms).min();
+            status.clients.extend(access.clients);
             for denial in access.denials.into_iter().filter(|denial| denial.last_ms >= since_ms) {
-                let key = (denial.user.clone(), denial.addr.clone(), denial.client_id.clone(), asks(&denial));
+                let key =
+                    (denial.user.clone(), denial.addr.clone(), denial.client_id.clone(), request(&denial));
                 match merged.get_mut(&key) {
-                    Some(known) => {
-                        known.count += denial.count;
-                        known.last_ms = known.last_ms.max(denial.last_ms);
+                    Some(existing) => {
+                        existing.count += denial.count;
+                        existing.last_ms = existing.last_ms.max(denial.last_ms);
                     }
                     None => drop(merged.insert(key, denial)),
                 }
             }
         }
-        seen.denials = merged.into_values().collect();
-        Ok(seen)
+        status.denials = merged.into_values().collect();
+        Ok(status)
     }
 
     /// How many clients are refused.
-    pub(super) fn refused(&self) -> usize {
+    pub(super) fn denied(&self) -> usize {
         let client = |denial: &Denial| (denial.user.clone(), denial.addr.clone(), denial.client_id.clone());
         self.denials.iter().map(client).collect::<BTreeSet<_>>().len()
     }
 
     /// The summary, the users and the certificates.
-    pub(super) fn state(&self, now_ms: u64) -> String {
-        let certificates = match self.certificate_ends_ms.map(|ends_ms| ends_ms.checked_sub(now_ms)) {
-            None => "no node has a TLS certificate from a file".to_owned(),
-            Some(None) => "a TLS certificate has ended".to_owned(),
-            Some(Some(left_ms)) => format!("the first TLS certificate ends in {} days", left_ms / 86_400_000),
-        };
+    pub(super) fn describe(&self, now_ms: u64) -> String {
+        let certificates =
+            match self.certificate_expires_at_ms.map(|expires_at_ms| expires_at_ms.checked_sub(now_ms)) {
+                None => "no node has a TLS certificate from a file".to_owned(),
+                Some(None) => "a TLS certificate has ended".to_owned(),
+                Some(Some(remaining_ms)) => {
+                    format!("the first TLS certificate ends in {} days", remaining_ms / 86_400_000)
+                }
+            };
         format!(
             "{}\n{} users, {} of them super users\n{certificates}",
             self.summary(),
@@ -185,14 +192,14 @@ impl Seen {
 
     pub(super) fn summary(&self) -> String {
         let modes = self.modes.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-        let (refused, clients) = (self.refused(), self.clients.len());
-        let would = if modes == "enforce" { "are" } else { "would be" };
-        format!("mode {modes}; {clients} clients are connected, {refused} {would} refused")
+        let (denied, clients) = (self.denied(), self.clients.len());
+        let tense = if modes == "enforce" { "are" } else { "would be" };
+        format!("mode {modes}; {clients} clients are connected, {denied} {tense} refused")
     }
 }
 
 /// The commands that allow what would be refused. What is allowed already stays so, and so does every restriction.
-async fn fixes(context: &Context, nodes: &Nodes, seen: &Seen) -> anyhow::Result<Report> {
+async fn fixes(context: &Context, nodes: &NodeSelector, status: &AccessStatus) -> anyhow::Result<Report> {
     let admin = context.admin().await?;
     let clusters = match nodes.cluster() {
         Some(cluster) => vec![cluster.to_owned()],
@@ -200,7 +207,7 @@ async fn fixes(context: &Context, nodes: &Nodes, seen: &Seen) -> anyhow::Result<
     };
     let mut lines = Vec::new();
     let mut by_user: BTreeMap<&str, Vec<&Denial>> = BTreeMap::new();
-    for denial in &seen.denials {
+    for denial in &status.denials {
         let Denial { user, addr, client_id, resource, reason, .. } = denial;
         if denial.actions.is_empty()
             || !reason.starts_with(&format!("User:{user} has no permission to access"))
@@ -229,7 +236,7 @@ async fn commands(
     denials: &[&Denial],
 ) -> anyhow::Result<Vec<String>> {
     let subject = format!("User:{user}");
-    let mut known = Known::default();
+    let mut existing = ExistingRules::default();
     for (_, addr) in admin.leaders_of_cluster(cluster).await? {
         let Some(info) = admin.user_at(&addr, user).await? else {
             return Ok(vec![comment(&format!("{subject} does not exist in {cluster}, and gets no rules"))]);
@@ -237,26 +244,26 @@ async fn commands(
         if info.user_status.as_deref() == Some("disable") {
             return Ok(vec![comment(&format!("{subject} is disabled in {cluster}, and gets no rules"))]);
         }
-        known.read_from(admin, &addr, &subject).await?;
+        existing.read_from(admin, &addr, &subject).await?;
     }
-    let (mut wanted, mut comments) = (Rules::new(), Vec::new());
+    let (mut requested, mut comments) = (Rules::new(), Vec::new());
     for denial in denials {
-        if let Some(rule) = known.restriction(&denial.resource, &denial.actions) {
-            let (asks, addr, rule) = (asks(denial), &denial.addr, rule_text(rule));
+        if let Some(rule) = existing.restriction(&denial.resource, &denial.actions) {
+            let (request, addr, rule) = (request(denial), &denial.addr, rule_text(rule));
             comments.push(comment(&format!(
-                "{subject} at {addr} asks for {asks}; its rule \"{rule}\" stays in force"
+                "{subject} at {addr} asks for {request}; its rule \"{rule}\" stays in force"
             )));
         } else {
-            wanted.entry(denial.resource.clone()).or_default().extend(denial.actions.first().cloned());
+            requested.entry(denial.resource.clone()).or_default().extend(denial.actions.first().cloned());
         }
     }
-    let (rules, meant) = merged(wanted, &known.custom);
-    for resource in meant.keys() {
+    let (rules, restricted) = merge(requested, &existing.custom);
+    for resource in restricted.keys() {
         comments.push(comment(&format!("{subject} has a rule about {resource} that forbids something")));
     }
     let command = |(resource, actions): (&String, &BTreeSet<String>)| {
         let actions = actions.iter().map(String::as_str).collect::<Vec<_>>().join(",");
-        let [cluster, subject, resource] = [cluster, &subject, resource].map(quoted);
+        let [cluster, subject, resource] = [cluster, &subject, resource].map(shell_quote);
         format!("trireme admin createAcl -c {cluster} -s {subject} -r {resource} -a {actions} -d Allow")
     };
     Ok(rules.iter().map(command).chain(comments).collect())
@@ -268,7 +275,7 @@ fn comment(text: &str) -> String {
 }
 
 /// As one word of a shell: clients choose their names.
-fn quoted(text: &str) -> String {
+fn shell_quote(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.:/".contains(&byte);
     if !text.is_empty() && text.bytes().all(is_plain) {
         return text.to_owned();
@@ -282,28 +289,32 @@ mod tests {
 
     #[test]
     fn no_fix_allows_more_than_one_name() {
-        let asks = |action: &str, resource: &str| {
+        let is_pattern_for = |action: &str, resource: &str| {
             is_pattern(&Denial {
                 actions: vec![action.into()],
                 resource: resource.into(),
                 ..Denial::default()
             })
         };
-        assert!(asks("Pub", "Topic:*") && asks("Sub", "Group:a*") && asks("Pub", "Topic:a,Topic:b"));
-        assert!(asks("Pub", "Topic:secret ") && asks("Pub", "Topic: secret"));
-        assert!(!asks("Pub", "Topic:orders") && !asks("List", "Topic:*"));
+        assert!(
+            is_pattern_for("Pub", "Topic:*")
+                && is_pattern_for("Sub", "Group:a*")
+                && is_pattern_for("Pub", "Topic:a,Topic:b")
+        );
+        assert!(is_pattern_for("Pub", "Topic:secret ") && is_pattern_for("Pub", "Topic: secret"));
+        assert!(!is_pattern_for("Pub", "Topic:orders") && !is_pattern_for("List", "Topic:*"));
     }
 
     #[test]
-    fn a_time_has_a_unit() {
+    fn a_duration_needs_a_unit() {
         assert_eq!(
-            ["30m", "7d", "7"].map(|text| span_ms(text).ok()),
+            ["30m", "7d", "7"].map(|text| parse_duration_ms(text).ok()),
             [Some(1_800_000), Some(604_800_000), None]
         );
     }
 
     #[test]
-    fn what_a_client_calls_itself_is_one_word() {
+    fn client_names_are_shell_quoted() {
         for (text, word) in [
             ("User:etl", "User:etl"),
             ("Topic:*", "'Topic:*'"),
@@ -312,7 +323,7 @@ mod tests {
             ("$(id)", "'$(id)'"),
             ("", "''"),
         ] {
-            assert_eq!(quoted(text), word);
+            assert_eq!(shell_quote(text), word);
         }
     }
 }

@@ -6,12 +6,12 @@ use anyhow::{Context as _, bail, ensure};
 use client::Admin;
 use client::protocol::names;
 
-use super::rules::{Known, Rules, acl, merged};
-use super::users::done;
+use super::rules::{ExistingRules, Rules, acl, merge};
+use super::users::confirmation;
 use crate::context::{Context, Target};
 use crate::report::Report;
 use crate::verb::Verb;
-use crate::verbs::walk;
+use crate::verbs::scan;
 
 /// Kinds of users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -62,13 +62,13 @@ impl Verb for GrantRole {
             let mut rules = rules.clone();
             if self.role == Role::Consumer {
                 // A consumer answers request messages through this topic.
-                let replies = names::reply_topic(&cluster_of(admin, addr).await?);
-                rules.entry(format!("Topic:{replies}")).or_default().insert("Pub".to_owned());
+                let reply_topic = names::reply_topic(&cluster_of(admin, addr).await?);
+                rules.entry(format!("Topic:{reply_topic}")).or_default().insert("Pub".to_owned());
             }
-            let mut known = Known::default();
-            known.read_from(admin, addr, &self.subject).await?;
-            let (rules, meant) = merged(rules, &known.custom);
-            if let Some(resource) = meant.keys().next() {
+            let mut existing = ExistingRules::default();
+            existing.read_from(admin, addr, &self.subject).await?;
+            let (rules, restricted) = merge(rules, &existing.custom);
+            if let Some(resource) = restricted.keys().next() {
                 bail!(
                     "{} has a rule about {resource} that forbids something or is for some addresses only: change it with \
                      updateAcl first",
@@ -78,7 +78,7 @@ impl Verb for GrantRole {
             admin.set_acl_at(addr, &acl(&self.subject, &rules)).await?;
         }
         let role = format!("{:?}", self.role).to_lowercase();
-        Ok(done("grant role", &format!("{} may do what a {role} does", self.subject), &nodes))
+        Ok(confirmation("grant role", &format!("{} may do what a {role} does", self.subject), &nodes))
     }
 }
 
@@ -120,7 +120,7 @@ fn rules(role: Role, topics: &[String], groups: &[String]) -> anyhow::Result<Rul
             allow("Cluster:*".to_owned(), &["Get"]);
             // Dashboards and exporters read messages by pulling them as the tools group. No other group's offsets can move.
             allow("Topic:*".to_owned(), &["Get", "List", "Sub"]);
-            allow(format!("Group:{}", walk::GROUP), &["Sub"]);
+            allow(format!("Group:{}", scan::GROUP), &["Sub"]);
             allow("Group:*".to_owned(), &["Get", "List"]);
         }
         Role::Operator => allow("*".to_owned(), &["All"]),
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_role_is_about_what_it_needs() {
+    fn a_role_covers_only_the_resources_it_needs() {
         let text = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
         let consumer = rules(Role::Consumer, &text(&["orders*"]), &text(&["reports"])).unwrap();
         assert_eq!(

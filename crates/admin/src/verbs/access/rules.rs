@@ -10,14 +10,14 @@ pub(super) type Rules = BTreeMap<String, BTreeSet<String>>;
 
 /// A user's rules at a broker.
 #[derive(Default)]
-pub(super) struct Known {
+pub(super) struct ExistingRules {
     /// Those that `createAcl` replaces.
     pub(super) custom: Vec<PolicyEntryInfo>,
     /// Those that count where no custom rule matches.
     pub(super) defaults: Vec<PolicyEntryInfo>,
 }
 
-impl Known {
+impl ExistingRules {
     /// Adds the rules that the broker at `addr` has for `subject`.
     pub(super) async fn read_from(&mut self, admin: &Admin, addr: &str, subject: &str) -> anyhow::Result<()> {
         for policy in admin.acl_at(addr, subject).await?.unwrap_or_default().policies {
@@ -57,18 +57,18 @@ pub(super) fn rule_text(rule: &PolicyEntryInfo) -> String {
 
 /// The rules with what is allowed already. Those that are forbidden, or are for some addresses only, come second: whoever set that meant
 /// it.
-pub(super) fn merged(mut rules: Rules, known: &[PolicyEntryInfo]) -> (Rules, Rules) {
-    let mut meant = Rules::new();
-    for entry in known {
+pub(super) fn merge(mut rules: Rules, existing: &[PolicyEntryInfo]) -> (Rules, Rules) {
+    let mut restricted = Rules::new();
+    for entry in existing {
         let Some(resource) = &entry.resource else { continue };
         let Some(actions) = rules.get_mut(resource) else { continue };
         if entry.decision.as_deref() == Some("Allow") && entry.source_ips.is_empty() {
             actions.extend(entry.actions.iter().cloned());
         } else if let Some(actions) = rules.remove(resource) {
-            meant.insert(resource.clone(), actions);
+            restricted.insert(resource.clone(), actions);
         }
     }
-    (rules, meant)
+    (rules, restricted)
 }
 
 /// As a broker takes it.
@@ -89,24 +89,24 @@ mod tests {
 
     fn rules(rules: &[(&str, &[&str])]) -> Rules {
         let actions = |actions: &[&str]| actions.iter().map(|action| (*action).to_owned()).collect();
-        rules.iter().map(|(resource, of)| ((*resource).to_owned(), actions(of))).collect()
+        rules.iter().map(|(resource, allowed)| ((*resource).to_owned(), actions(allowed))).collect()
     }
 
     #[test]
-    fn what_is_allowed_stays_allowed_and_what_is_forbidden_stays_so() {
-        let known =
+    fn merging_preserves_permissions_and_restrictions() {
+        let existing =
             acl("User:u", &rules(&[("Topic:a", &["Sub"]), ("Topic:b", &["Pub"]), ("Topic:c", &["Pub"])]));
-        let mut known = known.policies.into_iter().next().unwrap().entries;
-        known[1].decision = Some("Deny".to_owned());
-        known[2].source_ips = vec!["10.0.0.0/8".to_owned()];
-        let wanted = rules(&[
+        let mut existing = existing.policies.into_iter().next().unwrap().entries;
+        existing[1].decision = Some("Deny".to_owned());
+        existing[2].source_ips = vec!["10.0.0.0/8".to_owned()];
+        let requested = rules(&[
             ("Topic:a", &["Pub"]),
             ("Topic:b", &["Pub"]),
             ("Topic:c", &["Pub"]),
             ("Topic:d", &["Pub"]),
         ]);
-        let (set, meant) = merged(wanted, &known);
+        let (set, restricted) = merge(requested, &existing);
         assert_eq!(set, rules(&[("Topic:a", &["Pub", "Sub"]), ("Topic:d", &["Pub"])]));
-        assert_eq!(meant, rules(&[("Topic:b", &["Pub"]), ("Topic:c", &["Pub"])]));
+        assert_eq!(restricted, rules(&[("Topic:b", &["Pub"]), ("Topic:c", &["Pub"])]));
     }
 }

@@ -43,14 +43,14 @@ impl Verb for CreateUser {
         let admin = context.admin().await?;
         let nodes = context.nodes(&self.target).await?;
         context.at_each(&nodes, async |addr| Ok(admin.create_user_at(addr, &user).await?)).await?;
-        Ok(done("create user", &format!("user {} is made", self.name), &nodes))
+        Ok(confirmation("create user", &format!("user {} is made", self.name), &nodes))
     }
 }
 
 /// In our words, and in RocketMQ's.
-pub(super) fn done(classic: &str, ours: &str, nodes: &[String]) -> Report {
+pub(super) fn confirmation(classic: &str, message: &str, nodes: &[String]) -> Report {
     let classic: Vec<_> = nodes.iter().map(|addr| format!("{classic} to {addr} success.")).collect();
-    Report::done(format!("{ours} at {}", nodes.join(", ")), classic.join("\n"))
+    Report::done(format!("{message} at {}", nodes.join(", ")), classic.join("\n"))
 }
 
 /// Flags of `updateUser`.
@@ -62,12 +62,12 @@ pub(crate) struct UpdateUser {
     #[arg(short = 'u', long = "username", value_name = "NAME")]
     name: String,
     #[command(flatten)]
-    wanted: Wanted,
+    wanted: UserChanges,
 }
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
-struct Wanted {
+struct UserChanges {
     /// Another password
     #[arg(short = 'p', long = "password", value_name = "PASSWORD")]
     password: Option<String>,
@@ -95,7 +95,7 @@ impl Verb for UpdateUser {
         let admin = context.admin().await?;
         let nodes = context.nodes(&self.target).await?;
         context.at_each(&nodes, async |addr| Ok(admin.update_user_at(addr, &user).await?)).await?;
-        Ok(done("update user", &format!("user {} is changed", self.name), &nodes))
+        Ok(confirmation("update user", &format!("user {} is changed", self.name), &nodes))
     }
 }
 
@@ -118,7 +118,7 @@ impl Verb for DeleteUser {
         let admin = context.admin().await?;
         let nodes = context.nodes(&self.target).await?;
         context.at_each(&nodes, async |addr| Ok(admin.delete_user_at(addr, &self.name).await?)).await?;
-        Ok(done("delete user", &format!("user {} is removed", self.name), &nodes))
+        Ok(confirmation("delete user", &format!("user {} is removed", self.name), &nodes))
     }
 }
 

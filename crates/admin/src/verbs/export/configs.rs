@@ -12,7 +12,7 @@ use crate::report::Report;
 use crate::verb::Verb;
 
 /// The properties that are exported. Source: RocketMQ `ExportConfigsCommand.needBrokerProprties`.
-const NAMES: [&str; 16] = [
+const EXPORTED_PROPERTIES: [&str; 16] = [
     "brokerClusterName",
     "brokerId",
     "brokerName",
@@ -54,18 +54,18 @@ impl Verb for ExportConfigs {
         let Some(names) = info.cluster_addr_table.get(&self.cluster) else {
             return Err(ClientError::NoCluster { cluster: self.cluster }.into());
         };
-        let (mut leaders, mut others) = (0, 0);
+        let (mut leaders, mut followers) = (0, 0);
         let mut configs = Map::new();
         for group in names.iter().filter_map(|name| info.broker_addr_table.get(name)) {
             let nodes = group.broker_addrs.len();
             let Some(addr) = group.leader_addr() else {
-                others += nodes;
+                followers += nodes;
                 continue;
             };
             leaders += 1;
-            others += nodes - 1;
+            followers += nodes - 1;
             let mut config = properties(&admin.broker_config_at(addr).await?);
-            config.retain(|name, _| NAMES.contains(&name.as_str()));
+            config.retain(|name, _| EXPORTED_PROPERTIES.contains(&name.as_str()));
             configs.insert(group.broker_name.clone(), config.into());
         }
         let content = json!({
@@ -73,7 +73,7 @@ impl Verb for ExportConfigs {
             "clusterScale": {
                 "namesrvSize": admin.namesrv_addrs().len(),
                 "masterBrokerSize": leaders,
-                "slaveBrokerSize": others,
+                "slaveBrokerSize": followers,
             },
         });
         write(context, &self.dir, "configs.json", &content)

@@ -40,15 +40,15 @@ impl Verb for ExportMetadata {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let target = Target::from(self.target.clone());
         match &target.broker {
-            Some(addr) => self.of_broker(context, addr).await,
-            None => self.of_cluster(context, &target).await,
+            Some(addr) => self.export_broker(context, addr).await,
+            None => self.export_cluster(context, &target).await,
         }
     }
 }
 
 impl ExportMetadata {
     /// As the broker tells it, with its data version.
-    async fn of_broker(&self, context: &Context, addr: &str) -> anyhow::Result<Report> {
+    async fn export_broker(&self, context: &Context, addr: &str) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
         if self.topics {
             let topics = user_topics(admin, addr, self.special).await?;
@@ -71,21 +71,21 @@ impl ExportMetadata {
     }
 
     /// Of all broker groups together: queues add up.
-    async fn of_cluster(&self, context: &Context, target: &Target) -> anyhow::Result<Report> {
+    async fn export_cluster(&self, context: &Context, target: &Target) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
         let mut topics: BTreeMap<String, TopicConfig> = BTreeMap::new();
         let mut groups: BTreeMap<String, SubscriptionGroupConfig> = BTreeMap::new();
         for addr in context.leaders(target).await? {
             for (name, mut topic) in user_topics(admin, &addr, self.special).await?.topic_config_table {
-                if let Some(known) = topics.get(&name) {
-                    topic.read_queue_nums += known.read_queue_nums;
-                    topic.write_queue_nums += known.write_queue_nums;
+                if let Some(existing) = topics.get(&name) {
+                    topic.read_queue_nums += existing.read_queue_nums;
+                    topic.write_queue_nums += existing.write_queue_nums;
                 }
                 topics.insert(name, topic);
             }
             for (name, mut group) in user_groups(admin, &addr).await?.subscription_group_table {
-                if let Some(known) = groups.get(&name) {
-                    group.retry_queue_nums += known.retry_queue_nums;
+                if let Some(existing) = groups.get(&name) {
+                    group.retry_queue_nums += existing.retry_queue_nums;
                 }
                 groups.insert(name, group);
             }

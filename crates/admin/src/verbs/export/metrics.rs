@@ -34,27 +34,27 @@ impl Verb for ExportMetrics {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
-        let mut total = Quota::default();
+        let mut total = Traffic::default();
         let mut report = Map::new();
         for (name, addr) in admin.leaders_of_cluster(&self.cluster).await? {
-            let facts = admin.runtime_info_at(&addr).await?;
+            let stats = admin.runtime_info_at(&addr).await?;
             let config = properties(&admin.broker_config_at(&addr).await?);
             let groups = user_groups(admin, &addr).await?;
             let topics = user_topics(admin, &addr, false).await?.topic_config_table.len();
-            let quota = Quota::of(admin, &addr, &facts).await?;
-            total.add(&quota);
-            let fact = |name: &str| facts.get(name).map_or(Value::Null, |value| json!(value));
+            let traffic = Traffic::query(admin, &addr, &stats).await?;
+            total.add(&traffic);
+            let stat = |name: &str| stats.get(name).map_or(Value::Null, |value| json!(value));
             let cpus = config.get("clientCallbackExecutorThreads").cloned().unwrap_or_default();
             let entry = json!({
-                "runtimeEnv": known(json!({"cpuNum": cpus, "totalMemKBytes": fact("totalMemKBytes")})),
+                "runtimeEnv": without_nulls(json!({"cpuNum": cpus, "totalMemKBytes": stat("totalMemKBytes")})),
                 "runtimeQuota": {
-                    "diskRatio": known(json!({
-                        "commitLogDiskRatio": fact("commitLogDiskRatio"),
-                        "consumeQueueDiskRatio": fact("consumeQueueDiskRatio"),
+                    "diskRatio": without_nulls(json!({
+                        "commitLogDiskRatio": stat("commitLogDiskRatio"),
+                        "consumeQueueDiskRatio": stat("consumeQueueDiskRatio"),
                     })),
-                    "tps": quota.tps(),
-                    "oneDayNum": quota.one_day(),
-                    "messageAverageSize": fact("putMessageAverageSize"),
+                    "tps": traffic.tps(),
+                    "oneDayNum": traffic.one_day(),
+                    "messageAverageSize": stat("putMessageAverageSize"),
                     "topicSize": topics,
                     "groupSize": groups.subscription_group_table.len(),
                 },
@@ -74,16 +74,16 @@ impl Verb for ExportMetrics {
 }
 
 /// Leaves out what is not known, as RocketMQ's tool does.
-fn known(mut facts: Value) -> Value {
-    if let Value::Object(facts) = &mut facts {
-        facts.retain(|_, value| !value.is_null());
+fn without_nulls(mut stats: Value) -> Value {
+    if let Value::Object(stats) = &mut stats {
+        stats.retain(|_, value| !value.is_null());
     }
-    facts
+    stats
 }
 
 /// Messages a second, and of the last whole day.
 #[derive(Debug, Default)]
-struct Quota {
+struct Traffic {
     in_tps: f64,
     out_tps: f64,
     half_tps: f64,
@@ -94,18 +94,18 @@ struct Quota {
     day_delayed: i64,
 }
 
-impl Quota {
-    async fn of(admin: &Admin, addr: &str, facts: &BTreeMap<String, String>) -> Result<Self, ClientError> {
+impl Traffic {
+    async fn query(admin: &Admin, addr: &str, stats: &BTreeMap<String, String>) -> Result<Self, ClientError> {
         let tps = |names: [&str; 2]| {
-            let rates = names.iter().find_map(|name| facts.get(*name)).map_or("", String::as_str);
+            let rates = names.iter().find_map(|name| stats.get(*name)).map_or("", String::as_str);
             rates.split(' ').next().and_then(|rate| rate.parse().ok()).unwrap_or(0.0)
         };
-        let number = |name: &str| facts.get(name).and_then(|text| text.parse::<i64>().ok()).unwrap_or(0);
-        let day = |what: &str| {
-            number(&format!("{what}TotalTodayMorning")) - number(&format!("{what}TotalYesterdayMorning"))
+        let number = |name: &str| stats.get(name).and_then(|text| text.parse::<i64>().ok()).unwrap_or(0);
+        let day = |prefix: &str| {
+            number(&format!("{prefix}TotalTodayMorning")) - number(&format!("{prefix}TotalYesterdayMorning"))
         };
-        let (half_tps, day_half) = counted(admin, addr, names::HALF_TOPIC).await?;
-        let (delayed_tps, day_delayed) = counted(admin, addr, names::SCHEDULE_TOPIC).await?;
+        let (half_tps, day_half) = topic_traffic(admin, addr, names::HALF_TOPIC).await?;
+        let (delayed_tps, day_delayed) = topic_traffic(admin, addr, names::SCHEDULE_TOPIC).await?;
         Ok(Self {
             in_tps: tps(["putTps", "putTps"]),
             out_tps: tps(["getTransferredTps", "getTransferedTps"]),
@@ -158,7 +158,7 @@ impl Quota {
 }
 
 /// Messages a second and of a day that went into a topic of the system.
-async fn counted(admin: &Admin, addr: &str, topic: &str) -> Result<(f64, i64), ClientError> {
+async fn topic_traffic(admin: &Admin, addr: &str, topic: &str) -> Result<(f64, i64), ClientError> {
     match admin.broker_stats_at(addr, "TOPIC_PUT_NUMS", topic).await {
         Ok(data) => Ok((data.stats_minute.tps, day_sum(&data))),
         Err(ClientError::Refused { .. }) => Ok((0.0, 0)), // never counted
@@ -185,9 +185,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quotas_add_up() {
-        let one = Quota { in_tps: 1.5, day_in: 3, ..Quota::default() };
-        let mut total = Quota::default();
+    fn traffic_adds_up() {
+        let one = Traffic { in_tps: 1.5, day_in: 3, ..Traffic::default() };
+        let mut total = Traffic::default();
         total.add(&one);
         total.add(&one);
         assert_eq!(total.total_tps()["totalNormalInTps"], json!(3.0));
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_left_out() {
-        assert_eq!(known(json!({"a": null, "b": "1"})), json!({"b": "1"}));
+    fn null_values_are_omitted() {
+        assert_eq!(without_nulls(json!({"a": null, "b": "1"})), json!({"b": "1"}));
     }
 }

@@ -30,16 +30,16 @@ fn write(context: &Context, dir: &Path, name: &str, content: &Value) -> anyhow::
     let path = dir.join(name);
     let text = serde_json::to_string_pretty(content).expect("a JSON value has text keys");
     file::write(context.disk(), &path, &text)?;
-    Ok(Report::facts(json!({"exported": path.display().to_string()})))
+    Ok(Report::fields(json!({"exported": path.display().to_string()})))
 }
 
 /// The topics of a node that are not the system's own; with `special` also those of retries and dead letters.
 async fn user_topics(admin: &Admin, addr: &str, special: bool) -> Result<TopicConfigWrapper, ClientError> {
     let mut topics = admin.topic_configs_at(addr).await?;
-    let of_system = admin.system_topics_at(addr).await?;
+    let system_topics = admin.system_topics_at(addr).await?;
     topics.topic_config_table.retain(|name, config| {
         let is_special = name.starts_with(names::RETRY_PREFIX) || name.starts_with(names::DLQ_PREFIX);
-        !of_system.contains(name)
+        !system_topics.contains(name)
             && !names::is_system_topic(name)
             && (special || !is_special)
             && PERMS.contains(&config.perm)
@@ -50,13 +50,13 @@ async fn user_topics(admin: &Admin, addr: &str, special: bool) -> Result<TopicCo
 /// The consumer groups of a node that are not the system's own.
 async fn user_groups(admin: &Admin, addr: &str) -> Result<SubscriptionGroupWrapper, ClientError> {
     let mut groups = admin.group_configs_at(addr).await?;
-    groups.subscription_group_table.retain(|name, _| !is_own_group(name));
+    groups.subscription_group_table.retain(|name, _| !is_system_group(name));
     Ok(groups)
 }
 
 /// Source: RocketMQ `MixAll.isSysConsumerGroup`, `MixAll.isPredefinedGroup`.
-fn is_own_group(name: &str) -> bool {
-    const OWN: [&str; 6] = [
+fn is_system_group(name: &str) -> bool {
+    const PREDEFINED: [&str; 6] = [
         "DEFAULT_CONSUMER",
         "DEFAULT_PRODUCER",
         names::CLIENT_INNER_PRODUCER_GROUP,
@@ -66,5 +66,5 @@ fn is_own_group(name: &str) -> bool {
     ];
     name.starts_with(names::SYSTEM_GROUP_PREFIX)
         || names::SYSTEM_GROUPS.contains(&name)
-        || OWN.contains(&name)
+        || PREDEFINED.contains(&name)
 }

@@ -232,9 +232,9 @@ fn push_list<T>(text: &mut String, items: &[T], push: impl Fn(&mut String, &T)) 
 }
 
 /// Appends a fraction, always with its point; what is not a number becomes 0.
-fn push_number(text: &mut String, before: &str, value: f64) {
+fn push_number(text: &mut String, prefix: &str, value: f64) {
     let value = if value.is_finite() { value } else { 0.0 };
-    write!(text, "{before}{value:?}").expect("writing to a string never fails");
+    write!(text, "{prefix}{value:?}").expect("writing to a string never fails");
 }
 
 impl FromJson for TopicStatsTable {

@@ -110,19 +110,19 @@ impl RegisterBrokerBody {
     }
 
     fn from_inflated(bytes: &[u8]) -> Result<Self, RegisterBodyError> {
-        let mut parts = Parts(bytes);
+        let mut reader = BodyReader(bytes);
         let mut body = Self::default();
         let wrapper = &mut body.topic_config_serialize_wrapper;
-        wrapper.data_version = from_slice(parts.block("data version")?)?;
-        let topics = parts.i32("topic count")?;
+        wrapper.data_version = from_slice(reader.block("data version")?)?;
+        let topics = reader.i32("topic count")?;
         if topics < 0 {
             return Err(RegisterBodyError::NegativeLength { part: "topic count", length: topics });
         }
         for _ in 0..topics {
-            let topic = TopicConfig::from_text(&String::from_utf8_lossy(parts.block("topic")?))?;
+            let topic = TopicConfig::from_text(&String::from_utf8_lossy(reader.block("topic")?))?;
             wrapper.topic_config_table.insert(topic.topic_name.clone(), topic);
         }
-        body.filter_server_list = from_slice(parts.block("filter server list")?)?;
+        body.filter_server_list = from_slice(reader.block("filter server list")?)?;
         Ok(body)
     }
 
@@ -152,9 +152,9 @@ impl RegisterBrokerBody {
 }
 
 /// What is left to read of an inflated body.
-struct Parts<'a>(&'a [u8]);
+struct BodyReader<'a>(&'a [u8]);
 
-impl<'a> Parts<'a> {
+impl<'a> BodyReader<'a> {
     fn take(&mut self, part: &'static str, needed: usize) -> Result<&'a [u8], RegisterBodyError> {
         let split = self.0.split_at_checked(needed);
         let (taken, rest) = split.ok_or(RegisterBodyError::Truncated { part, needed, left: self.0.len() })?;

@@ -1,0 +1,115 @@
+//! Whether a client may do what it asks for.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use protocol::signature::{ACCESS_KEY, is_signed_with};
+use protocol::{Command, ResponseCode as code};
+
+use crate::access::policy::{Decision, decide};
+use crate::access::resources::{ResourceAccess, requested};
+use crate::config::Access;
+use crate::node::Node;
+use crate::request::Rejection;
+use crate::request::permissions::RequiredPermissions;
+use crate::state::User;
+
+/// Bytes of a client's own text that the log and the report keep.
+const PRINTED_BYTES_MAX: usize = 128;
+
+/// Why a request is denied, in RocketMQ's words.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AccessDenied {
+    #[error("username cannot be null.")]
+    NoUser,
+    #[error("User:{0} is not found.")]
+    UnknownUser(String),
+    #[error("User:{0} is disabled.")]
+    DisabledUser(String),
+    #[error("check signature failed.")]
+    BadSignature,
+    #[error("signed at {signed_ms} ms, and this node's clock says {now_ms} ms.")]
+    ClockSkew { signed_ms: u64, now_ms: u64 },
+    #[error("a password from another machine counts over https only.")]
+    CleartextPassword,
+    #[error("authorization context is empty.")]
+    NoResource,
+    #[error("parse authorization context error.")]
+    Malformed,
+    #[error("User:{user} has no permission to access {asked} from {from}, {}", if *.is_denied { "the decision is deny." } else { "no matched policies." })]
+    Rules { user: String, asked: ResourceAccess, from: IpAddr, is_denied: bool },
+}
+
+impl From<AccessDenied> for Rejection {
+    fn from(denied: AccessDenied) -> Self {
+        Self::new(code::NO_PERMISSION, denied.to_string())
+    }
+}
+
+/// The user that makes an allowed request; `None` if its code needs no user.
+///
+/// # Errors
+/// If it is not allowed.
+pub fn authorize_request(
+    node: &Node,
+    access: &Access,
+    permissions: RequiredPermissions,
+    request: &Command,
+    from: IpAddr,
+) -> Result<Option<Arc<User>>, AccessDenied> {
+    if access.authentication_whitelist.contains(&request.code) {
+        return Ok(None);
+    }
+    let user = authenticate(node, request)?;
+    if user.is_super || !access.checks_rules(request.code) {
+        return Ok(Some(user));
+    }
+    let requested = requested(permissions, request, &node.config.identity.cluster)
+        .map_err(|_| AccessDenied::Malformed)?;
+    let requested = requested.ok_or(AccessDenied::NoResource)?;
+    requested.iter().try_for_each(|requested| authorize(&user, requested, from))?;
+    Ok(Some(user))
+}
+
+/// The user that signed a request.
+///
+/// # Errors
+/// If nobody did who is known and enabled.
+pub fn authenticate(node: &Node, request: &Command) -> Result<Arc<User>, AccessDenied> {
+    // A lock is not held while a body of megabytes is hashed.
+    let user = enabled_user(node, request.ext.get(ACCESS_KEY).unwrap_or_default())?;
+    if is_signed_with(request, &user.password.0) { Ok(user) } else { Err(AccessDenied::BadSignature) }
+}
+
+/// The user of this name.
+///
+/// # Errors
+/// If there is none, or it is disabled.
+pub fn enabled_user(node: &Node, name: &str) -> Result<Arc<User>, AccessDenied> {
+    // The C++ client signs without a name.
+    if name.is_empty() {
+        return Err(AccessDenied::NoUser);
+    }
+    let user = node.group.tables().user(name).map(Arc::clone);
+    let user = user.ok_or_else(|| AccessDenied::UnknownUser(printable(name)))?;
+    if user.is_enabled { Ok(user) } else { Err(AccessDenied::DisabledUser(printable(name))) }
+}
+
+/// A client's own text as one short line.
+pub fn printable(text: &str) -> String {
+    let chars = text.char_indices().take_while(|(index, _)| *index < PRINTED_BYTES_MAX);
+    chars.map(|(_, character)| if character.is_control() { '?' } else { character }).collect()
+}
+
+/// Whether the rules of `user` allow `asked`. A super user needs none.
+///
+/// # Errors
+/// If not.
+pub fn authorize(user: &User, requested: &ResourceAccess, from: IpAddr) -> Result<(), AccessDenied> {
+    let decision = decide(user, requested, from);
+    if user.is_super || decision == Decision::Allowed {
+        return Ok(());
+    }
+    let is_denied = decision == Decision::Denied;
+    Err(AccessDenied::Rules { user: user.name.clone(), asked: requested.clone(), from, is_denied })
+}

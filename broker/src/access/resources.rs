@@ -1,0 +1,245 @@
+//! Which resources a request is about, and what the client wants to do with each.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use protocol::command::admin::{
+    CreateGroups, CreateTopics, QueryAssignment, SetMessageRequestMode, SubscriptionGroupConfig,
+};
+use protocol::command::heartbeat::{CheckClientConfig, HeartbeatData, LockBatch};
+use protocol::command::pop::BatchAckRequest;
+use protocol::{Command, JsonError, RequestCode as code, names};
+
+use crate::request::permissions::{Permission, RequiredPermissions, Resource};
+use crate::state::{Action, ResourceKind};
+
+/// Fields that name a topic, by any code but those with one-letter names.
+const TOPIC_FIELDS: [&str; 2] = ["topic", "topicList"];
+/// Fields that name consumer groups.
+const GROUP_FIELDS: [&str; 7] =
+    ["consumerGroup", "group", "groupName", "srcGroup", "destGroup", "compareGroup", "filterGroups"];
+/// Longer than the name of any topic or group.
+const NAME_BYTES_MAX: usize = 512;
+
+/// One of these actions has to be allowed on a resource.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ResourceAccess {
+    pub actions: &'static [Action],
+    pub kind: ResourceKind,
+    /// `None`: all resources of the kind.
+    pub name: Option<String>,
+}
+
+impl ResourceAccess {
+    /// One of `actions` on a topic. A retry topic stands for its group.
+    pub fn topic(topic: &str, actions: &'static [Action]) -> Self {
+        match owning_group(topic) {
+            Some(group) => Self {
+                actions: group_actions(actions),
+                kind: ResourceKind::Group,
+                name: Some(group.to_owned()),
+            },
+            None => Self { actions, kind: ResourceKind::Topic, name: Some(topic.to_owned()) },
+        }
+    }
+
+    /// One of `actions` on a consumer group, which may be given as its retry topic.
+    pub fn group(group: &str, actions: &'static [Action]) -> Self {
+        let group = names::group_of_retry_topic(group).unwrap_or(group);
+        Self { actions, kind: ResourceKind::Group, name: Some(group.to_owned()) }
+    }
+}
+
+impl fmt::Display for ResourceAccess {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}:{}", self.kind, self.name.as_deref().unwrap_or("*"))
+    }
+}
+
+/// Topics and consumer groups that a request names.
+#[derive(Default)]
+struct NamedResources {
+    topics: Vec<String>,
+    groups: Vec<String>,
+}
+
+/// What `request` asks for; `None` if it names nothing that it would have to name, or something that cannot be a name.
+///
+/// # Errors
+/// If its body cannot be read.
+pub fn requested(
+    permissions: RequiredPermissions,
+    request: &Command,
+    cluster: &str,
+) -> Result<Option<Vec<ResourceAccess>>, JsonError> {
+    let resources = resources(request)?;
+    let is_valid_name = |name: &String| name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control);
+    if !resources.topics.iter().chain(&resources.groups).all(is_valid_name) {
+        return Ok(None);
+    }
+    let mut requested = Vec::new();
+    for Permission(resource, actions) in permissions {
+        let access =
+            |kind, name: Option<&str>| ResourceAccess { actions, kind, name: name.map(str::to_owned) };
+        match resource {
+            Resource::Topic => {
+                requested.extend(resources.topics.iter().map(|name| ResourceAccess::topic(name, actions)))
+            }
+            Resource::Group => {
+                requested.extend(resources.groups.iter().map(|name| ResourceAccess::group(name, actions)))
+            }
+            Resource::Topics => requested.push(access(ResourceKind::Topic, None)),
+            Resource::Groups => requested.push(access(ResourceKind::Group, None)),
+            Resource::Cluster => requested.push(access(ResourceKind::Cluster, Some(cluster))),
+        }
+    }
+    if requested.len() > 1 {
+        let mut seen = BTreeSet::new();
+        requested.retain(|access| seen.insert(access.clone()));
+    }
+    // A producer's heartbeat names none. Old clients name a stored message by its offset alone: `permit_message` checks its topic.
+    let may_name_none =
+        [code::HEART_BEAT, code::UNREGISTER_CLIENT, code::END_TRANSACTION, code::VIEW_MESSAGE_BY_ID];
+    let is_complete =
+        !requested.is_empty() || permissions.is_empty() || may_name_none.contains(&request.code);
+    Ok(is_complete.then_some(requested))
+}
+
+/// The consumer group whose own topic this is.
+fn owning_group(topic: &str) -> Option<&str> {
+    let of_pop = names::parts_of_pop_retry_topic(topic).map(|(group, _)| group);
+    of_pop.or_else(|| names::group_of_retry_topic(topic))
+}
+
+/// The right to consume for a group includes sending its messages back.
+fn group_actions(actions: &'static [Action]) -> &'static [Action] {
+    if actions == [Action::Pub] { &[Action::Sub] } else { actions }
+}
+
+fn resources(request: &Command) -> Result<NamedResources, JsonError> {
+    let body = &request.body;
+    let mut resources = NamedResources::default();
+    let NamedResources { topics, groups } = &mut resources;
+    match request.code {
+        code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE | code::SEND_REPLY_MESSAGE_V2 => {
+            topics.extend(request.ext.get("b").map(str::to_owned));
+        }
+        // Java clients echo the half topic when they answer a check-back. `permit_message` checks the message's own topic.
+        code::END_TRANSACTION => {}
+        code::HEART_BEAT => {
+            for consumer in HeartbeatData::read(body)?.consumer_data_set {
+                groups.push(consumer.group_name);
+                topics.extend(
+                    consumer.subscription_data_set.into_iter().map(|subscription| subscription.topic),
+                );
+            }
+        }
+        code::LOCK_BATCH_MQ | code::UNLOCK_BATCH_MQ => {
+            let batch = LockBatch::read(body)?;
+            groups.push(batch.consumer_group);
+            topics.extend(batch.mq_set.into_iter().map(|queue| queue.topic));
+        }
+        code::BATCH_ACK_MESSAGE => {
+            for ack in BatchAckRequest::read(body)?.acks {
+                groups.push(ack.consumer_group);
+                topics.push(ack.topic);
+            }
+        }
+        code::CHECK_CLIENT_CONFIG => {
+            let config = CheckClientConfig::read(body)?;
+            groups.push(config.group);
+            topics.extend(config.subscription_data.map(|subscription| subscription.topic));
+        }
+        code::QUERY_ASSIGNMENT => {
+            let query = QueryAssignment::read(body)?;
+            groups.push(query.consumer_group);
+            topics.push(query.topic);
+        }
+        code::SET_MESSAGE_REQUEST_MODE => {
+            let mode = SetMessageRequestMode::read(body)?;
+            groups.push(mode.consumer_group);
+            topics.push(mode.topic);
+        }
+        code::UPDATE_AND_CREATE_TOPIC_LIST => {
+            let list = CreateTopics::read(body)?.topic_config_list;
+            topics.extend(list.into_iter().map(|topic| topic.topic_name));
+        }
+        code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => {
+            groups.push(SubscriptionGroupConfig::read(body)?.group_name);
+        }
+        code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST => {
+            let list = CreateGroups::read(body)?.group_config_list;
+            groups.extend(list.into_iter().map(|group| group.group_name));
+        }
+        _ => {
+            topics.extend(names_in_fields(request, &TOPIC_FIELDS));
+            groups.extend(names_in_fields(request, &GROUP_FIELDS));
+        }
+    }
+    for names in [topics, groups] {
+        names.retain(|name| !name.trim().is_empty());
+    }
+    Ok(resources)
+}
+
+/// All that the fields name: more than one never means less to be allowed.
+fn names_in_fields<'a>(request: &'a Command, fields: &'a [&str]) -> impl Iterator<Item = String> + 'a {
+    let values = fields.iter().filter_map(|field| request.ext.get(field));
+    values.flat_map(|value| value.split([';', ','])).map(|name| name.trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PUB: RequiredPermissions = &[Permission(Resource::Topic, &[Action::Pub])];
+    const SUB: RequiredPermissions =
+        &[Permission(Resource::Topic, &[Action::Sub]), Permission(Resource::Group, &[Action::Sub])];
+
+    fn describe(permissions: RequiredPermissions, request: &Command) -> Option<Vec<String>> {
+        let access = requested(permissions, request, "C").unwrap()?;
+        Some(access.iter().map(|access| format!("{} {:?}", access, access.actions)).collect())
+    }
+
+    #[test]
+    fn extracts_the_resources_that_a_request_names() {
+        let request = Command::request;
+        let pull = request(code::PULL_MESSAGE).with("consumerGroup", "g");
+        let beat = br#"{"clientID":"c","consumerDataSet":[{"groupName":"g","subscriptionDataSet":[{"topic":"T"},{"topic":"%RETRY%g"}]}]}"#;
+        for (permissions, request, expected) in [
+            (
+                PUB,
+                request(code::SEND_MESSAGE_V2).with("b", "T").with("topic", "U"),
+                Some(vec!["Topic:T [Pub]"]),
+            ),
+            (PUB, request(code::SEND_MESSAGE).with("topic", "T"), Some(vec!["Topic:T [Pub]"])),
+            (PUB, request(code::SEND_MESSAGE_V2).with("b", "%RETRY%g"), Some(vec!["Group:g [Sub]"])),
+            (PUB, request(code::SEND_MESSAGE_V2), None),
+            (PUB, request(code::END_TRANSACTION), Some(vec![])),
+            (PUB, request(code::END_TRANSACTION).with("topic", names::HALF_TOPIC), Some(vec![])),
+            (SUB, pull.clone().with("topic", "T"), Some(vec!["Topic:T [Sub]", "Group:g [Sub]"])),
+            (SUB, pull.clone().with("topic", "%RETRY%g"), Some(vec!["Group:g [Sub]"])),
+            (SUB, pull.with("topic", "%RETRY%h+T"), Some(vec!["Group:h [Sub]", "Group:g [Sub]"])),
+            (
+                SUB,
+                request(code::HEART_BEAT).with_body(&beat[..]),
+                Some(vec!["Topic:T [Sub]", "Group:g [Sub]"]),
+            ),
+            (SUB, request(code::HEART_BEAT).with_body(&b"{}"[..]), Some(vec![])),
+            (
+                &[
+                    Permission(Resource::Cluster, &[Action::Get]),
+                    Permission(Resource::Topics, &[Action::List]),
+                ],
+                request(code::GET_ALL_TOPIC_CONFIG),
+                Some(vec!["Cluster:C [Get]", "Topic:* [List]"]),
+            ),
+            (PUB, request(code::SEND_MESSAGE_V2).with("b", "T\nforged line"), None),
+            (PUB, request(code::SEND_MESSAGE_V2).with("b", "T".repeat(513)), None),
+        ] {
+            let expected = expected.map(|expected| expected.into_iter().map(str::to_owned).collect());
+            assert_eq!(describe(permissions, &request), expected, "{request:?}");
+        }
+        assert!(requested(SUB, &request(code::HEART_BEAT).with_body("{"), "C").is_err());
+    }
+}

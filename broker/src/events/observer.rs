@@ -1,0 +1,400 @@
+//! Looks at the node as it changes, and tells each change once, with its cause.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use platform::watch;
+use raft::{NodeId, View};
+use serde_json::{Value, json};
+use tracing::{error, info, warn};
+
+use super::failover::{self, FailoverTimer};
+use crate::node::Node;
+use crate::node::deleted_unread::DeletedUnread;
+use crate::node::events::peers::{self, Outage};
+use crate::node::leader::role_name;
+use raft::node_name;
+
+/// How often is looked where nothing tells of a change.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A leader whose majority is silent for so long, in milliseconds, has lost it.
+const QUORUM_SILENT_MS: u64 = 1_000;
+
+/// What is told: its kind, the sentence, the facts.
+type EventDraft = (&'static str, String, Value);
+
+/// Follows the node until `shutdown`.
+pub(crate) async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
+    let mut views = node.group.raft.views();
+    let mut period = tokio::time::interval(POLL_INTERVAL);
+    period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let (mut before, mut was_ready) = (View::default(), false);
+    let mut failover_timer = FailoverTimer::default();
+    let (mut conditions, mut was_caught_up) = (Conditions::default(), false);
+    loop {
+        let view = views.borrow_and_update().clone();
+        let is_ready = view.is_ready();
+        for (kind, text, fields) in changes(&before, &view) {
+            node.events.record(kind, text, fields);
+        }
+        if was_ready != is_ready {
+            let text = if is_ready {
+                "ready: serves clients as the leader"
+            } else {
+                "does not serve as the leader any more"
+            };
+            node.events.record("ready", text, json!({"term": view.term, "ready": is_ready}));
+        }
+        if view.is_leader() && !(before.is_leader() && before.term == view.term) {
+            node.stats.elections_won.fetch_add(1, Ordering::Relaxed);
+        }
+        let ready = [was_ready, is_ready];
+        if let Some(takeover) =
+            failover_timer.observe(node.group.node_id(), &before, &view, ready, node.monotonic())
+        {
+            platform::spawn(failover::report(Arc::clone(&node), view.term, takeover));
+        }
+        check_peers(&node, &view);
+        was_caught_up = report_catch_up(&node, &view, was_caught_up);
+        conditions.check(&node, &view);
+        (before, was_ready) = (view, is_ready);
+        tokio::select! {
+            biased;
+            changed = views.changed() => if changed.is_err() { return },
+            _ = period.tick() => {}
+            _ = shutdown.wait_for(|stop| *stop) => return,
+        }
+    }
+}
+
+/// Reports that the node has caught up or fallen behind, and returns whether it is caught up.
+fn report_catch_up(node: &Node, view: &View, was_caught_up: bool) -> bool {
+    let behind = view.behind_reason();
+    let text = match &behind {
+        Some(reason) if was_caught_up => {
+            warn!(group = node.group.name(), reason, "not caught up; refusing clients");
+            format!("not caught up, and serves no client: {reason}")
+        }
+        None if !was_caught_up => {
+            info!(group = node.group.name(), "caught up; serving clients");
+            "caught up".to_owned()
+        }
+        _ => return was_caught_up,
+    };
+    node.events.record("catch-up", text, json!({"caughtUp": behind.is_none()}));
+    behind.is_none()
+}
+
+/// What the second view has that the first had not.
+fn changes(before: &View, after: &View) -> Vec<EventDraft> {
+    let mut events: Vec<EventDraft> = Vec::new();
+    let mut emit = |kind, text: String, fields| events.push((kind, text, fields));
+    if before.term != after.term {
+        emit("term", format!("term {}", after.term), json!({"term": after.term}));
+    }
+    if before.role != after.role {
+        let role = role_name(after.role);
+        emit(
+            "role",
+            format!("is a {role} in term {}", after.term),
+            json!({"term": after.term, "role": role}),
+        );
+    }
+    if before.leader != after.leader {
+        let leader = after.leader.map(node_name);
+        let text = match &leader {
+            Some(leader) => format!("{leader} leads in term {}", after.term),
+            None => no_leader(after),
+        };
+        emit("leader", text, json!({"term": after.term, "leader": leader}));
+    }
+    if before.fenced != after.fenced {
+        let text = if after.fenced {
+            "fenced: may have forgotten entries, has no vote before it has caught up"
+        } else {
+            "no longer fenced: has caught up and votes"
+        };
+        emit("fence", text.to_owned(), json!({"fenced": after.fenced}));
+    }
+    if after.last_log_index < before.last_log_index {
+        let (from, to) = (before.last_log_index, after.last_log_index);
+        emit(
+            "truncation",
+            format!("log entries {} to {from} were cut off", to + 1),
+            json!({"from": to + 1, "upto": from}),
+        );
+    }
+    if after.purged_index > before.purged_index && before.last_log_index > 0 {
+        let purged = after.purged_index;
+        emit("purge", format!("log entries up to {purged} were dropped"), json!({"purgedIndex": purged}));
+    }
+    if before.voters != after.voters && !before.voters.is_empty() {
+        let voters: Vec<_> = after.voters.iter().copied().map(node_name).collect();
+        emit("members", format!("the members are {}", voters.join(", ")), json!({"voters": voters}));
+    }
+    if let (None, Some(reason)) = (&before.halted, &after.halted) {
+        emit("halted", format!("applies nothing any more: {reason}"), json!({}));
+    }
+    if let (None, Some(reason)) = (&before.fatal, &after.fatal) {
+        emit("fatal", reason.clone(), json!({}));
+    }
+    events
+}
+
+/// That nobody leads, and how this node knows that the last leader is gone, if it does.
+fn no_leader(view: &View) -> String {
+    let reason = view
+        .leader_gone
+        .as_ref()
+        .map_or_else(String::new, |reason| format!(": the last one is gone, {reason}"));
+    format!("no leader is known in term {}{reason}", view.term)
+}
+
+/// Peers that fell silent are looked at from another task: that takes a second.
+fn check_peers(node: &Arc<Node>, view: &View) {
+    let troubles = &node.events.peers;
+    if !view.is_leader() {
+        // The leader knows now.
+        for peer in troubles.all().into_keys() {
+            troubles.remove(peer);
+        }
+        return;
+    }
+    for peer in view.peers.iter().map(|peer| peer.id) {
+        match (peers::is_responsive(view, peer), troubles.get(peer)) {
+            (Some(false), None) => report_unresponsive(node, view, peer),
+            (Some(true), Some(trouble)) => {
+                troubles.remove(peer);
+                let down_ms = node.now_ms().saturating_sub(trouble.since_ms);
+                let name = node_name(peer);
+                info!(group = node.group.name(), peer = name, down_ms, "peer answers again");
+                let text = format!("{name} answers again, after {:.1} s", down_ms as f64 / 1_000.0);
+                node.events.record("peer", text, json!({"peer": name, "up": true, "downMs": down_ms}));
+            }
+            _ => {}
+        }
+    }
+}
+
+fn report_unresponsive(node: &Arc<Node>, view: &View, peer: NodeId) {
+    let Some(peer_view) = view.peers.iter().find(|peer_view| peer_view.id == peer) else { return };
+    let since_ms = node.now_ms().saturating_sub(peer_view.last_contact_ms.unwrap_or(0));
+    // At once, so that it is looked at once.
+    node.events.peers.put(peer, Outage { since_ms, cause: "does not answer".to_owned() });
+    let (node, peer_view) = (Arc::clone(node), peer_view.clone());
+    platform::spawn(async move {
+        let cause = peers::diagnose(&*node.platform.net, &peer_view).await;
+        if node.events.peers.get(peer).is_none() {
+            return; // it is back already
+        }
+        node.events.peers.put(peer, Outage { since_ms, cause: cause.clone() });
+        let name = node_name(peer);
+        warn!(group = node.group.name(), peer = name, cause, "peer does not answer");
+        node.events.record(
+            "peer",
+            format!("{name} does not answer: {cause}"),
+            json!({"peer": name, "up": false}),
+        );
+    });
+}
+
+/// What is or is not so for a while, each told when it begins and when it ends.
+#[derive(Default)]
+struct Conditions {
+    disk_full: bool,
+    quorum_lost: bool,
+    members_mismatch: bool,
+}
+
+impl Conditions {
+    fn check(&mut self, node: &Node, view: &View) {
+        let is_full = node.group.is_disk_full();
+        if std::mem::replace(&mut self.disk_full, is_full) != is_full {
+            let text =
+                if is_full { "the disk is full: sends are refused" } else { "the disk has room again" };
+            node.events.record("disk", text, json!({"full": is_full}));
+        }
+        let is_lost = view.is_leader() && view.quorum_ack_age_ms().is_some_and(|ms| ms > QUORUM_SILENT_MS);
+        if std::mem::replace(&mut self.quorum_lost, is_lost) != is_lost && view.is_leader() {
+            self.report_quorum(node, view);
+        }
+        let mismatch = members_mismatch(node, view);
+        if std::mem::replace(&mut self.members_mismatch, mismatch.is_some()) != mismatch.is_some()
+            && let Some(mismatch) = mismatch
+        {
+            warn!(group = node.group.name(), "{mismatch}");
+            node.events.record("configuration", mismatch, json!({}));
+        }
+    }
+
+    fn report_quorum(&self, node: &Node, view: &View) {
+        if !self.quorum_lost {
+            info!(group = node.group.name(), term = view.term, "a majority answers again");
+            return node.events.record("quorum", "a majority answers again", json!({"lost": false}));
+        }
+        let voters = view.voters.len();
+        let silent: Vec<_> = view
+            .peers
+            .iter()
+            .filter(|peer| peers::is_responsive(view, peer.id) != Some(true))
+            .map(|peer| node_name(peer.id))
+            .collect();
+        let text =
+            format!("no majority of {voters} answers: {} silent; nothing is acknowledged", silent.join(", "));
+        error!(group = node.group.name(), term = view.term, "{text}");
+        node.events.record("quorum", text, json!({"lost": true, "silent": silent}));
+    }
+}
+
+/// Where `dLegerPeers` of this node names other nodes than the group has.
+fn members_mismatch(node: &Node, view: &View) -> Option<String> {
+    let names = |ids: &BTreeSet<NodeId>| ids.iter().copied().map(node_name).collect::<Vec<_>>().join(", ");
+    let configured: BTreeSet<_> = node.config.quorum.members.keys().copied().collect();
+    let members: BTreeSet<_> = view.voters.iter().copied().collect();
+    (!members.is_empty() && configured != members).then(|| {
+        format!(
+            "dLegerPeers names {}, but the group's members are {}; the group's own list counts",
+            names(&configured),
+            names(&members)
+        )
+    })
+}
+
+/// The alarms that Raft knows of.
+fn raft_alarms(view: &View) -> Vec<String> {
+    let mut alarms: Vec<String> = view.fatal.iter().cloned().collect();
+    alarms.extend(view.alarms.iter().cloned());
+    if view.fenced {
+        alarms.push("fenced: may have forgotten entries, has no vote before it has caught up".to_owned());
+    }
+    if view.fatal.is_none() && view.leader.is_none() {
+        alarms.push(no_leader(view));
+    }
+    alarms.extend(view.halted.iter().map(|reason| format!("halted: applies nothing any more: {reason}")));
+    alarms.extend(view.blocked_reason.clone());
+    if view.is_leader() && !view.is_ready() {
+        alarms.push("leads, but a majority has not confirmed it".to_owned());
+    }
+    let is_new = |reason: &String| !view.is_leader() && !alarms.iter().any(|alarm| alarm.contains(reason));
+    let behind = view.behind_reason().filter(is_new);
+    alarms.extend(behind.map(|reason| format!("not caught up, and serves no client: {reason}")));
+    // The leader reports its own links with more detail.
+    let peers = view.peers.iter().filter(|peer| !view.is_leader() && view.voters.contains(&peer.id));
+    alarms.extend(peers.filter_map(peers::link_alarm));
+    alarms
+}
+
+/// What is wrong with the node or its group just now, a sentence each; for `/status`, `/readyz` and the metrics.
+pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
+    let mut alarms = raft_alarms(view);
+    for (peer, trouble) in node.events.peers.all() {
+        alarms.push(format!("{} does not answer: {}", node_name(peer), trouble.cause));
+    }
+    let damage = node.group.log.damage();
+    let everywhere = damage.iter().filter(|damage| damage.is_lost).count();
+    if everywhere < damage.len() {
+        let damaged = damage.len() - everywhere;
+        alarms
+            .push(format!("{damaged} stretches of the log are damaged here and not mended yet; see damaged"));
+    }
+    if everywhere > 0 {
+        alarms.push(format!(
+            "{everywhere} stretches of the log are damaged on every node and refused; see damaged"
+        ));
+    }
+    alarms.extend(node.own::<Arc<tls::Server>>().alarm());
+    alarms.extend(node.own::<Option<Arc<tls::Client>>>().as_ref().and_then(|client| client.alarm()));
+    alarms.extend(node.live.conflicts());
+    if node.group.is_disk_full() {
+        let root = &node.config.storage.root;
+        let free = node.platform.disk.space(root).map_or_else(
+            |error| error.to_string(),
+            |space| format!("{} MiB are free", space.available_bytes >> 20),
+        );
+        alarms.push(format!("the disk with {} is full ({free}): sends are refused", root.display()));
+    }
+    let kept_for = node.group.retention_pins.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    alarms.extend(kept_for.iter().map(|description| format!("old segments are kept for {description}")));
+    let backlog = node.group.backlog();
+    if let Some(error) = backlog.error {
+        alarms.push(format!(
+            "consume queues and key index cannot be written out, {} bytes of them wait in memory: {error}",
+            backlog.bytes
+        ));
+    }
+    let jumped_ms = node.clock_jumped_ms.load(Ordering::Relaxed);
+    if jumped_ms != 0 {
+        let jumped = jumped_ms / 1_000;
+        alarms.push(format!("the wall clock has jumped by {jumped} s: nothing is deleted for its age"));
+    }
+    alarms.extend(node.own::<DeletedUnread>().alarms());
+    alarms.extend(node.registrar.alarms(node.monotonic()));
+    if let Some(address) = &node.live().network.group_address {
+        alarms.extend(node.registrar.ignoring_address().iter().map(|namesrv| {
+            format!(
+                "groupAddress={address} has no effect at name server {namesrv}, which is RocketMQ's or an older Trireme: \
+                 replace it, or clear groupAddress and use trireme proxy"
+            )
+        }));
+    }
+    alarms.extend(members_mismatch(node, view));
+    alarms
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raft::Role;
+
+    /// Raft's own alarms were overwritten by the broker's, and nobody was told of them.
+    #[test]
+    fn includes_raft_alarms_and_the_halt_reason() {
+        let mut view = View::default();
+        view.leader = Some(2);
+        view.alarms = vec!["waits for n1, n2".to_owned()];
+        view.halted = Some("cannot apply entry 7".to_owned());
+        assert_eq!(
+            raft_alarms(&view),
+            ["waits for n1, n2", "halted: applies nothing any more: cannot apply entry 7"]
+        );
+    }
+
+    #[test]
+    fn reports_each_change_once() {
+        let mut first = View::default();
+        (first.term, first.role, first.leader) = (3, Role::Follower, Some(2));
+        (first.last_log_index, first.voters) = (9, vec![1, 2]);
+        let describe = |before: &View, after: &View| {
+            changes(before, after)
+                .into_iter()
+                .map(|(kind, text, _)| format!("{kind}: {text}"))
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(
+            describe(&View::default(), &first),
+            ["term: term 3", "role: is a follower in term 3", "leader: n1 leads in term 3"]
+        );
+        assert_eq!(describe(&first, &first), [""; 0]);
+        let mut next = first.clone();
+        (next.leader, next.fenced, next.voters) = (None, true, vec![1, 2, 3]);
+        (next.last_log_index, next.purged_index) = (7, 2);
+        assert_eq!(
+            describe(&first, &next),
+            [
+                "leader: no leader is known in term 3",
+                "fence: fenced: may have forgotten entries, has no vote before it has caught up",
+                "truncation: log entries 8 to 9 were cut off",
+                "purge: log entries up to 2 were dropped",
+                "members: the members are n0, n1, n2",
+            ]
+        );
+        let mut gone = first.clone();
+        (gone.leader, gone.leader_gone) = (None, Some("nobody listens at 10.0.0.2:30915".to_owned()));
+        assert_eq!(
+            describe(&first, &gone),
+            ["leader: no leader is known in term 3: the last one is gone, nobody listens at 10.0.0.2:30915"]
+        );
+    }
+}

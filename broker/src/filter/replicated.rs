@@ -1,0 +1,85 @@
+//! The replicated filters of groups: told by the leader's clients, used by any node that has not heard them itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use protocol::command::heartbeat::HeartbeatData;
+use protocol::command::pull::PullRequest;
+use protocol::subscription::{SQL92, SubscriptionData};
+use raft::Proposal;
+use sql92::Expression;
+use store::codec::{self, MESSAGING_SINCE};
+use tracing::debug;
+
+use crate::filter::compile;
+use crate::node::Node;
+use crate::node::group::SUBMIT_TIMEOUT;
+use crate::state::{SetFilters, Tables, TopicFilter};
+
+/// Whether a heartbeat is of a group that filters by SQL, or did.
+pub fn involves_sql(node: &Node, heartbeat: &HeartbeatData) -> bool {
+    let tables = node.group.tables();
+    heartbeat.consumer_data_set.iter().any(|group| {
+        let is_sql = |subscription: &SubscriptionData| subscription.expression_type == SQL92;
+        group.subscription_data_set.iter().any(is_sql) || tables.has_filters(&group.group_name)
+    })
+}
+
+/// Sees to it that the filters of groups whose client has just been heard outlive this node. Returns when they do, or when it
+/// is clear that they will not before the next heartbeat. Only the leader does anything: a client that consumes tells every
+/// node.
+pub async fn replicate(node: &Node, heartbeat: &HeartbeatData) {
+    let Some(term) = node.group.serving_term() else { return };
+    if node.group.views.borrow().group_feature_level < MESSAGING_SINCE {
+        return; // a member could not read them; they are told again every half minute
+    }
+    let groups: BTreeSet<&str> =
+        heartbeat.consumer_data_set.iter().map(|data| data.group_name.as_str()).collect();
+    for group in groups {
+        let Some(update) = pending_update(node, group) else { continue };
+        let has_room = node.group.reserve_space_for_filters(&update).map_err(|error| error.to_string());
+        let record = has_room.and_then(|()| codec::encode(&update).map_err(|error| error.to_string()));
+        let record = match record {
+            Ok(record) => record,
+            Err(error) => {
+                debug!(group, error, "filters not kept");
+                continue;
+            }
+        };
+        let proposed = node.group.raft.propose_in_term(term, Proposal::command(record));
+        match tokio::time::timeout(SUBMIT_TIMEOUT, proposed).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(error)) => debug!(group, %error, "filters not kept"),
+            Err(_) => debug!(group, "filters not kept in time"),
+        }
+    }
+}
+
+/// The filters of a group as its clients say, if the replicated ones are others.
+fn pending_update(node: &Node, group: &str) -> Option<SetFilters> {
+    let filters: BTreeMap<String, TopicFilter> = {
+        let clients = node.clients();
+        let sql_subscriptions = clients
+            .consumers
+            .subscriptions(group)
+            .filter(|subscription| subscription.expression_type == SQL92);
+        let filter = |subscription: &SubscriptionData| TopicFilter {
+            expression: subscription.expression().to_owned(),
+            version: subscription.sub_version,
+        };
+        sql_subscriptions.map(|subscription| (subscription.topic.clone(), filter(subscription))).collect()
+    };
+    let is_valid = |filter: &TopicFilter| compile(node, SQL92, &filter.expression).is_ok();
+    let filters = filters.into_iter().filter(|(_, filter)| is_valid(filter)).collect();
+    let update = SetFilters { group: group.to_owned(), filters };
+    node.group.tables().would_change_filters(&update).then_some(update)
+}
+
+/// The filter of a pull by a group that this node has not heard of, or not lately. Only one that is as new as the pull says
+/// serves: an older one could leave out what the consumer wants by now. Clients that do not number their subscriptions
+/// wait for their next heartbeat.
+pub fn get(node: &Node, tables: &Tables, header: &PullRequest) -> Option<Arc<Expression>> {
+    let stored = tables.filter(&header.consumer_group, &header.topic)?;
+    let is_current = header.sub_version > 0 && header.sub_version <= stored.version;
+    is_current.then(|| compile(node, SQL92, &stored.expression).ok()).flatten()
+}

@@ -1,0 +1,182 @@
+//! Admission: a node that is not caught up serves no client.
+//!
+//! Users, permissions, the feature level and consumer offsets are replicated state, so such a node can neither authorize a request nor
+//! forward it safely. It holds requests briefly and in order, since it usually catches up within milliseconds. Then it sends consumers
+//! to another node and refuses everything else with the reason.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use protocol::command::pull::{PullRequest, PullResponse};
+use protocol::{Command, RequestCode, ResponseCode as code};
+use raft::{View, node_name};
+use remoting::{Connection, Handler, Responder};
+use tokio::time::timeout;
+
+use crate::node::Node;
+use crate::node::leader::LEADER_TIMEOUT;
+use crate::node::routes::Routes;
+use crate::request::forward::FORWARD_TIMEOUT;
+use crate::request::{HandlerTable, ResponseSink, RetryPolicy, error_response};
+
+/// A node that has just opened its ports still has to meet its peers. During this time it holds requests for [`STARTUP_HOLD`].
+const STARTUP_PERIOD: Duration = Duration::from_secs(5);
+/// Leaves a client with the default timeout of 3 s time for another attempt.
+const STARTUP_HOLD: Duration = Duration::from_millis(1_500);
+/// How often the deadlines of held requests are checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Passes requests on to another handler while the node is caught up.
+#[derive(Clone)]
+pub struct Admission(Arc<Inner>);
+
+struct Inner {
+    node: Arc<Node>,
+    table: HandlerTable,
+    handler: Box<dyn Handler>,
+    /// Monotonic time at which the port was opened.
+    opened_at: Duration,
+    /// Bounded by the in-flight limits of the connections, which each responder counts against.
+    held: Mutex<VecDeque<HeldBatch>>,
+    /// Set until the last held request has been passed on, so that no later one overtakes it. Written with `held` locked.
+    is_holding: AtomicBool,
+}
+
+/// The requests of one read from a socket.
+struct HeldBatch {
+    connection: Arc<Connection>,
+    requests: Vec<(Command, Responder)>,
+    deadline: Duration,
+}
+
+impl Admission {
+    pub fn new(node: &Arc<Node>, table: HandlerTable, handler: impl Handler) -> Self {
+        Self(Arc::new(Inner {
+            node: Arc::clone(node),
+            table,
+            handler: Box::new(handler),
+            opened_at: node.monotonic(),
+            held: Mutex::default(),
+            is_holding: AtomicBool::new(false),
+        }))
+    }
+}
+
+impl Handler for Admission {
+    fn on_request(&self, connection: &Arc<Connection>, request: Command, responder: Responder) {
+        self.on_requests(connection, vec![(request, responder)]);
+    }
+
+    fn on_requests(&self, connection: &Arc<Connection>, requests: Vec<(Command, Responder)>) {
+        let inner = &self.0;
+        if !inner.is_holding.load(Ordering::Acquire) && inner.node.group.is_caught_up() {
+            return inner.handler.on_requests(connection, requests);
+        }
+        let now = inner.node.monotonic();
+        let hold =
+            requests.iter().map(|(request, _)| inner.hold_time(request, now)).max().unwrap_or_default();
+        let mut held = inner.lock();
+        held.push_back(HeldBatch { connection: Arc::clone(connection), requests, deadline: now + hold });
+        if !inner.is_holding.swap(true, Ordering::AcqRel) {
+            platform::spawn(Arc::clone(inner).release());
+        }
+    }
+
+    fn on_open(&self, connection: &Arc<Connection>) {
+        self.0.handler.on_open(connection);
+    }
+
+    fn on_close(&self, connection: &Arc<Connection>) {
+        self.0.handler.on_close(connection);
+    }
+}
+
+impl Inner {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<HeldBatch>> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Requests that their senders do not repeat soon are held for nearly the whole client timeout.
+    fn hold_time(&self, request: &Command, now: Duration) -> Duration {
+        let is_change =
+            (self.table)(request.code).is_some_and(|spec| matches!(spec.retry, RetryPolicy::BySequence(..)));
+        if is_change || matches!(request.code, RequestCode::QUERY_CONSUMER_OFFSET | RequestCode::HEART_BEAT) {
+            FORWARD_TIMEOUT
+        } else if now < self.opened_at + STARTUP_PERIOD {
+            STARTUP_HOLD
+        } else {
+            LEADER_TIMEOUT
+        }
+    }
+
+    /// Passes on or rejects held requests, until none is left.
+    async fn release(self: Arc<Self>) {
+        let mut views = self.node.group.raft.views();
+        loop {
+            let reason = self.node.group.why_behind();
+            let now = self.node.monotonic();
+            let due = {
+                let mut held = self.lock();
+                if held.is_empty() {
+                    return self.is_holding.store(false, Ordering::Release);
+                }
+                let (due, later): (VecDeque<_>, _) =
+                    held.drain(..).partition(|held| reason.is_none() || held.deadline <= now);
+                *held = later;
+                due
+            };
+            let Some(reason) = reason else {
+                for HeldBatch { connection, requests, .. } in due {
+                    self.handler.on_requests(&connection, requests);
+                }
+                continue;
+            };
+            for (request, responder) in due.into_iter().flat_map(|held| held.requests) {
+                self.reject(&request, responder, &reason);
+            }
+            let is_stopped =
+                matches!(timeout(POLL_INTERVAL, views.wait_for(View::is_caught_up)).await, Ok(Err(_)));
+            if is_stopped {
+                return self.lock().clear();
+            }
+        }
+    }
+
+    fn reject(&self, request: &Command, responder: Responder, reason: &str) {
+        // Some clients take any error for "no offset stored", and skip messages.
+        if request.code == RequestCode::QUERY_CONSUMER_OFFSET {
+            return responder.connection().displace();
+        }
+        let remark =
+            format!("{} is not caught up with its group: {reason}", node_name(self.node.group.node_id()));
+        let response = match self.redirect(request) {
+            Some(header) => {
+                error_response(request, code::PULL_RETRY_IMMEDIATELY, remark).with_header(&header)
+            }
+            None => error_response(request, code::SERVICE_NOT_AVAILABLE, remark),
+        };
+        let timer = self.node.rpc_times.start(request.code, request.is_oneway());
+        ResponseSink::to_client(responder, timer).send(response.with("outcome", "none"));
+    }
+
+    /// Where to repeat a pull. Clients heed a suggested broker only in a regular pull response, which here reveals nothing of the queue.
+    fn redirect(&self, request: &Command) -> Option<PullResponse> {
+        // Behind a `groupAddress` the route has no other node. An error makes the client back off while its connection is closed.
+        if !matches!(request.code, RequestCode::PULL_MESSAGE | RequestCode::LITE_PULL_MESSAGE)
+            || self.node.is_behind_group_address()
+        {
+            return None;
+        }
+        let offset = PullRequest::read(request).ok()?.queue_offset;
+        let broker_id =
+            self.node.own::<Routes>().fallback(self.node.group.node_id(), self.node.monotonic())?;
+        Some(PullResponse {
+            suggest_which_broker_id: broker_id,
+            next_begin_offset: offset,
+            max_offset: offset,
+            ..PullResponse::default()
+        })
+    }
+}

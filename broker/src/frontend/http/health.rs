@@ -1,0 +1,63 @@
+//! Whether the node is fit: `/healthz`, `/readyz`, `/is-leader`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use raft::{View, node_name};
+use serde_json::json;
+
+use crate::events::observer;
+use crate::node::Node;
+use crate::node::leader::role_name;
+
+/// The process runs and its disk works: nothing that a restart would mend.
+pub async fn healthz(State(node): State<Arc<Node>>) -> Response {
+    match node.group.raft.view().fatal {
+        None => web::json(StatusCode::OK, &json!({"ok": true})),
+        Some(reason) => web::json(StatusCode::INTERNAL_SERVER_ERROR, &json!({"ok": false, "reason": reason})),
+    }
+}
+
+/// For load balancers. Answered from the leader's lease, without a round trip to the peers.
+pub async fn is_leader(State(node): State<Arc<Node>>) -> Response {
+    let is_leader = node.group.is_ready();
+    let code = if is_leader { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    web::json(code, &json!({"isLeader": is_leader}))
+}
+
+/// A node of a group that exists has heard its leader after this time, if there is one.
+const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Whether the group is still to be founded, and this node has done its part: an orchestrator that starts one node after the other
+/// must go on, or nobody ever leads.
+fn is_waiting_for_members(node: &Node, view: &View) -> bool {
+    view.group_id.is_none()
+        && view.leader.is_none()
+        && !view.peers.iter().any(|peer| peer.has_group || peer.is_mismatched)
+        && view.fatal.is_none()
+        && node.monotonic() >= LEADER_CONTACT_TIMEOUT
+}
+
+pub async fn readyz(State(node): State<Arc<Node>>) -> Response {
+    let view = node.group.raft.view();
+    let (is_ready, reason) = if is_waiting_for_members(&node, &view) {
+        (
+            true,
+            Some("the group is founded when all members have been started once: start the others".to_owned()),
+        )
+    } else {
+        let disk_full =
+            || node.group.is_disk_full().then(|| "the disk is full: sends are refused".to_owned());
+        let reason = view.behind_reason().or_else(disk_full);
+        (reason.is_none(), reason)
+    };
+    let code = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    web::json(
+        code,
+        &json!({"ready": is_ready, "reason": reason, "alarms": observer::alarms(&node, &view), "role": role_name(view.role), "term": view.term,
+            "leader": view.leader.map(node_name)}),
+    )
+}

@@ -1,0 +1,25 @@
+//! What a person sees who opens the address of a node: where to look next.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use raft::node_name;
+
+use crate::node::Node;
+
+const ENDPOINTS: &str = "\
+/leader           who leads, confirmed by a majority
+/status           role, term, log, disk, peers, alarms
+/access           who may do what, and who would be refused
+/events           what happened to this node
+/metrics          for Prometheus
+/healthz          200 while the process is alive
+/readyz           200 while the node does its part
+/is-leader        200 on the leader, 503 elsewhere: for load balancers
+";
+
+pub async fn index(State(node): State<Arc<Node>>) -> Response {
+    let (name, group) = (node_name(node.group.node_id()), node.group.name());
+    format!("Trireme {}, node {name} of {group}\n\n{ENDPOINTS}", env!("CARGO_PKG_VERSION")).into_response()
+}

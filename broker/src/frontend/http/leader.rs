@@ -1,0 +1,154 @@
+//! Who leads, and who should: `/leader`, `/leader/transfer`, `/drain`, `/group/found`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use raft::{View, node_name};
+use serde::Deserialize;
+use serde_json::json;
+use web::views::{ErrorBody, Leader};
+
+use crate::housekeeping::drain;
+use crate::node::Node;
+use crate::node::confirm::{confirm_local, confirm_remote};
+
+/// How long a planned change of leader may take.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Deserialize)]
+pub struct LeaderQuery {
+    #[serde(default)]
+    local: bool,
+}
+
+pub async fn leader(State(node): State<Arc<Node>>, Query(query): Query<LeaderQuery>) -> Response {
+    if query.local {
+        return web::json(StatusCode::OK, &local_leader(&node, &node.group.raft.view()));
+    }
+    let view = node.group.raft.view();
+    let confirmed = match view.leader {
+        Some(leader) if leader != node.group.node_id() => confirm_remote(&node, leader).await,
+        _ => confirm_local(&node).await,
+    };
+    match confirmed {
+        Ok(leader_info) => web::json(StatusCode::OK, &leader_info),
+        Err(error) => {
+            let view = node.group.raft.view();
+            let body = ErrorBody {
+                error: error.to_string(),
+                term: Some(view.term),
+                believed_leader: view.leader.map(node_name),
+                linearizable: Some(false),
+            };
+            web::json(StatusCode::SERVICE_UNAVAILABLE, &body)
+        }
+    }
+}
+
+fn local_leader(node: &Node, view: &View) -> Leader {
+    Leader {
+        term: view.term,
+        leader: view.leader.map(node_name),
+        addr: view.leader.and_then(|leader| node.remoting_addr_of(leader)),
+        read_index: None,
+        ready: Some(view.is_ready()),
+        fenced: Some(view.fenced),
+        linearizable: false,
+    }
+}
+
+#[derive(Deserialize)]
+pub struct TransferQuery {
+    to: Option<String>,
+}
+
+pub async fn transfer(State(node): State<Arc<Node>>, Query(query): Query<TransferQuery>) -> Response {
+    let view = node.group.raft.view();
+    if !view.is_leader() {
+        let leader_hint = view.leader.map(node_name);
+        return web::json(
+            StatusCode::CONFLICT,
+            &json!({"error": "this node does not lead", "leader": leader_hint, "term": view.term}),
+        );
+    }
+    let target = match &query.to {
+        Some(name) if *name == node_name(node.group.node_id()) => {
+            return web::json(StatusCode::OK, &json!({"leader": name, "from": name}));
+        }
+        Some(name) => match view.peers.iter().find(|peer| node_name(peer.id) == *name) {
+            Some(peer) => peer.id,
+            None => {
+                let peer_names: Vec<_> = view.peers.iter().map(|peer| node_name(peer.id)).collect();
+                let error = format!("no other node is named {name:?}; there are {}", peer_names.join(", "));
+                return web::json(StatusCode::BAD_REQUEST, &json!({"error": error}));
+            }
+        },
+        None => match view.peers.iter().max_by_key(|peer| peer.matched_index) {
+            Some(peer) => peer.id,
+            None => return web::json(StatusCode::CONFLICT, &json!({"error": "the group has one node only"})),
+        },
+    };
+    let to = node_name(target);
+    node.events.record("operator", format!("asked to hand the lead to {to}"), json!({"to": to}));
+    match node.group.transfer_leadership(target, TRANSFER_TIMEOUT).await {
+        Ok(()) => web::json(
+            StatusCode::OK,
+            &json!({"leader": node_name(target), "from": node_name(node.group.node_id())}),
+        ),
+        Err(error) => web::json(StatusCode::SERVICE_UNAVAILABLE, &json!({"error": error.to_string()})),
+    }
+}
+
+#[derive(Deserialize)]
+pub struct DrainQuery {
+    #[serde(default)]
+    off: bool,
+    #[serde(default)]
+    force: bool,
+}
+
+/// Prepares this node for its stop, or takes that back.
+pub async fn drain(State(node): State<Arc<Node>>, Query(query): Query<DrainQuery>) -> Response {
+    if !query.off
+        && !query.force
+        && let Some(reason) = drain::quorum_risk(&node).await
+    {
+        let error = format!("{reason}. Bring the other nodes back first, or force the drain");
+        return web::json(StatusCode::CONFLICT, &json!({"error": error}));
+    }
+    let text = if query.off {
+        "told that it is not stopped after all"
+    } else {
+        "told that it is about to be stopped"
+    };
+    node.events.record("operator", text, json!({}));
+    drain::set_draining(&node, !query.off);
+    let remaining_ms = drain::time_remaining(&node).map(|remaining| remaining.as_millis() as u64);
+    web::json(StatusCode::OK, &json!({"node": node_name(node.group.node_id()), "drainedInMs": remaining_ms}))
+}
+
+#[derive(Deserialize)]
+pub struct BootstrapQuery {
+    #[serde(default)]
+    force: bool,
+}
+
+/// Lets this node found its group, or come back to it, without the members that are missing.
+pub async fn bootstrap(State(node): State<Arc<Node>>, Query(query): Query<BootstrapQuery>) -> Response {
+    if !query.force {
+        let error = "a node waits until it has heard every member once; force=true says that the missing ones hold \
+                     nothing, or are lost for good";
+        return web::json(StatusCode::BAD_REQUEST, &json!({"error": error}));
+    }
+    match node.group.raft.skip_missing_members() {
+        Ok(()) => {
+            let text = "told that the members which are missing hold nothing, and may be left out";
+            node.events.record("operator", text, json!({}));
+            web::json(StatusCode::OK, &json!({"node": node_name(node.group.node_id()), "forced": true}))
+        }
+        Err(error) => web::json(StatusCode::CONFLICT, &json!({"error": error.to_string()})),
+    }
+}

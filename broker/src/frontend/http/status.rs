@@ -1,0 +1,169 @@
+//! How the node stands: `/status`.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use protocol::names;
+use raft::{PeerView, View, node_name};
+use store::codec;
+use web::views::{
+    CommitlogOffsets, Damage, DiskSpace, FeatureLevel, Membership, Peer, Role, Status, Unwritten,
+};
+
+use crate::config::FlushDiskType;
+use crate::events::observer;
+use crate::housekeeping::drain;
+use crate::node::Node;
+use crate::node::events::peers;
+use crate::node::events::peers::lag_entries;
+use crate::node::peer_call::PeerInfo;
+use crate::node::second_name::SecondName;
+use crate::pull::types::HeldPulls;
+
+pub async fn status(State(node): State<Arc<Node>>) -> Response {
+    web::json(StatusCode::OK, &build_status(&node))
+}
+
+/// Everything a person at three in the morning asks first.
+fn build_status(node: &Node) -> Status {
+    let view = node.group.raft.view();
+    let tables = node.group.tables().sizes();
+    let halves = half_messages(node);
+    let count = |table| tables.get(table).map(|count| *count as u64);
+    Status {
+        cluster: node.config.identity.cluster.clone(),
+        group: node.group.name().to_owned(),
+        node: node_name(node.group.node_id()),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        role: role(view.role),
+        term: view.term,
+        leader: view.leader.map(node_name),
+        ready: view.is_caught_up(),
+        group_id: view.group_id.map(|id| id.to_string()),
+        fenced: view.fenced,
+        halted: view.halted.clone(),
+        waits_for: view.blocked_reason.clone(),
+        fatal: view.fatal.clone(),
+        checkpoint_error: view.checkpoint_error.clone(),
+        configuration_differs: view.configuration_differs.clone(),
+        feature_level: FeatureLevel { build: view.feature_level, group: view.group_feature_level },
+        membership: view.members.iter().map(|(id, member)| membership(*id, member)).collect(),
+        last_log_index: view.last_log_index,
+        commit_index: view.commit_index,
+        applied_index: view.applied_index,
+        purged_index: view.purged_index,
+        commitlog: ends(node),
+        flush: flush_name(node).to_owned(),
+        quorum_ack_age_ms: view.quorum_ack_age_ms(),
+        voters: view.voters.iter().copied().map(node_name).collect(),
+        members: peers::rows(&view, node.group.node_id(), &node.events.peers),
+        second_name: node.own::<SecondName>().is_held().then(|| names::second_name(node.group.name())),
+        drained_in_ms: drain::time_remaining(node).map(|left| left.as_millis() as u64),
+        alarms: observer::alarms(node, &view),
+        disk: disk(node),
+        peers: view.peers.iter().map(|peer_view| peer(node, &view, peer_view)).collect(),
+        topics: count("topics"),
+        groups: count("groups"),
+        half_messages: halves.0,
+        oldest_half_message_ms: halves.1,
+        disk_full: node.group.is_disk_full(),
+        unwritten: unwritten(node),
+        damaged: node.group.log.damage().into_iter().map(damage).collect(),
+        repaired: node.group.log.repair_count(),
+        held_pulls: node.own::<Arc<HeldPulls>>().len() as u64,
+        cold_reads: node.cold_reads() as u64,
+        connections: node.connection_count() as u64,
+        started_ms: node.started_ms,
+        remoting: node.config.network.advertised_addr(),
+    }
+}
+
+/// How many wait for their end, and when the oldest was stored.
+fn half_messages(node: &Node) -> (u64, Option<u64>) {
+    let tables = node.group.tables();
+    let halves = tables.half_messages();
+    (halves.count() as u64, halves.oldest().map(|half| half.stored_ms.max(0) as u64))
+}
+
+fn role(role: raft::Role) -> Role {
+    match role {
+        raft::Role::Leader => Role::Leader,
+        raft::Role::Follower => Role::Follower,
+        raft::Role::Candidate => Role::Candidate,
+        raft::Role::Learner => Role::Learner,
+    }
+}
+
+fn ends(node: &Node) -> CommitlogOffsets {
+    let ends = node.group.log.ends();
+    CommitlogOffsets {
+        min: ends.min.0,
+        flushed: ends.flushed.0,
+        committed: ends.committed.0,
+        appended: ends.appended.0,
+    }
+}
+
+fn flush_name(node: &Node) -> &'static str {
+    match node.config.storage.flush {
+        FlushDiskType::Sync => "SYNC_FLUSH",
+        FlushDiskType::Async => "ASYNC_FLUSH",
+    }
+}
+
+/// Room on the disk of the log; `None` where the system does not say.
+fn disk(node: &Node) -> Option<DiskSpace> {
+    let space = node.platform.disk.space(&node.config.storage.root).ok()?;
+    Some(DiskSpace {
+        total_bytes: space.total_bytes,
+        available_bytes: space.available_bytes,
+        used_percent: 100 - (space.available_bytes * 100 / space.total_bytes.max(1)).min(100),
+    })
+}
+
+fn unwritten(node: &Node) -> Unwritten {
+    let backlog = node.group.backlog();
+    Unwritten { bytes: backlog.bytes, error: backlog.error }
+}
+
+fn damage(damage: store::Damage) -> Damage {
+    Damage {
+        from: damage.range.start.0,
+        to: damage.range.end.0,
+        first_index: Some(damage.range.first_index),
+        next_index: Some(damage.range.next_index),
+        reason: damage.reason,
+        everywhere: damage.is_lost,
+    }
+}
+
+fn peer(node: &Node, view: &View, peer: &PeerView) -> Peer {
+    let peer_info: Option<PeerInfo> = codec::decode(&peer.metadata).ok();
+    let (remoting, http) = peer_info.map(|peer_info| (peer_info.remoting, peer_info.http)).unzip();
+    // The group's log tells of a new address at once; this node may have met the peer long ago.
+    let member = membership(peer.id, view.members.get(&peer.id).unwrap_or(&raft::Member::default()));
+    Peer {
+        id: node_name(peer.id),
+        addr: peer.addr.clone(),
+        remoting: member.remoting.or(remoting),
+        http: member.http.or(http),
+        matched_index: peer.matched_index,
+        // What it had once is not what it has: a dead peer's lag is unknown, and not 0.
+        lag_entries: lag_entries(&node.events.peers, view, peer),
+        last_contact_ms: peer.last_contact_ms,
+        error: node.events.peers.get(peer.id).map(|problem| problem.cause),
+    }
+}
+
+/// A member as the group's log has it; what the log does not know yet is `None`.
+fn membership(id: raft::NodeId, member: &raft::Member) -> Membership {
+    let non_empty = |text: &String| (!text.is_empty()).then(|| text.clone());
+    Membership {
+        id: node_name(id),
+        raft: non_empty(&member.raft),
+        remoting: non_empty(&member.remoting),
+        http: non_empty(&member.http),
+    }
+}

@@ -1,0 +1,221 @@
+//! Answers calls from the brokers on the group's other nodes.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock, Weak};
+
+use bytes::{Bytes, BytesMut};
+use platform::Spawner;
+use raft::{BoxFuture, NodeId, PeerHandler};
+use store::codec::{self, Record};
+use tokio::sync::oneshot;
+use tracing::warn;
+
+use crate::clients::{push, sync};
+use crate::frontend::remoting;
+use crate::housekeeping::pause_detector::PauseDetector;
+use crate::housekeeping::{repair, retention, second_name};
+use crate::node::Node;
+use crate::node::confirm::confirm_local;
+use crate::node::group::SUBMIT_TIMEOUT;
+use crate::node::peer_call::{PeerRequest, PeerResponse};
+use crate::node::peer_status::PeerStatus;
+use crate::node::routes::Routes;
+use crate::node::second_name::SecondName;
+use crate::node::submit::{self, LocalSubmitError, SubmitError, Ticket};
+use crate::request::{HandlerTable, Origin, Request, ResponseSink};
+use crate::send::forwarded::ForwardedSends;
+use crate::send::wire::FrameHeader;
+use crate::state::{Change, Outcome, PendingChange};
+
+/// The door for peers. It exists before the broker does, because the Raft node wants it at its start.
+pub struct PeerService {
+    node: OnceLock<(Weak<Node>, HandlerTable)>,
+    /// Takes what other nodes bring for the log.
+    sends: ForwardedSends,
+    /// The broker's own runtime: calls come in on the Raft node's thread, which all but sends leave at once.
+    spawner: Spawner,
+}
+
+impl PeerService {
+    /// A door that answers "not yet" until [`PeerService::attach`].
+    pub fn new(spawner: Spawner) -> Self {
+        Self { node: OnceLock::new(), sends: ForwardedSends::default(), spawner }
+    }
+
+    /// From now on calls are answered by `node`, requests as the table says.
+    ///
+    /// # Panics
+    /// If it was opened before.
+    pub fn attach(&self, node: &Arc<Node>, table: HandlerTable) {
+        assert!(self.node.set((Arc::downgrade(node), table)).is_ok(), "the door for peers is opened once");
+    }
+}
+
+impl PeerHandler for PeerService {
+    fn call(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
+        let attached = self.node.get().and_then(|(node, table)| Some((node.upgrade()?, *table)));
+        let Some((node, table)) = attached else {
+            return Box::pin(std::future::ready(PeerResponse::NotLeader.to_bytes()));
+        };
+        if codec::kind_of(&request) == Some(FrameHeader::KIND) {
+            return self.sends.accept(&node, from, request);
+        }
+        let task = self.spawner.spawn(handle_call(node, table, from, request));
+        Box::pin(async move {
+            let response = task.await.unwrap_or_else(|error| PeerResponse::Failed(error.to_string()));
+            response.to_bytes()
+        })
+    }
+}
+
+async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request: Bytes) -> PeerResponse {
+    match codec::decode::<PeerRequest>(&request) {
+        Ok(PeerRequest::Forward { client, frame }) => {
+            execute_forwarded(&node, table, client, Ticket::default(), &frame).await
+        }
+        // It may have lain in a socket while this node stood still, and has been given to another leader since.
+        Ok(PeerRequest::ForwardInTerm { term, .. } | PeerRequest::ForwardSequenced { term, .. })
+            if node.group.serving_term() != Some(term) =>
+        {
+            PeerResponse::NotLeader
+        }
+        Ok(PeerRequest::ForwardInTerm { term, client, frame }) => {
+            execute_forwarded(&node, table, client, Ticket::in_term(term), &frame).await
+        }
+        Ok(PeerRequest::ForwardSequenced { term, sequence, client, frame }) => {
+            let ticket = Ticket { term: Some(term), sequence: Some(sequence) };
+            execute_forwarded(&node, table, client, ticket, &frame).await
+        }
+        Ok(PeerRequest::Propose(change)) => propose(&node, change).await,
+        Ok(PeerRequest::ConfirmLeader) => confirm(&node).await,
+        Ok(PeerRequest::LogRange(_)) => {
+            PeerResponse::Failed("this build mends entry by entry, and gives no stretches".into())
+        }
+        Ok(PeerRequest::Entries { first_index, next_index }) => {
+            repair::serve_entries(&node, first_index, next_index).await
+        }
+        Ok(PeerRequest::TakeSecondName { version }) => take_second_name(&node, version),
+        Ok(PeerRequest::DeleteSegments(request)) => {
+            retention::handle_peer_request(&node, from, request).await
+        }
+        // The registry is stale until it has been reset.
+        Ok(PeerRequest::SyncClients(_) | PeerRequest::PushToClient(_))
+            if node.own::<PauseDetector>().was_paused(node.monotonic()) =>
+        {
+            PeerResponse::Refused("the node has been paused".into())
+        }
+        Ok(PeerRequest::SyncClients(request)) => sync::handle_poll(&node, from, request).await,
+        Ok(PeerRequest::PushToClient(request)) => push::handle_peer_request(&node, request).await,
+        Ok(PeerRequest::Status) => {
+            let uptime = node.own::<PeerStatus>().uncorrected(node.monotonic());
+            PeerResponse::Status {
+                uptime_ms: uptime.as_millis() as u64,
+                log_min: node.group.log.ends().min.0,
+            }
+        }
+        Err(error) => {
+            warn!(from, %error, "call from a peer not understood");
+            PeerResponse::Failed(format!("call not understood: {error}"))
+        }
+    }
+}
+
+/// A node that is about to be stopped takes it no more: then it is given to another one.
+fn take_second_name(node: &Node, version: i64) -> PeerResponse {
+    if !node.config.failover.second_name || node.own::<Routes>().is_draining() || !node.group.is_caught_up() {
+        return PeerResponse::Refused("this node does not take the second name".into());
+    }
+    let now = node.monotonic();
+    node.own::<SecondName>().grant(version, now + second_name::LEASE_DURATION);
+    node.own::<Routes>().record_second_name(now);
+    PeerResponse::Accepted
+}
+
+async fn confirm(node: &Node) -> PeerResponse {
+    match confirm_local(node).await {
+        Ok(leader) => serde_json::to_string(&leader)
+            .map_or_else(|error| PeerResponse::Failed(error.to_string()), PeerResponse::Confirmed),
+        Err(error) => PeerResponse::Failed(error.to_string()),
+    }
+}
+
+async fn execute_forwarded(
+    node: &Arc<Node>,
+    table: HandlerTable,
+    client: SocketAddr,
+    ticket: Ticket,
+    frame: &[u8],
+) -> PeerResponse {
+    let request = match protocol::frame::decode(&mut BytesMut::from(frame)) {
+        Ok(Some(request)) => request,
+        Ok(None) => return PeerResponse::Failed("forwarded frame is cut short".into()),
+        Err(error) => return PeerResponse::Failed(error.to_string()),
+    };
+    let oneway = request.is_oneway();
+    let (sender, reply) = oneshot::channel();
+    let request = Request {
+        term: ticket.term,
+        change: ticket.sequence.map(|sequence| Arc::new(PendingChange::from_peer(sequence))),
+        ..Request::new(request, Origin::Peer(client), node.monotonic())
+    };
+    remoting::dispatch(node, table, request, ResponseSink::to_task(sender));
+    if oneway {
+        return PeerResponse::Accepted;
+    }
+    let Ok(reply) = reply.await else {
+        return PeerResponse::Failed("the leader gave no reply".into());
+    };
+    let mut command = reply.head;
+    if !reply.chunks.is_empty() {
+        let mut body = BytesMut::from(&command.body[..]);
+        for chunk in &reply.chunks {
+            body.extend_from_slice(chunk);
+        }
+        command.body = body.freeze();
+    }
+    match command.encode() {
+        Ok(frame) => PeerResponse::Frame(frame.to_vec()),
+        Err(error) => PeerResponse::Failed(error.to_string()),
+    }
+}
+
+async fn propose(node: &Node, change: Change) -> PeerResponse {
+    // Who does not lead says so, whatever room there is.
+    if node.group.is_ready()
+        && let Err(error) = node.group.reserve_space(&change)
+    {
+        return to_peer_response(Err(LocalSubmitError::Other(error)));
+    }
+    to_peer_response(submit::submit_local(&node.group.raft, &change, SUBMIT_TIMEOUT).await)
+}
+
+/// What the calling node is told, which tells its client the same as this node would.
+fn to_peer_response(submitted: Result<Outcome, LocalSubmitError>) -> PeerResponse {
+    match submitted {
+        Ok(outcome) => PeerResponse::Outcome(outcome),
+        Err(LocalSubmitError::NotLeader { .. } | LocalSubmitError::Other(SubmitError::NoLeader)) => {
+            PeerResponse::NotLeader
+        }
+        Err(LocalSubmitError::Other(SubmitError::Refused(reason))) => PeerResponse::Refused(reason),
+        Err(LocalSubmitError::Other(SubmitError::Unknown(reason))) => PeerResponse::Failed(reason),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What a leader refuses for want of room was told as "outcome unknown" at every other node.
+    #[test]
+    fn a_leaders_error_reaches_a_followers_client_unchanged() {
+        let room = || SubmitError::Refused("no room: 9 bytes".into());
+        let decoded = codec::decode(&to_peer_response(Err(LocalSubmitError::Other(room()))).to_bytes());
+        let error = submit::decode_outcome(decoded).unwrap_err();
+        assert!(error.is_definite());
+        assert_eq!(error.to_string(), room().to_string());
+        let unknown = LocalSubmitError::Other(SubmitError::Unknown("not applied".into()));
+        let error =
+            submit::decode_outcome(codec::decode(&to_peer_response(Err(unknown)).to_bytes())).unwrap_err();
+        assert_eq!((error.is_definite(), error.to_string()), (false, "outcome unknown: not applied".into()));
+    }
+}

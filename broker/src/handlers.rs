@@ -1,0 +1,350 @@
+//! The table of requests: who answers each code, what it needs, what is done where a leader is lost with it, and which function does it.
+//!
+//! A new request of a client or a tool: a function in the folder of its feature, and a row here. What each needs is RocketMQ 5.5's.
+
+use bytes::Bytes;
+use protocol::{Command, RequestCode as code};
+
+use crate::request::permissions::Resource::{Cluster, Group, Groups, Topic, Topics};
+use crate::request::permissions::{Permission, RequiredPermissions};
+use crate::request::{HandlerFn, HandlerSpec, Request, RetryPolicy, ServedBy, success};
+use crate::state::Action::{Create, Delete, Get, List, Pub, Sub, Update};
+use crate::{
+    access, admin, assignment, clients, consumer, locks, lookup, pop, pull, reply, send, timer, topics,
+    transaction,
+};
+
+/// A function that answers from memory.
+macro_rules! sync_handler {
+    ($function:path) => {
+        HandlerFn::Sync($function)
+    };
+}
+
+/// A function that answers from memory, and refuses nothing.
+macro_rules! infallible_handler {
+    ($function:path) => {
+        HandlerFn::Sync(|node, request| Ok($function(node, request)))
+    };
+}
+
+/// A function that may have to wait.
+macro_rules! async_handler {
+    ($function:path) => {
+        HandlerFn::Async(|node, request| Box::pin($function(node, request)))
+    };
+}
+
+/// Any node answers, from what it holds itself.
+const fn any_node(permissions: RequiredPermissions, handler: HandlerFn) -> HandlerSpec {
+    HandlerSpec {
+        served_by: ServedBy::AnyNode,
+        permissions,
+        reads_disk: false,
+        forwards_client_id: false,
+        retry: RetryPolicy::Never,
+        is_replayable: true,
+        handler,
+    }
+}
+
+/// Only the leader answers.
+const fn leader_only(
+    retry: RetryPolicy,
+    permissions: RequiredPermissions,
+    handler: HandlerFn,
+) -> HandlerSpec {
+    HandlerSpec { served_by: ServedBy::Leader, retry, is_replayable: false, ..any_node(permissions, handler) }
+}
+
+/// It may have to read a cold file.
+const fn reads_disk(spec: HandlerSpec) -> HandlerSpec {
+    HandlerSpec { reads_disk: true, ..spec }
+}
+
+/// Doing it twice is harmless as long as the order is kept.
+const fn replayable(spec: HandlerSpec) -> HandlerSpec {
+    HandlerSpec { is_replayable: true, ..spec }
+}
+
+/// It reaches another client, which would notice a second attempt.
+const fn at_most_once(spec: HandlerSpec) -> HandlerSpec {
+    HandlerSpec { is_replayable: false, ..spec }
+}
+
+/// One change, of which its client hears no more than that it is made.
+const RETRY_CHANGE: RetryPolicy = RetryPolicy::BySequence(success_response, &RetryPolicy::Never);
+
+#[expect(clippy::unnecessary_wraps, reason = "as others have it, which read what applying gave")]
+fn success_response(request: &Request, _: &[Bytes]) -> Option<Command> {
+    Some(success(request))
+}
+
+const NO_PERMISSIONS: RequiredPermissions = &[];
+const PRODUCE: RequiredPermissions = &[Permission(Topic, &[Pub])];
+const CONSUME: RequiredPermissions = &[Permission(Topic, &[Sub]), Permission(Group, &[Sub])];
+const GET_TOPIC: RequiredPermissions = &[Permission(Topic, &[Get])];
+const GET_GROUP: RequiredPermissions = &[Permission(Group, &[Get])];
+const GET_TOPIC_AND_GROUP: RequiredPermissions = &[Permission(Topic, &[Get]), Permission(Group, &[Get])];
+const GET_CLUSTER: RequiredPermissions = &[Permission(Cluster, &[Get])];
+const UPDATE_CLUSTER: RequiredPermissions = &[Permission(Cluster, &[Update])];
+const UPDATE_TOPIC_AND_GROUP: RequiredPermissions =
+    &[Permission(Topic, &[Update]), Permission(Group, &[Update])];
+
+/// The row of a request code; `None` for one that is not supported.
+pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
+    use RetryPolicy::{BySequence, Idempotent, IfNotApplied, Never, SearchLog};
+    Some(match request_code {
+        // Before the group knows numbers of sends. Else they take a way of their own: `send/submit.rs`.
+        code::SEND_MESSAGE | code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE => send::unsequenced::SPEC,
+        code::CONSUMER_SEND_MSG_BACK => leader_only(
+            BySequence(success_response, &SearchLog(send::send_back_search::resolve)),
+            &[Permission(Group, &[Sub])],
+            async_handler!(send::requests::send_back),
+        ),
+        code::SEND_REPLY_MESSAGE | code::SEND_REPLY_MESSAGE_V2 => {
+            at_most_once(any_node(PRODUCE, async_handler!(reply::requests::reply)))
+        }
+        code::PUSH_REPLY_MESSAGE_TO_CLIENT => {
+            at_most_once(any_node(NO_PERMISSIONS, async_handler!(reply::requests::push)))
+        }
+        // Asked twice, it gives the same answer.
+        code::RECALL_MESSAGE => leader_only(Idempotent, PRODUCE, async_handler!(timer::requests::recall)),
+        // Told again, the same end changes nothing.
+        code::END_TRANSACTION => leader_only(Idempotent, PRODUCE, async_handler!(transaction::requests::end)),
+        code::RESUME_CHECK_HALF_MESSAGE => leader_only(
+            Never,
+            &[Permission(Topic, &[Update])],
+            async_handler!(transaction::requests::resume_check),
+        ),
+        code::PULL_MESSAGE | code::LITE_PULL_MESSAGE => {
+            any_node(CONSUME, HandlerFn::Deferred(pull::requests::pull))
+        }
+        // A pop that was lost gives its messages back in time.
+        code::POP_MESSAGE => leader_only(Idempotent, CONSUME, async_handler!(pop::requests::pop)),
+        code::ACK_MESSAGE => {
+            let retry = BySequence(pop::requests::acked, &SearchLog(pop::resolve::resolve));
+            leader_only(retry, CONSUME, async_handler!(pop::requests::ack))
+        }
+        // Nobody is told of a batch what was over.
+        code::BATCH_ACK_MESSAGE => leader_only(Idempotent, CONSUME, async_handler!(pop::requests::batch_ack)),
+        code::CHANGE_MESSAGE_INVISIBLETIME => {
+            let retry = BySequence(pop::requests::invisible_changed, &IfNotApplied);
+            leader_only(retry, CONSUME, async_handler!(pop::requests::change_invisible))
+        }
+        code::NOTIFICATION => leader_only(Idempotent, CONSUME, async_handler!(pop::requests::notification)),
+        code::PEEK_MESSAGE => leader_only(Idempotent, CONSUME, async_handler!(pop::requests::peek)),
+        code::POLLING_INFO => {
+            leader_only(Idempotent, GET_TOPIC_AND_GROUP, sync_handler!(pop::requests::polling_info))
+        }
+        code::HEART_BEAT => any_node(CONSUME, async_handler!(clients::requests::heartbeat)),
+        code::UNREGISTER_CLIENT => {
+            any_node(&[Permission(Group, &[Sub])], infallible_handler!(clients::requests::unregister))
+        }
+        code::CHECK_CLIENT_CONFIG => any_node(CONSUME, sync_handler!(clients::requests::check_config)),
+        code::GET_CONSUMER_LIST_BY_GROUP => {
+            any_node(&[Permission(Group, &[Sub, Get])], async_handler!(clients::requests::consumer_list))
+        }
+        code::QUERY_CONSUMER_OFFSET => any_node(
+            &[Permission(Topic, &[Sub, Get]), Permission(Group, &[Sub, Get])],
+            async_handler!(consumer::requests::query_offset),
+        ),
+        // One that comes late could undo a newer one.
+        code::UPDATE_CONSUMER_OFFSET => {
+            let permissions = &[Permission(Topic, &[Sub, Update]), Permission(Group, &[Sub, Update])];
+            HandlerSpec {
+                forwards_client_id: true,
+                ..replayable(leader_only(
+                    Never,
+                    permissions,
+                    async_handler!(consumer::requests::update_offset),
+                ))
+            }
+        }
+        // Unlike in RocketMQ, `Pub` is enough: Java producers probe brokers with it, and every send result shows the offset anyway.
+        code::GET_MAX_OFFSET => leader_only(
+            Idempotent,
+            &[Permission(Topic, &[Get, Pub])],
+            sync_handler!(consumer::requests::max_offset),
+        ),
+        code::GET_MIN_OFFSET => {
+            leader_only(Idempotent, GET_TOPIC, sync_handler!(consumer::requests::min_offset))
+        }
+        code::SEARCH_OFFSET_BY_TIMESTAMP => {
+            reads_disk(leader_only(Idempotent, GET_TOPIC, sync_handler!(consumer::requests::search_by_time)))
+        }
+        code::GET_EARLIEST_MSG_STORETIME => reads_disk(leader_only(
+            Idempotent,
+            GET_TOPIC,
+            sync_handler!(consumer::requests::earliest_store_time),
+        )),
+        code::GET_ALL_DELAY_OFFSET => {
+            any_node(GET_CLUSTER, infallible_handler!(consumer::requests::all_delay_offsets))
+        }
+        code::GET_ALL_CONSUMER_OFFSET => {
+            any_node(GET_CLUSTER, infallible_handler!(consumer::requests::all_consumer_offsets))
+        }
+        code::INVOKE_BROKER_TO_RESET_OFFSET => reads_disk(leader_only(
+            Never,
+            UPDATE_TOPIC_AND_GROUP,
+            async_handler!(consumer::requests::reset_offsets),
+        )),
+        code::VIEW_MESSAGE_BY_ID => {
+            reads_disk(any_node(GET_TOPIC, sync_handler!(lookup::requests::message_by_id)))
+        }
+        code::QUERY_MESSAGE => reads_disk(any_node(
+            &[Permission(Topic, &[Sub, Get])],
+            sync_handler!(lookup::requests::messages_by_key),
+        )),
+        code::QUERY_CONSUME_QUEUE => {
+            reads_disk(any_node(GET_TOPIC_AND_GROUP, sync_handler!(lookup::requests::consume_queue)))
+        }
+        // A late unlock would give away a newer lock.
+        code::LOCK_BATCH_MQ => replayable(leader_only(Never, CONSUME, async_handler!(locks::requests::lock))),
+        code::UNLOCK_BATCH_MQ => {
+            replayable(leader_only(Never, CONSUME, async_handler!(locks::requests::unlock)))
+        }
+        code::UPDATE_AND_CREATE_TOPIC => leader_only(
+            RETRY_CHANGE,
+            &[Permission(Topic, &[Create])],
+            async_handler!(topics::requests::update_topic),
+        ),
+        code::UPDATE_AND_CREATE_TOPIC_LIST => leader_only(
+            RETRY_CHANGE,
+            &[Permission(Topic, &[Create])],
+            async_handler!(topics::requests::update_topic_list),
+        ),
+        code::DELETE_TOPIC_IN_BROKER => leader_only(
+            RETRY_CHANGE,
+            &[Permission(Topic, &[Delete])],
+            async_handler!(topics::requests::delete_topic),
+        ),
+        code::GET_ALL_TOPIC_CONFIG => {
+            any_node(&[Permission(Topics, &[List])], infallible_handler!(topics::requests::all_topics))
+        }
+        code::GET_TOPIC_CONFIG => any_node(GET_TOPIC, sync_handler!(topics::requests::topic)),
+        code::GET_TOPIC_STATS_INFO => {
+            reads_disk(leader_only(Idempotent, GET_TOPIC, sync_handler!(topics::requests::topic_stats)))
+        }
+        code::GET_SYSTEM_TOPIC_LIST_FROM_BROKER => {
+            any_node(&[Permission(Topics, &[List])], infallible_handler!(topics::requests::system_topics))
+        }
+        code::QUERY_TOPIC_CONSUME_BY_WHO => {
+            any_node(GET_TOPIC, sync_handler!(topics::requests::topic_consumed_by))
+        }
+        code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => leader_only(
+            RETRY_CHANGE,
+            &[Permission(Group, &[Create])],
+            async_handler!(topics::requests::update_group),
+        ),
+        code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST => leader_only(
+            RETRY_CHANGE,
+            &[Permission(Group, &[Create])],
+            async_handler!(topics::requests::update_group_list),
+        ),
+        code::DELETE_SUBSCRIPTIONGROUP => leader_only(
+            RETRY_CHANGE,
+            &[Permission(Group, &[Delete])],
+            async_handler!(topics::requests::delete_group),
+        ),
+        code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG => {
+            any_node(&[Permission(Groups, &[List])], infallible_handler!(topics::requests::all_groups))
+        }
+        code::GET_SUBSCRIPTIONGROUP_CONFIG => any_node(GET_GROUP, async_handler!(topics::requests::group)),
+        code::GET_CONSUMER_CONNECTION_LIST => {
+            any_node(GET_GROUP, async_handler!(clients::requests::consumer_connections))
+        }
+        code::GET_PRODUCER_CONNECTION_LIST => {
+            any_node(GET_CLUSTER, async_handler!(clients::requests::producer_connections))
+        }
+        code::GET_ALL_PRODUCER_INFO => {
+            any_node(GET_CLUSTER, async_handler!(clients::requests::all_producers))
+        }
+        code::QUERY_SUBSCRIPTION_BY_CONSUMER => {
+            any_node(GET_TOPIC_AND_GROUP, async_handler!(clients::requests::subscription))
+        }
+        code::UPDATE_AND_GET_GROUP_FORBIDDEN => {
+            leader_only(Never, UPDATE_TOPIC_AND_GROUP, async_handler!(topics::requests::forbid))
+        }
+        code::GET_CONSUME_STATS => reads_disk(leader_only(
+            Idempotent,
+            GET_TOPIC_AND_GROUP,
+            async_handler!(consumer::requests::group_stats),
+        )),
+        code::GET_BROKER_CONSUME_STATS => {
+            reads_disk(leader_only(Idempotent, GET_CLUSTER, async_handler!(consumer::requests::broker_stats)))
+        }
+        code::QUERY_CONSUME_TIME_SPAN => reads_disk(leader_only(
+            Idempotent,
+            GET_TOPIC_AND_GROUP,
+            sync_handler!(consumer::requests::time_span),
+        )),
+        code::QUERY_TOPICS_BY_CONSUMER => any_node(GET_GROUP, sync_handler!(consumer::requests::topics)),
+        code::QUERY_CORRECTION_OFFSET => {
+            leader_only(Idempotent, GET_TOPIC_AND_GROUP, sync_handler!(consumer::requests::corrections))
+        }
+        code::CLONE_GROUP_OFFSET => {
+            leader_only(Never, UPDATE_TOPIC_AND_GROUP, async_handler!(consumer::requests::clone_offsets))
+        }
+        code::GET_CONSUMER_RUNNING_INFO => {
+            any_node(GET_GROUP, async_handler!(clients::requests::running_info))
+        }
+        code::CONSUME_MESSAGE_DIRECTLY => {
+            at_most_once(reads_disk(any_node(CONSUME, async_handler!(clients::requests::consume_directly))))
+        }
+        code::INVOKE_BROKER_TO_GET_CONSUMER_STATUS => {
+            any_node(GET_TOPIC_AND_GROUP, async_handler!(clients::requests::consumer_status))
+        }
+        code::QUERY_ASSIGNMENT => any_node(CONSUME, async_handler!(assignment::requests::query_assignment)),
+        code::SET_MESSAGE_REQUEST_MODE => leader_only(
+            Never,
+            &[Permission(Topic, &[Sub]), Permission(Group, &[Update])],
+            async_handler!(assignment::requests::set_mode),
+        ),
+        code::GET_ALL_MESSAGE_REQUEST_MODE => any_node(
+            &[Permission(Topics, &[List]), Permission(Groups, &[List])],
+            infallible_handler!(assignment::requests::all_modes),
+        ),
+        code::GET_BROKER_RUNTIME_INFO => {
+            reads_disk(any_node(GET_CLUSTER, infallible_handler!(admin::requests::runtime_info)))
+        }
+        code::GET_BROKER_CONFIG => any_node(GET_CLUSTER, infallible_handler!(admin::requests::config)),
+        code::UPDATE_BROKER_CONFIG => {
+            leader_only(RETRY_CHANGE, UPDATE_CLUSTER, async_handler!(admin::requests::update_config))
+        }
+        code::VIEW_BROKER_STATS_DATA => any_node(GET_CLUSTER, async_handler!(admin::requests::stats)),
+        code::GET_BROKER_HA_STATUS => any_node(GET_CLUSTER, infallible_handler!(admin::requests::ha_status)),
+        code::DELETE_EXPIRED_COMMITLOG => {
+            any_node(UPDATE_CLUSTER, async_handler!(admin::requests::delete_expired))
+        }
+        code::CLEAN_EXPIRED_CONSUMEQUEUE | code::CLEAN_UNUSED_TOPIC => {
+            any_node(UPDATE_CLUSTER, infallible_handler!(admin::requests::no_op))
+        }
+        code::AUTH_CREATE_USER => {
+            leader_only(RETRY_CHANGE, UPDATE_CLUSTER, async_handler!(access::requests::create_user))
+        }
+        code::AUTH_UPDATE_USER => {
+            leader_only(RETRY_CHANGE, UPDATE_CLUSTER, async_handler!(access::requests::update_user))
+        }
+        code::AUTH_DELETE_USER => {
+            leader_only(RETRY_CHANGE, UPDATE_CLUSTER, async_handler!(access::requests::delete_user))
+        }
+        code::AUTH_GET_USER => {
+            leader_only(Idempotent, GET_CLUSTER, sync_handler!(access::requests::get_user))
+        }
+        code::AUTH_LIST_USER => {
+            leader_only(Idempotent, GET_CLUSTER, sync_handler!(access::requests::list_users))
+        }
+        code::AUTH_CREATE_ACL | code::AUTH_UPDATE_ACL => {
+            leader_only(RETRY_CHANGE, UPDATE_CLUSTER, async_handler!(access::requests::set_acl))
+        }
+        code::AUTH_DELETE_ACL => {
+            leader_only(RETRY_CHANGE, UPDATE_CLUSTER, async_handler!(access::requests::delete_acl))
+        }
+        code::AUTH_GET_ACL => leader_only(Idempotent, GET_CLUSTER, sync_handler!(access::requests::get_acl)),
+        code::AUTH_LIST_ACL => {
+            leader_only(Idempotent, GET_CLUSTER, sync_handler!(access::requests::list_acls))
+        }
+        _ => return None,
+    })
+}

@@ -1,0 +1,58 @@
+//! Asks the other nodes how long they have run, and sets this node's monotonic clock right if it stood
+//! still: a machine that is stopped by its hypervisor, or sleeps, does not notice.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft::NodeId;
+use store::codec;
+use tracing::warn;
+
+use crate::node::Node;
+use crate::node::peer_call::{PeerRequest, PeerResponse};
+use crate::node::peer_status::PeerStatus;
+
+/// An answer that takes longer than this does not tell well enough what a clock says.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// A node whose build does not know the question is asked again after this time: it logs each as a fault.
+const UNSUPPORTED_BACKOFF: Duration = Duration::from_secs(600);
+
+/// Asks all of them once.
+pub async fn sync_with_peers(node: &Node) {
+    let view = node.group.raft.view();
+    let mut skews_ms: BTreeMap<NodeId, i64> = BTreeMap::new();
+    for peer in &view.peers {
+        skews_ms.extend(query_peer(node, peer.id).await);
+    }
+    let peers = node.own::<PeerStatus>();
+    skews_ms.insert(node.group.node_id(), skew_ms(node.now_ms(), peers.uncorrected(node.monotonic())));
+    let Some(paused) = peers.compare_clocks(&skews_ms, view.voters.len()) else { return };
+    node.platform.clock.catch_up(paused);
+    warn!(
+        stood_ms = paused.as_millis() as u64,
+        "this machine stood still, as the clocks of the others tell: what is to be done at a time is done by theirs"
+    );
+}
+
+fn skew_ms(other_ms: u64, own: Duration) -> i64 {
+    (other_ms as i64).saturating_sub(own.as_millis() as i64)
+}
+
+/// Asks one node, and returns how far its monotonic clock is ahead of this node's.
+async fn query_peer(node: &Node, peer: NodeId) -> Option<(NodeId, i64)> {
+    let request = Bytes::from(codec::encode(&PeerRequest::Status).ok()?);
+    let (peers, started) = (node.own::<PeerStatus>(), node.monotonic());
+    if !peers.may_query(peer, started) {
+        return None;
+    }
+    let response = node.group.raft.call_peer(peer, request, RESPONSE_TIMEOUT).await.ok()?;
+    let now = node.monotonic();
+    let PeerResponse::Status { uptime_ms: running_ms, .. } = codec::decode::<PeerResponse>(&response).ok()?
+    else {
+        peers.defer_query(peer, now + UNSUPPORTED_BACKOFF);
+        return None;
+    };
+    Some((peer, skew_ms(running_ms, peers.uncorrected(started + now.saturating_sub(started) / 2))))
+}

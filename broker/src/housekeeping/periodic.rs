@@ -1,0 +1,56 @@
+//! What is done every ten seconds, in order: other nodes, clock, preferred leader, rates, silent
+//! clients, retention.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use platform::watch;
+use tracing::{error, info, warn};
+
+use crate::housekeeping::clock_watch::ClockWatch;
+use crate::housekeeping::idle_clients::disconnect_idle_clients;
+use crate::housekeeping::peer_clocks::sync_with_peers;
+use crate::housekeeping::prefer_leader::prefer_leader;
+use crate::housekeeping::retention::expire;
+use crate::node::Node;
+use crate::node::local_time;
+use crate::node::ticks::Ticks;
+use crate::stats::SAMPLE_SECS;
+
+/// How often clients and retention are looked at. Source: RocketMQ `cleanResourceInterval`.
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// Counters, silent clients, retention.
+pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
+    debug_assert_eq!(INTERVAL.as_secs(), SAMPLE_SECS);
+    let mut ticks = Ticks::new(INTERVAL, shutdown);
+    let mut clock = ClockWatch::new(node.now_ms(), node.monotonic());
+    while ticks.next().await {
+        // First: after a standstill of the machine it would look as if the wall clock had jumped.
+        sync_with_peers(&node).await;
+        watch_clock(&node, &mut clock);
+        prefer_leader(&node).await;
+        node.stats.sample(node.monotonic().as_secs(), local_time::date(node.now_ms()));
+        disconnect_idle_clients(&node);
+        if let Err(error) = expire(&node, false).await {
+            warn!(%error, "old segments not dropped");
+        }
+    }
+}
+
+/// Nothing is old by a clock that jumped.
+fn watch_clock(node: &Node, clock: &mut ClockWatch) {
+    let jumped_ms = clock.check(node.now_ms(), node.monotonic()).unwrap_or(0);
+    let before_ms = node.clock_jumped_ms.swap(jumped_ms, Ordering::Relaxed);
+    if (before_ms == 0) != (jumped_ms == 0) {
+        if jumped_ms == 0 {
+            info!("the wall clock is believed again: old segments are dropped");
+        } else {
+            error!(
+                jumped_ms,
+                "the wall clock has jumped: no segment is dropped for its age until it is right again"
+            );
+        }
+    }
+}

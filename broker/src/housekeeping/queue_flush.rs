@@ -1,0 +1,67 @@
+//! Consume queues and key index on their way to the disk, off the path of every message.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use platform::watch;
+use tracing::{error, info, warn};
+
+use crate::node::Node;
+use crate::node::ticks::Ticks;
+
+/// How often gathered consume queue units and index entries are written to their files.
+const WRITE_INTERVAL: Duration = Duration::from_secs(1);
+/// Files of queues that are written in that time, on average. More queues gather their units for longer.
+const FILES_PER_TICK: usize = 256;
+/// How often they are flushed, if that is quick.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
+/// The pause after a flush, as a multiple of the time it took: each sync of a queue's file delays a sync of the log.
+const FLUSH_PAUSE_FACTOR: u32 = 30;
+const FLUSH_PAUSE_MAX: Duration = Duration::from_secs(240);
+
+/// Writes consume queues and key index out in the background. What the disk does not take stays in memory, and is tried
+/// again.
+pub async fn write_out(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
+    let mut ticks = Ticks::new(WRITE_INTERVAL, shutdown);
+    let (mut is_failing, mut files_max) = (false, 0);
+    while ticks.next().await {
+        files_max += FILES_PER_TICK;
+        let is_due = is_failing || node.group.queues.is_write_out_due(files_max);
+        if is_due {
+            files_max = 0;
+        }
+        let writer = Arc::clone(&node);
+        let write = move || {
+            let queues = if is_due { writer.group.queues.write_out() } else { Ok(()) };
+            queues.and(writer.group.index.write_out())
+        };
+        match node.platform.tasks.spawn_blocking(write).await {
+            Err(error) if !is_failing => {
+                is_failing = true;
+                error!(%error, "consume queues and key index cannot be written out: they stay in memory");
+            }
+            Ok(()) if is_failing => {
+                is_failing = false;
+                info!("consume queues and key index are written out again");
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Consume queues and key index to the disk: bounds what a restart after a loss of power reads of the log.
+pub async fn flush(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
+    let (mut ticks, mut due) = (Ticks::new(FLUSH_INTERVAL, shutdown), node.monotonic() + FLUSH_INTERVAL / 2);
+    while ticks.next().await {
+        let started = node.monotonic();
+        if started < due {
+            continue;
+        }
+        let (queues, index) = (Arc::clone(&node.group.queues), Arc::clone(&node.group.index));
+        let flush = move || queues.flush().and_then(|()| index.flush());
+        if let Err(error) = node.platform.tasks.spawn_blocking(flush).await {
+            warn!(%error, "consume queues and key index not flushed; the next start reads them from the log");
+        }
+        due = started + (node.monotonic().saturating_sub(started) * FLUSH_PAUSE_FACTOR).min(FLUSH_PAUSE_MAX);
+    }
+}

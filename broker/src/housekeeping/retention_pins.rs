@@ -1,0 +1,223 @@
+//! Retention pins: messages that will be read again, so that their segments must stay whatever their age.
+//!
+//! Timer messages pin segments too; see `timer/relocate.rs`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use protocol::names;
+use store::{CommitlogOffset, ConsumeQueue, QueueOffset};
+
+use crate::node::Node;
+use crate::pull::relocated::locate;
+use crate::state::{COPY_QUEUE, Tables};
+
+/// Messages sampled per queue to estimate the size of a backlog.
+const SAMPLE_MESSAGES: usize = 64;
+
+/// Messages that are read again.
+#[derive(Debug, PartialEq, Eq)]
+pub struct RetentionPin {
+    /// The first of them.
+    pub from: CommitlogOffset,
+    /// What they are, for a person.
+    pub description: String,
+}
+
+/// Half messages or popped messages of one queue that pin old segments.
+pub struct PinnedQueue {
+    pub topic: String,
+    pub queue_id: u32,
+    /// Their original queue offsets, ascending.
+    pub offsets: Vec<u64>,
+}
+
+/// Returns the pins below `bound`, where retention wants the log to start, and asks the leader to move them forward.
+///
+/// # Errors
+/// If a queue cannot be read, so that it is unknown what may be dropped.
+pub fn pins_below(node: &Node, bound: CommitlogOffset) -> io::Result<Vec<RetentionPin>> {
+    node.group.reserve.want_start(bound);
+    let tables = node.group.tables().clone();
+    let all = [
+        half_messages(node, &tables, bound)?,
+        delayed_messages(node, &tables)?,
+        popped_messages(node, &tables, bound)?,
+    ];
+    Ok(all.into_iter().flatten().filter(|pin| pin.from < bound).collect())
+}
+
+/// The half messages and popped messages below `bound` that a copy can stand in for.
+///
+/// # Errors
+/// If a queue cannot be read.
+pub fn relocatable_below(node: &Node, bound: CommitlogOffset) -> io::Result<Vec<PinnedQueue>> {
+    let tables = node.group.tables().clone();
+    let mut pinned = pinned_pops(node, &tables, bound, false)?;
+    pinned.push(pinned_half_messages(node, &tables, bound)?);
+    Ok(pinned)
+}
+
+/// Consecutive or scattered messages of one queue that are waiting for something.
+pub struct Backlog {
+    topic: String,
+    queue_id: u32,
+    first: u64,
+    pub count: u64,
+}
+
+/// Everything that is waiting, wherever it is in the log, including timer messages. Does not read the disk.
+pub fn backlogs(node: &Node) -> Vec<Backlog> {
+    let tables = node.group.tables().clone();
+    let backlog =
+        |topic: &str, queue_id, first, count| Backlog { topic: topic.into(), queue_id, first, count };
+    let mut all = level_backlogs(node, &tables);
+    let (timers, end) = (tables.timers(), node.group.queue_ends(names::TIMER_TOPIC, 0).1 as u64);
+    all.push(backlog(names::TIMER_TOPIC, 0, timers.first_pending(end), timers.pending(end)));
+    if let Some((first, _)) = tables.half_messages().open_from(0).next() {
+        all.push(backlog(names::HALF_TOPIC, 0, first as u64, tables.half_messages().count() as u64));
+    }
+    for (queue, state) in tables.popped_queues() {
+        if let Some(first) = state.leased_offsets().next() {
+            all.push(backlog(&queue.topic, queue.queue_id as u32, first as u64, state.lease_count() as u64));
+        }
+    }
+    all.retain(|backlog| backlog.count > 0);
+    all
+}
+
+impl Backlog {
+    /// Estimates its size in the log from its first messages.
+    ///
+    /// # Errors
+    /// If the queue cannot be read.
+    pub fn estimate_bytes(&self, node: &Node) -> io::Result<u64> {
+        let queue = node.group.queues.get(&self.topic, self.queue_id);
+        let sample = match queue.filter(|queue| self.first >= queue.min().0) {
+            Some(queue) => queue.read(QueueOffset(self.first), SAMPLE_MESSAGES.min(self.count as usize))?,
+            None => Vec::from_iter(
+                locate(&node.group, &self.topic, self.queue_id, self.first)?.map(|location| location.unit),
+            ),
+        };
+        let bytes: u64 = sample.iter().map(|unit| u64::from(unit.size)).sum();
+        Ok(self.count * (bytes / sample.len().max(1) as u64))
+    }
+}
+
+/// Committing a half message reads its record again.
+fn half_messages(node: &Node, tables: &Tables, bound: CommitlogOffset) -> io::Result<Option<RetentionPin>> {
+    let Some(oldest) = tables.half_messages().oldest() else { return Ok(None) };
+    let hours = (node.now_ms() as i64).saturating_sub(oldest.stored_ms) / 3_600_000;
+    let description =
+        format!("half messages that nobody has committed or rolled back, the oldest for {hours} h");
+    let from = first_offset(node, tables, &[pinned_half_messages(node, tables, bound)?])?;
+    Ok(from.map(|from| RetentionPin { from, description }))
+}
+
+/// Messages of the delay levels, including consumer retries.
+fn delayed_messages(node: &Node, tables: &Tables) -> io::Result<Option<RetentionPin>> {
+    let (mut firsts, mut count) = (Vec::new(), 0);
+    for level in level_backlogs(node, tables).iter().filter(|level| level.count > 0) {
+        firsts
+            .extend(locate(&node.group, &level.topic, level.queue_id, level.first)?.map(|at| at.unit.offset));
+        count += level.count;
+    }
+    let description = format!("{count} messages that wait for the time of their delay level");
+    Ok(firsts.into_iter().min().map(|from| RetentionPin { from, description }))
+}
+
+fn level_backlogs(node: &Node, tables: &Tables) -> Vec<Backlog> {
+    let levels = node.group.queues.ends_of(names::SCHEDULE_TOPIC).into_iter().map(|(queue_id, end)| {
+        let min = node.group.queue_ends(names::SCHEDULE_TOPIC, queue_id as i32).0;
+        let first = tables.delay_progress(queue_id as i32 + 1).max(min) as u64;
+        Backlog { topic: names::SCHEDULE_TOPIC.into(), queue_id, first, count: end.saturating_sub(first) }
+    });
+    levels.collect()
+}
+
+/// Messages that are redelivered unless their consumer acknowledges them.
+fn popped_messages(node: &Node, tables: &Tables, bound: CommitlogOffset) -> io::Result<Option<RetentionPin>> {
+    // A message popped in order is redelivered from its own queue, so it cannot be relocated. When space is short it
+    // expires like the unconsumed messages that are blocked behind it.
+    let keeps_ordered = !node.group.is_disk_full() && !node.group.reserve.is_short(node.group.log.ends().min);
+    let from = first_offset(node, tables, &pinned_pops(node, tables, bound, keeps_ordered)?)?;
+    let description =
+        format!("{} messages that consumers have popped and not acknowledged", tables.lease_count());
+    Ok(from.map(|from| RetentionPin { from, description }))
+}
+
+fn pinned_half_messages(node: &Node, tables: &Tables, bound: CommitlogOffset) -> io::Result<PinnedQueue> {
+    let open = tables.half_messages().open_from(0).map(|(half, _)| half);
+    let offsets = stored_below(node, tables, (names::HALF_TOPIC, 0), open, bound)?;
+    Ok(PinnedQueue { topic: names::HALF_TOPIC.into(), queue_id: 0, offsets })
+}
+
+fn pinned_pops(
+    node: &Node,
+    tables: &Tables,
+    bound: CommitlogOffset,
+    with_ordered: bool,
+) -> io::Result<Vec<PinnedQueue>> {
+    // Several groups may hold the same message.
+    let mut queues = BTreeMap::<_, BTreeSet<u64>>::new();
+    for (queue, state) in tables.popped_queues().filter(|(_, state)| state.lease_count() > 0) {
+        let leased = state.leased_offsets().filter(|offset| with_ordered || !state.is_ordered(*offset));
+        let queue = (queue.topic.as_str(), queue.queue_id as u32);
+        queues.entry(queue).or_default().extend(stored_below(node, tables, queue, leased, bound)?);
+    }
+    let pinned = queues.into_iter().map(|((topic, queue_id), offsets)| PinnedQueue {
+        topic: topic.into(),
+        queue_id,
+        offsets: offsets.into_iter().collect(),
+    });
+    Ok(pinned.collect())
+}
+
+/// Those of the ascending queue `offsets` whose message, or its newest copy, is in the log below `bound`.
+fn stored_below(
+    node: &Node,
+    tables: &Tables,
+    (topic, queue_id): (&str, u32),
+    offsets: impl Iterator<Item = i64>,
+    bound: CommitlogOffset,
+) -> io::Result<Vec<u64>> {
+    let range = |topic, queue_id| match node.group.queues.get(topic, queue_id) {
+        Some(queue) => end_below(&queue, bound).map(|end| queue.min().0..end),
+        None => Ok(0..0),
+    };
+    let (originals, copies) = (range(topic, queue_id)?, range(names::TIMER_TOPIC, COPY_QUEUE)?);
+    let copy_of = tables.relocations().copies_of(topic, queue_id);
+    // A copy is always stored after its original.
+    let old = offsets.map(|offset| offset as u64).take_while(|offset| *offset < originals.end);
+    let is_below =
+        |offset: &u64| copy_of(*offset).map_or(originals.contains(offset), |at| copies.contains(&at));
+    Ok(old.filter(is_below).collect())
+}
+
+/// The offset of the queue's first message at or after `bound`.
+fn end_below(queue: &ConsumeQueue, bound: CommitlogOffset) -> io::Result<u64> {
+    let (mut low, mut high) = (queue.min().0, queue.max().0);
+    while low < high {
+        let middle = low + (high - low) / 2;
+        if queue.unit(QueueOffset(middle))?.is_none_or(|unit| unit.offset < bound) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    Ok(low)
+}
+
+/// The lowest commitlog offset that these messages pin.
+fn first_offset(node: &Node, tables: &Tables, pinned: &[PinnedQueue]) -> io::Result<Option<CommitlogOffset>> {
+    let mut firsts = Vec::new();
+    for PinnedQueue { topic, queue_id, offsets } in pinned {
+        let copy_of = tables.relocations().copies_of(topic, *queue_id);
+        let original = offsets.iter().copied().find(|offset| copy_of(*offset).is_none());
+        let copied = offsets.iter().filter_map(|offset| Some((copy_of(*offset)?, *offset))).min();
+        for offset in original.into_iter().chain(copied.map(|(_, offset)| offset)) {
+            firsts.extend(locate(&node.group, topic, *queue_id, offset)?.map(|at| at.unit.offset));
+        }
+    }
+    Ok(firsts.into_iter().min())
+}

@@ -1,0 +1,114 @@
+//! Keeps the lead with a node that can serve: one whose disk is full, or that is draining, gives it up, and takes it from nobody.
+//!
+//! The group needs room on a majority of its disks. While the leader's own has none, it would refuse every send
+//! although two others could store it. What has no room on any node keeps its leader, which refuses sends and says why.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use platform::watch;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use crate::housekeeping::disk;
+use crate::housekeeping::displace::Displacer;
+use crate::housekeeping::watchdog::is_available;
+use crate::node::Node;
+use crate::node::routes::Routes;
+use crate::pull;
+use raft::node_name;
+
+/// How often this node looks whether it is fit to lead.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Nobody could take the lead: they are asked again after this time.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a node may take to say whether it would lead.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a handover may take.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Set while this node leads although it is unfit, because no other node takes over.
+#[derive(Debug, Default)]
+pub struct KeepsLeadership(AtomicBool);
+
+impl KeepsLeadership {
+    pub fn is_set(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Tells the Raft node whether it is fit to lead, and gives the lead up while it is not, until shutdown.
+pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
+    let mut last_attempt: Option<Duration> = None;
+    let mut displacer = Displacer::new(node.monotonic());
+    loop {
+        tokio::select! {
+            biased;
+            () = sleep(POLL_INTERVAL) => {}
+            _ = shutdown.wait_for(|stop| *stop) => return,
+        }
+        let reason = publish(&node);
+        let view = node.group.raft.view();
+        node.own::<Routes>().update(node.group.node_id(), &view, node.monotonic());
+        node.own::<Routes>().record_address_mode(node.is_behind_group_address(), node.monotonic());
+        if !view.is_caught_up() {
+            pull::finish_all(&node);
+        }
+        displacer.tick(&node);
+        let Some(reason) = reason.filter(|_| view.is_leader()) else {
+            last_attempt = None;
+            node.own::<KeepsLeadership>().0.store(false, Ordering::Relaxed);
+            continue;
+        };
+        let now = node.monotonic();
+        if last_attempt.is_none_or(|at| now.saturating_sub(at) >= RETRY_INTERVAL) {
+            let is_first = last_attempt.replace(now).is_none();
+            transfer_leadership(&node, &reason, is_first).await;
+        }
+    }
+}
+
+/// Lets the peers see whether this node should lead, and returns why not.
+pub fn publish(node: &Node) -> Option<String> {
+    let reason = unfit_reason(node);
+    node.group.raft.set_unfit(reason.clone());
+    let missing = || format!("{} lacks old messages that the group retains", node_name(node.group.node_id()));
+    let missing = node.group.lacks_retained_messages().then(missing);
+    node.group.raft.set_prefers_to_follow(missing.clone());
+    reason.or(missing)
+}
+
+/// Why the group cannot count on this node just now.
+fn unfit_reason(node: &Node) -> Option<String> {
+    if node.group.is_own_disk_full() {
+        return Some(disk::full_reason(node.group.node_id()));
+    }
+    node.own::<Routes>()
+        .is_draining()
+        .then(|| format!("{} is about to be stopped", node_name(node.group.node_id())))
+}
+
+/// Hands the lead to the node that lacks the least of those that would take it.
+async fn transfer_leadership(node: &Node, reason: &str, is_first: bool) {
+    let view = node.group.raft.view();
+    let mut peers: Vec<_> = view.peers.iter().filter(|peer| is_available(&view, peer)).collect();
+    peers.sort_by_key(|peer| std::cmp::Reverse(peer.matched_index));
+    let mut failures = Vec::new();
+    for peer in peers {
+        let to = node_name(peer.id);
+        if let Err(rejection) = node.group.raft.may_lead(peer.id, RESPONSE_TIMEOUT).await {
+            failures.push(format!("{to}: {rejection}"));
+            continue;
+        }
+        match node.group.transfer_leadership(peer.id, TRANSFER_TIMEOUT).await {
+            Ok(()) => return info!(group = node.group.name(), to, reason, "lead given up"),
+            Err(error) => failures.push(format!("{to}: {error}")),
+        }
+    }
+    node.own::<KeepsLeadership>().0.store(true, Ordering::Relaxed);
+    if is_first {
+        let failures = failures.join("; ");
+        warn!(group = node.group.name(), reason, failures, "lead kept: no other node takes it");
+    }
+}

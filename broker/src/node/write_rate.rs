@@ -1,0 +1,69 @@
+//! How fast this node's log grows. Work that can wait gives way to sends while it grows fast.
+
+use std::num::NonZero;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use store::CommitlogOffset;
+
+/// The rate is the mean over about this time.
+const WINDOW: Duration = Duration::from_millis(500);
+
+/// The rate of one log.
+pub struct WriteRate {
+    cores: u64,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    last: Option<(Duration, CommitlogOffset)>,
+    bytes_per_second: f64,
+}
+
+impl Default for WriteRate {
+    fn default() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, NonZero::get) as u64;
+        Self { cores, state: Mutex::default() }
+    }
+}
+
+impl WriteRate {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The log ends at `end` at the monotonic time `now`.
+    pub fn record(&self, now: Duration, end: CommitlogOffset) {
+        let mut state = self.lock();
+        let Some((then, before)) = state.last.replace((now, end)) else { return };
+        let elapsed = now.saturating_sub(then);
+        let earlier = state.bytes_per_second * WINDOW.saturating_sub(elapsed).as_secs_f64();
+        state.bytes_per_second =
+            (earlier + end.0.saturating_sub(before.0) as f64) / WINDOW.max(elapsed).as_secs_f64();
+    }
+
+    /// Bytes a second, if they exceed `busy_bytes_per_core` for each core. With 0 no rate counts as busy.
+    pub fn if_busy(&self, busy_bytes_per_core: u64) -> Option<NonZero<u64>> {
+        let limit = NonZero::new(busy_bytes_per_core.saturating_mul(self.cores))?;
+        NonZero::new(self.lock().bytes_per_second as u64).filter(|rate| *rate > limit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_busy_while_its_write_rate_is_high() {
+        let growth = WriteRate { cores: 2, state: Mutex::default() };
+        let record = |ms, end| growth.record(Duration::from_millis(ms), CommitlogOffset((1 << 40) + end));
+        record(0, 0);
+        assert_eq!(growth.if_busy(1), None, "what was there at the start does not count");
+        (1..=50).for_each(|tick| record(tick * 100, tick * 1_000));
+        assert!(growth.if_busy(4_000).is_some_and(|rate| (9_990..=10_000).contains(&rate.get())));
+        assert_eq!((growth.if_busy(5_000), growth.if_busy(0)), (None, None));
+        record(6_000, 40_000);
+        assert_eq!(growth.if_busy(1), None, "a log that was cut does not grow");
+    }
+}

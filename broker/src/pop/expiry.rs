@@ -1,0 +1,140 @@
+//! When the time of popped messages is over, by this node's own monotonic clock.
+//!
+//! A handle has the wall clock of whoever led, and wall clocks jump and differ. A node that is level with its group times a
+//! message from the moment it sees that it was popped. Of what it was not there for only the handle is known: its age counts,
+//! but never as more than the whole time, and never as less than nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::state::{LeaseRange, PoppedQueue, Tables};
+
+/// This many are kept at least; beyond, not more than twice as many as there are leases. Most messages are acknowledged long
+/// before their time.
+const PRUNE_THRESHOLD: usize = 1_024;
+/// No time is longer than this.
+const INVISIBLE_TIME_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
+
+/// Messages of one queue that were popped at once.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExpiringRange {
+    pub queue: Arc<PoppedQueue>,
+    /// Queue offset of the first.
+    pub first: i64,
+    /// Queue offset of the last.
+    pub last: i64,
+    /// As their handles say.
+    pub pop_ms: i64,
+}
+
+/// Both clocks, and whether this node sees what its group commits as it does.
+#[derive(Clone, Copy, Debug)]
+pub struct ClockReading {
+    /// Since the process started.
+    pub monotonic: Duration,
+    /// Since the epoch.
+    pub wall_ms: i64,
+    pub is_caught_up: bool,
+}
+
+/// Popped messages by the end of their time.
+#[derive(Default)]
+pub struct ExpiryQueue {
+    /// With a number, for several may end at once.
+    by_time: BTreeMap<(Duration, u64), ExpiringRange>,
+    last_id: u64,
+    /// One copy of each name.
+    queues: BTreeSet<Arc<PoppedQueue>>,
+}
+
+impl ExpiryQueue {
+    /// Messages were handed out, and this node hears of it now.
+    pub fn add(&mut self, leased: LeaseRange, now: ClockReading) {
+        let LeaseRange { queue, first, last, pop_ms, invisible_ms } = leased;
+        let invisible_time = Duration::from_millis(invisible_ms.max(0) as u64).min(INVISIBLE_TIME_MAX);
+        let age_ms = if now.is_caught_up { 0 } else { now.wall_ms.saturating_sub(pop_ms).max(0) };
+        let age = Duration::from_millis(age_ms as u64).min(invisible_time);
+        let queue = self.queues.get(&queue).cloned().unwrap_or_else(|| {
+            let queue = Arc::new(queue);
+            self.queues.insert(Arc::clone(&queue));
+            queue
+        });
+        self.schedule(
+            ExpiringRange { queue, first, last, pop_ms },
+            now.monotonic + invisible_time.saturating_sub(age),
+        );
+    }
+
+    /// These are due at `deadline`.
+    pub fn schedule(&mut self, range: ExpiringRange, deadline: Duration) {
+        self.last_id += 1;
+        self.by_time.insert((deadline, self.last_id), range);
+    }
+
+    /// Takes out messages whose time is over.
+    pub fn pop_expired(&mut self, now: Duration) -> Option<ExpiringRange> {
+        let first = self.by_time.first_entry().filter(|entry| entry.key().0 <= now)?;
+        Some(first.remove())
+    }
+
+    /// Forgets what consumers are done with, once that is most of it.
+    pub fn prune(&mut self, tables: &Tables) {
+        if self.by_time.len() <= PRUNE_THRESHOLD || self.by_time.len() <= 2 * tables.lease_count() {
+            return;
+        }
+        self.by_time.retain(|_, range| {
+            let popped = tables.popped(&range.queue);
+            popped.is_some_and(|popped| {
+                popped.remaining_leases(range.first, range.last, range.pop_ms).next().is_some()
+            })
+        });
+        self.queues.retain(|queue| Arc::strong_count(queue) > 1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn leased(pop_ms: i64, invisible_ms: i64) -> LeaseRange {
+        let queue = PoppedQueue { group: "G".into(), topic: "T".into(), queue_id: 0 };
+        LeaseRange { queue, first: 1, last: 2, pop_ms, invisible_ms }
+    }
+
+    fn now(monotonic_s: u64, wall_ms: i64, is_caught_up: bool) -> ClockReading {
+        ClockReading { monotonic: Duration::from_secs(monotonic_s), wall_ms, is_caught_up }
+    }
+
+    /// When messages come back that were popped at 50,000 for 10 s, and seen at 100 s.
+    fn expiry_s(observed: ClockReading) -> u64 {
+        let mut queue = ExpiryQueue::default();
+        queue.add(leased(50_000, 10_000), observed);
+        (0..1_000).find(|second| queue.pop_expired(Duration::from_secs(*second)).is_some()).unwrap()
+    }
+
+    #[test]
+    fn an_observed_lease_expires_by_the_monotonic_clock() {
+        for wall_ms in [0, 50_000, 900_000] {
+            assert_eq!(expiry_s(now(100, wall_ms, true)), 110, "the wall clock says {wall_ms}");
+        }
+    }
+
+    #[test]
+    fn an_older_lease_expires_by_its_age() {
+        assert_eq!(expiry_s(now(100, 53_000, false)), 107);
+        assert_eq!(expiry_s(now(100, 900_000, false)), 100, "long due");
+        assert_eq!(expiry_s(now(100, 3, false)), 110, "popped by a clock that was ahead");
+    }
+
+    #[test]
+    fn acknowledged_leases_are_pruned() {
+        let mut queue = ExpiryQueue::default();
+        for _ in 0..=PRUNE_THRESHOLD {
+            queue.add(leased(0, i64::MAX), now(0, 0, true));
+        }
+        assert_eq!((queue.by_time.len(), queue.queues.len()), (PRUNE_THRESHOLD + 1, 1));
+        queue.prune(&Tables::default());
+        assert_eq!((queue.by_time.len(), queue.queues.len()), (0, 0));
+    }
+}

@@ -1,0 +1,38 @@
+//! What came of an acknowledgement whose leader did not answer. Asked again, the next leader may say that the consumer's time was
+//! over where it was the first question that ended it, and then the message does not come again.
+
+use std::sync::Arc;
+
+use protocol::command::pop::AckRequest;
+use raft::BoxFuture;
+use remoting::Reply;
+
+use crate::node::Node;
+use crate::pop::ack::parse_receipt;
+use crate::request::execute::wait_for_later_term;
+use crate::request::{Attempt, Request, Resolution, success};
+use crate::state::AckResult;
+
+/// Finds out what came of an acknowledgement.
+pub fn resolve(node: Arc<Node>, request: Arc<Request>, attempt: Attempt) -> BoxFuture<'static, Resolution> {
+    Box::pin(async move {
+        let header = AckRequest::read(&request).map_err(|error| error.to_string());
+        let held = header.and_then(|header| parse_receipt(&header).map_err(|error| error.to_string()));
+        let (queue, held) = match held {
+            Ok(held) => held,
+            Err(error) => return Resolution::Unknown(error),
+        };
+        let remaining = attempt.deadline.saturating_sub(node.monotonic());
+        if tokio::time::timeout(remaining, wait_for_later_term(&node.group, attempt.term)).await.is_err() {
+            return Resolution::Unknown("no other leader in time".to_owned());
+        }
+        let tables = node.group.tables();
+        match tables.popped(&queue) {
+            Some(popped) if popped.is_leased(held) => Resolution::NotApplied,
+            Some(popped) if popped.classify_stale(held) == AckResult::AlreadyAcked => {
+                Resolution::Applied(Reply::from(success(&request)))
+            }
+            _ => Resolution::Unknown("since then the time of the message was over".to_owned()),
+        }
+    })
+}

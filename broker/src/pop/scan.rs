@@ -1,0 +1,121 @@
+//! Looking through one queue for messages that a group can have.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use protocol::message;
+
+use crate::node::Node;
+use crate::pop::check::PopParams;
+use crate::pop::error::PopError;
+use crate::pull::read::{ReadLimits, ReadPlan, plan};
+use crate::pull::read_result::{ReadResult, ReadStatus};
+use crate::pull::types::Filter;
+use crate::state::{PoppedQueue, QueuePop};
+
+/// A stored message, and its queue offset.
+pub struct PoppedMessage {
+    pub offset: i64,
+    pub unit: Bytes,
+}
+
+/// What there is for a group in a queue.
+pub struct QueueScan {
+    /// What is to be handed out, and where the group goes on.
+    pub pop: QueuePop,
+    /// The messages themselves.
+    pub messages: Vec<PoppedMessage>,
+    /// How many more there are, wanted or not.
+    pub rest: i64,
+}
+
+impl QueueScan {
+    /// Whether the log has to know of it.
+    pub fn moves_offset(&self) -> bool {
+        self.pop.expected_offset != Some(self.pop.next)
+    }
+}
+
+/// Where a group goes on in a queue: at its consumer offset. One that is new begins at the first message if the queue still
+/// has it, or if it wants that, else at the last.
+pub fn position(node: &Node, params: &PopParams, queue: &PoppedQueue) -> (Option<i64>, i64) {
+    let PoppedQueue { group, topic, queue_id } = queue;
+    let (min, max) = node.group.queue_ends(topic, *queue_id);
+    let tables = node.group.tables();
+    let known = tables.consumer_offset(group, topic, *queue_id);
+    let starts_at_min =
+        params.from_first || *topic != params.topic || min <= tables.queue_start(topic, *queue_id);
+    let start = if starts_at_min { min } else { (max - 1).max(min) };
+    (known, known.filter(|offset| *offset >= 0).unwrap_or(start))
+}
+
+/// Looks for at most `count` messages. What is to be read may be on the disk only.
+///
+/// # Errors
+/// If queue or log cannot be read, or too many wait for the disk.
+pub async fn scan_queue(
+    node: &Arc<Node>,
+    params: &PopParams,
+    queue: &PoppedQueue,
+    count: i32,
+) -> Result<QueueScan, PopError> {
+    let (known, from) = position(node, params, queue);
+    // A message that comes again was wanted once.
+    let filter = if queue.topic == params.topic { params.filter.clone() } else { Filter::All };
+    let mut result = read_from(node, &filter, queue, from, count).await?;
+    if result.status == ReadStatus::OffsetTooSmall && node.group.lacks_retained_messages() {
+        return Err(PopError::NotProposed("the leader lacks old messages that the group retains".to_owned()));
+    }
+    if matches!(result.status, ReadStatus::OffsetTooSmall | ReadStatus::OffsetOverflowBadly) {
+        result = read_from(node, &filter, queue, result.next, count).await?;
+    }
+    let from = if result.status == ReadStatus::NoMessageInQueue { from } else { result.requested };
+    let next = if result.status == ReadStatus::NoMessageInQueue { from } else { result.next };
+    let rest = (result.max - next).max(0);
+    let messages = split_messages(&result).map_err(|error| PopError::Read(error.to_string()))?;
+    let messages = without_void(node, queue, messages);
+    let offsets = messages.iter().map(|message| message.offset).collect();
+    let pop = QueuePop { queue: queue.clone(), expected_offset: known, from, next, offsets };
+    Ok(QueueScan { pop, messages, rest })
+}
+
+async fn read_from(
+    node: &Arc<Node>,
+    filter: &Filter,
+    queue: &PoppedQueue,
+    from: i64,
+    count: i32,
+) -> Result<ReadResult, PopError> {
+    let queue_read = match plan(&node.group, &queue.topic, queue.queue_id, from) {
+        ReadPlan::Empty(result) => return Ok(result),
+        ReadPlan::Read(queue_read) => queue_read,
+    };
+    let limits = ReadLimits::new(node, count);
+    let result = if queue_read.is_fresh {
+        queue_read.read(&node.group, filter, &limits)
+    } else {
+        let (reader, filter) = (Arc::clone(node), filter.clone());
+        let result = node.readers.run(move || queue_read.read(&reader.group, &filter, &limits)).await;
+        result.ok_or(PopError::TooManyReads)?
+    };
+    result.map_err(|error| PopError::Read(error.to_string()))
+}
+
+/// Each message by itself, without a copy.
+fn split_messages(result: &ReadResult) -> Result<Vec<PoppedMessage>, message::UnitError> {
+    let chunks = result.messages.chunks.iter();
+    let units = chunks.flat_map(|chunk| message::walk(chunk).map(move |unit| (chunk, unit)));
+    let message = |(chunk, unit): (&Bytes, Result<&[u8], message::UnitError>)| {
+        let unit = unit?;
+        Ok(PoppedMessage { offset: message::parse(unit)?.queue_offset, unit: chunk.slice_ref(unit) })
+    };
+    units.map(message).collect()
+}
+
+/// Without those that the group is done with already. In order, what lies behind an open message comes again with it, done or not.
+fn without_void(node: &Node, queue: &PoppedQueue, mut messages: Vec<PoppedMessage>) -> Vec<PoppedMessage> {
+    if let Some(popped) = node.group.tables().popped(queue) {
+        messages.retain(|message| !popped.is_void(message.offset));
+    }
+    messages
+}

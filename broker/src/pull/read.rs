@@ -1,0 +1,228 @@
+//! Reading a consume queue for a pull, in two looks: what there is to read, decided from memory ([`plan`]), and the
+//! reading ([`QueueRead::read`]), which may have to wait for a disk.
+
+use std::io;
+use std::sync::Arc;
+
+use platform::mutants::is_active;
+use store::{ConsumeQueue, QueueOffset, QueueUnit, ReadError};
+
+use crate::node::Node;
+use crate::node::group::Group;
+use crate::pull::matcher::Matcher;
+use crate::pull::read_result::{MessageBatch, ReadResult, ReadStatus};
+use crate::pull::types::Filter;
+use crate::pull::verify::{FRESH_BYTES, QueueReadError, SelectedUnit, append_run, repair_or_report};
+
+/// A filter looks at this many units at least, however few messages are wanted. Source: RocketMQ
+/// `maxFilterMessageSize` 16,000 bytes of 20-byte units.
+const SCAN_UNITS_MIN: i64 = 800;
+/// Data this close to the end of the log, in percent of memory, counts as "in memory". Source: RocketMQ
+/// `accessMessageInMemoryMaxRatio`.
+const IN_MEMORY_PERCENT: u64 = 40;
+
+/// How much one pull may carry.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadLimits {
+    requested_count: u64,
+    memory_count: u64,
+    memory_bytes: u64,
+    disk_count: u64,
+    disk_bytes: u64,
+    scan_units: usize,
+    in_memory_span: u64,
+}
+
+impl ReadLimits {
+    /// From the configuration, for a pull that wants `max_msg_nums` messages.
+    pub fn new(node: &Node, max_msg_nums: i32) -> Self {
+        let config = node.live();
+        let messages = &config.messages;
+        Self {
+            requested_count: max_msg_nums.max(1) as u64,
+            memory_count: messages.pull_count_max_in_memory,
+            memory_bytes: messages.pull_bytes_max_in_memory,
+            disk_count: messages.pull_count_max_on_disk,
+            disk_bytes: messages.pull_bytes_max_on_disk,
+            scan_units: i64::from(max_msg_nums).max(SCAN_UNITS_MIN) as usize,
+            in_memory_span: node.memory_bytes / 100 * IN_MEMORY_PERCENT,
+        }
+    }
+
+    /// Without a filter a pull needs no more units than it may carry.
+    fn units_to_read(&self, filter: &Filter) -> usize {
+        let max_count = self.requested_count.min(self.memory_count.max(self.disk_count)).max(1);
+        if filter.matches_all() { max_count as usize } else { self.scan_units }
+    }
+
+    fn is_full(&self, batch: &MessageBatch, next: &QueueUnit, log_end: u64) -> bool {
+        let lag_bytes = log_end.saturating_sub(next.offset.0);
+        let (count, bytes) = if lag_bytes <= self.in_memory_span {
+            (self.memory_count, self.memory_bytes)
+        } else {
+            (self.disk_count, self.disk_bytes)
+        };
+        batch.count >= self.requested_count.min(count) || batch.bytes + u64::from(next.size) > bytes
+    }
+}
+
+/// What the first look at a queue shows.
+pub enum ReadPlan {
+    /// There is nothing to read, and this is the answer.
+    Empty(ReadResult),
+    /// There is.
+    Read(QueueRead),
+}
+
+/// Part of a queue that is to be read.
+pub struct QueueRead {
+    queue: Arc<ConsumeQueue>,
+    from: i64,
+    min: i64,
+    max: i64,
+    /// All of it was written so lately that it is in memory: reading does not wait for a disk.
+    pub is_fresh: bool,
+}
+
+/// Looks what there is in a queue from `from` on. No file is read.
+pub fn plan(group: &Group, topic: &str, queue_id: i32, from: i64) -> ReadPlan {
+    let empty = |status, next, min, max| {
+        ReadPlan::Empty(ReadResult {
+            status,
+            requested: from,
+            next,
+            min,
+            max,
+            messages: MessageBatch::default(),
+        })
+    };
+    let Some(queue) = group.queues.get(topic, queue_id as u32) else {
+        return empty(ReadStatus::NoMessageInQueue, 0, 0, 0);
+    };
+    let (min, max) = (queue.min().0 as i64, queue.max().0 as i64);
+    if max == 0 {
+        return empty(ReadStatus::NoMessageInQueue, 0, 0, 0);
+    }
+    if from < min {
+        return empty(ReadStatus::OffsetTooSmall, min, min, max);
+    }
+    if from == max {
+        return empty(ReadStatus::OffsetOverflowOne, from, min, max);
+    }
+    if from > max {
+        return empty(ReadStatus::OffsetOverflowBadly, max, min, max);
+    }
+    let fresh_from = group.log.ends().appended.0.saturating_sub(FRESH_BYTES);
+    let is_fresh =
+        queue.offset_lower_bound(QueueOffset(from as u64)).is_some_and(|offset| offset.0 >= fresh_from);
+    ReadPlan::Read(QueueRead { queue, from, min, max, is_fresh })
+}
+
+impl QueueRead {
+    /// Reads the messages. What is damaged in the queue is mended on the way.
+    ///
+    /// # Errors
+    /// If queue or log cannot be read.
+    pub fn read(
+        &self,
+        group: &Group,
+        filter: &Filter,
+        limits: &ReadLimits,
+    ) -> Result<ReadResult, QueueReadError> {
+        match self.read_once(group, filter, limits) {
+            // The log has just been purged, and the queue is about to follow: it does so now.
+            Err(QueueReadError::Log(ReadError::Purged { min, .. })) => {
+                self.queue.trim_below(min)?;
+                self.replan_and_read(group, filter, limits)
+            }
+            Err(QueueReadError::Queue(error)) if is_corruption(&error) => {
+                let error = QueueReadError::Queue(error);
+                let position = first_unreadable(&self.queue, self.from, limits.scan_units);
+                let is_repaired =
+                    position.is_some_and(|position| repair_or_report(group, &self.queue, position, &error));
+                if is_repaired { self.read_once(group, filter, limits) } else { Err(error) }
+            }
+            Err(QueueReadError::Repaired) => self.read_once(group, filter, limits),
+            other => other,
+        }
+    }
+
+    /// Reads after the queue was trimmed, perhaps beyond where this began.
+    fn replan_and_read(
+        &self,
+        group: &Group,
+        filter: &Filter,
+        limits: &ReadLimits,
+    ) -> Result<ReadResult, QueueReadError> {
+        match plan(group, self.queue.topic(), self.queue.queue_id() as i32, self.from) {
+            ReadPlan::Empty(result) => Ok(result),
+            ReadPlan::Read(reading) => reading.read_once(group, filter, limits),
+        }
+    }
+
+    fn read_once(
+        &self,
+        group: &Group,
+        filter: &Filter,
+        limits: &ReadLimits,
+    ) -> Result<ReadResult, QueueReadError> {
+        let Self { queue, from, min, max, .. } = self;
+        let units = queue.read(QueueOffset(*from as u64), limits.units_to_read(filter))?;
+        let log_end = group.log.ends().committed.0;
+        let mut batch = MessageBatch { is_cold: !self.is_fresh, ..MessageBatch::default() };
+        let mut next = *from;
+        let mut run: Vec<SelectedUnit> = Vec::new(); // neighbours in the log
+        let mut damage = None;
+        let mut matcher = Matcher::new(group, filter);
+        for unit in units {
+            if matcher.is_exhausted() {
+                break;
+            }
+            if matcher.accepts(&unit) {
+                // The first message always goes, whatever its size.
+                if batch.count > 0 && limits.is_full(&batch, &unit, log_end) {
+                    break;
+                }
+                let is_adjacent =
+                    run.last().is_none_or(|(_, last)| last.offset.plus(u64::from(last.size)) == unit.offset);
+                if !is_adjacent {
+                    if let Err(failure) = append_run(group, queue, &run, &mut batch) {
+                        damage = Some(failure);
+                        break;
+                    }
+                    run.clear();
+                }
+                batch.count += 1;
+                batch.bytes += u64::from(unit.size);
+                run.push((next, unit));
+            }
+            next += 1;
+        }
+        if damage.is_none() {
+            damage = append_run(group, queue, &run, &mut batch).err();
+        }
+        if let Some((position, error)) = damage {
+            let is_purged = matches!(error, QueueReadError::Log(ReadError::Purged { .. }));
+            let is_repaired = !is_purged && repair_or_report(group, queue, position, &error);
+            if batch.count == 0 {
+                return Err(if is_repaired { QueueReadError::Repaired } else { error });
+            }
+            next = position;
+        }
+        if is_active("pull-skips") && batch.count > 0 && next % 16 == 0 {
+            next += 1;
+        }
+        let status = if batch.count > 0 { ReadStatus::Found } else { ReadStatus::NoMatchedMessage };
+        Ok(ReadResult { status, requested: *from, next, min: *min, max: *max, messages: batch })
+    }
+}
+
+/// The first unit at or behind `offset` that cannot be read.
+fn first_unreadable(queue: &ConsumeQueue, offset: i64, count: usize) -> Option<i64> {
+    (offset..offset + count as i64).find(|position| queue.unit(QueueOffset(*position as u64)).is_err())
+}
+
+/// A unit that was never written, or a file that ends too early.
+fn is_corruption(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
+}

@@ -1,0 +1,376 @@
+//! Where a request is done: here, or at the leader; and what is done where a leader is lost with it.
+//!
+//! While the lead changes hands it is looked again, for [`LEADER_TIMEOUT`] at most: nothing has been done then, so nothing is
+//! doubled. With no leader in sight the client is told so, so that its own next attempt is not eaten by waiting. A change waits
+//! longer, for [`FORWARD_TIMEOUT`]: it is mostly a tool that asks for one, and tools do not try again.
+
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use platform::mutants::is_active;
+use protocol::{Command, ResponseCode as code};
+use raft::node_name;
+use tracing::debug;
+
+use crate::node::Node;
+use crate::node::group::Group;
+use crate::node::leader::{LEADER_TIMEOUT, LeaderLocation, locate_leader};
+use crate::request::forward::{FORWARD_TIMEOUT, ForwardOutcome, forward, is_not_leader, not_leader};
+use crate::request::{
+    Attempt, HandlerFn, HandlerResult, HandlerSpec, Origin, RebuildResponse, Request, RequestError,
+    Resolution, Response, ResponseSink, RetryPolicy, ServedBy, error_response, success, unknown_outcome,
+};
+
+use crate::state::{AppliedChanges, ChangeStatus};
+
+/// How soon it is looked again who leads.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Has a request done, and answers it.
+pub fn execute(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
+    let (spec, request) = assign_sequence(node, spec, request);
+    let is_local = spec.served_by == ServedBy::AnyNode || node.group.is_ready();
+    if is_local && request.is_pinned && request.term != Some(node.group.views.borrow().term) {
+        return respond_with_error(spec, &request, RequestError::NotLeader, sink);
+    }
+    if !is_local {
+        platform::spawn(execute_remote(Arc::clone(node), spec, request, sink));
+        return;
+    }
+    if !spec.reads_disk {
+        return run_handler(node, spec, request, sink);
+    }
+    let Some(slot) = node.lookups.reserve() else {
+        let remark = "too many requests that read old messages wait for the disk";
+        return sink.send(error_response(&request, code::SYSTEM_BUSY, remark));
+    };
+    let node = Arc::clone(node);
+    slot.read(move || run_handler(&node, spec, request, sink));
+}
+
+/// Gives the change that a client of this node asks for its number.
+fn assign_sequence(node: &Node, mut spec: HandlerSpec, mut request: Request) -> (HandlerSpec, Request) {
+    if let RetryPolicy::BySequence(_, fallback) = spec.retry
+        && request.change.is_none()
+    {
+        if node.group.supports_sequences() && matches!(request.origin, Origin::Client(_)) {
+            request.change = Some(Arc::new(node.own::<Arc<AppliedChanges>>().register()));
+        } else {
+            spec.retry = *fallback;
+        }
+    }
+    (spec, request)
+}
+
+/// Does it here, as far as that goes without waiting.
+fn run_handler(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
+    let (request, attempt) = bind_to_term(node, spec, request);
+    match spec.handler {
+        HandlerFn::Deferred(handler) => handler(node, request, sink),
+        HandlerFn::Sync(handler) => {
+            let result = handler(node, &request);
+            finish(node, spec, &Arc::new(request), attempt, result, sink);
+        }
+        HandlerFn::Async(handler) => {
+            let request = Arc::new(request);
+            let mut future = handler(Arc::clone(node), Arc::clone(&request));
+            if let Poll::Ready(result) = future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+                return finish(node, spec, &request, attempt, result, sink);
+            }
+            let node = Arc::clone(node);
+            platform::spawn(async move {
+                let result = future.await;
+                finish(&node, spec, &request, attempt, result, sink);
+            });
+        }
+    }
+}
+
+/// A request that the leader answers is of the term in which it is done.
+fn bind_to_term(node: &Node, spec: HandlerSpec, mut request: Request) -> (Request, Option<Attempt>) {
+    if spec.served_by == ServedBy::AnyNode {
+        return (request, None);
+    }
+    let (applied_index, serving_term) = {
+        let view = node.group.views.borrow();
+        (view.applied_index, view.serving_term())
+    };
+    request.term = request.term.or(serving_term);
+    let deadline = node.monotonic() + FORWARD_TIMEOUT;
+    let attempt = request.term.map(|term| Attempt { term, applied_index, deadline });
+    (request, attempt)
+}
+
+/// Answers what was done, or goes on where this node lost the lead.
+fn finish(
+    node: &Arc<Node>,
+    spec: HandlerSpec,
+    request: &Arc<Request>,
+    attempt: Option<Attempt>,
+    result: HandlerResult,
+    sink: ResponseSink,
+) {
+    let is_forwarded = matches!(request.origin, Origin::Peer(_));
+    let error = match result {
+        Ok(response) => return sink.respond(response),
+        // Whoever forwarded it goes on: two nodes that each take the other for the leader could loop.
+        Err(error) if is_forwarded || request.is_pinned => error,
+        Err(RequestError::NotLeader)
+            if !matches!(spec.retry, RetryPolicy::Never)
+                && node.monotonic() < request.received_at + leader_timeout(request) =>
+        {
+            let (node, request) = (Arc::clone(node), for_retry(request));
+            platform::spawn(async move {
+                // What is known of who leads may be a moment old.
+                tokio::time::sleep(POLL_INTERVAL).await;
+                execute_remote(node, spec, request, sink).await;
+            });
+            return;
+        }
+        Err(RequestError::Unknown(reason))
+            if !matches!(spec.retry, RetryPolicy::Never | RetryPolicy::IfNotApplied) =>
+        {
+            let (node, request) = (Arc::clone(node), Arc::clone(request));
+            platform::spawn(async move {
+                match resolve(&node, &request, spec.retry, attempt).await {
+                    Resolution::Applied(reply) => sink.send(reply),
+                    Resolution::NotApplied => execute_remote(node, spec, for_retry(&request), sink).await,
+                    Resolution::Unknown(_) => sink.send(unknown_outcome(&request, &reason)),
+                }
+            });
+            return;
+        }
+        Err(error) => error,
+    };
+    respond_with_error(spec, request, error, sink);
+}
+
+/// The same request, for another leader.
+fn for_retry(request: &Request) -> Request {
+    Request { term: request.term.filter(|_| request.is_pinned), ..request.clone() }
+}
+
+fn respond_with_error(spec: HandlerSpec, request: &Request, error: RequestError, sink: ResponseSink) {
+    match error {
+        // The proxy asks the next leader for the outcome.
+        RequestError::NotLeader | RequestError::Unknown(_) if request.is_pinned => {
+            respond_with_error(spec, request, RequestError::Disconnect, sink);
+        }
+        // The proxy keeps every request until it is answered, also one that its client sent one-way.
+        RequestError::NoResponse if request.is_pinned => sink.send(success(request)),
+        // Only of what the leader changes it is said that nothing came of it.
+        RequestError::Rejected(rejection)
+            if spec.served_by == ServedBy::AnyNode || rejection.code == code::SUCCESS =>
+        {
+            sink.send(error_response(request, rejection.code, rejection.remark));
+        }
+        RequestError::Rejected(rejection) => {
+            sink.send(error_response(request, rejection.code, rejection.remark).with("outcome", "none"));
+        }
+        RequestError::NotLeader => sink.send(not_leader(request)),
+        RequestError::Unknown(reason) => sink.send(unknown_outcome(request, &reason)),
+        RequestError::NoResponse => drop(sink),
+        RequestError::Disconnect => {
+            drop(sink);
+            if let Origin::Client(connection) = &request.origin {
+                connection.displace();
+            }
+        }
+    }
+}
+
+/// What came of a request that a leader took and did not answer.
+async fn resolve(
+    node: &Arc<Node>,
+    request: &Arc<Request>,
+    policy: RetryPolicy,
+    attempt: Option<Attempt>,
+) -> Resolution {
+    match (policy, attempt) {
+        (RetryPolicy::Idempotent, _) => Resolution::NotApplied,
+        (RetryPolicy::SearchLog(_) | RetryPolicy::BySequence(..), _) if is_active("sent-again-unasked") => {
+            Resolution::NotApplied
+        }
+        (RetryPolicy::BySequence(rebuild_response, _), Some(attempt)) => {
+            resolve_by_sequence(node, request, rebuild_response, attempt).await
+        }
+        (RetryPolicy::SearchLog(search), Some(attempt)) => {
+            search(Arc::clone(node), Arc::clone(request), attempt).await
+        }
+        _ => Resolution::Unknown(String::new()),
+    }
+}
+
+/// What came of a change, by its number.
+async fn resolve_by_sequence(
+    node: &Node,
+    request: &Request,
+    rebuild_response: RebuildResponse,
+    attempt: Attempt,
+) -> Resolution {
+    let remaining = attempt.deadline.saturating_sub(node.monotonic());
+    if tokio::time::timeout(remaining, wait_for_later_term(&node.group, attempt.term)).await.is_err() {
+        return Resolution::Unknown("no other leader in time".to_owned());
+    }
+    match request.change.as_ref().map_or(ChangeStatus::Unknown, |change| change.status()) {
+        ChangeStatus::Applied(values) => rebuild_response(request, &values).map_or_else(
+            || Resolution::Unknown("it was made, and its outcome cannot be read".to_owned()),
+            |response| Resolution::Applied(response.into()),
+        ),
+        ChangeStatus::NotApplied => Resolution::NotApplied,
+        ChangeStatus::Unknown => {
+            Resolution::Unknown("this node was away when the lead changed hands".to_owned())
+        }
+    }
+}
+
+/// Has a request done that only the leader may answer, from a node that does not lead.
+async fn execute_remote(node: Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
+    let request = Arc::new(if spec.forwards_client_id { with_client_id(&node, request) } else { request });
+    match forward_until_resolved(&node, spec, &request).await {
+        Ok(Some(response)) => sink.respond(response),
+        // This node leads after all.
+        Ok(None) => execute(&node, spec, for_retry(&request), sink),
+        Err(error) => respond_with_error(spec, &request, error, sink),
+    }
+}
+
+/// How long a leader is looked for.
+fn leader_timeout(request: &Request) -> Duration {
+    if request.change.is_some() { FORWARD_TIMEOUT } else { LEADER_TIMEOUT }
+}
+
+/// What the leader answers; `None` if that is this node.
+async fn forward_until_resolved(
+    node: &Arc<Node>,
+    spec: HandlerSpec,
+    request: &Arc<Request>,
+) -> Result<Option<Response>, RequestError> {
+    let mut deadline = request.received_at + leader_timeout(request);
+    loop {
+        let remaining = deadline.saturating_sub(node.monotonic());
+        let applied_index = node.group.views.borrow().applied_index;
+        match locate_leader(&node.group, remaining).await {
+            LeaderLocation::Local => return Ok(None),
+            LeaderLocation::Remote(_) if request.is_pinned || matches!(request.origin, Origin::Peer(_)) => {
+                return Err(RequestError::NotLeader);
+            }
+            LeaderLocation::Remote(leader) => {
+                match forward(
+                    &node.group,
+                    leader,
+                    request.origin.client(),
+                    request,
+                    request.ticket().sequence,
+                )
+                .await
+                {
+                    ForwardOutcome::Reply(reply) if !is_not_leader(&reply) => return Ok(Some(reply.into())),
+                    ForwardOutcome::Reply(_) => {}
+                    ForwardOutcome::Accepted => return Err(RequestError::NoResponse),
+                    ForwardOutcome::NotApplied(reason) => {
+                        debug!(code = request.code, leader = node_name(leader.node), reason, "not forwarded");
+                    }
+                    ForwardOutcome::Unknown { reason, is_term_bound } => {
+                        // The client waits, and its request is not lost yet.
+                        deadline = request.received_at + FORWARD_TIMEOUT;
+                        let attempt =
+                            is_term_bound.then_some(Attempt { term: leader.term, applied_index, deadline });
+                        match resolve(node, request, spec.retry, attempt).await {
+                            Resolution::Applied(reply) => return Ok(Some(reply.into())),
+                            Resolution::NotApplied => {}
+                            Resolution::Unknown(detail) if detail.is_empty() => {
+                                return Err(RequestError::Unknown(reason));
+                            }
+                            Resolution::Unknown(detail) => {
+                                return Err(RequestError::Unknown(format!("{reason}; {detail}")));
+                            }
+                        }
+                    }
+                }
+            }
+            LeaderLocation::Unknown => {}
+        }
+        if node.monotonic() >= deadline {
+            return Err(RequestError::NotLeader);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// What a node hears that asks the leader for a word which only that may give.
+pub enum LeaderQuery {
+    /// This node leads itself.
+    Local,
+    /// The leader's answer.
+    Response(Command),
+    /// Nobody gives it in time.
+    Unavailable,
+}
+
+/// Asks the leader, and the next one if it does not answer, for `timeout` at most. `command` changes nothing. `is_final`: any other reply is
+/// none.
+pub async fn query_leader(
+    node: &Node,
+    origin: &Origin,
+    command: &Command,
+    timeout: Duration,
+    is_final: impl Fn(&Command) -> bool,
+) -> LeaderQuery {
+    let deadline = node.monotonic() + timeout;
+    loop {
+        let remaining = deadline.saturating_sub(node.monotonic());
+        match (locate_leader(&node.group, remaining).await, origin) {
+            (LeaderLocation::Local, _) => return LeaderQuery::Local,
+            // Forwarded once already.
+            (_, Origin::Peer(_)) => return LeaderQuery::Unavailable,
+            (LeaderLocation::Remote(leader), Origin::Client(connection)) => {
+                let forwarded = forward(&node.group, leader, connection.peer(), command, None).await;
+                if let ForwardOutcome::Reply(reply) = forwarded
+                    && is_final(&reply)
+                {
+                    return LeaderQuery::Response(reply);
+                }
+            }
+            (LeaderLocation::Unknown, _) => {}
+        }
+        if node.monotonic() >= deadline {
+            return LeaderQuery::Unavailable;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Field by which a node that does not lead tells the leader which client a request is from.
+const CLIENT_ID: &str = "clientId";
+
+fn with_client_id(node: &Node, request: Request) -> Request {
+    let Some(client_id) = client_id_of(node, &request) else { return request };
+    Request { command: request.command.with(CLIENT_ID, client_id), ..request }
+}
+
+/// The member of its consumer group that a request is from, if it is known.
+pub fn client_id_of(node: &Node, request: &Request) -> Option<String> {
+    let group = request.ext.get("consumerGroup").unwrap_or_default();
+    match &request.origin {
+        Origin::Client(connection) => node.clients().consumers.client_id(group, connection.id()),
+        Origin::Peer(_) => request.ext.get(CLIENT_ID).map(str::to_owned),
+    }
+}
+
+/// Returns the log index of the first entry of a term after `term`, once it is committed and applied here.
+pub async fn wait_for_later_term(group: &Group, term: u64) -> u64 {
+    let mut views = group.raft.views();
+    loop {
+        let applied = views.borrow_and_update().applied_index;
+        let starts = group.log.term_starts();
+        let later = starts.iter().find(|start| start.term > term && start.log_index <= applied);
+        if let Some(later) = later {
+            return later.log_index;
+        }
+        if views.changed().await.is_err() {
+            std::future::pending::<()>().await; // this node is stopped, and nobody waits for long
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! Sends that another node took from its clients, for the log of this one, which leads.
+//!
+//! One task a node takes its frames in the order of their numbers, each once, over whichever connection they come. A frame that comes
+//! again gets the answer of the first time.
+//!
+//! The tasks live on the Raft node's own thread, where the frames come from, the log is written, and the answers leave: on a machine
+//! whose processors are busy each change of threads costs more than reading a frame, which is small or one message.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use platform::mutants::is_active;
+use platform::watch;
+use raft::{BoxFuture, NodeId, ProposeError, node_name};
+use store::codec;
+use tokio::sync::{mpsc, oneshot};
+use tracing::warn;
+
+use crate::node::Node;
+use crate::request::Rejection;
+use crate::send::dedup::Duplicate;
+use crate::send::outcome::no_leader;
+use crate::send::propose::{self, InFlightProposal, SendPlan, overloaded, to_rejection};
+use crate::send::submit::CAPACITY_TIMEOUT;
+use crate::send::unit::SendPayload;
+use crate::send::wire::{self, FrameHeader, FrameResponse, SendOutcome};
+
+/// How soon it is tried again whether there is room.
+pub const CAPACITY_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// A frame, and who waits for the answer.
+struct IncomingFrame {
+    frame: Bytes,
+    reply: oneshot::Sender<Bytes>,
+}
+
+/// The tasks that take frames, by the node that they come from.
+#[derive(Default)]
+pub struct ForwardedSends(Mutex<BTreeMap<NodeId, mpsc::UnboundedSender<IncomingFrame>>>);
+
+impl ForwardedSends {
+    /// Takes a frame of another node. To be called in the order in which the frames of a connection come.
+    pub fn accept(&self, node: &Arc<Node>, from: NodeId, frame: Bytes) -> BoxFuture<'static, Bytes> {
+        let (reply, response) = oneshot::channel();
+        {
+            let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let task = tasks.entry(from).or_insert_with(|| {
+                let (frames, receiver) = mpsc::unbounded_channel(); // bounded by the calls of a connection
+                platform::spawn(serve_peer(Arc::downgrade(node), from, receiver));
+                frames
+            });
+            let _ = task.send(IncomingFrame { frame, reply }); // the node may be on its way down
+        }
+        Box::pin(async move { response.await.unwrap_or_else(|_| encode(&FrameResponse::NotAccepted)) })
+    }
+}
+
+fn encode(response: &FrameResponse) -> Bytes {
+    // Larger than a frame may be it cannot get: then it is found in the log, after this term.
+    let unresolved = || codec::encode(&FrameResponse::Unresolved).unwrap_or_default();
+    Bytes::from(codec::encode(response).unwrap_or_else(|_| unresolved()))
+}
+
+async fn serve_peer(node: Weak<Node>, from: NodeId, mut receiver: mpsc::UnboundedReceiver<IncomingFrame>) {
+    let mut log = AcceptedFrames::default();
+    while let Some(IncomingFrame { frame, reply }) = receiver.recv().await {
+        let Some(node) = node.upgrade() else { return };
+        let response = match wire::decode_frame(&frame) {
+            Ok((head, sends)) => log.accept(&node, &head, sends).await,
+            Err(error) => {
+                warn!(from = node_name(from), %error, "sends of another node not understood");
+                FrameReply::Ready(FrameResponse::NotAccepted)
+            }
+        };
+        match response {
+            FrameReply::Ready(response) => drop(reply.send(encode(&response))), // it may have hung up
+            FrameReply::Pending(mut response) => drop(platform::spawn(async move {
+                let response =
+                    response.wait_for(Option::is_some).await.ok().and_then(|response| response.clone());
+                let _ = reply.send(response.unwrap_or_else(|| encode(&FrameResponse::Unresolved)));
+            })),
+        }
+    }
+}
+
+type Pending = watch::Receiver<Option<Bytes>>;
+
+enum FrameReply {
+    Ready(FrameResponse),
+    Pending(Pending),
+}
+
+/// What was taken of a node in one term.
+#[derive(Default)]
+struct AcceptedFrames {
+    term: u64,
+    /// By run: a node that was started anew begins a new one.
+    runs: BTreeMap<u64, RunState>,
+}
+
+struct RunState {
+    /// Number of the last send that was taken.
+    last_sequence: u64,
+    /// By the number of a frame's first send.
+    responses: VecDeque<(u64, Pending)>,
+}
+
+impl AcceptedFrames {
+    async fn accept(&mut self, node: &Arc<Node>, head: &FrameHeader, sends: Vec<SendPayload>) -> FrameReply {
+        if head.term > self.term {
+            *self = Self { term: head.term, runs: BTreeMap::new() };
+        }
+        if head.term < self.term {
+            return FrameReply::Ready(FrameResponse::NotAccepted);
+        }
+        let run = self
+            .runs
+            .entry(head.run_id)
+            .or_insert_with(|| RunState { last_sequence: 0, responses: VecDeque::new() });
+        run.responses.retain(|(first, _)| *first >= head.resolved_below);
+        if head.first <= run.last_sequence && !is_active("sent-again-in-term") {
+            let response = run.responses.iter().find(|(first, _)| *first == head.first);
+            return response.map_or(FrameReply::Ready(FrameResponse::Unresolved), |(_, response)| {
+                FrameReply::Pending(response.clone())
+            });
+        }
+        if head.previous != run.last_sequence && !is_active("sent-again-in-term") {
+            return FrameReply::Ready(FrameResponse::NotAccepted);
+        }
+        let proposed =
+            if head.is_expired { Some((Vec::new(), None)) } else { propose_all(node, head, &sends).await };
+        let Some((plans, proposed)) = proposed else { return FrameReply::Ready(FrameResponse::NotAccepted) };
+        run.last_sequence = head.last;
+        let (sender, receiver) = watch::channel(None);
+        run.responses.push_back((head.first, receiver.clone()));
+        if head.is_expired {
+            let rejected = (head.first..=head.last).map(|_| no_leader().into()).collect();
+            sender.send_replace(Some(encode(&FrameResponse::Completed(rejected))));
+            return FrameReply::Pending(receiver);
+        }
+        let (node, term) = (Arc::clone(node), head.term);
+        platform::spawn(async move {
+            let response = await_outcomes(&node, term, sends, plans, proposed).await;
+            sender.send_replace(Some(encode(&response)));
+        });
+        FrameReply::Pending(receiver)
+    }
+}
+
+/// Proposes a frame's sends; `None` if this node does not serve their term.
+async fn propose_all(
+    node: &Arc<Node>,
+    head: &FrameHeader,
+    sends: &[SendPayload],
+) -> Option<(Vec<SendPlan>, Option<InFlightProposal>)> {
+    let deadline = node.monotonic() + CAPACITY_TIMEOUT;
+    loop {
+        if node.group.serving_term() != Some(head.term) || !node.group.supports_sequences() {
+            return None;
+        }
+        let mut builder = propose::build(node, head.term, sends.iter());
+        let rejection = match builder.propose(node, head.term, Some((head.run_id, head.first))) {
+            Ok(proposed) => return Some((builder.plan, proposed)),
+            // Nothing of the same node overtakes it meanwhile.
+            Err(ProposeError::Overloaded) if node.monotonic() < deadline => {
+                tokio::time::sleep(CAPACITY_POLL_INTERVAL).await;
+                continue;
+            }
+            Err(error) => to_rejection(&error)?,
+        };
+        return Some((sends.iter().map(|_| SendPlan::Reject(rejection.clone())).collect(), None));
+    }
+}
+
+/// What became of the sends.
+async fn await_outcomes(
+    node: &Arc<Node>,
+    term: u64,
+    sends: Vec<SendPayload>,
+    plans: Vec<SendPlan>,
+    proposed: Option<InFlightProposal>,
+) -> FrameResponse {
+    let committed = match proposed {
+        Some(proposed) => proposed.committed(node).await.map(Some),
+        None => Ok(None),
+    };
+    let (mut committed, rejection) = match committed {
+        Ok(committed) => (committed, overloaded()),
+        Err(error) => match propose::to_rejection_in_term(node, term, &error).await {
+            Some(rejection) => (None, rejection),
+            None => return FrameResponse::Unresolved,
+        },
+    };
+    let mut outcomes = Vec::with_capacity(sends.len());
+    for (send, plans) in sends.iter().zip(plans) {
+        outcomes.push(match plans {
+            SendPlan::Store(staged) => match &mut committed {
+                Some(committed) => SendOutcome::stored(send, staged.commit(node, committed)),
+                None => reject(*staged, &rejection),
+            },
+            SendPlan::Reject(rejection) => rejection.into(),
+            SendPlan::Duplicate(duplicate) => resolve_duplicate(node, send, duplicate).await,
+        });
+    }
+    FrameResponse::Completed(outcomes)
+}
+
+fn reject(staged: propose::StagedSend, rejection: &Rejection) -> SendOutcome {
+    staged.reject(rejection);
+    rejection.clone().into()
+}
+
+async fn resolve_duplicate(node: &Arc<Node>, send: &SendPayload, duplicate: Duplicate) -> SendOutcome {
+    match duplicate.resolve(node, send).await {
+        Ok(Some(ack)) => SendOutcome::stored(send, ack),
+        Ok(None) => SendOutcome::Resubmit,
+        Err(error) => SendOutcome::failed(error),
+    }
+}

@@ -1,0 +1,251 @@
+//! Sends pass the gate: to this node's own log where it leads, to the leader else, and nowhere while it is not known who leads.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::ResponseCode as code;
+use raft::ProposeError;
+
+use crate::node::Node;
+use crate::node::group::Group;
+use crate::node::leader::{LEADER_TIMEOUT, Leader};
+use crate::request::execute::execute;
+use crate::request::forward::FORWARD_TIMEOUT;
+use crate::request::{Rejection, Request, ResponseSink};
+use crate::send::PendingSend;
+use crate::send::dedup::Duplicate;
+use crate::send::outcome::overtaken;
+use crate::send::probe::{self, LaneAction};
+use crate::send::propose::{self, InFlightProposal, SendPlan, StagedSend, to_rejection};
+use crate::send::sequencer::Sequencer;
+use crate::send::sequencer::{EncodedBundle, QueuedBundle, WaitReason};
+use crate::send::{unsequenced, wire};
+
+/// So long a send waits for room at the leader before it is refused.
+pub const CAPACITY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Where sends go now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SendTarget {
+    /// Into the log of this node, which leads that term.
+    Local(u64),
+    /// To another node.
+    Remote(Leader),
+    /// Nobody is known who takes them.
+    Unknown,
+}
+
+/// Where sends go now.
+pub fn send_target(group: &Group) -> SendTarget {
+    let view = group.views.borrow();
+    if let Some(term) = view.serving_term() {
+        return SendTarget::Local(term);
+    }
+    let other = view.leader.filter(|leader| *leader != group.node_id());
+    other.map_or(SendTarget::Unknown, |node| SendTarget::Remote(Leader { node, term: view.term }))
+}
+
+/// Takes one send by itself.
+pub fn accept_one(node: &Arc<Node>, request: Request, sink: ResponseSink) {
+    if node.group.supports_sequences() {
+        accept(node, PendingSend::decode(request, sink).into_iter().collect());
+    } else {
+        let token = Arc::clone(&node.own::<Sequencer>().legacy_sends);
+        execute(node, unsequenced::SPEC, request, sink.with_token(token));
+    }
+}
+
+/// Takes sends that came one after the other over one connection, in this order. They are answered when it is known what became of each.
+pub fn accept(node: &Arc<Node>, sends: Vec<PendingSend>) {
+    let Some(client) = sends.first().map(|send| send.payload.client) else { return };
+    proceed(node, client, node.own::<Sequencer>().lanes.enter(node, client, sends));
+}
+
+/// Handles a send that looked like a duplicate to the leader and is not one, which happens if this node had not yet applied its key. It is
+/// submitted again unless that could store it behind a later send of its connection.
+pub fn resubmit(node: &Arc<Node>, send: PendingSend) {
+    let client = send.payload.client;
+    match node.own::<Sequencer>().lanes.reenter(send) {
+        Ok(next) => proceed(node, client, next),
+        Err(send) => send.reject(node, overtaken()),
+    }
+}
+
+fn proceed(node: &Arc<Node>, client: SocketAddr, next: LaneAction) {
+    match next {
+        LaneAction::Submit(sends) => submit_or_queue(node, sends),
+        LaneAction::Drain => {
+            let node = Arc::clone(node);
+            platform::spawn(async move {
+                while let Some(round) = node.own::<Sequencer>().lanes.next_round(client) {
+                    probe::run_round(&node, round, |sends| submit_or_queue(&node, sends)).await;
+                }
+            });
+        }
+        LaneAction::Wait => {}
+    }
+}
+
+/// Passes sends through the gate, or queues them until it opens.
+fn submit_or_queue(node: &Arc<Node>, sends: Vec<PendingSend>) {
+    let Some(received_at) = sends.first().map(|send| send.received_at) else { return };
+    let Err((sends, reason)) = try_submit(node, sends, false) else { return };
+    let timeout = match reason {
+        WaitReason::Closed => LEADER_TIMEOUT,
+        WaitReason::Overloaded => CAPACITY_TIMEOUT,
+    };
+    node.own::<Sequencer>().lock().enqueue(QueuedBundle { sends, reason, deadline: received_at + timeout });
+    node.own::<Sequencer>().settle_wakeup.notify_one();
+}
+
+/// Lets sends pass if they may. `is_dequeued`: their turn has come.
+///
+/// # Errors
+/// With the sends, and why they may not.
+pub fn try_submit(
+    node: &Arc<Node>,
+    sends: Vec<PendingSend>,
+    is_dequeued: bool,
+) -> Result<(), (Vec<PendingSend>, WaitReason)> {
+    match send_target(&node.group) {
+        SendTarget::Local(term) => submit_local(node, term, sends, is_dequeued),
+        SendTarget::Remote(leader) => submit_remote(node, leader.term, sends, is_dequeued),
+        SendTarget::Unknown => Err((sends, WaitReason::Closed)),
+    }
+}
+
+fn submit_remote(
+    node: &Arc<Node>,
+    term: u64,
+    sends: Vec<PendingSend>,
+    is_dequeued: bool,
+) -> Result<(), (Vec<PendingSend>, WaitReason)> {
+    let bytes = match wire::encode_bundle(sends.iter().map(|send| &send.payload)) {
+        Ok(bytes) => bytes,
+        // Larger than any entry may be.
+        Err(error) => {
+            let rejection = Rejection::new(code::MESSAGE_ILLEGAL, error.to_string());
+            for send in sends {
+                send.reject(node, rejection.clone());
+            }
+            return Ok(());
+        }
+    };
+    let stored_bytes = sends.iter().map(|send| send.payload.estimated_bytes()).sum();
+    let sequencer = &node.own::<Sequencer>();
+    let mut state = sequencer.lock();
+    if !sequencer.admits(&mut state, term, is_dequeued) {
+        return Err((sends, WaitReason::Closed));
+    }
+    let deadline = sends.first().map_or(Duration::ZERO, |send| send.received_at) + FORWARD_TIMEOUT;
+    state.assign(sends, Some(EncodedBundle { bytes, stored_bytes }), deadline);
+    drop(state);
+    sequencer.forward_wakeup.notify_one();
+    Ok(())
+}
+
+fn submit_local(
+    node: &Arc<Node>,
+    term: u64,
+    sends: Vec<PendingSend>,
+    is_dequeued: bool,
+) -> Result<(), (Vec<PendingSend>, WaitReason)> {
+    let mut builder = propose::build(node, term, sends.iter().map(|send| &send.payload));
+    let staged = respond_to_unstaged(node, sends, &mut builder.plan);
+    let sequencer = &node.own::<Sequencer>();
+    let mut state = sequencer.lock();
+    if !staged.is_empty() && !sequencer.admits(&mut state, term, is_dequeued) {
+        return Err((staged, WaitReason::Closed));
+    }
+    let proposed =
+        match builder.propose(node, term, Some((sequencer.applied.run_id(), state.next_sequence()))) {
+            Ok(Some(proposed)) => proposed,
+            Ok(None) => return Ok(()),
+            Err(ProposeError::Overloaded) => return Err((staged, WaitReason::Overloaded)),
+            Err(error) => {
+                let Some(rejection) = to_rejection(&error) else { return Err((staged, WaitReason::Closed)) };
+                drop(state);
+                for send in staged {
+                    send.reject(node, rejection.clone());
+                }
+                return Ok(());
+            }
+        };
+    let timeout = Duration::from_millis(node.live().storage.sync_flush_timeout_ms);
+    let first = state.assign(staged, None, node.monotonic() + timeout);
+    drop(state);
+    let node = Arc::clone(node);
+    platform::spawn(async move { await_commit(&node, term, first, proposed, builder.plan).await });
+    Ok(())
+}
+
+/// Answers those that are not stored, and takes them out of both.
+fn respond_to_unstaged(
+    node: &Arc<Node>,
+    sends: Vec<PendingSend>,
+    each: &mut Vec<SendPlan>,
+) -> Vec<PendingSend> {
+    if each.iter().all(|plan| matches!(plan, SendPlan::Store(_))) {
+        return sends;
+    }
+    let mut staged = Vec::with_capacity(sends.len());
+    for (send, one) in sends.into_iter().zip(std::mem::take(each)) {
+        match one {
+            SendPlan::Store(_) => {
+                staged.push(send);
+                each.push(one);
+            }
+            SendPlan::Reject(rejection) => send.reject(node, rejection),
+            SendPlan::Duplicate(duplicate) => {
+                drop(platform::spawn(resolve_duplicate(Arc::clone(node), send, duplicate)))
+            }
+        }
+    }
+    staged
+}
+
+/// Answers sends that this node proposed in `term`, if it can be said what became of them: else `settle.rs` does, after the term.
+async fn await_commit(
+    node: &Arc<Node>,
+    term: u64,
+    first: u64,
+    proposed: InFlightProposal,
+    plans: Vec<SendPlan>,
+) {
+    let sequencer = &node.own::<Sequencer>();
+    match proposed.committed(node).await {
+        Ok(mut committed) => {
+            let last = first + plans.len() as u64 - 1;
+            let mut sends = sequencer.complete(first, Some(last)).unwrap_or_default().into_iter();
+            // Each of them, also where nobody waits for the answer any more.
+            let responses = staged(plans).filter_map(|staged| {
+                let ack = staged.commit(node, &mut committed);
+                Some(sends.next()?.into_ack(node, &ack))
+            });
+            ResponseSink::send_all(responses);
+        }
+        Err(error) => {
+            let rejection = propose::to_rejection_in_term(node, term, &error).await;
+            let Some(rejection) = rejection else { return sequencer.settle_wakeup.notify_one() };
+            staged(plans).for_each(|staged| staged.reject(&rejection));
+            let sends = sequencer.complete(first, None).unwrap_or_default();
+            for send in sends {
+                send.reject(node, rejection.clone());
+            }
+        }
+    }
+}
+
+fn staged(plan: Vec<SendPlan>) -> impl Iterator<Item = Box<StagedSend>> {
+    plan.into_iter().filter_map(|plan| if let SendPlan::Store(staged) = plan { Some(staged) } else { None })
+}
+
+/// Answers a message that was sent before.
+async fn resolve_duplicate(node: Arc<Node>, send: PendingSend, duplicate: Duplicate) {
+    match duplicate.resolve(&node, &send.payload).await {
+        Ok(Some(ack)) => send.acknowledge(&node, &ack),
+        Ok(None) => resubmit(&node, send),
+        Err(error) => send.fail(&node, error),
+    }
+}

@@ -1,0 +1,93 @@
+//! Sends in a group with a member that knows no numbers of them: each goes its own way to the leader, and where that dies, `send_search.rs` searches
+//! the log for the message. Goes with the feature levels below [`NUMBERED_SINCE`](store::codec::NUMBERED_SINCE).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::command::send::SendRequest;
+use raft::{BoxFuture, ProposeError};
+use store::codec::EFFECTS_SINCE;
+
+use crate::node::Node;
+use crate::request::permissions::{Permission, Resource};
+use crate::request::{
+    HandlerFn, HandlerResult, HandlerSpec, Request, RequestError, RetryPolicy, ServedBy, error_response,
+};
+use crate::send::outcome::{SendAck, SendError, out_of_order};
+use crate::send::propose::{self, InFlightProposal, SendPlan};
+use crate::send::unit::SendPayload;
+use crate::send::{check, response, send_search};
+use crate::state::Action;
+use crate::topics::create;
+
+/// The row of such a send in the table of requests.
+pub const SPEC: HandlerSpec = HandlerSpec {
+    served_by: ServedBy::Leader,
+    permissions: &[Permission(Resource::Topic, &[Action::Pub])],
+    reads_disk: false,
+    forwards_client_id: false,
+    is_replayable: false,
+    retry: RetryPolicy::SearchLog(send_search::resolve),
+    handler: HandlerFn::Async(|node, request| Box::pin(send(node, request))),
+};
+
+/// Takes one send. Its place in the log's order is taken when this is first polled.
+pub async fn send(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    let header = SendRequest::read(&request)?;
+    let client = request.origin.client();
+    let send = SendPayload { header, body: request.body.clone(), client, is_probe: false };
+    match start(&node, request.term.ok_or(RequestError::NotLeader)?, send).await {
+        Ok(ack) => Ok(response::ack_response(&node, &request, &ack).into()),
+        Err(error) => match RequestError::from(error) {
+            RequestError::Rejected(rejection) => {
+                let response =
+                    error_response(&request, rejection.code, rejection.remark).with("outcome", "none");
+                Ok(response::with_region(&node, response).into())
+            }
+            other => Err(other),
+        },
+    }
+}
+
+/// Proposes a send here and now, unless something has to be created first in a group whose log has no effects.
+fn start(node: &Arc<Node>, term: u64, send: SendPayload) -> BoxFuture<'static, Result<SendAck, SendError>> {
+    let node = Arc::clone(node);
+    if node.group.views.borrow().group_feature_level < EFFECTS_SINCE {
+        return Box::pin(async move {
+            let destination =
+                check::validate(&send.header, &node.live(), &node.group.tables(), || node.lock_ms())?;
+            let (topics, groups) = (destination.new_topics, destination.new_groups);
+            create::create(&node, topics, groups).await.map_err(SendError::NotCreated)?;
+            let started = propose(&node, term, &send);
+            finish(&node, send, started).await
+        });
+    }
+    let started = propose(&node, term, &send);
+    Box::pin(async move { finish(&node, send, started).await })
+}
+
+type Started = Result<(Option<SendPlan>, Option<InFlightProposal>), ProposeError>;
+
+fn propose(node: &Node, term: u64, send: &SendPayload) -> Started {
+    let mut builder = propose::build(node, term, std::iter::once(send));
+    let proposed = builder.propose(node, term, None)?;
+    Ok((builder.plan.pop(), proposed))
+}
+
+async fn finish(node: &Arc<Node>, send: SendPayload, started: Started) -> Result<SendAck, SendError> {
+    let timeout = Duration::from_millis(node.live().storage.sync_flush_timeout_ms);
+    match started.map_err(propose::to_send_error)? {
+        (Some(SendPlan::Store(staged)), Some(proposed)) => {
+            let committed = tokio::time::timeout(timeout, proposed.committed(node)).await;
+            let timed_out = |_| SendError::Unknown(format!("no majority has the message after {timeout:?}"));
+            Ok(staged.commit(node, &mut committed.map_err(timed_out)?.map_err(propose::to_send_error)?))
+        }
+        (Some(SendPlan::Reject(rejection)), _) => Err(rejection.into()),
+        (Some(SendPlan::Duplicate(duplicate)), _) => {
+            // One that only looked like a repeat is new from now on.
+            let out_of_order_error = || SendError::Rejected(out_of_order());
+            duplicate.resolve(node, &send).await?.ok_or_else(out_of_order_error)
+        }
+        _ => Err(SendError::NotLeader),
+    }
+}

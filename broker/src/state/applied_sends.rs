@@ -1,0 +1,173 @@
+//! Which sends of an entry came through which node. So that node finds out what became of them, whoever leads.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use raft::{Receipt, Reply};
+use serde::{Deserialize, Serialize};
+use store::codec::{NUMBERED_SINCE, Record};
+
+/// The numbers of the sends whose units an effect belongs to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SendRange {
+    /// One life of the process that took them from its clients.
+    pub run_id: u64,
+    /// Number of the first send.
+    pub first_sequence: u64,
+    /// How many sends there are.
+    pub count: u32,
+    /// How many units each send has, from the first on: 0 for one that was refused or stored before. Empty if each has one.
+    pub units: Vec<u32>,
+}
+
+impl SendRange {
+    /// The numbers of sends that have so many units each.
+    pub fn new(run_id: u64, first_sequence: u64, units: Vec<u32>) -> Self {
+        let count = units.len() as u32;
+        let units = if units.iter().all(|units| *units == 1) { Vec::new() } else { units };
+        Self { run_id, first_sequence, count, units }
+    }
+
+    /// Behind the last number.
+    fn end(&self) -> u64 {
+        self.first_sequence.saturating_add(u64::from(self.count))
+    }
+
+    /// Which of the effect's units are those of a send; `None` if it is not among these.
+    fn units_of(&self, sequence: u64) -> Option<Range<usize>> {
+        let index = usize::try_from(sequence.checked_sub(self.first_sequence)?).ok()?;
+        if index >= self.count as usize {
+            return None;
+        }
+        if self.units.is_empty() {
+            return Some(index..index + 1);
+        }
+        let start = self.units.get(..index)?.iter().map(|units| *units as usize).sum();
+        Some(start..start + *self.units.get(index)? as usize)
+    }
+
+    /// How many units all sends have.
+    pub(super) fn unit_count(&self) -> usize {
+        if self.units.is_empty() {
+            self.count as usize
+        } else {
+            self.units.iter().map(|units| *units as usize).sum()
+        }
+    }
+}
+
+impl Record for SendRange {
+    const KIND: u16 = 0x0313;
+    const NAME: &'static str = "taken";
+    const SINCE: u16 = NUMBERED_SINCE;
+    const BYTES_MAX: usize = 64 << 10;
+}
+
+/// What the log has of the sends that this run took, as far as it is applied. Filled while entries are applied; whoever takes
+/// the sends drops what is answered.
+pub struct AppliedSends {
+    run_id: u64,
+    inner: Mutex<Inner>,
+}
+
+#[derive(Default)]
+struct Inner {
+    /// In the order of the log.
+    stored: VecDeque<StoredRange>,
+    gaps: u64,
+}
+
+/// Sends of one entry.
+struct StoredRange {
+    range: SendRange,
+    term: u64,
+    log_index: u64,
+    /// Queue offset and commitlog offset of each unit.
+    offsets: Vec<(u64, u64)>,
+}
+
+impl AppliedSends {
+    /// Nothing yet, of the run with this number.
+    pub fn new(run_id: u64) -> Self {
+        Self { run_id, inner: Mutex::default() }
+    }
+
+    /// The number of this run.
+    pub fn run_id(&self) -> u64 {
+        self.run_id
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// An entry is applied that has sends of some run.
+    pub(super) fn record(&self, range: SendRange, (term, log_index): (u64, u64), offsets: Vec<(u64, u64)>) {
+        if range.run_id == self.run_id {
+            self.lock().stored.push_back(StoredRange { range, term, log_index, offsets });
+        }
+    }
+
+    /// A snapshot took the place of entries, which nobody applies here any more.
+    pub(super) fn record_gap(&self) {
+        self.lock().gaps += 1;
+    }
+
+    /// How often entries were skipped so far. What was sent before and is not known is never known here.
+    pub fn gaps(&self) -> u64 {
+        self.lock().gaps
+    }
+
+    /// Where a send is stored, if the applied log has it.
+    pub fn find(&self, sequence: u64) -> Option<Receipt> {
+        self.lock().stored.iter().find_map(|stored| {
+            let offsets =
+                stored.offsets.get(stored.range.units_of(sequence)?).filter(|offsets| !offsets.is_empty())?;
+            let reply = Reply { units: offsets.to_vec(), ..Reply::default() };
+            Some(Receipt { term: stored.term, log_index: stored.log_index, reply })
+        })
+    }
+
+    /// The last number that the applied log has, as far as it is still noted.
+    pub fn last_sequence(&self) -> Option<u64> {
+        self.lock().stored.iter().map(|stored| stored.range.end() - 1).max()
+    }
+
+    /// Drops what lies below a number: those sends are answered.
+    pub fn prune_below(&self, sequence: u64) {
+        let mut inner = self.lock();
+        while inner.stored.front().is_some_and(|stored| stored.range.end() <= sequence) {
+            inner.stored.pop_front();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::golden;
+
+    #[test]
+    fn encoding_is_stable() {
+        golden(&[SendRange::new(7, 3, vec![1, 1]), SendRange::new(7, 5, vec![2, 0, 1])], &[]);
+    }
+
+    #[test]
+    fn finds_a_send_and_its_units_by_sequence_number() {
+        let sends = AppliedSends::new(7);
+        sends.record(SendRange::new(8, 1, vec![1]), (1, 1), vec![(9, 9)]);
+        sends.record(SendRange::new(7, 1, vec![1, 1]), (1, 2), vec![(0, 10), (1, 20)]);
+        sends.record(SendRange::new(7, 3, vec![2, 0, 1]), (1, 3), vec![(2, 30), (3, 40), (4, 50)]);
+        let offsets = |sequence| sends.find(sequence).map(|receipt| (receipt.log_index, receipt.reply.units));
+        assert_eq!(offsets(2), Some((2, vec![(1, 20)])));
+        assert_eq!(offsets(3), Some((3, vec![(2, 30), (3, 40)])));
+        assert_eq!((offsets(4), offsets(6)), (None, None), "refused, and not there");
+        assert_eq!(offsets(5), Some((3, vec![(4, 50)])));
+        assert_eq!(sends.last_sequence(), Some(5));
+        sends.prune_below(3);
+        assert_eq!((offsets(2), sends.last_sequence()), (None, Some(5)));
+        sends.prune_below(6);
+        assert_eq!(sends.last_sequence(), None);
+    }
+}

@@ -1,0 +1,384 @@
+//! The leader asks producers about half messages that nobody ended, and gives up those of which nobody ever says anything.
+//!
+//! The producer may be connected to any node. Below feature level 9 the leader knows only its own, which after a failover can take a
+//! minute to appear. A check-back that reaches no producer does not count as an attempt.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use platform::watch;
+use protocol::{names, perm};
+use raft::{Proposal, ProposeError};
+use store::codec;
+use tracing::{debug, error, warn};
+
+use super::check_request::check_request;
+use super::end::{self, EndError};
+use super::record::{self, RecordError};
+use super::schedule::{CheckIntervals, CheckSchedule};
+use crate::access::push::may_check_back;
+use crate::clients::push;
+use crate::node::Node;
+use crate::node::clients::wire::Push;
+use crate::node::clients::{ClientInfo, Endpoint};
+use crate::state::{HalfEnded, HalfSource, HalfState, HalvesChecked, TopicConfig, TransactionEnd};
+use crate::topics::create;
+use crate::transaction::HalfClaims;
+
+/// How often it is looked who has to be asked.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Half messages taken in at a time: for so long nothing else is applied.
+const SCAN_BATCH: usize = 4_096;
+/// Half messages that are asked about in one go.
+const CHECK_BATCH: usize = 256;
+/// Records read in one go.
+const READ_BYTES: usize = 4 << 20;
+/// Whoever is not there now, or could not be asked, is looked for again after this time.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// And later where so many wait that looking for their producers would keep the leader busy: a second has time for 20,000.
+const PRODUCER_LOOKUP_COST: Duration = Duration::from_micros(50);
+
+/// Asks while this node leads, until shutdown.
+pub async fn run_check_backs(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
+    let checking = async {
+        let mut checker: Option<Checker> = None;
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let serving = node.group.serving_term();
+            if serving != checker.as_ref().map(|checker| checker.term) {
+                checker = serving.map(Checker::new);
+            }
+            if let Some(checker) = &mut checker {
+                checker.poll(&node).await;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = checking => {}
+        _ = shutdown.wait_for(|stop| *stop) => {}
+    }
+}
+
+/// What this node knows as the leader of one term.
+struct Checker {
+    term: u64,
+    schedule: CheckSchedule,
+    /// Nobody knows what came of a proposal: the next leader does.
+    is_unresolved: bool,
+    /// Counts questions, so that the clients of a group have their turns.
+    round_robin: usize,
+}
+
+/// What becomes of a half message whose producer has not ended it in time.
+enum CheckAction {
+    /// Somebody of this group is to be asked.
+    Check { source: HalfSource, checks: u32 },
+    /// Nobody is there to be asked.
+    Wait,
+    /// It ends here.
+    GiveUp { reason: GiveUpReason, source: HalfSource, checks: u32 },
+}
+
+/// Why a half message ends without its producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+enum GiveUpReason {
+    #[error("its producer was asked {0} times and never said what became of it")]
+    TooManyChecks(u32),
+    #[error("nobody ended it for {0} h, more than fileReservedTime")]
+    Expired(u64),
+    #[error("its topic was deleted")]
+    TopicDeleted,
+    #[error("its record is damaged on every node")]
+    Lost,
+}
+
+/// What was read of one.
+type HalfRecord = (i64, Result<Bytes, RecordError>);
+
+impl Checker {
+    fn new(term: u64) -> Self {
+        Self { term, schedule: CheckSchedule::default(), is_unresolved: false, round_robin: 0 }
+    }
+
+    async fn poll(&mut self, node: &Arc<Node>) {
+        self.schedule_new(node);
+        loop {
+            if self.is_unresolved || node.group.is_disk_full() || node.group.serving_term() != Some(self.term)
+            {
+                return;
+            }
+            let Some(due) = self.next_due(node) else { return };
+            if due.is_empty() {
+                tokio::task::yield_now().await;
+            } else {
+                self.process(node, due).await;
+            }
+        }
+    }
+
+    /// Takes in the half messages that came since the last look and are still open.
+    fn schedule_new(&mut self, node: &Node) {
+        let intervals = check_intervals(node);
+        loop {
+            let (now, now_ms) = (node.monotonic(), node.now_ms());
+            let tables = node.group.tables();
+            let new = tables.half_messages().open_from(self.schedule.next_unseen()).take(SCAN_BATCH);
+            let new: Vec<_> =
+                new.map(|(half, row)| (half, intervals.time_until_check(row, now_ms))).collect();
+            drop(tables);
+            for (half, wait) in &new {
+                self.schedule.add(*half, now, *wait);
+            }
+            if new.len() < SCAN_BATCH {
+                return;
+            }
+        }
+    }
+
+    /// Some of those whose time is over, and what is to be done about each but waiting. `None` if there is no more.
+    fn next_due(&mut self, node: &Node) -> Option<Vec<(i64, CheckAction)>> {
+        let now = node.monotonic();
+        let retry_delay = RETRY_DELAY.max(PRODUCER_LOOKUP_COST * self.schedule.len() as u32);
+        let mut due = Vec::new();
+        for index in 0..CHECK_BATCH {
+            let is_open =
+                |half| matches!(node.group.tables().half_messages().state(half), HalfState::Open { .. });
+            let Some(half) = self.schedule.pop_due(now, is_open) else { return (index > 0).then_some(due) };
+            match next_action(node, half) {
+                Some(CheckAction::Wait) => self.schedule.reschedule(half, now, retry_delay),
+                Some(next) => due.push((half, next)),
+                None => {}
+            }
+        }
+        Some(due)
+    }
+
+    /// Asks about these, and gives up those that are to be given up.
+    async fn process(&mut self, node: &Arc<Node>, mut due: Vec<(i64, CheckAction)>) {
+        let halves: Vec<i64> = due.iter().map(|(half, _)| *half).collect();
+        let reader = Arc::clone(node);
+        let tasks = node.platform.tasks.clone();
+        let result = tasks.spawn_blocking(move || io::Result::Ok(result(&reader, &halves))).await;
+        let records = result.unwrap_or_default();
+        let now = node.monotonic();
+        // What was not read has its turn at once, unless nothing could be.
+        let wait = if records.is_empty() { RETRY_DELAY } else { Duration::ZERO };
+        for (half, _) in due.split_off(records.len()) {
+            self.schedule.reschedule(half, now, wait);
+        }
+        let mut checked = Vec::new();
+        for ((half, next), (_, record)) in due.into_iter().zip(records) {
+            match (next, record) {
+                (CheckAction::Check { source, checks }, Ok(record)) => {
+                    let was_sent = self.send_check(node, &source, &record, checks + 1).await;
+                    let wait = if was_sent { check_intervals(node).repeat } else { RETRY_DELAY };
+                    self.schedule.reschedule(half, now, wait);
+                    if was_sent {
+                        checked.push(half);
+                    }
+                }
+                (CheckAction::GiveUp { reason: GiveUpReason::TopicDeleted, source, .. }, _) => {
+                    self.give_up(node, half, GiveUpReason::TopicDeleted, &source, None).await;
+                }
+                (CheckAction::GiveUp { reason, source, checks }, Ok(record)) => {
+                    self.give_up(node, half, reason, &source, Some((record, checks))).await;
+                }
+                (next, Err(error)) => self.handle_read_error(node, half, &next, &error).await,
+                (CheckAction::Wait, Ok(_)) => {}
+            }
+        }
+        if !checked.is_empty() {
+            self.record_checks(node, checked).await;
+        }
+    }
+
+    /// No record stands in the way of retention forever.
+    async fn handle_read_error(
+        &mut self,
+        node: &Arc<Node>,
+        half: i64,
+        next: &CheckAction,
+        error: &RecordError,
+    ) {
+        let is_lost = record::is_lost(&node.group, half);
+        let lost = match node.group.tables().half_messages().state(half) {
+            HalfState::Open { source, .. } if is_lost => Some(source.clone()),
+            _ => None,
+        };
+        if let Some(source) = lost {
+            return self.give_up(node, half, GiveUpReason::Lost, &source, None).await;
+        }
+        let is_check = matches!(next, CheckAction::Check { .. });
+        warn!(half, is_check, %error, "a half message is not read; trying again");
+        self.schedule.reschedule(half, node.monotonic(), RETRY_DELAY);
+    }
+
+    /// Asks one client of the group, whose turn it is. Says whether one was reached.
+    async fn send_check(&mut self, node: &Node, source: &HalfSource, record: &Bytes, checks: u32) -> bool {
+        let group = &source.group;
+        let request = match check_request(record, node.group.name(), checks) {
+            Ok(request) => request,
+            Err(error) => {
+                error!(group, %error, "a half message cannot be asked about");
+                return false;
+            }
+        };
+        let clients = producers(node, source);
+        let check_back = Push::CheckBack { group: group.clone(), topic: source.topic.clone() };
+        self.round_robin = self.round_robin.wrapping_add(1);
+        for index in 0..clients.len() {
+            let client = &clients[(self.round_robin + index) % clients.len()];
+            match push::send(node, client, &check_back, request.clone()).await {
+                Ok(_) => return true,
+                Err(error) => debug!(group, client = client.client_id, %error, "producer not asked"),
+            }
+        }
+        false
+    }
+
+    /// Counts the questions that went out.
+    async fn record_checks(&mut self, node: &Node, halves: Vec<i64>) {
+        let count = halves.len();
+        let effect = match codec::encode(&HalvesChecked { halves, now_ms: node.now_ms() }) {
+            Ok(effect) => effect,
+            Err(error) => return error!(count, %error, "questions to producers are not counted"),
+        };
+        let proposal = Proposal::command(effect);
+        let outcome = end::to_result(node.group.raft.propose_in_term(self.term, proposal).await);
+        self.is_unresolved |= !end::is_outcome_known(&outcome);
+        if let Err(error) = outcome {
+            debug!(count, %error, "questions to producers are not counted");
+        }
+    }
+
+    /// Ends a half message that nobody ended. Operators find a copy of it, if it can be read.
+    async fn give_up(
+        &mut self,
+        node: &Arc<Node>,
+        half: i64,
+        reason: GiveUpReason,
+        source: &HalfSource,
+        record: Option<(Bytes, u32)>,
+    ) {
+        let HalfSource { topic, group } = source;
+        let ended = match record.map(|(record, checks)| end::given_up_unit(&record, checks)).transpose() {
+            Ok(copy) => self.propose_end(node, half, copy).await,
+            Err(error) => Err(error.into()),
+        };
+        match ended {
+            Ok(true) => warn!(topic, group, half, %reason, "a half message is given up"),
+            Ok(false) => {}
+            Err(error) => {
+                debug!(topic, group, half, %error, "a half message is not given up yet");
+                self.schedule.reschedule(half, node.monotonic(), RETRY_DELAY);
+            }
+        }
+    }
+
+    /// Says whether it had to be ended: its producer may have been faster.
+    async fn propose_end(
+        &mut self,
+        node: &Arc<Node>,
+        half: i64,
+        copy: Option<BytesMut>,
+    ) -> Result<bool, EndError> {
+        // Whoever has the claim ends it. If he does not, it has its turn again.
+        let Ok(mut claim) = node.own::<HalfClaims>().claim(self.term, half) else {
+            return Err(EndError::NotLeader);
+        };
+        if !matches!(node.group.tables().half_messages().state(half), HalfState::Open { .. }) {
+            return Ok(false);
+        }
+        let mut proposal = Proposal::default();
+        if let Some(copy) = copy {
+            proposal = Proposal::units(copy, 1);
+            let topic = names::TRANS_CHECK_MAX_TIME_TOPIC;
+            if node.group.tables().topic(topic).is_none() {
+                let topics = vec![TopicConfig::new(topic, 1, perm::READ_WRITE)];
+                for change in create::changes(node.now_ms(), topics, Vec::new()) {
+                    proposal = proposal.with_effect(codec::encode(&change)?);
+                }
+            }
+        }
+        let proposal =
+            proposal.with_effect(codec::encode(&HalfEnded { half, end: TransactionEnd::Abandoned })?);
+        claim.mark_proposed();
+        let outcome = node.group.raft.propose_in_term(self.term, proposal).await;
+        if matches!(outcome, Err(ProposeError::Unknown)) {
+            self.is_unresolved = true;
+        } else {
+            claim.mark_settled();
+        }
+        end::to_result(outcome).map(|()| true)
+    }
+}
+
+fn check_intervals(node: &Node) -> CheckIntervals {
+    let live = node.live();
+    CheckIntervals {
+        first: Duration::from_millis(live.messages.transaction_timeout_ms),
+        repeat: Duration::from_millis(live.messages.transaction_check_interval_ms).max(POLL_INTERVAL),
+        max: Duration::from_millis(retention_ms(node)),
+    }
+}
+
+/// After so many milliseconds a half message ends, whoever could still be asked.
+fn retention_ms(node: &Node) -> u64 {
+    node.live().storage.file_reserved_hours.max(1) * 3_600_000
+}
+
+/// What is to be done about a half message whose time is over; `None` if it has ended.
+fn next_action(node: &Node, half: i64) -> Option<CheckAction> {
+    let live = node.live();
+    let tables = node.group.tables();
+    let HalfState::Open { half: row, source, is_topic_deleted: is_gone } = tables.half_messages().state(half)
+    else {
+        return None;
+    };
+    let (checks, source) = (row.checks, source.clone());
+    let give_up = |reason| Some(CheckAction::GiveUp { reason, source: source.clone(), checks });
+    if is_gone {
+        return give_up(GiveUpReason::TopicDeleted);
+    }
+    if checks >= live.messages.transaction_checks_max {
+        return give_up(GiveUpReason::TooManyChecks(checks));
+    }
+    // Nothing is old by a clock that jumped.
+    let age_ms = node.now_ms().saturating_sub(row.stored_ms.max(0) as u64);
+    if age_ms > retention_ms(node) && node.clock_jumped_ms.load(Ordering::Relaxed) == 0 {
+        return give_up(GiveUpReason::Expired(age_ms / 3_600_000));
+    }
+    drop(tables);
+    Some(if producers(node, &source).is_empty() {
+        CheckAction::Wait
+    } else {
+        CheckAction::Check { source, checks }
+    })
+}
+
+/// The producers of a half message's group that may be asked about it. For those at other nodes, that node decides.
+fn producers(node: &Node, source: &HalfSource) -> Vec<ClientInfo> {
+    let mut clients: Vec<_> = node.clients().producers.clients(&source.group).cloned().collect();
+    clients.retain(|client| {
+        matches!(client.endpoint, Endpoint::Remote(..)) || may_check_back(node, client, &source.topic)
+    });
+    clients
+}
+
+/// The records of the first of these, as many as fit into one go; at least one.
+fn result(node: &Node, halves: &[i64]) -> Vec<HalfRecord> {
+    let (mut records, mut bytes) = (Vec::new(), 0);
+    for half in halves {
+        let record = record::read_open(&node.group, *half);
+        bytes += record.as_ref().map_or(0, Bytes::len);
+        records.push((*half, record));
+        if bytes >= READ_BYTES {
+            break;
+        }
+    }
+    records
+}

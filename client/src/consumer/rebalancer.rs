@@ -1,0 +1,328 @@
+//! The push consumer's inside: which queues are ours, and how they come and go.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use protocol::command::heartbeat::{ConsumerList, GetConsumerList};
+use protocol::{Command, RequestCode, names};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+
+use super::assigned_queue::AssignedQueue;
+use super::member::Member;
+use super::settings::MessageModel;
+use super::sink::MessageSink;
+use super::start::StartAt;
+use super::subscriptions::Subscriptions;
+use super::{allocation, dispatch, pull_loop};
+use crate::error::ClientError;
+use crate::queue::MessageQueue;
+use crate::route::TopicRoute;
+use crate::route_cache::MissingTopic;
+use crate::transport::invalid_response;
+
+/// How long a queue that is given up waits for the messages being handled.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The queues of one member, and the division of a topic's queues among all members.
+pub(super) struct Rebalancer {
+    pub(super) member: Arc<Member>,
+    queues: Mutex<Queues>,
+    /// Told when the division of the queues should be looked at.
+    pub(super) trigger: Notify,
+    releases: Mutex<JoinSet<()>>,
+}
+
+#[derive(Default)]
+struct Queues {
+    assigned: BTreeMap<MessageQueue, Arc<AssignedQueue>>,
+    /// Given up, with messages still being handled. They are not taken up again before that has ended.
+    releasing: BTreeSet<MessageQueue>,
+}
+
+impl Rebalancer {
+    pub(super) fn new(member: Member) -> Self {
+        let member = Arc::new(member);
+        Self { member, queues: Mutex::default(), trigger: Notify::new(), releases: Mutex::default() }
+    }
+
+    fn queues(&self) -> MutexGuard<'_, Queues> {
+        self.queues.lock().expect("no panic while it is held")
+    }
+
+    /// The queues in hand.
+    pub(super) fn assigned(&self) -> Vec<Arc<AssignedQueue>> {
+        self.queues().assigned.values().cloned().collect()
+    }
+
+    /// From now on this consumer wants something else. Pulls under way are begun anew: what they filter out by the
+    /// old subscription would be lost for the new one.
+    pub(super) fn update_subscriptions(&self, change: impl FnOnce(&Subscriptions, i64) -> Subscriptions) {
+        let now_ms = self.member.core.wall_ms();
+        self.member.subscriptions.send_modify(|current| *current = Arc::new(change(current, now_ms)));
+        self.member.request_heartbeat();
+        self.trigger.notify_one();
+    }
+
+    /// Divides the queues anew whenever that is due.
+    pub(super) async fn rebalance_loop(self: Arc<Self>) {
+        loop {
+            let is_complete = self.rebalance().await;
+            let pause = if is_complete {
+                self.member.settings.rebalance_interval
+            } else {
+                self.member.settings.rebalance_retry
+            };
+            tokio::select! {
+                () = self.member.core.stopped() => return,
+                () = self.trigger.notified() => {}
+                () = tokio::time::sleep(pause) => {}
+            }
+        }
+    }
+
+    /// Looks at every topic once. Whether all was as it should be at the end.
+    async fn rebalance(self: &Arc<Self>) -> bool {
+        let mut is_complete = true;
+        let subscribed = self.member.subscribed();
+        for assigned in self.assigned() {
+            if subscribed.filter(&assigned.queue.topic).is_none() {
+                self.release(&assigned.queue);
+            }
+        }
+        for topic in subscribed.topics() {
+            match self.rebalance_topic(topic).await {
+                Ok(settled) => is_complete &= settled,
+                Err(error) => {
+                    is_complete = false;
+                    tracing::debug!(topic, error = &error as &dyn std::error::Error, "queues not divided");
+                }
+            }
+        }
+        is_complete
+    }
+
+    async fn rebalance_topic(self: &Arc<Self>, topic: &str) -> Result<bool, ClientError> {
+        let route = self.member.core.routes.get(topic, MissingTopic::Fail).await?;
+        let queues = route.read_queues(topic);
+        let wanted = match self.member.settings.model {
+            MessageModel::Broadcasting => queues.into_iter().collect(),
+            MessageModel::Clustering => {
+                let members = self.fetch_members(topic, &route).await?;
+                let share = allocation::allocate(
+                    self.member.settings.strategy,
+                    &self.member.core.client_id,
+                    &members,
+                    &queues,
+                );
+                let Some(share) = share else {
+                    self.member.request_heartbeat();
+                    return Ok(false);
+                };
+                share
+            }
+        };
+        let current: BTreeSet<_> =
+            self.queues().assigned.keys().filter(|queue| queue.topic == topic).cloned().collect();
+        let (added, removed) = allocation::difference(&current, &wanted);
+        if !added.is_empty() || !removed.is_empty() {
+            tracing::info!(
+                topic,
+                group = self.member.group,
+                added = added.len(),
+                removed = removed.len(),
+                "queues divided"
+            );
+        }
+        for queue in removed {
+            self.release(&queue);
+        }
+        let mut is_complete = true;
+        for queue in added {
+            match self.acquire(queue.clone()).await {
+                Ok(is_acquired) => is_complete &= is_acquired,
+                Err(error) => {
+                    is_complete = false;
+                    let queue = queue.to_string();
+                    tracing::debug!(
+                        queue,
+                        error = &error as &dyn std::error::Error,
+                        "queue not taken up yet"
+                    );
+                }
+            }
+        }
+        Ok(is_complete)
+    }
+
+    /// The client ids of the group, as one broker of the topic has them.
+    async fn fetch_members(&self, topic: &str, route: &TopicRoute) -> Result<Vec<String>, ClientError> {
+        let code = RequestCode::GET_CONSUMER_LIST_BY_GROUP;
+        let broker_name = route
+            .broker_names()
+            .next()
+            .ok_or_else(|| ClientError::NoQueue { topic: topic.to_owned(), what: "read from" })?;
+        let request = Command::request(code)
+            .with_header(&GetConsumerList { consumer_group: self.member.group.clone() });
+        let result = self
+            .member
+            .core
+            .call_leader(topic, broker_name, request, self.member.core.config.call_timeout)
+            .await;
+        let (node, response) = match result {
+            // "No consumer for this group": the broker has not heard of us.
+            Err(error) if error.code() == Some(protocol::ResponseCode::SYSTEM_ERROR) => return Ok(Vec::new()),
+            other => other?,
+        };
+        let list = ConsumerList::read(&response.body)
+            .map_err(|error| invalid_response(&node, code, "body", error))?;
+        Ok(list.consumer_id_list)
+    }
+
+    /// Makes a queue ours. False if it has to wait: its lock belongs to another, or it is still being left.
+    async fn acquire(self: &Arc<Self>, queue: MessageQueue) -> Result<bool, ClientError> {
+        if self.queues().releasing.contains(&queue) {
+            return Ok(false);
+        }
+        let lock = if self.member.settings.locks_queues() {
+            let start = self.member.core.now();
+            if self.member.lock_queues(&queue.broker_name, std::slice::from_ref(&queue)).await?.is_empty() {
+                return Ok(false);
+            }
+            Some(start)
+        } else {
+            None
+        };
+        let (offset, stored) = self.start_offset(&queue).await?;
+        let assigned = self.start_queue(queue, offset, stored);
+        if let Some(start) = lock {
+            assigned.lock_until(start + self.member.settings.lock_lifetime);
+        }
+        Ok(true)
+    }
+
+    /// Where to begin in a queue, and what of that the broker has stored.
+    async fn start_offset(&self, queue: &MessageQueue) -> Result<(i64, Option<i64>), ClientError> {
+        let stored = self.member.stored_offset(queue).await?;
+        let is_retry = queue.topic.starts_with(names::RETRY_PREFIX);
+        let offset = match self.member.settings.consume_from.start(stored, is_retry) {
+            StartAt::Offset(offset) => offset,
+            StartAt::Max => self.member.core.max_offset(queue).await?,
+            StartAt::Time(ms) => self.member.core.offset_at(queue, ms).await?,
+        };
+        Ok((offset, stored))
+    }
+
+    /// Starts the tasks of a queue.
+    fn start_queue(
+        self: &Arc<Self>,
+        queue: MessageQueue,
+        offset: i64,
+        stored: Option<i64>,
+    ) -> Arc<AssignedQueue> {
+        let assigned = Arc::new(AssignedQueue::new(queue.clone(), offset));
+        if !self.member.settings.locks_queues() {
+            assigned.lock_until(Duration::MAX);
+        }
+        self.member.offsets().insert(queue.clone(), offset, stored);
+        let previous = {
+            let mut queues = self.queues();
+            queues.releasing.remove(&queue);
+            queues.assigned.insert(queue, assigned.clone())
+        };
+        assert!(previous.is_none(), "a queue is taken up only while it is neither assigned nor being left");
+        let (rebalancer, pulled) = (self.clone(), assigned.clone());
+        assigned.add_task(tokio::spawn(async move {
+            if let Some(offset) = pull_loop::run(&rebalancer.member, &pulled).await {
+                // A task of its own: going on elsewhere ends this one.
+                tokio::spawn(rebalancer.restart(pulled.queue.clone(), offset));
+            }
+        }));
+        let (member, dispatched) = (self.member.clone(), assigned.clone());
+        assigned.add_task(match &self.member.sink {
+            MessageSink::Polled(outlet) => {
+                tokio::spawn(dispatch::forward_to_poller(dispatched, outlet.clone()))
+            }
+            MessageSink::Handler(_) if self.member.settings.in_order => {
+                tokio::spawn(dispatch::run_in_order(member, dispatched))
+            }
+            MessageSink::Handler(_) => tokio::spawn(dispatch::run_concurrently(member, dispatched)),
+        });
+        assigned
+    }
+
+    /// Gives a queue up in the background: no new message is handed out, what is being handled may end, the offset
+    /// is stored, the lock released.
+    fn release(self: &Arc<Self>, queue: &MessageQueue) {
+        if let Some(assigned) = self.start_release(queue) {
+            let rebalancer = self.clone();
+            let mut releases = self.releases.lock().expect("no panic while it is held");
+            while releases.try_join_next().is_some() {}
+            releases.spawn(async move {
+                if !rebalancer.member.settings.locks_queues() {
+                    // The next member may have begun already: it must find the offset now, and not find its own
+                    // overwritten later.
+                    rebalancer.member.store_final_offset(&assigned).await;
+                }
+                rebalancer.finish_release(&assigned, RELEASE_TIMEOUT).await;
+            });
+        }
+    }
+
+    fn start_release(&self, queue: &MessageQueue) -> Option<Arc<AssignedQueue>> {
+        let mut queues = self.queues();
+        let assigned = queues.assigned.remove(queue)?;
+        queues.releasing.insert(queue.clone());
+        drop(queues);
+        assigned.revoke();
+        Some(assigned)
+    }
+
+    async fn finish_release(&self, assigned: &AssignedQueue, timeout: Duration) {
+        assigned.join_tasks(timeout).await;
+        self.member.store_final_offset(assigned).await;
+        if self.member.settings.locks_queues() {
+            self.member.unlock_queue(&assigned.queue).await;
+        }
+        self.queues().releasing.remove(&assigned.queue);
+        self.trigger.notify_one();
+    }
+
+    /// Goes on at `offset` in a queue in hand, whatever was consumed of it: the broker, an operator or the application
+    /// wants it so. Whether it was in hand.
+    pub(super) async fn restart(self: Arc<Self>, queue: MessageQueue, offset: i64) -> bool {
+        let Some(assigned) = self.start_release(&queue) else { return false };
+        let locked_until = assigned.locked_until();
+        self.member.offsets().remove(&queue); // what is still being handled no longer counts
+        assigned.join_tasks(RELEASE_TIMEOUT).await;
+        // What is not stored now is with the next round.
+        let _ = self.member.store_offset(&queue, offset).await;
+        if self.member.core.is_stopped() {
+            self.queues().releasing.remove(&queue);
+            return true;
+        }
+        // Until here the queue counted as being left, so that nobody else took it up.
+        self.start_queue(queue, offset, None).lock_until(locked_until);
+        self.trigger.notify_one(); // it may belong to another member by now
+        true
+    }
+
+    /// Gives all queues up, waiting for what is being handled.
+    pub(super) async fn release_all(self: &Arc<Self>, timeout: Duration) {
+        let mut releases = std::mem::take(&mut *self.releases.lock().expect("no panic while it is held"));
+        for queue in self.assigned().iter().map(|assigned| assigned.queue.clone()) {
+            if let Some(assigned) = self.start_release(&queue) {
+                let rebalancer = self.clone();
+                releases.spawn(async move { rebalancer.finish_release(&assigned, timeout).await });
+            }
+        }
+        while releases.join_next().await.is_some() {}
+    }
+
+    /// Ends the tasks of all queues without a word to anyone.
+    pub(super) fn abandon(&self) {
+        for assigned in self.assigned() {
+            assigned.revoke();
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Verbs of RocketMQ 4.9 and 5.3 that have nothing to act on here, and why.
+
+use std::ffi::OsString;
+
+const ACCESS: &str = "this is the access control of RocketMQ 4; users are in the group now, see createUser, createAcl and importAcl";
+const CONTROLLER: &str =
+    "there is no controller: a broker group elects its leader itself; see leader, status and transferLeader";
+const CONTAINER: &str = "there are no broker containers; each node is a process of its own";
+const STATIC: &str = "there are no static topics; a queue stays in its broker group";
+const ROCKSDB: &str =
+    "nothing is kept in RocksDB; topics, groups and offsets are in the replicated log; see exportMetadata";
+const COLD: &str = "there is no cold data flow control";
+const COMPACTION: &str = "there are no compaction topics";
+const POP: &str =
+    "popped messages are in the replicated log, not in a store of their own; see consumerProgress";
+const FLUSH: &str = "the end of a leader's log is what a majority has, and nobody sets it by hand";
+const MONITOR: &str = "there is no monitor; consumerProgress tells what waits for whom, and every node has its figures at HTTP /metrics";
+
+/// Verb and reason.
+const UNSUPPORTED: &[(&str, &str)] = &[
+    ("updateAclConfig", ACCESS),
+    ("deleteAclConfig", ACCESS),
+    ("getAclConfig", ACCESS),
+    ("getAccessConfigSubCommand", ACCESS),
+    ("clusterAclConfigVersion", ACCESS),
+    ("updateGlobalWhiteAddr", ACCESS),
+    ("getControllerConfig", CONTROLLER),
+    ("updateControllerConfig", CONTROLLER),
+    ("getControllerMetaData", CONTROLLER),
+    ("electMaster", CONTROLLER),
+    ("cleanBrokerMetadata", CONTROLLER),
+    ("getSyncStateSet", CONTROLLER),
+    ("getBrokerEpoch", CONTROLLER),
+    ("addBroker", CONTAINER),
+    ("removeBroker", CONTAINER),
+    ("updateStaticTopic", STATIC),
+    ("remappingStaticTopic", STATIC),
+    ("exportMetadataInRocksDB", ROCKSDB),
+    ("rocksDBConfigToJson", ROCKSDB),
+    ("checkRocksdbCqWriteProgress", ROCKSDB),
+    ("getColdDataFlowCtrInfo", COLD),
+    ("updateColdDataFlowCtrGroupConfig", COLD),
+    ("removeColdDataFlowCtrGroupConfig", COLD),
+    ("setCommitLogReadAheadMode", "reading ahead is left to the system; there is nothing to switch"),
+    ("dumpCompactionLog", COMPACTION),
+    ("exportPopRecord", POP),
+    ("resetMasterFlushOffset", FLUSH),
+    ("startMonitoring", MONITOR),
+];
+
+/// The verb of this command line and the reason, if it is one of these.
+pub(crate) fn find(args: &[OsString]) -> Option<(&'static str, &'static str)> {
+    let verbs = crate::verbs::commands();
+    // The first word that is any verb is the verb; what follows may be values that are spelled like one.
+    args.iter().skip(1).filter_map(|arg| arg.to_str()).find_map(|word| {
+        if verbs.iter().any(|verb| verb.get_name() == word) {
+            return Some(None);
+        }
+        UNSUPPORTED.iter().find(|(verb, _)| verb.eq_ignore_ascii_case(word)).map(|entry| Some(*entry))
+    })?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn unsupported_name(line: &str) -> Option<&'static str> {
+        find(&line.split(' ').map(OsString::from).collect::<Vec<_>>()).map(|(verb, _)| verb)
+    }
+
+    #[test]
+    fn matches_command_names_case_insensitively_but_not_values() {
+        assert_eq!(unsupported_name("mqadmin -n a:1 ADDBROKER -c C"), Some("addBroker"));
+        assert_eq!(unsupported_name("mqadmin topicRoute -t addBroker"), None);
+        assert_eq!(unsupported_name("mqadmin nonsense"), None);
+    }
+
+    #[test]
+    fn no_unsupported_command_is_implemented() {
+        let verbs = crate::verbs::commands();
+        for (verb, _) in UNSUPPORTED {
+            assert!(verbs.iter().all(|known| known.get_name() != *verb), "{verb}");
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Queues read by hand, from one end to the other. No consumer offset moves.
+
+use anyhow::bail;
+use client::{MessageQueue, PullConsumer, PullOptions, PullStatus, ReceivedMessage};
+
+use super::period::StoreTimeRange;
+use crate::context::Context;
+
+/// The group that tools read as.
+pub(super) const GROUP: &str = "TOOLS_CONSUMER";
+
+/// One reading of queues, each from its beginning to where it ends now.
+pub(super) struct QueueScan<'a> {
+    /// The topic.
+    pub(super) topic: &'a str,
+    /// Tags, separated by two bars.
+    pub(super) expression: &'a str,
+    /// One broker group only, by name.
+    pub(super) broker: Option<&'a str>,
+    /// One queue of each broker group only.
+    pub(super) queue_id: Option<i32>,
+    /// Where to begin, in place of the beginning.
+    pub(super) start_offset: Option<i64>,
+    /// When messages were stored.
+    pub(super) range: StoreTimeRange,
+    /// At most this many messages.
+    pub(super) count_max: usize,
+}
+
+impl QueueScan<'_> {
+    /// Shows every message to `visit`.
+    ///
+    /// # Errors
+    /// If there is no such queue, a pull fails, or `visit` does.
+    pub(super) async fn run(
+        &self,
+        context: &Context,
+        mut visit: impl FnMut(&ReceivedMessage) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let mut consumer =
+            PullConsumer::builder(GROUP, context.config()).credentials(context.credentials()).start().await?;
+        let result = self.scan_queues(&consumer, &mut visit).await;
+        consumer.shutdown().await;
+        result
+    }
+
+    async fn scan_queues(
+        &self,
+        consumer: &PullConsumer,
+        visit: &mut impl FnMut(&ReceivedMessage) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let mut queues = consumer.queues(self.topic).await?;
+        queues.retain(|queue| {
+            self.broker.is_none_or(|name| queue.broker_name == name)
+                && self.queue_id.is_none_or(|id| queue.queue_id == id)
+        });
+        if queues.is_empty() {
+            bail!("topic {} has no such queue to read from; topicRoute tells which it has", self.topic);
+        }
+        let mut remaining = self.count_max;
+        for queue in &queues {
+            remaining -= self.scan_queue(consumer, queue, remaining, visit).await?;
+            if remaining == 0 {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn scan_queue(
+        &self,
+        consumer: &PullConsumer,
+        queue: &MessageQueue,
+        count_max: usize,
+        visit: &mut impl FnMut(&ReceivedMessage) -> anyhow::Result<()>,
+    ) -> anyhow::Result<usize> {
+        let end = consumer.max_offset(queue).await?;
+        let start = match self.range.start_ms {
+            Some(ms) => consumer.offset_at(queue, ms).await?,
+            None => consumer.min_offset(queue).await?,
+        };
+        let mut offset = self.start_offset.unwrap_or(start).max(start);
+        let options = PullOptions { wanted: self.expression.into(), ..PullOptions::default() };
+        let mut count = 0;
+        while offset < end {
+            let pulled = consumer.pull(queue, offset, &options).await?;
+            for message in &pulled.messages {
+                let is_late = self.range.end_ms.is_some_and(|ms| message.store_timestamp_ms > ms);
+                if count == count_max || is_late || message.queue_offset >= end {
+                    return Ok(count);
+                }
+                visit(message)?;
+                count += 1;
+            }
+            if pulled.status == PullStatus::NoNewMessage || pulled.next_offset == offset {
+                break;
+            }
+            offset = pulled.next_offset;
+        }
+        Ok(count)
+    }
+}

@@ -1,0 +1,92 @@
+//! Playing a scenario at the terminal: seed, directory, Ctrl-C, and the verdict.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+
+use crate::checker::Validity;
+use crate::progress::Console;
+use crate::report::render;
+use crate::runner::{self, GroupSource, RunOptions};
+use crate::scenario::Scenario;
+use crate::scenario::plan::Schedule;
+
+/// What is to be played.
+pub(super) struct Session {
+    pub scenario: Scenario,
+    pub text: String,
+    pub seed: Option<u64>,
+    pub dir: Option<PathBuf>,
+    pub keep: bool,
+    /// Faults of an earlier run, to be done again.
+    pub replay: Option<Schedule>,
+    /// A script that brings the group back should this program be killed.
+    pub undo: Option<String>,
+}
+
+pub(super) fn runtime() -> Result<Runtime> {
+    Ok(tokio::runtime::Builder::new_multi_thread().enable_all().build()?)
+}
+
+impl Session {
+    /// Plays it. `on_abort` is what a second Ctrl-C waits for.
+    pub(super) fn run(
+        self,
+        runtime: &Runtime,
+        target: GroupSource,
+        on_abort: impl Future<Output = ()> + Send + 'static,
+    ) -> Result<Validity> {
+        let Self { scenario, text, seed, dir, keep, replay, undo } = self;
+        let seed = runner::pick_seed(seed, &scenario);
+        let dir = dir.unwrap_or_else(|| runner::default_dir(&scenario, seed));
+        say!("{}: {} (about {} s)", scenario.name, scenario.about, runner::estimated_secs(&scenario));
+        say!("seed {seed} (run again with --seed {seed})");
+        if undo.is_some() {
+            say!("should this program itself be killed: sh {}", dir.join(runner::UNDO_FILE).display());
+        }
+        let (stop, stopped) = watch::channel(false);
+        let console = Console::new();
+        let options = RunOptions {
+            scenario,
+            scenario_text: text,
+            seed,
+            dir: dir.clone(),
+            source: target,
+            keep,
+            replay,
+            undo,
+            console: console.clone(),
+            stop: stopped,
+        };
+        let results = runtime.block_on(async {
+            let mut interrupt = signal(SignalKind::interrupt())?;
+            let mut terminate = signal(SignalKind::terminate())?;
+            let mut hangup = signal(SignalKind::hangup())?;
+            let mut next_signal = async move || {
+                tokio::select! {
+                    _ = interrupt.recv() => {}
+                    _ = terminate.recv() => {}
+                    _ = hangup.recv() => {}
+                }
+            };
+            tokio::spawn(async move {
+                next_signal().await;
+                console.line(
+                    "stopping: the group is healed and drained, then judged; once more gives that up too",
+                );
+                stop.send_replace(true);
+                next_signal().await;
+                // Nodes that were started for the run end with this process.
+                on_abort.await;
+                std::process::exit(2);
+            });
+            runner::run(options).await
+        })?;
+        say!("\n{}", render(&results).trim_end());
+        say!("everything about it: {}", dir.join(runner::REPORT_FILE).display());
+        Ok(results.validity)
+    }
+}

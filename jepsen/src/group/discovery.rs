@@ -1,0 +1,174 @@
+//! What is asked of a group that runs anyway, ours or RocketMQ's: who belongs to it, whether a node answers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use harness::raw_client::RawClient;
+use protocol::route::ClusterInfo;
+use protocol::{Command, RequestCode, names};
+
+use super::nodes::{NodeAddrs, Nodes};
+
+/// How long an answer may take. The group may be far away.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A group as it was found.
+pub struct DiscoveredGroup {
+    /// Its name.
+    pub group: String,
+    /// Its nodes, in order of their names.
+    pub nodes: Nodes,
+    /// Whether it is Trireme's: such nodes have HTTP views, tell terms, and serve readers as followers too.
+    pub is_trireme: bool,
+}
+
+/// A node as it describes itself.
+struct NodeInfo {
+    name: String,
+    addrs: NodeAddrs,
+    members: usize,
+    is_trireme: bool,
+}
+
+/// Finds a group and asks all of its nodes who they are.
+///
+/// # Errors
+/// If there is no such group, several where none is named, or one that is not complete.
+pub async fn discover(
+    client: &RawClient,
+    namesrv: &[String],
+    group: Option<&str>,
+) -> Result<DiscoveredGroup> {
+    let mut groups = groups(client, namesrv).await?;
+    let known: Vec<_> = groups.keys().cloned().collect();
+    groups.retain(|name, _| {
+        names::first_name(name).is_none_or(|first| !known.iter().any(|known| known == first))
+    });
+    let name = match group {
+        Some(name) => name.to_owned(),
+        None if groups.len() == 1 => groups.keys().next().cloned().unwrap_or_default(),
+        None => {
+            let names: Vec<_> = groups.keys().map(String::as_str).collect();
+            bail!(
+                "{} knows {} broker groups ({}); say which with --group",
+                namesrv.join(";"),
+                names.len(),
+                names.join(", ")
+            )
+        }
+    };
+    let members = groups.remove(&name).with_context(|| {
+        let names: Vec<_> = groups.keys().map(String::as_str).collect();
+        format!("{} does not know a broker group {name}; it knows {}", namesrv.join(";"), names.join(", "))
+    })?;
+    let mut found = Vec::new();
+    for addr in members.values() {
+        found.push(describe(client, addr).await.with_context(|| format!("ask {addr} of {name} who it is"))?);
+    }
+    found.sort_by_key(|node| (node.name.len(), node.name.clone()));
+    let configured = found.iter().map(|node| node.members).max().unwrap_or(0);
+    let names: Vec<_> = found.iter().map(|node| node.name.as_str()).collect();
+    ensure!(
+        found.len() >= configured,
+        "{name} has {configured} members, and the name server knows {} of them ({}); start the others first",
+        found.len(),
+        names.join(", ")
+    );
+    let is_trireme = found.iter().all(|node| node.is_trireme);
+    let nodes = found.into_iter().map(|node| (node.name.into(), node.addrs));
+    Ok(DiscoveredGroup { group: name, nodes: Nodes::new(nodes), is_trireme })
+}
+
+/// What the first name server that answers knows: of each broker group the nodes' addresses by broker id.
+async fn groups(client: &RawClient, namesrv: &[String]) -> Result<BTreeMap<String, BTreeMap<i64, String>>> {
+    let mut last_error = None;
+    for addr in namesrv {
+        let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO);
+        match client.call_ok(addr, request, REQUEST_TIMEOUT).await {
+            Ok(response) => {
+                let info =
+                    ClusterInfo::read(&response.body).with_context(|| format!("cluster info of {addr}"))?;
+                let groups = info.broker_addr_table.into_iter();
+                return Ok(groups.map(|(name, group)| (name, group.broker_addrs)).collect());
+            }
+            Err(error) => last_error = Some(error),
+        }
+    }
+    Err(last_error.context("no name server is given")?.context("ask the name server for its broker groups"))
+}
+
+/// Addresses of a group's registered nodes by broker id; the leader has 0.
+///
+/// # Errors
+/// If no name server answers.
+pub async fn registered(
+    client: &RawClient,
+    namesrv: &[String],
+    group: &str,
+) -> Result<BTreeMap<i64, String>> {
+    Ok(groups(client, namesrv).await?.remove(group).unwrap_or_default())
+}
+
+/// Name and place of whoever listens there.
+///
+/// # Errors
+/// If it does not answer, or is not a member of a Raft group.
+pub async fn identify(client: &RawClient, addr: &str) -> Result<(String, NodeAddrs)> {
+    let info = describe(client, addr).await?;
+    Ok((info.name, info.addrs))
+}
+
+async fn describe(client: &RawClient, addr: &str) -> Result<NodeInfo> {
+    let response =
+        client.call_ok(addr, Command::request(RequestCode::GET_BROKER_CONFIG), REQUEST_TIMEOUT).await?;
+    parse_config(addr, &String::from_utf8_lossy(&response.body))
+}
+
+fn parse_config(addr: &str, config: &str) -> Result<NodeInfo> {
+    let value = |name: &str| {
+        let mut lines = config.lines().filter_map(|line| line.split_once('='));
+        lines
+            .find(|(key, _)| key.trim() == name)
+            .map(|(_, value)| value.trim())
+            .filter(|value| !value.is_empty())
+    };
+    let name =
+        value("dLegerSelfId").context("it has no dLegerSelfId: not a node of a DLedger or Raft group")?;
+    let members =
+        value("dLegerPeers").map_or(0, |peers| peers.split(';').filter(|peer| !peer.is_empty()).count());
+    let http_port = value("httpPort");
+    let (host, _) = addr.rsplit_once(':').context("an address without a port")?;
+    let http = http_port.filter(|port| *port != "0").map(|port| format!("{host}:{port}").into());
+    Ok(NodeInfo {
+        name: name.to_owned(),
+        addrs: NodeAddrs { client: addr.into(), http },
+        members,
+        is_trireme: http_port.is_some(),
+    })
+}
+
+/// Whether a node answers anything at all.
+pub async fn is_responsive(client: &RawClient, addr: &str, timeout: Duration) -> bool {
+    // The cheapest question that every broker knows.
+    let request = Command::request(RequestCode::GET_MIN_OFFSET).with("topic", "TBW102").with("queueId", 0);
+    client.call(addr, request, timeout).await.is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_known_by_its_configuration() {
+        let peers = "dLegerPeers=n0-10.0.0.1:40911;n1-10.0.0.2:40911;n2-10.0.0.3:40911";
+        let trireme =
+            parse_config("10.0.0.2:30911", &format!("dLegerSelfId=n1\nhttpPort=30913\n{peers}\n")).unwrap();
+        assert_eq!((trireme.name.as_str(), trireme.members, trireme.is_trireme), ("n1", 3, true));
+        assert_eq!(trireme.addrs.http.as_deref(), Some("10.0.0.2:30913"));
+        let rocketmq = parse_config("10.0.0.2:30911", &format!("dLegerSelfId=n1\n{peers}\n")).unwrap();
+        assert!(!rocketmq.is_trireme && rocketmq.addrs.http.is_none());
+        let master = parse_config("10.0.0.2:10911", "brokerRole=SYNC_MASTER\ndLegerSelfId=\n");
+        assert!(master.is_err_and(|error| error.to_string().contains("dLegerSelfId")));
+    }
+}

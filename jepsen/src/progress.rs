@@ -1,0 +1,247 @@
+//! What somebody who watches a run is told: each fault and each outage as a line, and below them how it goes right now.
+
+use std::io::{IsTerminal, Write, stdout};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use harness::{ClusterView, ProcessState};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{MissedTickBehavior, interval};
+
+use crate::group::Nodes;
+use crate::recorder::Recorder;
+
+/// How often it is looked, and drawn on a terminal.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the state is printed where nothing can be drawn over.
+const PRINT_INTERVAL: Duration = Duration::from_secs(10);
+/// Acknowledgements a second are those of the last second.
+const RATE_WINDOW_TICKS: usize = 10;
+/// Shorter times without an acknowledgement are the ordinary unevenness of a busy machine.
+const OUTAGE_MIN: Duration = Duration::from_millis(500);
+
+/// Where lines go, and one line that is drawn over. Cloning gives another handle.
+#[derive(Clone)]
+pub struct Console(Arc<Mutex<ConsoleState>>);
+
+struct ConsoleState {
+    is_terminal: bool,
+    is_silent: bool,
+    status: String,
+}
+
+impl Console {
+    /// The standard output.
+    pub fn new() -> Self {
+        let is_terminal = stdout().is_terminal();
+        Self(Arc::new(Mutex::new(ConsoleState { is_terminal, is_silent: false, status: String::new() })))
+    }
+
+    /// Shows nothing.
+    pub fn silent() -> Self {
+        Self(Arc::new(Mutex::new(ConsoleState {
+            is_terminal: false,
+            is_silent: true,
+            status: String::new(),
+        })))
+    }
+
+    fn state(&self) -> MutexGuard<'_, ConsoleState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Prints a line that stays.
+    pub fn line(&self, text: &str) {
+        let state = self.state();
+        if state.is_silent {
+            return;
+        }
+        if state.status.is_empty() {
+            say!("{text}");
+        } else {
+            // Whoever closed the output sees nothing, and the run goes on.
+            let _ = write!(stdout(), "\r\x1b[K{text}\n{}", state.status).and_then(|()| stdout().flush());
+        }
+    }
+
+    /// Draws the state over the one before; an empty text takes it away.
+    fn status(&self, text: &str) {
+        let mut state = self.state();
+        if state.is_terminal && state.status != text {
+            text.clone_into(&mut state.status);
+            // No longer than one line, or the next one would not cover it.
+            let _ = write!(stdout(), "\r\x1b[K\x1b[?7l{text}\x1b[?7h").and_then(|()| stdout().flush()); // as above
+        }
+    }
+
+    fn is_terminal(&self) -> bool {
+        self.state().is_terminal
+    }
+}
+
+impl Default for Console {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+/// What the run does, as far as a reader of the state wants to know.
+#[derive(Default)]
+struct RunState {
+    phase: String,
+    is_sending: bool,
+    faults: Vec<String>,
+}
+
+/// Tells how a run goes. Cloning gives another handle.
+#[derive(Clone)]
+pub struct Progress {
+    console: Console,
+    recorder: Recorder,
+    state: Arc<Mutex<RunState>>,
+}
+
+impl Progress {
+    /// Of a run that this recorder takes down.
+    pub fn new(console: Console, recorder: Recorder) -> Self {
+        Self { console, recorder, state: Arc::default() }
+    }
+
+    fn state(&self) -> MutexGuard<'_, RunState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Tells something, with the time of the run.
+    pub fn log(&self, text: &str) {
+        self.console.line(&format!("{:7.1} s  {text}", self.recorder.now().as_secs_f64()));
+    }
+
+    /// A phase begins.
+    pub fn phase(&self, name: &str, is_sending: bool) {
+        {
+            let mut state = self.state();
+            (state.phase, state.is_sending) = (name.to_owned(), is_sending);
+        }
+        self.log(&format!("phase {name}"));
+    }
+
+    /// A fault is in force, until [`Progress::healed`] is told the same.
+    pub fn fault(&self, text: &str) {
+        self.state().faults.push(text.to_owned());
+    }
+
+    /// A fault is over, or nobody knows any more.
+    pub fn healed(&self, text: &str) {
+        let faults = &mut self.state().faults;
+        if let Some(at) = faults.iter().position(|fault| fault == text) {
+            faults.remove(at);
+        }
+    }
+
+    /// All faults are over.
+    pub fn all_healed(&self) {
+        self.state().faults.clear();
+    }
+
+    /// Watches until the handle is dropped.
+    pub fn watch(&self, nodes: Arc<Nodes>, views: watch::Receiver<Option<ClusterView>>) -> ProgressTask {
+        let task = tokio::spawn(self.clone().run(nodes, views));
+        ProgressTask { task, console: self.console.clone() }
+    }
+
+    async fn run(self, nodes: Arc<Nodes>, views: watch::Receiver<Option<ClusterView>>) {
+        let mut ticks = interval(REFRESH_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut acked = [self.recorder.acked().0; RATE_WINDOW_TICKS];
+        let mut outage = OutageDetector::default();
+        let mut last_print = self.recorder.now();
+        for tick in 0_usize.. {
+            ticks.tick().await;
+            let (count, last) = self.recorder.acked();
+            let before = std::mem::replace(&mut acked[tick % RATE_WINDOW_TICKS], count);
+            let now = self.recorder.now();
+            let leader = views.borrow().as_ref().and_then(|view| {
+                view.leader().filter(|leader| view.nodes[*leader].state == ProcessState::Up)
+            });
+            let leader = leader.map_or_else(|| "nobody".to_owned(), |leader| nodes.name(leader).to_string());
+            let (status, is_sending) = {
+                let state = self.state();
+                let faults =
+                    if state.faults.is_empty() { "none".to_owned() } else { state.faults.join(", ") };
+                let status = format!(
+                    "{:7.1} s  {} | {} acks/s, {count} in all | leader {leader} | faults: {faults}",
+                    now.as_secs_f64(),
+                    state.phase,
+                    count - before
+                );
+                (status, state.is_sending)
+            };
+            if let Some(duration) = outage.observe(is_sending, count, last, now) {
+                self.log(&format!("acknowledged again after {} ms, leader {leader}", duration.as_millis()));
+            }
+            if self.console.is_terminal() {
+                self.console.status(&status);
+            } else if now >= last_print + PRINT_INTERVAL {
+                last_print = now;
+                self.console.line(&status);
+            }
+        }
+    }
+}
+
+/// The task that watches. Dropping it ends it, and takes the state off the screen.
+pub struct ProgressTask {
+    task: JoinHandle<()>,
+    console: Console,
+}
+
+impl Drop for ProgressTask {
+    fn drop(&mut self) {
+        self.task.abort();
+        self.console.status("");
+    }
+}
+
+/// Notices when there are acknowledgements again.
+#[derive(Default)]
+struct OutageDetector {
+    count: u64,
+    /// The last acknowledgement, or when sends began.
+    last: Option<Duration>,
+}
+
+impl OutageDetector {
+    /// How long there was none, when there is one again.
+    fn observe(&mut self, is_sending: bool, count: u64, last: Duration, now: Duration) -> Option<Duration> {
+        if !is_sending {
+            *self = Self { count, last: None };
+            return None;
+        }
+        let before = *self.last.get_or_insert(now);
+        if count == self.count {
+            return None;
+        }
+        (self.count, self.last) = (count, Some(last));
+        last.checked_sub(before).filter(|duration| *duration >= OUTAGE_MIN)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_is_reported_once_and_only_while_sending() {
+        let at = Duration::from_millis;
+        let mut outage = OutageDetector::default();
+        assert_eq!(outage.observe(true, 0, at(0), at(100)), None);
+        assert_eq!(outage.observe(true, 5, at(190), at(200)), None);
+        assert_eq!(outage.observe(true, 5, at(190), at(900)), None);
+        assert_eq!(outage.observe(true, 6, at(990), at(1_000)), Some(at(800)));
+        assert_eq!(outage.observe(true, 6, at(990), at(1_100)), None);
+        assert_eq!(outage.observe(false, 6, at(990), at(1_200)), None);
+        assert_eq!(outage.observe(true, 6, at(990), at(9_000)), None);
+        assert_eq!(outage.observe(true, 7, at(9_050), at(9_100)), None, "nobody sent in between");
+    }
+}

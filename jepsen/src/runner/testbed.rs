@@ -1,0 +1,279 @@
+//! What a run stands on: the group, and the topics and consumer groups made in it.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use harness::raw_client::RawClient;
+use harness::{
+    ClientProxy, ClientProxyOptions, Cluster, ClusterOptions, ClusterView, PeerNetwork, StoreDisk, node_name,
+};
+use platform::{OsRng, RngSource};
+use protocol::{Command, RequestCode};
+use rand::Rng;
+
+use super::access;
+use crate::group::{AttachedGroup, Group, NodeAddrs, Nodes};
+use crate::scenario::{
+    AccessMode, Backend, ClientPath, DiskKind, FaultKind, Scenario, Workload, WorkloadKind,
+};
+
+/// How long a topic may take to be made, or to be removed.
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// A new group reaches the feature level of its build long before.
+const FEATURE_LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a name server may take to forget a topic.
+const NAMESRV_TIMEOUT: Duration = Duration::from_secs(3);
+/// Before the names of what is made in somebody else's group.
+const NAME_PREFIX: &str = "trireme-chaos";
+/// The producer and consumer group of the `log` workload, after the tag.
+const GROUP: &str = "chaos";
+/// Attribute of a topic that stores every message, also one whose unique key it knows (`idempotentWindowSeconds`).
+const NO_DEDUP: &str = "+idempotent.window.seconds=0";
+
+/// Which group is to be attacked.
+pub enum GroupSource {
+    /// One that the run starts, with this program, and removes when all went well.
+    Spawn {
+        /// The program under test.
+        binary: PathBuf,
+    },
+    /// One that runs anyway.
+    Attached {
+        /// The group.
+        group: Arc<AttachedGroup>,
+        /// Whether topics and consumer groups of the run are removed from it at the end.
+        clean: bool,
+    },
+}
+
+/// The group, and what its things are called.
+pub struct Testbed {
+    /// The group.
+    pub group: Group,
+    /// The proxy through which the workloads connect, if the scenario has one.
+    pub proxy: Option<Arc<ClientProxy>>,
+    /// A client that the group accepts.
+    pub client: RawClient,
+    /// Its nodes.
+    pub nodes: Arc<Nodes>,
+    /// Its name servers.
+    pub namesrv: Vec<String>,
+    /// Before the name of everything that the run makes in it.
+    pub prefix: Arc<str>,
+    /// Whether nobody but the leader gives out messages.
+    pub only_leader_reads: bool,
+    clean: bool,
+}
+
+impl Testbed {
+    /// Starts the group, or takes the one that is there.
+    ///
+    /// # Errors
+    /// If it does not start.
+    pub async fn prepare(source: GroupSource, scenario: &Scenario, dir: &Path) -> Result<Self> {
+        let binary = match source {
+            GroupSource::Spawn { binary } => binary,
+            GroupSource::Attached { group, clean } => {
+                let number: u32 = OsRng.rng("tag").random();
+                // What an earlier run has left must not be taken for this one's.
+                let prefix = format!("{NAME_PREFIX}-{number:08x}-");
+                return Ok(Self {
+                    client: group.client().for_group(&format!("{prefix}{GROUP}")),
+                    nodes: group.nodes().clone(),
+                    namesrv: group.namesrv().to_vec(),
+                    only_leader_reads: !group.is_trireme(),
+                    group: Group::Attached(group),
+                    proxy: None,
+                    prefix: prefix.into(),
+                    clean,
+                });
+            }
+        };
+        let mut options =
+            ClusterOptions::new("nodes").with("flushDiskType", scenario.cluster.flush.property());
+        options.nodes = scenario.cluster.nodes;
+        options.binary = Some(binary);
+        options.parent = Some(dir.to_owned());
+        configure(&mut options, scenario);
+        let cluster = Arc::new(Cluster::start(options).await?);
+        let user = match scenario.cluster.access {
+            AccessMode::Off => None,
+            AccessMode::Enforce => Some(access::enforce(&cluster).await?),
+        };
+        let proxy = match scenario.cluster.clients {
+            ClientPath::Direct => None,
+            ClientPath::Proxy => Some(Arc::new(cluster.start_proxy(ClientProxyOptions::default()).await?)),
+        };
+        let nodes = (0..cluster.size()).map(|node| {
+            let (client, http) = (cluster.broker_addr(node).into(), Some(cluster.http_addr(node).into()));
+            (node_name(node).into(), NodeAddrs { client, http })
+        });
+        Ok(Self {
+            client: RawClient::new(GROUP).signed_by(user),
+            nodes: Arc::new(Nodes::new(nodes)),
+            namesrv: vec![cluster.namesrv_addr()],
+            group: Group::Started(cluster),
+            proxy,
+            prefix: "".into(),
+            only_leader_reads: false,
+            clean: false,
+        })
+    }
+
+    /// Which group it is, and the command that runs the same again.
+    pub fn describe(&self, scenario: &Scenario, seed: u64) -> (String, String) {
+        let size = self.nodes.size();
+        let name = &scenario.name;
+        match &self.group {
+            Group::Started(_) if self.proxy.is_some() => (
+                format!(
+                    "{size} nodes of Trireme {} behind a proxy, started for this run",
+                    env!("CARGO_PKG_VERSION")
+                ),
+                format!("run {name} --seed {seed} --clients proxy"),
+            ),
+            Group::Started(_) => (
+                format!("{size} nodes of Trireme {}, started for this run", env!("CARGO_PKG_VERSION")),
+                format!("run {name} --seed {seed}"),
+            ),
+            Group::Attached(group) => {
+                let product = if group.is_trireme() { "Trireme" } else { "RocketMQ" };
+                let namesrv = group.namesrv().join(";");
+                (
+                    format!("{size} nodes of {product}, group {} at {namesrv}", group.name()),
+                    format!("attach {name} --seed {seed} --namesrv '{namesrv}' --group {} …", group.name()),
+                )
+            }
+        }
+    }
+
+    /// Where the nodes' logs are, if they are this run's own.
+    pub fn logs(&self) -> Option<&Path> {
+        match &self.group {
+            Group::Started(cluster) => Some(cluster.dir()),
+            Group::Attached(_) => None,
+        }
+    }
+
+    /// Topics of those loads that have some, and consumer groups.
+    ///
+    /// # Errors
+    /// If nobody leads, or the leader refuses.
+    pub async fn create_resources(&self, client: &RawClient, workload: &[Workload]) -> Result<()> {
+        if matches!(self.group, Group::Started(_)) {
+            // In the first moments of a group sends have no order yet. Its level may be held back: then that is what is judged.
+            let _ = self
+                .group
+                .try_wait_for("the newest feature level", FEATURE_LEVEL_TIMEOUT, ClusterView::at_newest_level)
+                .await;
+        }
+        let leader =
+            self.group.try_wait_for("a leader to make topics at", ADMIN_TIMEOUT, ClusterView::leader).await?;
+        let addr = self.nodes.addr(leader);
+        for (name, spec) in self.topics(workload) {
+            let queues = spec.queues as u32;
+            // Messages that share a unique key are different ones, whatever a group of ours does with new topics.
+            let disables_dedup = spec.is_pipelined() && !self.only_leader_reads;
+            let attributes = if disables_dedup { NO_DEDUP } else { "" };
+            client.create_topic_with(&addr, &name, queues, attributes, ADMIN_TIMEOUT).await?;
+            // Such followers copy the leader's topics now and then only; one that leads before must know them too.
+            for node in (0..self.nodes.size()).filter(|node| self.only_leader_reads && *node != leader) {
+                // It may refuse: then it gets them as ever.
+                let _ = client.create_topic(&self.nodes.addr(node), &name, queues, ADMIN_TIMEOUT).await;
+            }
+        }
+        for name in self.groups(client, workload) {
+            client.create_group(&addr, &name, ADMIN_TIMEOUT).await?;
+        }
+        Ok(())
+    }
+
+    fn topics<'a>(&'a self, workload: &'a [Workload]) -> impl Iterator<Item = (String, &'a Workload)> + 'a {
+        let with_topics = workload.iter().filter(|spec| spec.kind.has_topics());
+        with_topics.flat_map(|spec| {
+            let names =
+                (0..spec.topics).map(|topic| crate::workload::topic_name(&self.prefix, spec.kind, topic));
+            names.map(move |name| (name, spec))
+        })
+    }
+
+    fn groups(&self, client: &RawClient, workload: &[Workload]) -> Vec<String> {
+        let offsets = workload.iter().filter(|spec| spec.kind == WorkloadKind::Offsets);
+        let mut names: Vec<String> = offsets
+            .flat_map(|spec| (0..spec.groups).map(|group| crate::workload::group_name(&self.prefix, group)))
+            .collect();
+        if workload.iter().any(|spec| spec.kind == WorkloadKind::Ordered) {
+            names.push(crate::workload::ordered_group_name(&self.prefix));
+        }
+        if workload.iter().any(|spec| spec.kind == WorkloadKind::Pop) {
+            names.push(crate::workload::pop_group_name(&self.prefix));
+        }
+        if matches!(self.group, Group::Attached(_)) {
+            names.push(client.group().to_owned());
+        }
+        names
+    }
+
+    /// Leaves a group that is not ours as it was found: nobody held or down, and, if wanted, nothing made in it.
+    ///
+    /// # Errors
+    /// What could not be undone, by name.
+    pub async fn restore(&self, client: &RawClient, workload: &[Workload]) -> Result<()> {
+        let Group::Attached(group) = &self.group else { return Ok(()) };
+        group.heal().await?;
+        if !self.clean {
+            return Ok(());
+        }
+        let mut leftovers = Vec::new();
+        let what = "a leader to remove topics at";
+        let leader = self.group.try_wait_for(what, ADMIN_TIMEOUT, ClusterView::leader).await?;
+        let addr = self.nodes.addr(leader);
+        for (name, _) in self.topics(workload) {
+            let request = Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).with("topic", &*name);
+            if let Err(error) = client.call_ok(&addr, request, ADMIN_TIMEOUT).await {
+                leftovers.push(format!("topic {name}: {error:#}"));
+            }
+            for namesrv in &self.namesrv {
+                let request = Command::request(RequestCode::DELETE_TOPIC_IN_NAMESRV).with("topic", &*name);
+                // It forgets what no broker has, sooner or later.
+                let _ = client.call_ok(namesrv, request, NAMESRV_TIMEOUT).await;
+            }
+        }
+        for name in self.groups(client, workload) {
+            let request = Command::request(RequestCode::DELETE_SUBSCRIPTIONGROUP)
+                .with("groupName", &*name)
+                .with("cleanOffset", true);
+            if let Err(error) = client.call_ok(&addr, request, ADMIN_TIMEOUT).await {
+                leftovers.push(format!("consumer group {name}: {error:#}"));
+            }
+        }
+        ensure!(leftovers.is_empty(), "left behind: {}", leftovers.join("; "));
+        Ok(())
+    }
+}
+
+/// What the faults of the scenario need.
+fn configure(options: &mut ClusterOptions, scenario: &Scenario) {
+    let spec = &scenario.cluster;
+    options.disk = match spec.disk {
+        DiskKind::Dir => StoreDisk::Dir,
+        DiskKind::Tmpfs => StoreDisk::Tmpfs(spec.disk_mib),
+        DiskKind::Ext4 => StoreDisk::Ext4(spec.disk_mib),
+    };
+    options.properties.extend(spec.properties.clone());
+    if let Some(ordered) = scenario.workload_of(WorkloadKind::Ordered) {
+        options.properties.push(("lockMaxLiveTime".into(), ordered.lease.mean.as_millis().to_string()));
+    }
+    let has_fault = |kind| scenario.faults().any(|fault| fault.kind == kind);
+    options.has_clock_shim = has_fault(FaultKind::ClockJump);
+    options.has_log_pipes = has_fault(FaultKind::StuckLog);
+    options.network = match spec.backend {
+        Backend::Netns => PeerNetwork::Namespaces,
+        Backend::Proxy if scenario.faults().any(|fault| fault.kind.is_network_fault()) => {
+            PeerNetwork::Proxies
+        }
+        Backend::Proxy => PeerNetwork::Direct,
+    };
+}

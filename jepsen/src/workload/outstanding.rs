@@ -1,0 +1,45 @@
+//! Messages that a load still waits for.
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::checker::transactions::CHECK_BACK_TIMEOUT_NS;
+
+/// How often a reader asks; being late is measured by it.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Longer than the checkers excuse.
+const DELIVERY_TIMEOUT: Duration = Duration::from_nanos(CHECK_BACK_TIMEOUT_NS + 5_000_000_000);
+
+/// Values of messages that must still come.
+#[derive(Clone, Default)]
+pub struct Outstanding(Arc<Mutex<HashSet<String>>>);
+
+impl Outstanding {
+    pub(super) fn insert(&self, value: &str) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(value.to_owned());
+    }
+
+    pub(super) fn remove_all<'a>(&self, values: impl Iterator<Item = &'a str>) {
+        let mut outstanding = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if !outstanding.is_empty() {
+            for value in values {
+                outstanding.remove(value);
+            }
+        }
+    }
+
+    /// Waits until everything has come, or should have.
+    pub async fn wait_until_empty(&self) {
+        let deadline = Instant::now() + DELIVERY_TIMEOUT;
+        while !self.is_empty() && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+    }
+}

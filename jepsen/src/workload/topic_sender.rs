@@ -1,0 +1,93 @@
+//! Senders of loads that have topics of their own: `delay` and `pop`.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use harness::body;
+use harness::outcome::Outcome;
+use harness::raw_client::Queue;
+use rand::Rng;
+use rand::seq::IndexedRandom;
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::clients::{Clients, Switches, completion_of, worker_interval};
+use crate::history::{Fields, Function, Kind, Process};
+use crate::scenario::{DELAY_LEVELS_MS, WorkloadKind};
+
+/// Sends on and on, to one node after the other; the history calls it `function`.
+pub(super) async fn send(clients: Clients, switches: Arc<Switches>, number: usize, function: Function) {
+    let mut rng = clients.rng.rng(&format!("{} {number}", function.as_str()));
+    let queues = Clients::queues(&clients.prefix, &clients.spec);
+    let (mut process, mut sent) = (clients.recorder.new_process(), 0_u64);
+    let mut node = number % clients.size();
+    let mut ticks = interval(worker_interval(clients.spec.rate, clients.spec.concurrency));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    while !switches.is_stopped() {
+        ticks.tick().await;
+        if !switches.is_sending() {
+            continue;
+        }
+        let Some(queue) = queues.choose(&mut rng) else { return };
+        let level = match clients.spec.kind {
+            WorkloadKind::Delay => clients.spec.levels.choose(&mut rng).copied(),
+            _ => None,
+        };
+        if rng.random_range(0..4) == 0 {
+            node = rng.random_range(0..clients.size());
+        }
+        let value = format!("{process}-{sent}");
+        sent += 1;
+        match send_once(&clients, function, process, queue, &value, level, node).await {
+            Outcome::Acked => {}
+            Outcome::Failed(_) => node = (node + 1) % clients.size(),
+            Outcome::Unknown(_) => {
+                node = (node + 1) % clients.size();
+                (process, sent) = (clients.recorder.new_process(), 0);
+            }
+        }
+    }
+}
+
+async fn send_once(
+    clients: &Clients,
+    function: Function,
+    process: u64,
+    queue: &Queue,
+    value: &str,
+    level: Option<u8>,
+    node: usize,
+) -> Outcome {
+    let attempt = format!("{value}.0");
+    let body = body::encode(value, &attempt, clients.spec.body_bytes);
+    let delay_ms = level.map(|level| DELAY_LEVELS_MS[usize::from(level) - 1]);
+    let fields = Fields {
+        queue: Some(queue.to_string().into()),
+        value: Some(value.into()),
+        attempt: Some(attempt.into()),
+        node: Some(clients.name(node)),
+        delay_ms,
+        ..Fields::default()
+    };
+    let source = Process::Worker(process);
+    clients.recorder.record(source, Kind::Invoke, function, fields);
+    let (addr, timeout) = (&clients.addr(node), clients.spec.timeout.mean);
+    let outcome = match level {
+        Some(level) => clients.client.send_delayed(addr, queue, body, level, timeout).await,
+        None => {
+            // It may come before its acknowledgement does.
+            clients.outstanding.insert(value);
+            let (outcome, _) = clients.client.send(addr, queue, body, timeout).await;
+            if outcome != Outcome::Acked {
+                clients.outstanding.remove_all([value].into_iter());
+            }
+            outcome
+        }
+    };
+    let (kind, fields) = completion_of(outcome.clone());
+    let at = clients.recorder.record(source, kind, function, fields);
+    if let (Outcome::Acked, Some(delay_ms)) = (&outcome, delay_ms) {
+        let due = at.as_nanos() as u64 + delay_ms * 1_000_000;
+        clients.delayed_until.fetch_max(due, Ordering::Relaxed);
+    }
+    outcome
+}

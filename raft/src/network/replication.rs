@@ -1,0 +1,277 @@
+//! Entries to one peer: requests as openraft makes them, acknowledgements in the same order, as many on
+//! the way as openraft allows.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Buf;
+use futures_util::{Stream, StreamExt, stream};
+use openraft::entry::RaftEntry;
+use openraft::errors::RPCError;
+use openraft::raft::StreamAppendError;
+use platform::mutants::is_active;
+use store::codec;
+use tokio::io::AsyncWrite;
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{Instant, interval, timeout};
+
+use super::error::PeerError;
+use super::frame::{FrameKind, FrameReader, OutboundFrames};
+use super::handshake::Link;
+use super::messages::{Lane, Response, encode_append};
+use super::peer::{FollowerAck, Peer, SILENCE_TIMEOUT};
+use super::rpc_error::unreachable_because;
+use super::state::Network;
+use crate::types::{AppendRequest, AppendResult, TypeConfig};
+
+/// A bulk connection between two streams.
+pub(super) struct ReplicationLink {
+    link: Link,
+    /// Id of the last frame sent on it.
+    last_id: u64,
+}
+
+type Outcome = Result<AppendResult, RPCError<TypeConfig>>;
+
+/// Outcomes that openraft has not taken yet.
+const OUTCOMES_MAX: usize = 64;
+/// A request with this many bytes of entries shows that the leader is busy: the next one comes soon.
+const BUSY_BYTES: usize = 8 << 10;
+/// A busy leader's request without entries waits this long for one with entries. It only carries the commit index, and by itself it
+/// costs both nodes a write, a read and a wake-up.
+const COMMIT_LINGER: Duration = Duration::from_millis(1);
+
+/// Sends what `input` yields, and yields what becomes of it. The connection in `cached_link` is used, and put
+/// back if it is still good when all requests are answered.
+pub(super) fn replicate<'s, S>(
+    network: &'s Network,
+    peer: Result<Arc<Peer>, PeerError>,
+    cached_link: &'s mut Option<ReplicationLink>,
+    input: S,
+) -> impl Stream<Item = Outcome> + Send + 's
+where
+    S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
+{
+    let (outcomes, receiver) = mpsc::channel(OUTCOMES_MAX);
+    let work = async move {
+        if let Err(reason) = exchange(network, peer, cached_link, input, &outcomes).await {
+            // The other end of this channel is polled together with this future, until it ends.
+            let _ = outcomes.send(Err(unreachable_because(reason))).await;
+        }
+    };
+    let work: Option<Pin<Box<dyn Future<Output = ()> + Send + 's>>> = Some(Box::pin(work));
+    stream::unfold((work, receiver), |(mut work, mut receiver)| async move {
+        if let Some(running) = &mut work {
+            tokio::select! {
+                biased;
+                Some(outcome) = receiver.recv() => return Some((outcome, (work, receiver))),
+                () = running => {}
+            }
+            work = None; // its sender is gone with it, so the receiver ends after what is left
+        }
+        receiver.recv().await.map(|outcome| (outcome, (work, receiver)))
+    })
+}
+
+/// Requests that are sent and not answered.
+#[derive(Default)]
+struct PendingAppends {
+    /// Their ids, terms, and when each was sent.
+    requests: VecDeque<(u64, FollowerAck)>,
+    silent_since: Option<Instant>,
+    input_ended: bool,
+}
+
+impl PendingAppends {
+    fn push(&mut self, id: u64, ack: FollowerAck) {
+        self.requests.push_back((id, ack));
+        self.silent_since.get_or_insert_with(Instant::now);
+    }
+
+    /// Whether answers are owed, and whether no more requests will come.
+    fn has_pending(&self) -> (bool, bool) {
+        (!self.requests.is_empty(), self.input_ended)
+    }
+
+    fn oldest(&mut self) -> Option<(u64, FollowerAck)> {
+        let request = self.requests.pop_front();
+        self.silent_since = (!self.requests.is_empty()).then(Instant::now);
+        request
+    }
+}
+
+/// Moves requests and acknowledgements until the input has ended and all is answered, or until one
+/// answer ends it.
+async fn exchange(
+    network: &Network,
+    peer: Result<Arc<Peer>, PeerError>,
+    cached_link: &mut Option<ReplicationLink>,
+    mut input: impl Stream<Item = AppendRequest> + Send + Unpin,
+    outcomes: &mpsc::Sender<Outcome>,
+) -> Result<(), PeerError> {
+    // Before connecting: openraft waits inside this stream between attempts.
+    let Some(first) = input.next().await else { return Ok(()) };
+    let peer = peer?;
+    let mut connection = match cached_link.take().filter(|connection| connection.link.addr == peer.addr()) {
+        Some(connection) => connection,
+        None => ReplicationLink { link: network.connect(&peer, Lane::Replication).await?, last_id: 0 },
+    };
+    if pipeline(network, &peer, &mut connection, first, input, outcomes).await? {
+        *cached_link = Some(connection);
+    }
+    Ok(())
+}
+
+/// One connection while it is used: what was sent on it, and where the outcomes go.
+struct Pipeline<'a> {
+    network: &'a Network,
+    peer: &'a Peer,
+    outcomes: &'a mpsc::Sender<Outcome>,
+    pending: Mutex<PendingAppends>,
+    request_sent: Notify,
+}
+
+/// Sends and receives; says whether the connection can be used again.
+async fn pipeline(
+    network: &Network,
+    peer: &Peer,
+    connection: &mut ReplicationLink,
+    first: AppendRequest,
+    input: impl Stream<Item = AppendRequest> + Send + Unpin,
+    outcomes: &mpsc::Sender<Outcome>,
+) -> Result<bool, PeerError> {
+    let ReplicationLink { link: Link { reader, writer, addr, .. }, last_id } = connection;
+    let (pending, request_sent) = (Mutex::default(), Notify::new());
+    let pipeline = Pipeline { network, peer, outcomes, pending, request_sent };
+    let write = pipeline.write(&mut **writer, last_id, first, input);
+    let read = pipeline.read(reader);
+    let watchdog = pipeline.watch_for_silence();
+    let moved = peer.invalidated(network, addr);
+    tokio::pin!(write, read, watchdog, moved);
+    let mut writing = true;
+    loop {
+        // Acknowledgements are bounded by what was written, so they cannot keep writing back for good.
+        tokio::select! {
+            biased;
+            outcome = &mut read => return Ok(outcome? && !writing),
+            outcome = &mut write, if writing => { outcome?; writing = false; }
+            reason = &mut watchdog => return Err(reason),
+            reason = &mut moved => return Err(PeerError::Moved(reason)),
+        }
+    }
+}
+
+impl Pipeline<'_> {
+    fn pending(&self) -> MutexGuard<'_, PendingAppends> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sends requests until there are no more. `last_id` is that of the last frame sent on the connection.
+    async fn write(
+        &self,
+        writer: &mut (dyn AsyncWrite + Send + Unpin),
+        last_id: &mut u64,
+        first: AppendRequest,
+        input: impl Stream<Item = AppendRequest> + Send + Unpin,
+    ) -> Result<(), PeerError> {
+        let (mut input, mut next, mut is_busy) = (input.fuse(), Some(first), false);
+        while let Some(request) = next {
+            let mut frames = self.frame(&request, last_id).await;
+            if is_busy
+                && request.entries.is_empty()
+                && let Ok(Some(next_request)) = timeout(COMMIT_LINGER, input.next()).await
+            {
+                frames.append(self.frame(&next_request, last_id).await);
+            }
+            is_busy = frames.remaining() >= BUSY_BYTES;
+            frames.write_to(writer).await?;
+            next = input.next().await;
+        }
+        self.pending().input_ended = true;
+        self.request_sent.notify_one();
+        Ok(())
+    }
+
+    /// The frame of the next request, which counts as sent from now on.
+    async fn frame(&self, request: &AppendRequest, last_id: &mut u64) -> OutboundFrames {
+        *last_id += 1;
+        if is_active("ack-before-quorum") {
+            let last = request.entries.last().map(RaftEntry::log_id).or(request.prev_log_id);
+            let _ = self.outcomes.send(Ok(Ok(last))).await;
+        }
+        let ack = (request.vote.leader_id.term, self.network.clocks().now());
+        self.pending().push(*last_id, ack);
+        self.request_sent.notify_one();
+        OutboundFrames::new(FrameKind::Append, *last_id, encode_append(request))
+    }
+
+    /// Receives acknowledgements until all requests have theirs. Says whether more may be sent on this connection: not
+    /// after one that ends the stream.
+    async fn read(&self, reader: &mut FrameReader) -> Result<bool, PeerError> {
+        while self.wait_for_pending().await {
+            let frame = reader.next(&[FrameKind::Ack]).await?;
+            self.network.record_contact(self.peer);
+            let oldest = self.pending().oldest();
+            let Some((_, ack)) = oldest.filter(|(id, _)| *id == frame.id) else {
+                let expected = oldest.map(|(id, _)| id);
+                return Err(PeerError::OutOfOrder { found: frame.id, expected });
+            };
+            let response: Response = codec::decode(&frame.body)?;
+            let result = self.network.sanitize_append_result(self.peer.id, response.into_append_result()?);
+            let ends_stream = result.is_err();
+            if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+                self.peer.record_ack(ack);
+            }
+            if !(is_active("ack-before-quorum") && result.is_ok()) {
+                // The receiver is polled with us; if it is gone, so are we.
+                let _ = self.outcomes.send(Ok(result)).await;
+            }
+            if ends_stream {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns once an answer is owed, or `false` if none is and no more requests will come.
+    async fn wait_for_pending(&self) -> bool {
+        loop {
+            let (has_pending, input_ended) = self.pending().has_pending();
+            if has_pending || input_ended {
+                return has_pending;
+            }
+            self.request_sent.notified().await;
+        }
+    }
+
+    /// Returns when the peer owes an answer, and nothing has come for too long.
+    async fn watch_for_silence(&self) -> PeerError {
+        let mut tick = interval(SILENCE_TIMEOUT / 8);
+        loop {
+            tick.tick().await;
+            if self.pending().silent_since.is_some_and(|since| since.elapsed() > SILENCE_TIMEOUT) {
+                return PeerError::Silent { peer: self.peer.id, silence_max: SILENCE_TIMEOUT };
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::timestamp::Clocks;
+
+    /// A leader that was stopped past its lease has an answer from before in its socket, and sends something at once.
+    #[test]
+    fn a_response_counts_only_for_its_own_request() {
+        let (mut pending, clocks) =
+            (PendingAppends::default(), Clocks(Arc::new(platform::ManualClock::default())));
+        pending.push(1, (7, clocks.now()));
+        let paused_at = clocks.now();
+        pending.push(2, (7, clocks.now()));
+        let (id, (term, sent_at)) = pending.oldest().unwrap();
+        assert!((id, term) == (1, 7) && sent_at <= paused_at);
+    }
+}

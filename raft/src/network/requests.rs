@@ -1,0 +1,138 @@
+//! What this node asks its peers besides what openraft asks.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use store::codec;
+
+use super::call::{self, LaneError};
+use super::error::PeerError;
+use super::frame::FrameKind;
+use super::messages::{Request, Response, WireLogId, WireVote};
+use super::state::Network;
+use crate::membership::fence::PeerReport;
+use crate::types::{LogId, Vote};
+use crate::view::PeerHealth;
+use crate::{NodeId, node_name};
+
+impl Network {
+    /// The last entry in a peer's log, and its term.
+    pub(crate) async fn request_report(
+        &self,
+        id: NodeId,
+        time_limit: Duration,
+    ) -> Result<PeerReport, LaneError> {
+        let no_response = |reason: String| LaneError::NoResponse(reason);
+        let peer = self.peer(id).ok_or_else(|| no_response(format!("{} is not known", node_name(id))))?;
+        let request = codec::encode(&Request::Report).map_err(|error| no_response(error.to_string()))?;
+        let response =
+            call::call(&peer.control, FrameKind::Call, vec![Bytes::from(request)], time_limit).await?;
+        match codec::decode(&response).map_err(|error| no_response(error.to_string()))? {
+            Response::Report {
+                last,
+                term,
+                is_new_directory: is_newborn,
+                group_id,
+                is_forced,
+                voters,
+                record_of_caller: remembers,
+            } => Ok(PeerReport {
+                last,
+                term,
+                is_new_directory: is_newborn,
+                group_id,
+                is_forced,
+                voters,
+                record_of_caller: remembers,
+            }),
+            other => Err(no_response(other.into_unexpected().to_string())),
+        }
+    }
+
+    /// Whether a peer would take the lead now; `Err` says why not.
+    pub(crate) async fn check_may_lead(&self, id: NodeId, time_limit: Duration) -> Result<(), PeerError> {
+        match self.send_request(id, &Request::MayLead, time_limit).await? {
+            Response::MayLead => Ok(()),
+            other => Err(other.into_unexpected().into()),
+        }
+    }
+
+    /// A peer's health, and its commit index if it serves as the leader.
+    pub(crate) async fn request_health(
+        &self,
+        id: NodeId,
+        time_limit: Duration,
+    ) -> Result<(PeerHealth, Option<u64>), PeerError> {
+        match self.send_request(id, &Request::Health, time_limit).await? {
+            Response::Health { is_caught_up, unfit, commit_index } => {
+                Ok((PeerHealth { is_caught_up, unfit }, commit_index))
+            }
+            other => Err(other.into_unexpected().into()),
+        }
+    }
+
+    /// Has a peer ask for votes at once, however short its log is, as long as this node's `vote` is the newest it knows.
+    pub(crate) async fn offer_leadership(
+        &self,
+        id: NodeId,
+        vote: &Vote,
+        time_limit: Duration,
+    ) -> Result<(), PeerError> {
+        let offer = Request::Transfer { from: WireVote::from(vote), to: id, last: None };
+        match self.send_request(id, &offer, time_limit).await? {
+            Response::Transferred => Ok(()),
+            other => Err(other.into_unexpected().into()),
+        }
+    }
+
+    /// Asks a peer whether it would vote for this node; `leader_is_gone` says why, where it is so.
+    pub(crate) async fn request_pre_vote(
+        &self,
+        id: NodeId,
+        vote: &Vote,
+        last: Option<LogId>,
+        leader_is_gone: bool,
+        time_limit: Duration,
+    ) -> Result<bool, PeerError> {
+        let last = last.map(WireLogId::from);
+        let request = Request::PreVote { vote: WireVote::from(vote), last, leader_is_gone };
+        self.send_vote_request(id, &request, time_limit).await
+    }
+
+    /// Asks a peer for its vote; `true` when that is on its disk.
+    pub(crate) async fn request_vote(
+        &self,
+        id: NodeId,
+        vote: &Vote,
+        last: Option<LogId>,
+        time_limit: Duration,
+    ) -> Result<bool, PeerError> {
+        let last = last.map(WireLogId::from);
+        let request = Request::Vote { vote: WireVote::from(vote), last, transfer: false };
+        self.send_vote_request(id, &request, time_limit).await
+    }
+
+    async fn send_vote_request(
+        &self,
+        id: NodeId,
+        request: &Request,
+        time_limit: Duration,
+    ) -> Result<bool, PeerError> {
+        match self.send_request(id, request, time_limit).await? {
+            Response::Vote { granted, .. } => Ok(granted),
+            other => Err(other.into_unexpected().into()),
+        }
+    }
+
+    async fn send_request(
+        &self,
+        id: NodeId,
+        request: &Request,
+        time_limit: Duration,
+    ) -> Result<Response, PeerError> {
+        let peer = self.peer(id).ok_or(PeerError::Unknown(id))?;
+        let request = Bytes::from(codec::encode(request)?);
+        let response = call::call(&peer.control, FrameKind::Call, vec![request], time_limit).await?;
+        Ok(codec::decode(&response)?)
+    }
+}

@@ -1,0 +1,265 @@
+//! Work that must not hold up an append: making the next segment, page-cache advice, removing files.
+//!
+//! Write-behind is worth more than twice the throughput: a page that is written back and dropped soon after it
+//! was filled can be filled again, while a fresh one has to be found first.
+
+use std::io;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::time::Duration;
+
+use platform::{DiskFile, JobSender, Tasks, Work, Worker};
+
+use super::options::WorkerMode;
+use super::shared::Shared;
+use crate::LogPoint;
+use crate::segment::{DirSyncError, REGION_BYTES, Segment};
+use crate::sync;
+
+/// How far behind the tail pages are dropped: consumers and followers mostly read nearer to it.
+const CACHED_TAIL_BYTES: u64 = 64 << 20;
+/// A region read since the log was this much shorter is in use, and not dropped.
+const IN_USE_BYTES: u64 = CACHED_TAIL_BYTES / 2;
+/// Hints beyond it are dropped; a segment to be made waits.
+const TASKS_MAX: usize = 256;
+
+/// A segment that could not be made is tried again after so long.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+enum Task {
+    Prepare { base: u64 },
+    Written { segment: Arc<Segment>, region: u64 },
+    Purged(PurgeTask),
+}
+
+/// The log was purged: that it was goes to the disk, and then the segments go.
+pub(super) struct PurgeTask {
+    pub(super) upto: LogPoint,
+    /// The file that says so, written and not synced.
+    pub(super) record: Arc<dyn DiskFile>,
+    /// Segments without an entry that is left.
+    pub(super) bases: Vec<u64>,
+}
+
+/// The helper, if there is one: see [`WorkerMode`].
+pub(super) struct Maintenance {
+    shared: Arc<Shared>,
+    next: Arc<NextSegment>,
+    tasks: Option<JobSender<Task>>,
+    worker: Option<Worker>,
+}
+
+/// The segment made ahead.
+struct NextSegment {
+    slot: Mutex<Slot>,
+    changed: Condvar,
+}
+
+enum Slot {
+    Empty,
+    /// Being made by the helper.
+    Preparing,
+    Ready(Arc<Segment>),
+    /// It could not be made; the helper tries again.
+    Failed,
+}
+
+impl Maintenance {
+    pub(super) fn start(shared: &Arc<Shared>, worker_mode: WorkerMode, tasks: &Tasks) -> io::Result<Self> {
+        let next = Arc::new(NextSegment { slot: Mutex::new(Slot::Empty), changed: Condvar::new() });
+        let mut maintenance = Self { shared: Arc::clone(shared), next, tasks: None, worker: None };
+        if worker_mode == WorkerMode::Threads {
+            let (shared, next) = (Arc::clone(shared), Arc::clone(&maintenance.next));
+            let state = MaintenanceWorker { shared, next, failed_base: None };
+            let (jobs, worker) = tasks.start("store-helper", Some(TASKS_MAX), state)?;
+            (maintenance.tasks, maintenance.worker) = (Some(jobs), Some(worker));
+        }
+        Ok(maintenance)
+    }
+
+    /// Begins to make the segment at `base`, unless it is being made. Without a thread nothing is made ahead.
+    pub(super) fn prepare(&self, base: u64) {
+        let Some(tasks) = &self.tasks else { return };
+        let mut slot = sync::lock(&self.next.slot);
+        match &*slot {
+            Slot::Preparing | Slot::Failed => return,
+            Slot::Ready(segment) if segment.base() == base => return,
+            Slot::Ready(_) | Slot::Empty => {}
+        }
+        if tasks.try_send(Task::Prepare { base }) {
+            *slot = Slot::Preparing;
+        }
+    }
+
+    /// The segment at `base`, zeroed and on disk: the one made ahead, or one made now.
+    ///
+    /// # Errors
+    /// A full disk. Nothing has changed then.
+    pub(super) fn take(&self, base: u64) -> io::Result<Arc<Segment>> {
+        let mut slot = self.wait_for_slot();
+        let before = std::mem::replace(&mut *slot, Slot::Empty);
+        let had_failed = matches!(before, Slot::Failed);
+        match before {
+            Slot::Ready(segment) if segment.base() == base => Ok(segment),
+            _ => match create_segment(&self.shared, base) {
+                Ok(created) => {
+                    self.shared.set_has_space(true);
+                    Ok(created)
+                }
+                Err(error) => {
+                    if had_failed {
+                        *slot = Slot::Failed; // the helper goes on trying
+                    }
+                    Err(error)
+                }
+            },
+        }
+    }
+
+    /// A segment that was taken and not written to.
+    pub(super) fn put_back(&self, segment: Arc<Segment>) {
+        *sync::lock(&self.next.slot) = Slot::Ready(segment);
+    }
+
+    /// Forgets the segment made ahead, for the log goes on elsewhere.
+    pub(super) fn discard_next(&self) {
+        *self.wait_for_slot() = Slot::Empty;
+    }
+
+    /// The slot, once nobody is filling it.
+    fn wait_for_slot(&self) -> MutexGuard<'_, Slot> {
+        let slot = sync::lock(&self.next.slot);
+        if !matches!(*slot, Slot::Preparing) {
+            return slot;
+        }
+        drop(slot);
+        if let Some(tasks) = &self.tasks {
+            tasks.expedite();
+        }
+        let mut slot = sync::lock(&self.next.slot);
+        while matches!(*slot, Slot::Preparing) {
+            slot = self.next.changed.wait(slot).unwrap_or_else(std::sync::PoisonError::into_inner);
+        }
+        slot
+    }
+
+    /// The log has grown from `before` to `after` in `segment`: full regions are written back, old ones dropped.
+    pub(super) fn on_written(&self, segment: &Arc<Segment>, before: u64, after: u64) {
+        let Some(tasks) = &self.tasks else { return };
+        for region in before / REGION_BYTES..after / REGION_BYTES {
+            // A hint: if the helper is behind, the system's own write-back does it.
+            tasks.try_send(Task::Written { segment: Arc::clone(segment), region: region * REGION_BYTES });
+        }
+    }
+
+    /// Makes a purge last, and removes the files that nobody needs after it.
+    pub(super) fn on_purged(&self, on_purged: PurgeTask) {
+        match &self.tasks {
+            None => finish_purge(&self.shared, &on_purged),
+            // If the helper is gone, the next start does it.
+            Some(tasks) => {
+                tasks.send(Task::Purged(on_purged));
+            }
+        }
+    }
+}
+
+impl Drop for Maintenance {
+    fn drop(&mut self) {
+        drop(self.tasks.take());
+        if let Some(worker) = self.worker.take()
+            && !worker.join()
+        {
+            tracing::error!("the log's helper panicked");
+        }
+    }
+}
+
+/// The helper's worker.
+struct MaintenanceWorker {
+    shared: Arc<Shared>,
+    next: Arc<NextSegment>,
+    /// The segment that could not be made.
+    failed_base: Option<u64>,
+}
+
+impl Work<Task> for MaintenanceWorker {
+    fn idle_timeout(&mut self) -> Option<Duration> {
+        self.failed_base.map(|_| RETRY_INTERVAL)
+    }
+
+    fn process(&mut self, tasks: Vec<Task>) {
+        for task in tasks {
+            match task {
+                Task::Prepare { base } => self.failed_base = prepare(&self.shared, &self.next, base).err(),
+                Task::Written { segment, region } => write_behind(&self.shared, &segment, region),
+                Task::Purged(purged) => finish_purge(&self.shared, &purged),
+            }
+        }
+    }
+
+    fn on_idle(&mut self) {
+        let base = self.failed_base.take().filter(|_| matches!(*sync::lock(&self.next.slot), Slot::Failed));
+        self.failed_base = base.and_then(|base| prepare(&self.shared, &self.next, base).err());
+    }
+}
+
+fn finish_purge(shared: &Shared, purged: &PurgeTask) {
+    if let Err(error) = purged.record.sync_data() {
+        return shared.fail(&format!("cannot write down what is purged: {error}"));
+    }
+    *sync::lock(&shared.durably_purged) = Some(purged.upto);
+    if !purged.bases.is_empty() {
+        shared.remove_segments(&purged.bases);
+    }
+}
+
+/// Makes the segment at `base` and lays it ready. `Err` with the base if it could not be made.
+fn prepare(shared: &Shared, next: &NextSegment, base: u64) -> Result<(), u64> {
+    let created = create_segment(shared, base);
+    if let Err(error) = &created
+        && shared.set_has_space(false)
+    {
+        tracing::error!(base, %error, "no room for the next segment of the log: messages are refused until there is");
+    }
+    if created.is_ok() && shared.set_has_space(true) {
+        tracing::info!(base, "there is room for the next segment of the log");
+    }
+    let has_failed = created.is_err();
+    *sync::lock(&next.slot) = created.map_or(Slot::Failed, Slot::Ready);
+    next.changed.notify_all();
+    if has_failed { Err(base) } else { Ok(()) }
+}
+
+fn create_segment(shared: &Shared, base: u64) -> io::Result<Arc<Segment>> {
+    let _files = sync::lock(&shared.files);
+    let created = Segment::create(&*shared.disk, &shared.dir, base, shared.segment_bytes);
+    if let Err(error) = &created
+        && let Some(inner) = error.get_ref()
+        && inner.is::<DirSyncError>()
+    {
+        shared.fail(&error.to_string());
+    }
+    created.map(Arc::new)
+}
+
+/// Regions are of the commitlog, so a segment smaller than a region has none of its own, and needs none.
+fn write_behind(shared: &Shared, segment: &Segment, region: u64) {
+    if !segment.base().is_multiple_of(REGION_BYTES) || region + REGION_BYTES > segment.limit() {
+        return;
+    }
+    if region >= segment.base() {
+        segment.start_write_back(region, REGION_BYTES);
+    }
+    let Some(old) = region.checked_sub(CACHED_TAIL_BYTES) else { return };
+    let old_segment = {
+        let state = sync::read(&shared.state);
+        let part = state.segments.iter().rev().find(|part| part.segment.base() <= old);
+        part.map(|part| Arc::clone(&part.segment))
+    };
+    let Some(old_segment) = old_segment else { return };
+    let is_in_use = old_segment.limit() < old + REGION_BYTES
+        || region.saturating_sub(old_segment.last_read_at(old)) < IN_USE_BYTES;
+    if !is_in_use {
+        old_segment.drop_cache(old, REGION_BYTES);
+    }
+}

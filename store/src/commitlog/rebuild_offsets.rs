@@ -1,0 +1,123 @@
+//! Counting queue offsets from a checkpoint to the end of the log.
+//!
+//! Over a hole nobody can count: the next queue offset of each queue is not known before what is missing there was fetched
+//! from another node. A log with a hole follows a leader, whose entries are numbered, and numbers none itself.
+
+use super::error::OpenError;
+use super::layout::{ENTRY_HEADER_BYTES, EntryError, EntryKind};
+use super::read::LogReader;
+use super::seal::Sealer;
+use crate::checkpoint::{Checkpoint, SealState};
+
+/// Entries are read in pieces of this size.
+const READ_BYTES: u64 = 4 << 20;
+
+/// From where there is to be counted.
+pub(super) struct OffsetRebuild {
+    base: SealState,
+    /// Index of the first entry that counts.
+    first_index: u64,
+}
+
+/// Why there is no count.
+#[derive(Debug)]
+pub(super) enum RebuildError {
+    /// This entry is damaged.
+    Damaged {
+        log_index: u64,
+        source: EntryError,
+    },
+    Open(OpenError),
+}
+
+impl OffsetRebuild {
+    /// Behind a checkpoint, or from the beginning of the log.
+    pub(super) fn after(reader: &LogReader, base: Option<&Checkpoint>) -> Self {
+        let first = reader.first_index().unwrap_or(0);
+        Self {
+            base: base.map_or_else(SealState::default, |base| base.seal.clone()),
+            first_index: base.map_or(first, |base| base.last.log_index + 1),
+        }
+    }
+
+    /// The count; if it is held up by a hole that other nodes can fill, what to count again.
+    pub(super) fn run_or_defer(
+        self,
+        reader: &LogReader,
+        has_peers: bool,
+    ) -> Result<(Sealer, Option<Self>), OpenError> {
+        match self.run(reader) {
+            Ok(sealer) => Ok((sealer, None)),
+            Err(RebuildError::Damaged { log_index, source }) if has_peers => {
+                tracing::warn!(log_index, %source, "queue offsets are counted once this entry is mended");
+                Ok((Sealer::new(&self.base), Some(self)))
+            }
+            Err(RebuildError::Damaged { log_index, source }) => Err(OpenError::Entry { log_index, source }),
+            Err(RebuildError::Open(error)) => Err(error),
+        }
+    }
+
+    /// The count.
+    pub(super) fn run(&self, reader: &LogReader) -> Result<Sealer, RebuildError> {
+        let mut sealer = Sealer::new(&self.base);
+        let (Some(first), Some(last)) = (reader.first_index(), reader.last()) else { return Ok(sealer) };
+        let mut next = self.first_index.max(first);
+        while next <= last.log_index {
+            let entries = match reader.entries(next..last.log_index + 1, READ_BYTES) {
+                Ok(entries) => entries,
+                // The damage may lie behind intact entries, which are read with it.
+                Err(error) if error.is_damage() => {
+                    let log_index = reader.first_damaged(next).unwrap_or(next);
+                    tracing::debug!(log_index, %error, "queue offsets are not counted");
+                    let source = EntryError::Magic { found: 0 };
+                    return Err(RebuildError::Damaged { log_index, source });
+                }
+                Err(error) => return Err(RebuildError::Open(error.into())),
+            };
+            for entry in &entries {
+                let log_index = entry.header.log_index;
+                let damage = entry.verify().err();
+                if let Some(source) = &damage {
+                    reader.report_damage(entry.header.offset, &source.to_string());
+                    if !reader.is_lost(log_index) {
+                        return Err(RebuildError::Damaged { log_index, source: source.clone() });
+                    }
+                }
+                if entry.header.kind == EntryKind::Units {
+                    let offset = entry.header.offset.0 + ENTRY_HEADER_BYTES as u64;
+                    let units = entry.units();
+                    let units = units.map_err(|source| RebuildError::Damaged { log_index, source })?;
+                    let result = sealer.verify_sealed(log_index, &units, offset, entry.header.unit_count);
+                    match (result, damage) {
+                        (Ok(()), None) => {}
+                        // No node has it intact, but where its messages belong is clear.
+                        (Ok(()), Some(_)) => {
+                            tracing::warn!(log_index, "counted, though damaged on every node");
+                        }
+                        (Err(_), Some(source)) => return Err(RebuildError::Damaged { log_index, source }),
+                        (Err(source), None) => {
+                            return Err(RebuildError::Open(OpenError::Units { log_index, source }));
+                        }
+                    }
+                }
+            }
+            assert!(!entries.is_empty(), "entry {next} is in the index and cannot be read");
+            next += entries.len() as u64;
+        }
+        if let Some(committed) = reader.committed() {
+            sealer.commit(committed.log_index);
+        }
+        Ok(sealer)
+    }
+
+    /// The entry at which counting stopped.
+    pub(super) fn failed_index(&self, error: &RebuildError) -> u64 {
+        match error {
+            RebuildError::Damaged { log_index, .. }
+            | RebuildError::Open(OpenError::Entry { log_index, .. } | OpenError::Units { log_index, .. }) => {
+                *log_index
+            }
+            RebuildError::Open(_) => self.first_index,
+        }
+    }
+}

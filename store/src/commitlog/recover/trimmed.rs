@@ -1,0 +1,254 @@
+//! [`ScannedLog`] -> [`TrimmedLog`] -> [`LogState`]: nothing behind the end, then everything below it on disk.
+//!
+//! **Settled**: it is decided why the log ends where it does, the fence stands if that may be a loss, and nothing behind the
+//! end can be taken up again by a later start. A crash on the way finds the same end, for the place of a header there is
+//! cleared first, and the files behind it go last. Not trusted yet: that what is below the end is more than page cache.
+//!
+//! **State**: all of it is on disk, the records say no more than that, and entries may be appended.
+
+use std::io;
+use std::sync::Arc;
+
+use super::super::classify_tail::Tail;
+use super::super::durable_mark::{DurableMark, DurableMarkWriter};
+use super::super::error::OpenError;
+use super::super::error::io_at;
+use super::super::layout::ENTRY_HEADER_BYTES;
+use super::super::records::{self, EndsRecord};
+use super::super::scan::scan_past_end;
+use super::super::shared::{IndexedSegment, LogState};
+use super::metadata::LogMetadata;
+use super::scanned::{Holes, ScannedLog, segment_base};
+use crate::LogPoint;
+use crate::log_index::{SegmentIndex, encode_sidecar, sidecar_path};
+use crate::segment::Segment;
+use crate::slot::SlotFile;
+
+/// The log, with nothing behind its end.
+pub(super) struct TrimmedLog {
+    segments: Vec<IndexedSegment>,
+    last: Option<LogPoint>,
+    end: u64,
+    mark: Option<DurableMark>,
+    holes: Holes,
+    /// Bytes that were cut off behind the end.
+    truncated_bytes: u64,
+    /// What was cut may have been acknowledged.
+    has_lost_data: bool,
+}
+
+impl ScannedLog {
+    /// Decides why the log ends where it does, and clears what lies behind. `raise_fence` is called before anything is
+    /// written that would hide a loss: another crash must not take the fence along.
+    ///
+    /// # Errors
+    /// If what may have been acknowledged is missing and nobody else has it: the log is left as it was found. If the disk
+    /// fails.
+    pub(super) fn trim(
+        self,
+        metadata: &LogMetadata,
+        raise_fence: impl FnOnce() -> Result<(), OpenError>,
+    ) -> Result<TrimmedLog, OpenError> {
+        let tail = metadata.classify_tail(&self)?;
+        if tail == Tail::Hole {
+            raise_fence()?;
+        }
+        let truncated_bytes = self.clear_tail(metadata, tail)?;
+        self.remove_later_files(metadata)?;
+        let Self { segments, last, end, mark, holes, .. } = self;
+        Ok(TrimmedLog {
+            segments,
+            last,
+            end,
+            mark,
+            holes,
+            truncated_bytes,
+            has_lost_data: tail == Tail::Hole,
+        })
+    }
+
+    /// Clears what lies behind the end in its segment, and returns its size.
+    fn clear_tail(&self, metadata: &LogMetadata, tail: Tail) -> Result<u64, OpenError> {
+        let Self { end, last, reason, segments, .. } = self;
+        let until = match tail {
+            Tail::Clean => return Ok(0),
+            Tail::Torn { until } => until,
+            Tail::Hole => match segments.last() {
+                Some(part) => {
+                    let found = scan_past_end(&part.segment, *end, u64::MAX, *last);
+                    found.map_err(io_at(part.segment.path()))?.end
+                }
+                None => *end,
+            },
+        };
+        let (path, at) = metadata.end_location(self);
+        if let Some(part) = segments.last() {
+            zero_range(&part.segment, *end, until).map_err(io_at(&path))?;
+        }
+        let truncated_bytes = until - end;
+        if tail != Tail::Hole {
+            tracing::warn!(path = %path.display(), at, ?last, truncated_bytes, %reason, "cut a torn tail");
+        }
+        Ok(truncated_bytes)
+    }
+
+    /// Removes segments behind the end, and sidecars of segments that are not there.
+    fn remove_later_files(&self, metadata: &LogMetadata) -> Result<(), OpenError> {
+        for path in metadata.disk.list(&metadata.dir).map_err(io_at(&metadata.dir))? {
+            let base = segment_base(&path).or_else(|| segment_base(&path.with_extension("")));
+            if base.is_some_and(|base| self.segments.iter().all(|part| part.segment.base() != base)) {
+                metadata.disk.remove_file(&path).map_err(io_at(&path))?;
+            }
+        }
+        tracing::debug!(behind = ?self.later_segments, "segments behind the end are gone");
+        metadata.disk.sync_dir(&metadata.dir).map_err(io_at(&metadata.dir))
+    }
+}
+
+impl TrimmedLog {
+    /// Bytes that were cut off behind the end.
+    pub(super) fn truncated_bytes(&self) -> u64 {
+        self.truncated_bytes
+    }
+
+    /// What was cut may have been acknowledged: the node is fenced.
+    pub(super) fn has_lost_data(&self) -> bool {
+        self.has_lost_data
+    }
+
+    /// Where entries have to be fetched from another node, and how it showed.
+    pub(super) fn take_holes(&mut self) -> Holes {
+        std::mem::take(&mut self.holes)
+    }
+
+    /// Makes the log that was found the log that is: everything in it on disk, and no record that says more.
+    ///
+    /// # Errors
+    /// If the disk fails. Nothing is lost then: the next start does the same again.
+    pub(super) fn into_state(
+        self,
+        metadata: &LogMetadata,
+        ends_slot: &mut SlotFile,
+    ) -> Result<(LogState, DurableMarkWriter), OpenError> {
+        let Self { mut segments, last, end, mark, .. } = self;
+        let flushed = metadata.flushed(mark);
+        if segments.is_empty() {
+            let base = end - end % metadata.segment_bytes;
+            let segment = Segment::create(&*metadata.disk, &metadata.dir, base, metadata.segment_bytes)
+                .map_err(io_at(&Segment::path_in(&metadata.dir, base)))?;
+            segments.push(IndexedSegment { segment: Arc::new(segment), index: SegmentIndex::new(end) });
+        }
+        // A sync that failed in the last run left pages that look written and are not: only a new write makes them so.
+        for part in &segments {
+            let from = flushed.max(part.segment.base());
+            rewrite(&part.segment, from, part.index.end()).map_err(io_at(part.segment.path()))?;
+        }
+        sync_and_seal(metadata, &mut segments)?;
+        let mut state = LogState {
+            segments: segments.into(),
+            purged: metadata.purge.purged,
+            min: metadata.purge.min,
+            committed: metadata.purge.purged,
+            committed_end: metadata.purge.min,
+            appended: end,
+            last,
+        };
+        // `CommitLog::commit` does not wait for the flusher: what it saved may lie beyond a torn tail.
+        if let Some(committed) = metadata.ends.committed
+            && let Some(last) = state.last_retained()
+            && let Some(point) = state.point(committed.log_index.min(last.log_index))
+            && state.committed.is_none_or(|purged| purged.log_index < point.log_index)
+        {
+            state.committed = Some(point);
+            state.committed_end = end_of(&state, point.log_index).map_err(io_at(&metadata.dir))?;
+        }
+        // From here on the log may be shorter than its own proof says, as after `truncate_at`: the proof goes back first.
+        let mark_writer = DurableMarkWriter::resume_after(mark);
+        if mark.is_some_and(|mark| mark.flushed > end) {
+            let segment = &state.tail().segment;
+            mark_writer
+                .write(segment, || end)
+                .and_then(|()| segment.sync())
+                .map_err(io_at(segment.path()))?;
+        }
+        let record = EndsRecord { committed: state.committed, flushed: end };
+        records::write(ends_slot, &record, true).map_err(io_at(ends_slot.path()))?;
+        Ok((state, mark_writer))
+    }
+}
+
+/// Syncs what may only be in the page cache, seals all segments but the last, and makes that one exact.
+fn sync_and_seal(metadata: &LogMetadata, segments: &mut [IndexedSegment]) -> Result<(), OpenError> {
+    let Some((tail, sealed)) = segments.split_last_mut() else { return Ok(()) };
+    for part in sealed {
+        let path = sidecar_path(&metadata.dir, part.segment.base());
+        if metadata.disk.exists(&path) && !part.index.is_exact() {
+            continue; // only written after a sync
+        }
+        part.segment.sync().map_err(io_at(part.segment.path()))?;
+        part.index.seal();
+        if part.index.first().is_some()
+            && let Some(bytes) = encode_sidecar(part.segment.base(), &part.index)
+        {
+            let written = metadata.disk.open(&path, platform::OpenMode::Create).and_then(|file| {
+                file.set_len(bytes.len() as u64)?;
+                file.write_all_at(&[io::IoSlice::new(&bytes)], 0)
+            });
+            if let Err(error) = written {
+                tracing::warn!(path = %path.display(), %error, "no sidecar: the next start reads the segment");
+            }
+        }
+    }
+    tail.index = tail.index.to_exact(&tail.segment).map_err(io_at(tail.segment.path()))?;
+    tail.segment.sync().map_err(io_at(tail.segment.path()))?;
+    let sidecar = sidecar_path(&metadata.dir, tail.segment.base());
+    if metadata.disk.exists(&sidecar) {
+        metadata.disk.remove_file(&sidecar).map_err(io_at(&sidecar))?;
+        metadata.disk.sync_dir(&metadata.dir).map_err(io_at(&metadata.dir))?;
+    }
+    Ok(())
+}
+
+/// Where an entry ends.
+fn end_of(state: &LogState, log_index: u64) -> io::Result<u64> {
+    let at = state.segment_of(log_index).expect("a point of the log lies in a segment");
+    let part = &state.segments[at];
+    if let (_, Some(end)) = part.index.known_bounds(log_index) {
+        return Ok(end);
+    }
+    let mut start = part.index.start_of(log_index);
+    loop {
+        let header = crate::log_index::read_header(&part.segment, start.offset)?;
+        if header.log_index >= log_index {
+            return Ok(header.end().0);
+        }
+        start.offset = header.end().0;
+    }
+}
+
+/// Writes the bytes of `from..until` once more, to be synced by the caller. A sync that failed leaves pages that look
+/// written and are not on disk, and another sync would not write them.
+fn rewrite(segment: &Segment, from: u64, until: u64) -> io::Result<()> {
+    let mut bytes = vec![0; 1 << 20];
+    let mut at = from;
+    while at < until {
+        let chunk = (until - at).min(bytes.len() as u64) as usize;
+        segment.read(at, &mut bytes[..chunk])?;
+        segment.write(at, &[io::IoSlice::new(&bytes[..chunk])])?;
+        at += chunk as u64;
+    }
+    Ok(())
+}
+
+/// Zeroes `from..until`, and the place of a header at `from` in any case, so that nothing there is taken up again.
+fn zero_range(segment: &Segment, from: u64, until: u64) -> io::Result<()> {
+    let zeroes = vec![0; 1 << 20];
+    let until = until.max(from + ENTRY_HEADER_BYTES as u64).min(segment.limit());
+    let mut at = from;
+    while at < until {
+        let bytes = (until - at).min(zeroes.len() as u64);
+        segment.write(at, &[io::IoSlice::new(&zeroes[..bytes as usize])])?;
+        at += bytes;
+    }
+    segment.sync()
+}

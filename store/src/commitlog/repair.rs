@@ -1,0 +1,250 @@
+//! Mending: intact entries, wherever they are left, for a node that misses them; and what other nodes have, written over
+//! what is damaged here.
+//!
+//! An entry tells by itself whether it is intact, which one it is and where it belongs, so of a damaged stretch each
+//! node gives what it has, and the first intact copy of each entry is taken.
+
+use std::collections::BTreeMap;
+use std::io::{self, IoSlice};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+
+use super::entry::verify_crc;
+use super::error::ReadError;
+use super::layout::{ALIGN_BYTES, ENTRY_HEADER_BYTES, EntryHeader};
+use super::log_range::LogRange;
+use super::read::LogReader;
+use super::shared::Shared;
+use crate::segment::Segment;
+use crate::sync;
+
+/// Entries given to another node at once; the rest is asked for again.
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
+
+/// Why a stretch was not mended.
+#[derive(Debug, thiserror::Error)]
+pub enum RepairError {
+    /// The stretch is purged, or the log was cut.
+    #[error("the log has no stretch {}..{} any more", stretch.start, stretch.end)]
+    Gone {
+        /// Which.
+        stretch: LogRange,
+    },
+    /// The disk refused, or does not give back what was written.
+    #[error("{}..{} cannot be written: {source}", stretch.start, stretch.end)]
+    Io {
+        /// Which.
+        stretch: LogRange,
+        /// What the system said.
+        source: io::Error,
+    },
+}
+
+impl Shared {
+    /// The entries of a stretch that are intact on this disk, in order. Behind what cannot be read, every place is looked
+    /// at where an entry may begin.
+    pub(super) fn intact_entries(&self, segment: &Segment, stretch: &LogRange) -> Vec<(EntryHeader, Bytes)> {
+        let mut bytes = vec![0; (stretch.end.0 - stretch.start.0) as usize];
+        let step = ALIGN_BYTES as usize;
+        if segment.read(stretch.start.0, &mut bytes).is_err() {
+            // Somewhere in it the disk gives nothing: what it gives is taken piece by piece, and the rest is zeros.
+            for (at, sector) in bytes.chunks_mut(SECTOR_BYTES).enumerate() {
+                let offset = stretch.start.0 + (at * SECTOR_BYTES) as u64;
+                if segment.read(offset, sector).is_err() {
+                    sector.fill(0);
+                }
+            }
+        }
+        let bytes = Bytes::from(bytes);
+        let mut found = Vec::new();
+        let (mut at, mut next_index) = (0, stretch.first_index);
+        while at + ENTRY_HEADER_BYTES <= bytes.len() {
+            let entry = self.intact_at(stretch, &bytes, at).filter(|header| header.log_index >= next_index);
+            let Some(header) = entry else {
+                at += step;
+                continue;
+            };
+            let end = at + header.entry_bytes as usize;
+            found.push((header, bytes.slice(at..end)));
+            (at, next_index) = (end, header.log_index + 1);
+        }
+        found
+    }
+
+    /// The entry of `stretch` that begins `at` bytes from its begin, if an intact one does.
+    fn intact_at(&self, stretch: &LogRange, bytes: &Bytes, at: usize) -> Option<EntryHeader> {
+        let header = EntryHeader::parse(bytes.get(at..)?.first_chunk()?).ok()?;
+        let entry = bytes.get(at..at + header.entry_bytes as usize)?;
+        let is_expected =
+            header.offset == stretch.start.plus(at as u64) && self.is_in_range(stretch, &header);
+        (is_expected && verify_crc(entry).is_ok()).then_some(header)
+    }
+
+    /// Whether an entry is one of `stretch`, in the term that this log has for it.
+    fn is_in_range(&self, stretch: &LogRange, header: &EntryHeader) -> bool {
+        (stretch.first_index..stretch.next_index).contains(&header.log_index)
+            && stretch.start <= header.offset
+            && header.end() <= stretch.end
+            && self.term_of(header.log_index) == Some(header.term)
+    }
+}
+
+/// What the disk gives is asked for in pieces of this size if it does not give all.
+const SECTOR_BYTES: usize = 512;
+
+impl LogReader {
+    /// The entries from `first_index` up to but without `next_index` that are intact on this disk, as they are stored:
+    /// for a node whose own are damaged. Not necessarily all of them, and damage that is met is taken in.
+    pub fn read_intact(&self, first_index: u64, next_index: u64) -> Vec<Bytes> {
+        let (mut entries_found, mut bytes) = (Vec::new(), 0);
+        let mut next = first_index;
+        while next < next_index && bytes <= RESPONSE_BYTES_MAX {
+            let Some((segment, stretch)) = self.range_of(next) else { break };
+            let entries = self.shared.intact_entries(&segment, &stretch);
+            if (entries.len() as u64) < stretch.next_index - stretch.first_index {
+                self.shared.report_damage(stretch.start.0, "entries are missing in it");
+            }
+            for (header, entry) in entries {
+                if (next..next_index).contains(&header.log_index) {
+                    bytes += entry.len();
+                    entries_found.push(entry);
+                }
+            }
+            next = stretch.next_index;
+        }
+        entries_found
+    }
+
+    /// The stretch with an entry.
+    fn range_of(&self, log_index: u64) -> Option<(Arc<Segment>, LogRange)> {
+        let start = {
+            let state = sync::read(&self.shared.state);
+            let at = state.segment_of(log_index).filter(|_| state.contains(log_index))?;
+            state.segments[at].index.start_of(log_index).offset
+        };
+        self.shared.range_at(start)
+    }
+
+    /// The entries of a stretch that are not intact here: ranges of log indexes, the second exclusive.
+    pub fn missing_entries(&self, stretch: &LogRange) -> Vec<(u64, u64)> {
+        let Some((segment, _)) = self.shared.range_at(stretch.start.0) else { return Vec::new() };
+        let mut missing = Vec::new();
+        let mut next = stretch.first_index;
+        for (header, _) in self.shared.intact_entries(&segment, stretch) {
+            if next < header.log_index {
+                missing.push((next, header.log_index));
+            }
+            next = header.log_index + 1;
+        }
+        if next < stretch.next_index {
+            missing.push((next, stretch.next_index));
+        }
+        missing
+    }
+
+    /// Writes `entries`, which other nodes have, over what is damaged in a stretch; those that do not belong there, or
+    /// are not intact themselves, are passed over. On disk on return, and read back. Returns which entries are still
+    /// missing; if none is, the stretch is no longer damaged.
+    ///
+    /// # Errors
+    /// As [`RepairError`] says; the damage stays known. After a sync that failed the log has stopped.
+    pub fn repair(&self, stretch: &LogRange, entries: &[Bytes]) -> Result<Vec<(u64, u64)>, RepairError> {
+        let stretch = *stretch;
+        let missing = self.missing_entries(&stretch);
+        let replacements = self.replacements(&stretch, entries, &missing);
+        let io = |source| RepairError::Io { stretch, source };
+        let segment = self.overwrite(&stretch, &replacements).map_err(io)?;
+        let Some(segment) = segment else {
+            sync::lock(&self.shared.damage).remove(&stretch);
+            return Err(RepairError::Gone { stretch });
+        };
+        let mut missing = missing;
+        if !replacements.is_empty() {
+            // The pages of whatever else is not synced yet went with it.
+            segment.sync().inspect_err(|error| self.shared.fail(&error.to_string())).map_err(io)?;
+            missing = self.missing_entries(&stretch);
+            if let Some(log_index) =
+                replacements.keys().find(|log_index| contains_index(&missing, **log_index))
+            {
+                let message = format!("entry {log_index} does not come back as it was written");
+                return Err(io(io::Error::other(message)));
+            }
+        }
+        if missing.is_empty() {
+            self.finish_repair(&segment, &stretch, !replacements.is_empty())
+                .map_err(|error| io(io::Error::other(error)))?;
+        }
+        Ok(missing)
+    }
+
+    /// Those of `entries` that are intact, and missing here.
+    fn replacements<'a>(
+        &self,
+        stretch: &LogRange,
+        entries: &'a [Bytes],
+        missing: &[(u64, u64)],
+    ) -> BTreeMap<u64, (EntryHeader, &'a Bytes)> {
+        let select = |entry: &'a Bytes| {
+            let header = EntryHeader::parse(entry.first_chunk()?).ok()?;
+            let is_intact = entry.len() == header.entry_bytes as usize && verify_crc(entry).is_ok();
+            let is_wanted = is_intact
+                && self.shared.is_in_range(stretch, &header)
+                && contains_index(missing, header.log_index);
+            is_wanted.then_some((header.log_index, (header, entry)))
+        };
+        entries.iter().filter_map(select).collect()
+    }
+
+    /// Writes entries where they belong, unless the log has no such stretch any more: `None`. What is not committed may
+    /// be truncated by the log's owner and written anew, who waits meanwhile.
+    fn overwrite(
+        &self,
+        stretch: &LogRange,
+        replacements: &BTreeMap<u64, (EntryHeader, &Bytes)>,
+    ) -> io::Result<Option<Arc<Segment>>> {
+        let state = sync::read(&self.shared.state);
+        let current = state.range_at(stretch.start.0).filter(|(_, current)| current == stretch);
+        let Some((segment, _)) = current else { return Ok(None) };
+        for (header, entry) in replacements.values() {
+            segment.write(header.offset.0, &[IoSlice::new(entry)])?;
+        }
+        Ok(Some(segment))
+    }
+
+    /// The stretch is whole again.
+    fn finish_repair(
+        &self,
+        segment: &Segment,
+        stretch: &LogRange,
+        was_written: bool,
+    ) -> Result<(), ReadError> {
+        self.shared.read_range(segment, stretch)?;
+        let entries = self.shared.intact_entries(segment, stretch);
+        {
+            let mut state = sync::write(&self.shared.state);
+            let is_present = state.range_at(stretch.start.0).is_some_and(|(_, current)| current == *stretch);
+            let part = state.segments.iter_mut().find(|part| part.segment.base() == segment.base());
+            if let Some(part) = part.filter(|_| is_present) {
+                for (header, _) in &entries {
+                    part.index.set_offset(header.log_index, header.offset.0);
+                }
+            }
+        }
+        sync::lock(&self.shared.damage).remove(stretch);
+        self.shared.damage_generation.fetch_add(1, Ordering::AcqRel);
+        if was_written {
+            self.shared.repair_count.fetch_add(1, Ordering::Relaxed);
+            tracing::info!(
+                from = %stretch.start, to = %stretch.end, first_index = stretch.first_index,
+                "the damaged stretch was written anew with the bytes of another node"
+            );
+        }
+        Ok(())
+    }
+}
+
+fn contains_index(ranges: &[(u64, u64)], log_index: u64) -> bool {
+    ranges.iter().any(|(from, to)| (*from..*to).contains(&log_index))
+}

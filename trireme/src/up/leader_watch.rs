@@ -1,0 +1,152 @@
+//! Who leads, asked of every node again and again.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use platform::watch;
+use platform::{Net, Sink};
+use web::views::{self, Consistency, RoutedLeader};
+
+use super::plan::Plan;
+
+/// How often the nodes are asked while there is no leader, and while there is.
+const LEADERLESS_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// This many looks the first leader waits for all members to have a vote, and for the feature level to rise: about five seconds.
+const STARTUP_POLLS_MAX: u32 = 100;
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// A node that needs longer is stopped or drowned; it is not asked twice at once.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(400);
+
+/// A node that leads, and may serve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Leader {
+    /// Its place among the nodes.
+    pub node: usize,
+    /// The term it leads in.
+    pub term: u64,
+}
+
+/// Keeps `leader` up to date until nobody listens to it any more. The first one counts only once the name server
+/// sends clients to it and the proxy is ready; after that, whoever leads.
+pub(crate) async fn follow(net: Arc<dyn Net>, plan: Plan, leader: watch::Sender<Option<Leader>>) {
+    let nodes: Vec<_> = plan.nodes.iter().map(|node| (node.process.name.clone(), node.http)).collect();
+    let mut is_routed = false;
+    let mut polls = 0;
+    let mut is_address_checked = false;
+    while !leader.is_closed() {
+        if is_routed && !is_address_checked {
+            is_address_checked = check_group_address(&*net, &plan).await;
+        }
+        let mut views = Vec::new();
+        let mut requests = tokio::task::JoinSet::new();
+        for (index, (_, addr)) in nodes.iter().enumerate() {
+            let (net, addr) = (net.clone(), *addr);
+            let view = async move {
+                views::Leader::fetch(&*net, &addr.to_string(), Consistency::Local, REQUEST_TIMEOUT).await
+            };
+            requests.spawn(async move { (index, view.await) });
+        }
+        while let Some(response) = requests.join_next().await {
+            if let Ok((index, Ok(view))) = response {
+                views.push((index, view));
+            }
+        }
+        let mut found = find_leader(&nodes, &views);
+        if let Some(leader) = found
+            && !is_routed
+        {
+            // A group whose other members have no vote yet would not survive the kill that comes next.
+            let all_vote =
+                views.len() == nodes.len() && views.iter().all(|(_, view)| view.fenced != Some(true));
+            let should_wait = polls < STARTUP_POLLS_MAX;
+            polls += 1;
+            is_routed = (!should_wait || (all_vote && has_newest_level(&*net, &plan, leader).await))
+                && routes_to(&*net, &plan, leader).await
+                && is_proxy_ready(&*net, &plan).await;
+            found = found.filter(|_| is_routed);
+        }
+        leader.send_if_modified(|known| std::mem::replace(known, found) != found);
+        tokio::time::sleep(if found.is_some() { POLL_INTERVAL } else { LEADERLESS_POLL_INTERVAL }).await;
+    }
+}
+
+/// Whether the name server knows `leader` as such.
+async fn routes_to(net: &dyn Net, plan: &Plan, leader: Leader) -> bool {
+    let addr = plan.nodes[leader.node].remoting.to_string();
+    let routed = RoutedLeader::fetch(net, &plan.namesrv_http.to_string(), &plan.group, REQUEST_TIMEOUT).await;
+    routed.is_ok_and(|routed| routed.leader == Some(addr))
+}
+
+/// Warns if routes show another address than the planned one: a live value survives restarts. Returns whether the name server answered.
+async fn check_group_address(net: &dyn Net, plan: &Plan) -> bool {
+    let Ok(routed) =
+        RoutedLeader::fetch(net, &plan.namesrv_http.to_string(), &plan.group, REQUEST_TIMEOUT).await
+    else {
+        return false;
+    };
+    if routed.group_address != plan.group_address {
+        Sink::stdout().line(&format!(
+            "warning: clients are sent to {}, because groupAddress was set with updateBrokerConfig. To undo that:\n  \
+             trireme admin updateBrokerConfig -n {} -c {} -k groupAddress -v {}",
+            routed.group_address.as_deref().unwrap_or("the nodes themselves"),
+            plan.namesrv_addr,
+            plan.cluster,
+            plan.group_address.as_deref().unwrap_or("none"),
+        ));
+    }
+    true
+}
+
+/// Whether the group has raised its feature level to that of this build. A new group starts too low for proxy sessions.
+async fn has_newest_level(net: &dyn Net, plan: &Plan, leader: Leader) -> bool {
+    let status = views::Status::fetch(net, &plan.nodes[leader.node].http.to_string(), REQUEST_TIMEOUT).await;
+    status.is_ok_and(|status| status.feature_level.group >= status.feature_level.build)
+}
+
+/// Whether the proxy, if there is one, listens and knows a leader.
+async fn is_proxy_ready(net: &dyn Net, plan: &Plan) -> bool {
+    let Some(proxy) = &plan.proxy else { return true };
+    let response = web::client::get(net, &proxy.http.to_string(), "/readyz", REQUEST_TIMEOUT).await;
+    response.is_ok_and(|response| response.is_ok())
+}
+
+/// The node that takes itself for the leader in the highest term that anybody knows of. A deposed leader that has
+/// not heard of it yet is in a lower one.
+fn find_leader(nodes: &[(String, SocketAddr)], views: &[(usize, views::Leader)]) -> Option<Leader> {
+    let newest = views.iter().map(|(_, view)| view.term).max()?;
+    views
+        .iter()
+        .find(|(index, view)| {
+            view.term == newest && view.ready != Some(false) && view.leader.as_ref() == Some(&nodes[*index].0)
+        })
+        .map(|(node, view)| Leader { node: *node, term: view.term })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde::Deserialize;
+    use serde_json::json;
+
+    #[test]
+    fn only_the_newest_term_has_a_leader() {
+        let nodes: Vec<_> =
+            (0..3).map(|k| (format!("n{k}"), SocketAddr::from(([127, 0, 0, 1], 1)))).collect();
+        let n = |node, term| Some(Leader { node, term });
+        for (responses, leader) in [
+            (vec![], None),
+            (vec![(0, json!({"term": 3, "leader": "n2"}))], None),
+            (vec![(2, json!({"term": 3, "leader": "n2"})), (0, json!({"term": 3, "leader": null}))], n(2, 3)),
+            (vec![(2, json!({"term": 3, "leader": "n2", "ready": false}))], None),
+            (vec![(0, json!({"term": 3, "leader": "n0"})), (1, json!({"term": 4, "leader": null}))], None),
+            (vec![(0, json!({"term": 3, "leader": "n0"})), (1, json!({"term": 4, "leader": "n1"}))], n(1, 4)),
+        ] {
+            let views: Vec<_> = responses
+                .iter()
+                .map(|(index, response)| (*index, views::Leader::deserialize(response).unwrap()))
+                .collect();
+            assert_eq!(find_leader(&nodes, &views), leader, "for {responses:?}");
+        }
+    }
+}
