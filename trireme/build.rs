@@ -1,4 +1,4 @@
-//! Has the program know the commit that it is built from.
+//! Embeds the Git commit in the version string.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 fn main() {
     let release = env!("CARGO_PKG_VERSION");
     println!("cargo::rerun-if-changed=build.rs");
-    // Changes with every commit. A copy of the sources without their history has none, and no commit either.
+    // This file changes with every commit. A source archive has no history, so its version has no commit.
     let log = Path::new("../.git/logs/HEAD");
     if log.exists() {
         println!("cargo::rerun-if-changed={}", log.display());

@@ -1,8 +1,9 @@
-//! One node's configuration: RocketMQ's `broker.conf` with its own names, a few new ones of ours, and what follows
-//! from them. Pure: files, environment and network are read by the caller and handed in.
+//! Node configuration: RocketMQ's `broker.conf` properties, a few Trireme extensions, and the values derived
+//! from them.
 //!
-//! An unknown name is a warning; a bad value or an impossible combination is refused, and all of them are told at
-//! once. Where RocketMQ's default would lose acknowledged messages, ours is the safe one (`flushDiskType`).
+//! This module is pure: the caller reads the files, the environment and the network. An unknown name is a
+//! warning. Invalid values and impossible combinations are errors, and are all reported together. Where
+//! RocketMQ's default could lose acknowledged messages, the default here is the safe one (`flushDiskType`).
 
 pub(crate) mod access;
 pub(crate) mod failover;
@@ -30,41 +31,41 @@ pub use network::Network;
 pub use quorum::Quorum;
 pub use storage::{FlushDiskType, Storage};
 
-/// Everything a broker node is told at start. A few of its values may be set anew while it runs: `config/live.rs`.
+/// The configuration of a broker node. Some values can be changed at runtime; see `config/live.rs`.
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
-    /// Who this node is to clients and name servers.
+    /// The names that clients and name servers know this node by.
     pub identity: Identity,
-    /// Where it listens, and what it tells others to connect to.
+    /// Its listen addresses and advertised addresses.
     pub network: Network,
     /// The Raft group it belongs to.
     pub quorum: Quorum,
-    /// Which clients have to sign, and how permissions are checked.
+    /// Authentication and authorization.
     pub access: Access,
-    /// How its ports speak TLS.
+    /// TLS settings for its ports.
     pub tls: ServerSettings,
-    /// How it speaks TLS to name servers, if it does.
+    /// TLS settings for connections to name servers, if enabled.
     pub tls_client: Option<ClientSettings>,
-    /// What spares clients the stop or the death of a node.
+    /// Options that shield clients from a node's shutdown or failure.
     pub failover: Failover,
-    /// Its files, and when they are flushed and deleted.
+    /// Paths, flushing and retention.
     pub storage: Storage,
-    /// What it grants to producers and consumers.
+    /// Limits and features for producers and consumers.
     pub messages: Messages,
-    /// What the operator should know; to be logged once at start.
+    /// Warnings and notes to log once at startup.
     pub notices: Vec<Notice>,
-    /// Every known name with its value in force, in the order of the documentation.
+    /// Every known property with its effective value, in documentation order.
     effective: Vec<EffectiveValue>,
-    /// What it was read from, to be read again with something set over it.
+    /// The source properties, kept so that runtime overrides can be layered on top.
     properties: Properties,
     machine: Machine,
 }
 
 impl BrokerConfig {
-    /// Reads `properties` as set by file and command line; `machine` fills in what they leave open.
+    /// Builds the configuration from `properties`, with defaults from `machine`.
     ///
     /// # Errors
-    /// All bad values and impossible combinations at once.
+    /// Returns every invalid value and impossible combination.
     pub fn read(mut properties: Properties, machine: &Machine) -> Result<Self, SettingErrors> {
         if let Some(addrs) = &machine.namesrv_addr {
             properties.set_fallback("namesrvAddr", addrs, settings::Place::Environment("NAMESRV_ADDR"));
@@ -116,22 +117,22 @@ impl BrokerConfig {
         }
     }
 
-    /// What this machine calls itself.
+    /// This machine's host name.
     pub fn host_name(&self) -> &str {
         &self.machine.host_name
     }
 
-    /// Every name with its value in force.
+    /// Every known property with its effective value.
     pub fn effective(&self) -> &[EffectiveValue] {
         &self.effective
     }
 
-    /// All values in force as a property file, one a line (`mqbroker -p`, `mqadmin getBrokerConfig`).
+    /// Formats all effective values as a property file (`mqbroker -p`, `mqadmin getBrokerConfig`).
     pub fn listing(&self) -> String {
         format_properties(self.effective.iter())
     }
 
-    /// The values that tell one installation from another, as a property file (`mqbroker -m`).
+    /// Formats the most important values as a property file (`mqbroker -m`).
     pub fn important_listing(&self) -> String {
         format_properties(self.effective.iter().filter(|entry| vocabulary::IMPORTANT.contains(&entry.name)))
     }

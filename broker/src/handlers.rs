@@ -1,6 +1,9 @@
-//! The table of requests: who answers each code, what it needs, what is done where a leader is lost with it, and which function does it.
+//! The handler table, which maps each request code to its handler.
 //!
-//! A new request of a client or a tool: a function in the folder of its feature, and a row here. What each needs is RocketMQ 5.5's.
+//! A row also specifies which node serves the request, the permissions it requires, and how it is retried if
+//! the leader fails while it is in flight. The permissions follow RocketMQ 5.5.
+//!
+//! To support a new request, write its handler in the `requests.rs` of its feature and add a row here.
 
 use bytes::Bytes;
 use protocol::{Command, RequestCode as code};
@@ -14,28 +17,28 @@ use crate::{
     transaction,
 };
 
-/// A function that answers from memory.
+/// Wraps a handler that responds immediately.
 macro_rules! sync_handler {
     ($function:path) => {
         HandlerFn::Sync($function)
     };
 }
 
-/// A function that answers from memory, and refuses nothing.
+/// Wraps a handler that responds immediately and cannot fail.
 macro_rules! infallible_handler {
     ($function:path) => {
         HandlerFn::Sync(|node, request| Ok($function(node, request)))
     };
 }
 
-/// A function that may have to wait.
+/// Wraps an `async` handler.
 macro_rules! async_handler {
     ($function:path) => {
         HandlerFn::Async(|node, request| Box::pin($function(node, request)))
     };
 }
 
-/// Any node answers, from what it holds itself.
+/// A request that any node serves from its local state.
 const fn any_node(permissions: RequiredPermissions, handler: HandlerFn) -> HandlerSpec {
     HandlerSpec {
         served_by: ServedBy::AnyNode,
@@ -48,7 +51,7 @@ const fn any_node(permissions: RequiredPermissions, handler: HandlerFn) -> Handl
     }
 }
 
-/// Only the leader answers.
+/// A request that only the leader serves.
 const fn leader_only(
     retry: RetryPolicy,
     permissions: RequiredPermissions,
@@ -57,22 +60,22 @@ const fn leader_only(
     HandlerSpec { served_by: ServedBy::Leader, retry, is_replayable: false, ..any_node(permissions, handler) }
 }
 
-/// It may have to read a cold file.
+/// Marks a handler that may read cold data from disk.
 const fn reads_disk(spec: HandlerSpec) -> HandlerSpec {
     HandlerSpec { reads_disk: true, ..spec }
 }
 
-/// Doing it twice is harmless as long as the order is kept.
+/// Marks a request that is safe to execute twice, as long as the order of requests is preserved.
 const fn replayable(spec: HandlerSpec) -> HandlerSpec {
     HandlerSpec { is_replayable: true, ..spec }
 }
 
-/// It reaches another client, which would notice a second attempt.
+/// Marks a request that is relayed to another client, which would notice a second attempt.
 const fn at_most_once(spec: HandlerSpec) -> HandlerSpec {
     HandlerSpec { is_replayable: false, ..spec }
 }
 
-/// One change, of which its client hears no more than that it is made.
+/// The retry policy for a single state change whose response carries nothing but success.
 const RETRY_CHANGE: RetryPolicy = RetryPolicy::BySequence(success_response, &RetryPolicy::Never);
 
 #[expect(clippy::unnecessary_wraps, reason = "as others have it, which read what applying gave")]
@@ -91,11 +94,11 @@ const UPDATE_CLUSTER: RequiredPermissions = &[Permission(Cluster, &[Update])];
 const UPDATE_TOPIC_AND_GROUP: RequiredPermissions =
     &[Permission(Topic, &[Update]), Permission(Group, &[Update])];
 
-/// The row of a request code; `None` for one that is not supported.
+/// Returns the row for a request code, or `None` if the code is not supported.
 pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
     use RetryPolicy::{BySequence, Idempotent, IfNotApplied, Never, SearchLog};
     Some(match request_code {
-        // Before the group knows numbers of sends. Else they take a way of their own: `send/submit.rs`.
+        // Used only while the group's feature level predates sequence numbers.
         code::SEND_MESSAGE | code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE => send::unsequenced::SPEC,
         code::CONSUMER_SEND_MSG_BACK => leader_only(
             BySequence(success_response, &SearchLog(send::send_back_search::resolve)),
@@ -108,9 +111,9 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::PUSH_REPLY_MESSAGE_TO_CLIENT => {
             at_most_once(any_node(NO_PERMISSIONS, async_handler!(reply::requests::push)))
         }
-        // Asked twice, it gives the same answer.
+        // Recalling a message twice returns the same response.
         code::RECALL_MESSAGE => leader_only(Idempotent, PRODUCE, async_handler!(timer::requests::recall)),
-        // Told again, the same end changes nothing.
+        // Repeating the same commit or rollback has no effect.
         code::END_TRANSACTION => leader_only(Idempotent, PRODUCE, async_handler!(transaction::requests::end)),
         code::RESUME_CHECK_HALF_MESSAGE => leader_only(
             Never,
@@ -120,13 +123,13 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::PULL_MESSAGE | code::LITE_PULL_MESSAGE => {
             any_node(CONSUME, HandlerFn::Deferred(pull::requests::pull))
         }
-        // A pop that was lost gives its messages back in time.
+        // If a pop response is lost, its messages reappear when their invisible time expires.
         code::POP_MESSAGE => leader_only(Idempotent, CONSUME, async_handler!(pop::requests::pop)),
         code::ACK_MESSAGE => {
             let retry = BySequence(pop::requests::acked, &SearchLog(pop::resolve::resolve));
             leader_only(retry, CONSUME, async_handler!(pop::requests::ack))
         }
-        // Nobody is told of a batch what was over.
+        // The response to a batch does not report expired receipts, so a retry looks the same.
         code::BATCH_ACK_MESSAGE => leader_only(Idempotent, CONSUME, async_handler!(pop::requests::batch_ack)),
         code::CHANGE_MESSAGE_INVISIBLETIME => {
             let retry = BySequence(pop::requests::invisible_changed, &IfNotApplied);
@@ -149,7 +152,7 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
             &[Permission(Topic, &[Sub, Get]), Permission(Group, &[Sub, Get])],
             async_handler!(consumer::requests::query_offset),
         ),
-        // One that comes late could undo a newer one.
+        // A delayed retry could overwrite a newer offset.
         code::UPDATE_CONSUMER_OFFSET => {
             let permissions = &[Permission(Topic, &[Sub, Update]), Permission(Group, &[Sub, Update])];
             HandlerSpec {
@@ -161,7 +164,8 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
                 ))
             }
         }
-        // Unlike in RocketMQ, `Pub` is enough: Java producers probe brokers with it, and every send result shows the offset anyway.
+        // Unlike in RocketMQ, `Pub` is enough: Java producers probe brokers with it, and every send result
+        // shows the offset anyway.
         code::GET_MAX_OFFSET => leader_only(
             Idempotent,
             &[Permission(Topic, &[Get, Pub])],
@@ -199,7 +203,7 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::QUERY_CONSUME_QUEUE => {
             reads_disk(any_node(GET_TOPIC_AND_GROUP, sync_handler!(lookup::requests::consume_queue)))
         }
-        // A late unlock would give away a newer lock.
+        // A delayed unlock could release a newer lock.
         code::LOCK_BATCH_MQ => replayable(leader_only(Never, CONSUME, async_handler!(locks::requests::lock))),
         code::UNLOCK_BATCH_MQ => {
             replayable(leader_only(Never, CONSUME, async_handler!(locks::requests::unlock)))

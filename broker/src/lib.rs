@@ -1,9 +1,12 @@
-//! RocketMQ's semantics over the replicated log: what clients send, pull, ask and are told.
+//! The broker: RocketMQ's request semantics on top of the replicated log.
 //!
-//! This is the one crate where all parts meet: `protocol` (words and bytes), `remoting` (frames over TCP), `store`
-//! (the log and what is built from it) and `raft` (who leads, what is committed). Its folders stand on floors, from `state/` up to
-//! `frontend/`; ARCHITECTURE.md has the table. A message's way: `frontend/remoting.rs` takes the frames of one read, `send/` has them pass the
-//! gate and proposes them, `state/apply.rs` makes the committed entry visible, `pull/` hands it out.
+//! This crate ties together `protocol` (wire formats), `remoting` (frames over TCP), `store` (the commitlog
+//! and its indexes) and `raft` (leadership and commit). Its modules are layered, from `state/` at the bottom
+//! to `frontend/` at the top; ARCHITECTURE.md has the map.
+//!
+//! To follow a message through the code, start at `frontend/remoting.rs`, which receives the request. `send/`
+//! sequences and proposes it, `state/apply.rs` makes the committed entry visible, and `pull/` serves it to
+//! consumers.
 
 mod access;
 mod admin;

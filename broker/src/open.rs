@@ -1,4 +1,4 @@
-//! From a configuration to a node whose log is open: store, queues, tables, the Raft node.
+//! Opens a node: the store, the consume queues, the tables and the Raft node.
 
 pub(crate) mod foreign;
 
@@ -53,25 +53,26 @@ use crate::timer::state::TimerState;
 use crate::topics::recent_removals::RecentRemovals;
 use crate::{handlers, pop, transaction};
 
-/// The part of the files that this process may have open which consume queues keep.
+/// Consume queues may use one in this many of the process's file descriptors.
 const QUEUE_FILES_DIVISOR: u64 = 16;
 
-/// Keeps a second process off the store. Source: RocketMQ `StorePathConfigHelper.getLockFile`.
+/// The lock file that keeps a second process out of the store. It has the same name as in RocketMQ
+/// (`StorePathConfigHelper.getLockFile`).
 const LOCK_FILE: &str = "lock";
-/// What a segment holds beside its largest entry's payload.
+/// The space that a segment needs in addition to the payload of its largest entry.
 const SEGMENT_OVERHEAD_BYTES: usize = 4_096;
-/// Pulls held at once, over all clients.
+/// Maximum number of held pulls, across all clients.
 const HELD_PULLS_MAX: usize = 100_000;
 
-/// Why a broker did not start, or ended by itself.
+/// The reason a broker failed to start or stopped on its own.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// A directory or file of the store cannot be used.
     #[error("cannot use {path}")]
     Store {
-        /// Which.
+        /// The path.
         path: String,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: std::io::Error,
     },
@@ -88,54 +89,54 @@ pub enum RunError {
         /// The properties that match the store.
         lines: String,
     },
-    /// Another process has the store.
+    /// Another process has locked the store.
     #[error("{path} is in use by another process")]
     InUse {
         /// The store's directory.
         path: String,
     },
-    /// An address cannot be had.
+    /// A port cannot be bound.
     #[error("cannot listen on {addr} ({what})")]
     Listen {
         /// The address.
         addr: SocketAddr,
-        /// What for.
+        /// The port's purpose and the property that sets it.
         what: &'static str,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: std::io::Error,
     },
-    /// TLS cannot be had as it is configured.
+    /// The TLS configuration is unusable.
     #[error("cannot speak TLS")]
     Tls(#[from] tls::TlsError),
     /// The Raft node did not start.
     #[error("cannot start the node")]
     Node(#[from] raft::StartError),
-    /// The node stopped because it could not keep its word any more.
+    /// The node stopped after an error that it cannot safely recover from.
     #[error("the node stopped: {0}")]
     Fatal(String),
 }
 
-/// A node whose log is open, before anybody is served.
+/// A node whose log is open, but which is not serving yet.
 pub struct OpenedNode {
     /// The node.
     pub node: Arc<Node>,
-    /// Pulls whose message has come.
+    /// Held pulls for which a message has arrived.
     pub woken: mpsc::UnboundedReceiver<HeldPull>,
-    /// Popped messages whose time has begun.
+    /// Popped messages whose invisible time has started.
     pub leased: mpsc::UnboundedReceiver<Vec<LeaseRange>>,
-    /// Counts the changes of the topic table.
+    /// Incremented when the topic table changes.
     pub topics: watch::Receiver<u64>,
-    /// Counts the changes of users and permissions.
+    /// Incremented when users or permissions change.
     pub access: watch::Receiver<u64>,
-    /// Keeps a second process off the store while it is held.
+    /// The lock on the store.
     pub lock: Box<dyn DiskLock>,
 }
 
-/// Opens the store, recovers, and starts the Raft node on a thread of its own.
+/// Opens and recovers the store, and starts the Raft node on its own thread.
 ///
 /// # Errors
-/// As [`RunError`] says.
+/// See [`RunError`].
 pub fn open(config: BrokerConfig, platform: &Platform) -> Result<OpenedNode, RunError> {
     let (store, apply, peers) = open_store(config, platform)?;
     let handler = Arc::clone(&peers) as Arc<_>;
@@ -144,7 +145,8 @@ pub fn open(config: BrokerConfig, platform: &Platform) -> Result<OpenedNode, Run
     Ok(store.into_node(raft, &peers))
 }
 
-/// Adds the properties to set if the store has another identity, as after a change of the host name.
+/// If the store belongs to another identity, for example after the host name changed, adds the properties
+/// that would match it.
 fn with_identity_hint(cause: raft::StartError, config: &BrokerConfig) -> RunError {
     let raft::StartError::Identity { found_node, found_group, node, group } = &cause else {
         return cause.into();
@@ -158,10 +160,10 @@ fn with_identity_hint(cause: raft::StartError, config: &BrokerConfig) -> RunErro
     RunError::OtherOwner { cause, lines }
 }
 
-/// The same on the caller's runtime, for simulations: see [`raft::Node::open_here`].
+/// Like [`open`], but runs Raft on the caller's runtime. Used by simulations.
 ///
 /// # Errors
-/// As [`RunError`] says.
+/// See [`RunError`].
 pub async fn open_here(config: BrokerConfig, platform: &Platform) -> Result<OpenedNode, RunError> {
     let (store, apply, peers) = open_store(config, platform)?;
     let handler = Arc::clone(&peers) as Arc<_>;
@@ -171,11 +173,11 @@ pub async fn open_here(config: BrokerConfig, platform: &Platform) -> Result<Open
     Ok(store.into_node(raft, &peers))
 }
 
-/// Pulls and pops that wait for messages.
+/// Wakes held pulls and pops when a message is applied.
 struct LongPollWaker {
     pulls: Arc<HeldPulls>,
     pops: Arc<PopWaiters>,
-    /// Pulls whose message has come.
+    /// Receives the held pulls for which a message has arrived.
     woken: mpsc::UnboundedSender<HeldPull>,
 }
 
@@ -190,17 +192,17 @@ impl Listener for LongPollWaker {
         for pull in
             self.pulls.take_matching(unit.topic, unit.queue_id, queue_offset.0 as i64, unit.tag_hash())
         {
-            // The receiver goes only when the broker stops.
+            // The receiver is only dropped at shutdown.
             let _ = self.woken.send(pull);
         }
     }
 }
 
-/// What is open before the Raft node is.
+/// The parts of a node that are opened before Raft starts.
 struct Store {
     config: BrokerConfig,
     platform: Platform,
-    /// The machine, with a network as name servers want it.
+    /// The platform for name server connections, which uses TLS if configured.
     name_server_platform: Platform,
     lock: Box<dyn DiskLock>,
     queues: Arc<Queues>,
@@ -230,7 +232,7 @@ fn open_store(
     let Some(lock) = lock else {
         return Err(RunError::InUse { path: storage.root.display().to_string() });
     };
-    // A topic with more queues than are open has each one opened anew for each write-out.
+    // If more queues are active than fit, each flush has to reopen their files.
     let open_files_max = (platform::open_files_max() / QUEUE_FILES_DIVISOR).clamp(256, 16_384) as usize;
     let options =
         QueueOptions { units_per_file: storage.units_per_file, open_files_max, ..QueueOptions::default() };
@@ -320,7 +322,7 @@ fn open_store(
 }
 
 impl Store {
-    /// The node, with its Raft node.
+    /// Completes the node once Raft has started.
     fn into_node(self, raft: raft::Node, peers: &PeerService) -> OpenedNode {
         let Self { config, platform, name_server_platform, lock, queues, index, tables, own, live, .. } =
             self;
@@ -409,7 +411,7 @@ fn node_config(config: &BrokerConfig) -> NodeConfig {
     node.peer_secret_is_optional = quorum.peer_secret_is_optional;
     node.peer_certificates = config.peer_certificates();
     node.hold_feature_level = quorum.hold_feature_level;
-    // One message may fill a segment, but for the head of its entry.
+    // An entry must fit into one segment, including its header.
     node.entry_bytes_max = node.entry_bytes_max.min(storage.segment_bytes as usize - SEGMENT_OVERHEAD_BYTES);
     node
 }

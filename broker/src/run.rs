@@ -1,4 +1,4 @@
-//! From a configuration to a serving node, and back to nothing: the order of start and stop.
+//! The life cycle of a node: starts its tasks and servers, and stops them in the right order.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,20 +37,20 @@ use crate::send::{forward, settle};
 use crate::timer;
 use crate::transaction;
 
-/// How long a leader that is told to stop looks for somebody to lead instead.
+/// How long a leader that is shutting down tries to transfer leadership.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Runs one node until `shutdown` says true. Returns when everything is stopped and on disk.
+/// Runs a node until `shutdown` becomes true. Returns once everything has stopped and been flushed.
 ///
 /// # Errors
-/// As [`RunError`] says.
+/// See [`RunError`].
 pub fn run(
     config: BrokerConfig,
     platform: Platform,
     shutdown: watch::Receiver<bool>,
 ) -> BoxFuture<'static, Result<(), RunError>> {
     let on_serving = |node: &Arc<Node>| {
-        // Without it the node serves as well as with it, as long as nothing hangs.
+        // The watchdog only matters if the node hangs, so serve without it if necessary.
         let watchdog = Watchdog::start(node);
         if let Err(error) = &watchdog {
             warn!(%error, "no watchdog: a broker that hangs would keep the lead");
@@ -62,11 +62,11 @@ pub fn run(
     Box::pin(async move { run_until_shutdown(open(config, &platform)?, shutdown, on_serving).await })
 }
 
-/// The same on the caller's runtime, for simulations: everything but the watchdog over the process, and the line that it
-/// prints. `on_serving` is called once the node does.
+/// Like [`run`], but entirely on the caller's runtime, and without the watchdog or the boot line. Used by
+/// simulations. `on_serving` is called once the node is serving.
 ///
 /// # Errors
-/// As [`RunError`] says.
+/// See [`RunError`].
 pub async fn run_here(
     config: BrokerConfig,
     platform: Platform,
@@ -76,14 +76,15 @@ pub async fn run_here(
     run_until_shutdown(Box::pin(open_here(config, &platform)).await?, shutdown, on_serving).await
 }
 
-/// Lives with an open node until `shutdown` says true. What `on_serving` gives, called once the node does, is held until it
-/// no longer does.
+/// Runs an opened node until `shutdown` becomes true. The value that `on_serving` returns is held for as long
+/// as the node serves.
 async fn run_until_shutdown<Guard>(
     opened: OpenedNode,
     mut shutdown: watch::Receiver<bool>,
     on_serving: impl FnOnce(&Arc<Node>) -> Guard,
 ) -> Result<(), RunError> {
-    // The lock is held to the end, whoever else still knows the node then: the next one may start on the same store.
+    // Release the store lock when this function returns, even if references to the node remain, so that a
+    // successor can open the store.
     let OpenedNode { node, woken, leased, topics, access, lock: _lock } = opened;
     let client = Arc::clone(&node.client);
     let (stop, stopping) = watch::channel(false);
@@ -156,7 +157,7 @@ async fn run_until_shutdown<Guard>(
     }
     node.clients().is_stopping = true;
     stop.send_replace(true);
-    // First out of the routes, then no more requests, then the log.
+    // Leave the routes first, then stop accepting requests, then close the log.
     if let Err(error) = registration.await {
         warn!(%error, "registration task ended badly");
     }
@@ -176,7 +177,7 @@ async fn run_until_shutdown<Guard>(
     fatal.map_or(Ok(()), |reason| Err(RunError::Fatal(reason)))
 }
 
-/// Opens the node's sockets and serves clients and HTTP on them.
+/// Binds the node's ports and starts the client and HTTP servers.
 async fn serve(
     node: &Arc<Node>,
     tasks: &mut JoinSet<()>,
@@ -226,7 +227,7 @@ async fn serve(
     Ok(servers)
 }
 
-/// Consumer offsets into the log, batch after batch.
+/// Proposes batches of buffered consumer offsets.
 async fn store_offsets(node: Arc<Node>) {
     let clock = Arc::clone(&node.platform.clock);
     let submitter = Arc::clone(&node);
@@ -238,7 +239,8 @@ async fn store_offsets(node: Arc<Node>) {
     node.group.offsets.clone().run(move || clock.wall_ms(), submit).await;
 }
 
-/// The leader, and the node that has the second name, tell the name servers at once when topics change.
+/// Registers with the name servers whenever topics change, if this node is the leader or holds the second
+/// name.
 async fn register_on_topic_changes(node: Arc<Node>, mut topics: watch::Receiver<u64>) {
     while topics.changed().await.is_ok() {
         if node.group.is_ready() || node.own::<SecondName>().is_held() {
@@ -247,14 +249,14 @@ async fn register_on_topic_changes(node: Arc<Node>, mut topics: watch::Receiver<
     }
 }
 
-/// A leader that stops hands over first, so that nobody waits for an election.
+/// Transfers leadership before shutting down, so that clients do not have to wait for an election.
 async fn transfer_leadership(node: &Node) {
     let view = node.group.raft.view();
     if !view.is_leader() {
         return;
     }
     let Some(target) = successor(&view) else { return };
-    // A whole group may be on its way down: nobody is waited for who was just stopped as well.
+    // The whole group may be shutting down, so stop waiting if the target disappears.
     let mut views = node.group.raft.views();
     let target_down =
         views.wait_for(|view| !view.peers.iter().any(|peer| peer.id == target && is_available(view, peer)));
@@ -269,7 +271,7 @@ async fn transfer_leadership(node: &Node) {
     }
 }
 
-/// The line that scripts wait for, word for word as RocketMQ prints it.
+/// Prints the line that scripts wait for, exactly as RocketMQ does.
 fn print_boot_line(config: &BrokerConfig) {
     let name_servers = config.network.namesrv_addrs.join(";");
     let suffix =

@@ -1,6 +1,7 @@
-//! What operators ask and set: creates a topic, looks at its queues and groups, finds a message by its key.
+//! Creates a topic, lists its queues, and looks up a message by key and by id.
 //!
-//! `cargo run -p client --example admin [NAMESRV] [TOPIC]`, by default `127.0.0.1:9876 AdminTest`.
+//! Run with `cargo run -p client --example admin [NAMESRV] [TOPIC]`. The defaults are
+//! `127.0.0.1:9876 AdminTest`.
 
 use std::error::Error;
 

@@ -1,7 +1,8 @@
-//! Two members of a broadcasting group: each of them gets every message, and remembers in a file of its own how far
-//! it has come.
+//! Runs two members of a broadcasting group. Each receives every message and stores its offsets in its own
+//! file.
 //!
-//! `cargo run -p client --example broadcast [NAMESRV] [TOPIC]`, by default `127.0.0.1:9876 BroadcastTest`.
+//! Run with `cargo run -p client --example broadcast [NAMESRV] [TOPIC]`. The defaults are
+//! `127.0.0.1:9876 BroadcastTest`.
 
 use std::collections::HashSet;
 use std::error::Error;
@@ -22,13 +23,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let topic = args.next().unwrap_or_else(|| "BroadcastTest".to_owned());
 
     let producer = Producer::builder("example_speakers", namesrv.as_str()).start().await?;
-    let run = producer.client_id().to_owned(); // tells this run's messages from those of earlier ones
+    let run = producer.client_id().to_owned(); // distinguishes this run's messages from earlier ones
     for number in 0..MESSAGES {
         producer.send(Message::new(&topic, format!("news {number}")).with_property("run", &run)).await?;
     }
     producer.shutdown().await;
 
-    // A directory for this run only. A real consumer keeps its own, or it begins from the first message each time.
+    // A temporary directory. A real consumer must keep its offsets, or it starts from the first message every
+    // time.
     let offsets_dir = std::env::temp_dir().join(format!("example-offsets-{}", std::process::id()));
     let (sender, mut receiver) = mpsc::unbounded_channel();
     let mut members = Vec::new();
@@ -42,14 +44,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
             .offsets_dir(&offsets_dir)
             .start(move |message: Arc<ReceivedMessage>| {
                 if message.property("run") == Some(&run) {
-                    let _ = sender.send((name, message.msg_id())); // nobody listens any more: the program is ending
+                    let _ = sender.send((name, message.msg_id())); // fails only during shutdown
                 }
                 async { Consume::Success }
             })
             .await?;
         members.push(member);
     }
-    // By their ids, since a message may come again.
+    // Count distinct ids, since a message may be redelivered.
     let (mut first, mut second) = (HashSet::new(), HashSet::new());
     while first.len() + second.len() < 2 * MESSAGES {
         match tokio::time::timeout(TIMEOUT, receiver.recv()).await?.ok_or("no member is left")? {

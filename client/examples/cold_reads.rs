@@ -1,10 +1,11 @@
-//! What a consumer of old messages costs the producers: paced sends alone, and the same sends beside a consumer that reads
-//! from the first message on as fast as it can, in turns.
+//! What a consumer of old messages costs the producers: paced sends alone, and the same sends beside a
+//! consumer that reads from the first message on as fast as it can, in turns.
 //!
-//! `cargo run --release -p client --example cold_reads -- [NAMESRV] [MESSAGES_A_SECOND] [GIB] [SECONDS] [ROUNDS] [READERS]`, by
-//! default `127.0.0.1:9876 20000 10 20 3 1`. First so many GiB are written, unless the topic has them; so the first half of them
-//! should be more than what the machine keeps in memory, or its caches dropped, if the disk itself is to be measured. Load
-//! generator and group share this machine if both run on it.
+//! `cargo run --release -p client --example cold_reads -- [NAMESRV] [MESSAGES_A_SECOND] [GIB] [SECONDS]
+//! [ROUNDS] [READERS]`, by default `127.0.0.1:9876 20000 10 20 3 1`. First so many GiB are written, unless
+//! the topic has them; so the first half of them should be more than what the machine keeps in memory, or its
+//! caches dropped, if the disk itself is to be measured. Load generator and group share this machine if both
+//! run on it.
 
 use std::error::Error;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! Receives messages as one member of a group, until none has come for a while or Ctrl-C. Start it twice to see the
-//! queues divided, and the example `producer` beside it for something to receive.
+//! Consumes as a member of a group, until Ctrl-C or until no message has arrived for `SECONDS`. Run the
+//! `producer` example to give it messages, and start a second consumer to see the queues rebalance.
 //!
-//! `cargo run -p client --example consumer [NAMESRV] [TOPIC] [TAGS] [SECONDS]`, by default
-//! `127.0.0.1:9876 TopicTest '*' 10`.
+//! Run with `cargo run -p client --example consumer [NAMESRV] [TOPIC] [TAGS]
+//! [SECONDS]`. The defaults are `127.0.0.1:9876 TopicTest '*' 10`.
 
 use std::collections::HashSet;
 use std::error::Error;
@@ -20,8 +20,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let tags = args.next().unwrap_or_else(|| "*".to_owned());
     let idle_timeout = Duration::from_secs(args.next().map_or(Ok(10), |text| text.parse())?);
 
-    // A message may come again, after a failure for instance. It has the same id then, which a program that must not
-    // do things twice looks at.
+    // A message may be redelivered, after a failover for example. It keeps its id, which can be used to
+    // deduplicate it.
     let received = Arc::new(Mutex::new(HashSet::new()));
     let seen = received.clone();
     let consumer = PushConsumer::builder("example_consumers", namesrv)

@@ -1,11 +1,12 @@
-//! How fast a group does what is more than sending: messages with a time, pops, and many groups. For transactions there is
-//! the example `transactions`.
+//! How fast a group does what is more than sending: messages with a time, pops, and many groups. For
+//! transactions there is the example `transactions`.
 //!
-//! `cargo run --release -p client --example figures -- WHAT [NAMESRV] [COUNT] [IN_FLIGHT]`, by default `127.0.0.1:9876 100000 256`.
-//! WHAT is one of
+//! `cargo run --release -p client --example figures -- WHAT [NAMESRV] [COUNT]
+//! [IN_FLIGHT]`, by default `127.0.0.1:9876 100000 256`. WHAT is one of
 //!
 //! * `waiting`: COUNT messages that are to come in a day, for what they cost memory and a restart;
-//! * `later`: COUNT messages that are to come within the next ten seconds and more, 10,000 a second, and how late they are;
+//! * `later`: COUNT messages that are to come within the next ten seconds and more, 10,000 a second, and how
+//!   late they are;
 //! * `pop`: COUNT messages sent in batches, then popped and acknowledged by 32;
 //! * `groups`: COUNT consumer groups.
 

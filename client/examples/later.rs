@@ -1,6 +1,7 @@
-//! Messages that are delivered at a time of their own, and one that is taken back before it.
+//! Sends delayed messages, and recalls one before it is delivered.
 //!
-//! `cargo run -p client --example later [NAMESRV] [TOPIC]`, by default `127.0.0.1:9876 LaterTest`.
+//! Run with `cargo run -p client --example later [NAMESRV] [TOPIC]`. The defaults are
+//! `127.0.0.1:9876 LaterTest`.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .subscribe(&topic, "*")
         .consume_from(ConsumeFrom::First)
         .start(move |message: Arc<ReceivedMessage>| {
-            let _ = sender.send(message); // nobody listens any more: the program is ending
+            let _ = sender.send(message); // fails only during shutdown
             async { Consume::Success }
         })
         .await?;

@@ -1,6 +1,7 @@
-//! Sends much at once: in batches, compressed, and without waiting for each answer.
+//! Sends in bulk with batches, compression, and asynchronous and oneway sends.
 //!
-//! `cargo run -p client --example many [NAMESRV] [TOPIC]`, by default `127.0.0.1:9876 ManyTest`.
+//! Run with `cargo run -p client --example many [NAMESRV] [TOPIC]`. The defaults are
+//! `127.0.0.1:9876 ManyTest`.
 
 use std::error::Error;
 
@@ -20,16 +21,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .start()
         .await?;
 
-    // A batch is one request: all of it is stored in one queue, side by side, or nothing is.
+    // A batch is one request. It is stored atomically, at consecutive offsets in one queue.
     let batch = (0..100).map(|number| Message::new(&topic, format!("batched {number}"))).collect();
     let sent = producer.send_batch(batch).await?;
     println!("100 messages from offset {} of {} on", sent.queue_offset, sent.queue);
 
-    // Big bodies are compressed; whoever receives them does not notice.
+    // Large bodies are compressed, which is transparent to consumers.
     let sent = producer.send(Message::new(&topic, "all work and no play ".repeat(50_000))).await?;
     println!("1 MB, compressed, at offset {} of {}", sent.queue_offset, sent.queue);
 
-    // Up to 64 sends are under way at the same time; `send_async` waits for room when there are more.
+    // Up to 64 sends are in flight at once. Beyond that, `send_async` waits.
     let mut in_flight = Vec::new();
     for number in 0..1_000 {
         in_flight.push(producer.send_async(Message::new(&topic, format!("in passing {number}"))).await?);
@@ -43,7 +44,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     println!("{stored} of 1000 asynchronous sends stored");
 
-    // Nobody ever answers to a one-way message.
+    // A oneway message is never acknowledged.
     producer.send_oneway(Message::new(&topic, "if it arrives, it arrives")).await?;
     producer.shutdown().await;
     Ok(())

@@ -1,7 +1,8 @@
-//! Sends the steps of several orders, each order with a key of its own, and receives them in order.
+//! Sends the steps of several orders, keyed by order, and consumes them in order. At the end, it reports how
+//! many steps arrived out of order or more than once.
 //!
-//! `cargo run -p client --example ordered [NAMESRV] [TOPIC]`, by default `127.0.0.1:9876` and `OrderTest`. It ends when
-//! every step of every order has come, and says so if one came out of turn, or again.
+//! Run with `cargo run -p client --example ordered [NAMESRV] [TOPIC]`. The defaults are
+//! `127.0.0.1:9876 OrderTest`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -13,12 +14,12 @@ use tokio::sync::Notify;
 const ORDERS: u64 = 20;
 const STEPS: u64 = 25;
 
-/// What has come so far: the steps of each order.
+/// The steps received so far for each order.
 #[derive(Default)]
 struct Received {
     steps: BTreeMap<u64, BTreeSet<u64>>,
     out_of_turn: u64,
-    /// A step whose acknowledgement was lost is sent again, and what was not seen as consumed comes again.
+    /// Duplicates come from retried sends and from redelivery.
     again: u64,
 }
 
@@ -30,7 +31,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let topic = args.next().unwrap_or_else(|| "OrderTest".to_owned());
 
     let producer = Producer::builder("example_order_producers", namesrv.as_str()).start().await?;
-    let run = producer.client_id().to_owned(); // tells this run's messages from those of earlier ones
+    let run = producer.client_id().to_owned(); // distinguishes this run's messages from earlier ones
     for step in 0..STEPS {
         for order in 0..ORDERS {
             let message = Message::new(&topic, format!("{order} {step}")).with_property("run", &run);
@@ -62,7 +63,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Notes a message; true if it was the last one to come.
+/// Records a message, and returns whether every step has now arrived.
 fn record(received: &Mutex<Received>, message: &ReceivedMessage) -> bool {
     let text = String::from_utf8_lossy(&message.body);
     let numbers = text.split_once(' ').and_then(|(order, step)| {

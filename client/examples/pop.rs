@@ -1,6 +1,6 @@
-//! Workers that share messages one by one: what one of them does not finish comes again, to any of them.
+//! Processes tasks with a pop consumer. A task that is not acknowledged is redelivered, to any worker.
 //!
-//! `cargo run -p client --example pop [NAMESRV] [TOPIC]`, by default `127.0.0.1:9876 PopTest`.
+//! Run with `cargo run -p client --example pop [NAMESRV] [TOPIC]`. The defaults are `127.0.0.1:9876 PopTest`.
 
 use std::collections::HashMap;
 use std::error::Error;
@@ -35,7 +35,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             let tries = tries.entry(task.msg_id()).or_default();
             *tries += 1;
             if *tries == 1 && task.queue_offset % 10 == 0 {
-                // It failed: it is to come again in a second, to whoever is free then.
+                // Simulate a failure, and ask for redelivery in one second.
                 worker.postpone(&mut task, Duration::from_secs(1)).await?;
                 continue;
             }

@@ -1,14 +1,15 @@
-//! Sends fifty messages a second, and tells when a send failed, waited or was answered by a new leader.
+//! Sends 50 messages per second, and reports sends that fail, are slow, or reach a new leader. Start it
+//! against `trireme up` and kill the leader to watch a failover. `RUST_LOG=client=debug` shows each attempt.
 //!
-//! `cargo run -p client --example producer [NAMESRV] [TOPIC] [COUNT]`, by default `127.0.0.1:9876 TopicTest 500`. Start
-//! it against `trireme up`, kill the leader, and watch; `RUST_LOG=client=debug` shows each attempt.
+//! Run with `cargo run -p client --example producer [NAMESRV] [TOPIC]
+//! [COUNT]`. The defaults are `127.0.0.1:9876 TopicTest 500`.
 
 use std::error::Error;
 use std::time::{Duration, Instant};
 
 use client::{Message, Producer};
 
-/// A send that took longer is worth a line.
+/// Sends that take longer than this are reported.
 const SLOW: Duration = Duration::from_millis(100);
 
 #[tokio::main]
@@ -25,7 +26,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut node = String::new();
     let mut interval = tokio::time::interval(Duration::from_millis(20));
     let stop = tokio::signal::ctrl_c();
-    tokio::pin!(stop); // one wait for all rounds: Ctrl-C may come while a message is being sent
+    tokio::pin!(stop); // shared by all iterations, since Ctrl-C may arrive during a send
     let mut stored = 0;
     for number in 0..count {
         tokio::select! {

@@ -1,6 +1,8 @@
-//! Fetches messages when it wants them: once by queues and offsets of its own choice, once as a member of a group.
+//! Reads a topic twice: with a pull consumer that chooses its own queues and offsets, and with a lite pull
+//! consumer in a group.
 //!
-//! `cargo run -p client --example pull [NAMESRV] [TOPIC]`, by default `127.0.0.1:9876 PullTest`.
+//! Run with `cargo run -p client --example pull [NAMESRV] [TOPIC]`. The defaults are
+//! `127.0.0.1:9876 PullTest`.
 
 use std::collections::HashSet;
 use std::error::Error;
@@ -23,7 +25,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     producer.shutdown().await;
 
-    // The application chooses the queue and the offset, and keeps in mind where it was.
+    // The application chooses the queue and tracks the offset.
     let mut reader = PullConsumer::builder("example_readers", namesrv.as_str()).start().await?;
     let mut read = 0;
     for queue in reader.queues(&topic).await? {
@@ -39,7 +41,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("{read} messages read");
     reader.shutdown().await;
 
-    // The group divides the queues and remembers the offsets; the application fetches.
+    // The group allocates the queues and stores the offsets. The application polls.
     let mut member = LitePullConsumer::builder("example_pollers", namesrv.as_str())
         .subscribe(&topic, "*")
         .consume_from(ConsumeFrom::First)
@@ -52,7 +54,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             break;
         }
         polled.extend(messages.into_iter().map(|message| message.msg_id()));
-        member.commit().await?; // what is not committed comes again
+        member.commit().await?; // uncommitted messages are redelivered
     }
     println!("{} messages polled; the next run begins behind them", polled.len());
     member.shutdown().await;

@@ -1,6 +1,7 @@
-//! Questions and their answers: a producer sends requests and waits for each reply; a consumer replies.
+//! Request-reply: a producer sends numbers, and a consumer replies with their squares.
 //!
-//! `cargo run -p client --example request [NAMESRV] [TOPIC]`, by default `127.0.0.1:9876 RequestTest`.
+//! Run with `cargo run -p client --example request [NAMESRV] [TOPIC]`. The defaults are
+//! `127.0.0.1:9876 RequestTest`.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let namesrv = args.next().unwrap_or_else(|| "127.0.0.1:9876".to_owned());
     let topic = args.next().unwrap_or_else(|| "RequestTest".to_owned());
 
-    // Replies are sent by a producer, like all messages.
+    // Replies are sent through a producer, like any other message.
     let replier = Arc::new(Producer::builder("example_repliers", namesrv.as_str()).start().await?);
     let handler_replier = replier.clone();
     let consumer = PushConsumer::builder("example_calculators", namesrv.as_str())

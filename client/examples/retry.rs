@@ -1,6 +1,7 @@
-//! What becomes of messages that a consumer does not take: they come again, and in the end go to the dead letters.
+//! Shows how failed messages are redelivered and finally dead-lettered.
 //!
-//! `cargo run -p client --example retry [NAMESRV] [TOPIC]`, by default `127.0.0.1:9876 RetryTest`.
+//! Run with `cargo run -p client --example retry [NAMESRV] [TOPIC]`. The defaults are
+//! `127.0.0.1:9876 RetryTest`.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -25,13 +26,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .subscribe(&topic, "*")
         .consume_from(ConsumeFrom::First)
         .reconsume_max(2)
-        .consume_timeout(Duration::from_secs(60)) // a handler that takes longer counts as "later"
+        .consume_timeout(Duration::from_secs(60)) // a slower handler counts as `Consume::Later`
         .start(move |message: Arc<ReceivedMessage>| {
             println!("{:?}, time {}", message.body, message.reconsume_times + 1);
-            let _ = sender.send(message.reconsume_times); // nobody listens any more: the program is ending
+            let _ = sender.send(message.reconsume_times); // fails only during shutdown
             async move {
                 if message.body == "hopeless" || message.reconsume_times == 0 {
-                    // After a second; `Consume::Later` waits longer each time.
+                    // Retry in one second. `Consume::Later` would back off further each time.
                     Consume::LaterAt { delay_level: 1 }
                 } else {
                     Consume::Success

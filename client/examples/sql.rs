@@ -1,8 +1,9 @@
-//! Sends orders with properties, and receives those that an SQL92 expression fits. The broker evaluates it: the others never
-//! come over the network.
+//! Sends orders with properties, and consumes those that match an SQL92 expression. The broker does the
+//! filtering, so the other orders never cross the network.
 //!
-//! `cargo run -p client --example sql [NAMESRV] [TOPIC] [EXPRESSION]`, by default
-//! `127.0.0.1:9876 Orders "region = 'hangzhou' AND amount BETWEEN 20 AND 60"`.
+//! Run with `cargo run -p client --example sql [NAMESRV] [TOPIC]
+//! [EXPRESSION]`. The defaults are `127.0.0.1:9876 Orders "region = 'hangzhou' AND amount BETWEEN 20 AND
+//! 60"`.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -32,7 +33,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     producer.shutdown().await;
 
     let (sender, mut receiver) = mpsc::unbounded_channel();
-    // An expression that is none fails here, with the broker's reason.
+    // An invalid expression fails here, with the broker's error message.
     let consumer = PushConsumer::builder("example_sql_consumers", namesrv)
         .subscribe(topic, Selector::sql(expression))
         .consume_from(ConsumeFrom::First)

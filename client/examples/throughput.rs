@@ -1,7 +1,9 @@
-//! How fast a group takes messages: a number of sends in flight for some seconds, then the rate and the latencies.
+//! How fast a group takes messages: a number of sends in flight for some seconds, then the rate and the
+//! latencies.
 //!
-//! `cargo run --release -p client --example throughput -- [NAMESRV] [SECONDS] [IN_FLIGHT] [BODY_BYTES] [BATCH]`,
-//! by default `127.0.0.1:9876 10 256 1024 1`. Load generator and group share this machine if both run on it.
+//! `cargo run --release -p client --example throughput -- [NAMESRV] [SECONDS] [IN_FLIGHT] [BODY_BYTES]
+//! [BATCH]`, by default `127.0.0.1:9876 10 256 1024 1`. Load generator and group share this machine if both
+//! run on it.
 
 use std::error::Error;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! How fast a group takes transactions: begun and committed by so many tasks for some seconds, one in ten rolled back.
+//! Measures transaction throughput, rolling back one transaction in ten. Kill the leader while it runs to see
+//! the broker check back on the transactions whose outcome was lost.
 //!
-//! `cargo run --release -p client --example transactions -- [NAMESRV] [SECONDS] [IN_FLIGHT] [BODY_BYTES]`, by default
-//! `127.0.0.1:9876 10 256 256`. Kill the leader meanwhile: what it has not confirmed is asked about, and the answer decides.
+//! Run with `cargo run --release -p client --example transactions -- [NAMESRV] [SECONDS] [IN_FLIGHT]
+//! [BODY_BYTES]`. The defaults are `127.0.0.1:9876 10 256 256`.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use client::{Decision, Message, Producer, ReceivedMessage, TransactionProducer};
 
-/// As the broker has it: what the load needs of the processors is missing there.
+/// The broker's allocator, which leaves more CPU for a broker on the same machine.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -26,7 +27,7 @@ struct Counts {
     asked: AtomicU64,
 }
 
-/// What the application did: kept where it survives the process in a real one.
+/// The outcome of the local transaction. A real application would look it up in durable storage.
 fn decision(order: &str) -> Decision {
     if order.ends_with('7') { Decision::Rollback } else { Decision::Commit }
 }

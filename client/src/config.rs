@@ -1,4 +1,4 @@
-//! What producers, consumers and the admin client share: name servers, names and times.
+//! Configuration shared by producers, consumers and the admin client.
 
 use std::time::Duration;
 
@@ -7,30 +7,30 @@ use tls::{ClientSettings as Tls, TlsError};
 
 use crate::error::ClientError;
 
-/// Where the cluster is, and how patient to be with it.
+/// Name server addresses, timeouts and the client's identity.
 #[derive(Clone)]
 pub struct ClientConfig {
-    /// Name servers, `host:port`. One that answers is kept; when it fails the next is asked.
+    /// Name servers, as `host:port`. The client sticks with one until it fails, then tries the next.
     pub namesrv: Vec<String>,
-    /// Tells clients of one process apart; part of the client id. Unique in the process if empty.
+    /// The part of the client id that distinguishes clients on one host. If empty, a unique name is
+    /// generated.
     pub instance_name: String,
-    /// Time to establish a connection.
+    /// The timeout for establishing a connection.
     pub connect_timeout: Duration,
-    /// Time for one request that is not a send or a pull.
+    /// The timeout for requests other than sends and pulls.
     pub call_timeout: Duration,
-    /// Time for one question to one name server.
+    /// The timeout for one request to one name server.
     pub namesrv_timeout: Duration,
-    /// How often routes of topics in use are asked anew without a cause. A failed request is a cause and asks
-    /// at once.
+    /// How often routes are refreshed. A failed request also triggers an immediate refresh.
     pub route_poll_interval: Duration,
-    /// How often brokers hear of this client. They forget one after 120 s.
+    /// How often heartbeats are sent. Brokers expire a client after 120 s without one.
     pub heartbeat_interval: Duration,
-    /// The machine.
+    /// The network, disk, clock and random number generator to use.
     pub platform: Platform,
 }
 
 impl ClientConfig {
-    /// Defaults for the cluster behind `namesrv`: addresses `host:port`, separated by `;`.
+    /// Creates the default configuration for a list of name servers (`host:port`, separated by `;`).
     pub fn new(namesrv: &str) -> Self {
         Self {
             namesrv: parse_addresses(namesrv),
@@ -44,10 +44,10 @@ impl ClientConfig {
         }
     }
 
-    /// The same over TLS, for a cluster whose name servers and brokers all speak it.
+    /// Enables TLS for all connections, to both name servers and brokers.
     ///
     /// # Errors
-    /// If a file that the settings name cannot be used.
+    /// Fails if a certificate or key file cannot be loaded.
     pub fn with_tls(mut self, settings: &Tls) -> Result<Self, TlsError> {
         self.platform.net = tls::wrap_client(self.platform.net.clone(), settings, &self.platform)?;
         Ok(self)
@@ -76,7 +76,7 @@ impl From<&ClientConfig> for ClientConfig {
     }
 }
 
-/// Splits `a:1;b:2`, with blanks and empty members ignored, as well as a scheme some clients write.
+/// Splits `a:1;b:2`, ignoring whitespace, empty items, and the `http://` prefix that some clients use.
 fn parse_addresses(namesrv: &str) -> Vec<String> {
     namesrv
         .split([';', ','])

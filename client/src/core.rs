@@ -1,4 +1,4 @@
-//! What every kind of client has: connections, routes, an identity, and the tasks that keep them fresh.
+//! State shared by every kind of client: connections, routes, identity and background tasks.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -21,10 +21,10 @@ use crate::route::TopicRoute;
 use crate::route_cache::{MissingTopic, RouteCache};
 use crate::transport::{Transport, invalid_response};
 
-/// Tells clients of one process apart.
+/// Makes client ids unique within the process.
 static INSTANCES: AtomicU64 = AtomicU64::new(0);
 
-/// The tasks of one client; ended together.
+/// A client's background tasks.
 #[derive(Default)]
 pub(crate) struct Tasks(Mutex<Vec<JoinHandle<()>>>);
 
@@ -33,15 +33,15 @@ impl Tasks {
         Self(Mutex::new(tasks))
     }
 
-    /// Waits for all of them; they were told to stop.
+    /// Waits for the tasks, which must already have been signaled to stop.
     pub(crate) async fn join(&self) {
         for task in self.take() {
-            // A task that panicked has said so already.
+            // A panic has already been reported by the panic hook.
             let _ = task.await;
         }
     }
 
-    /// Ends them wherever they are.
+    /// Aborts the tasks.
     pub(crate) fn abort(&self) {
         for task in self.take() {
             task.abort();
@@ -53,12 +53,12 @@ impl Tasks {
     }
 }
 
-/// One client as the brokers see it.
+/// The connections, routes and identity of one client.
 pub(crate) struct ClientCore {
     pub(crate) config: ClientConfig,
     pub(crate) transport: Arc<Transport>,
     pub(crate) routes: RouteCache,
-    /// `ip@instance`, by which brokers tell the members of a group apart.
+    /// `ip@instance`, which identifies a group member to brokers.
     pub(crate) client_id: String,
     pub(crate) ip: std::net::IpAddr,
     next_id: AtomicU64,
@@ -66,7 +66,8 @@ pub(crate) struct ClientCore {
 }
 
 impl ClientCore {
-    /// Connects to a name server if one is there; it need not be.
+    /// Creates the client. It connects to a name server to learn the local address, but does not require one
+    /// to be up.
     pub(crate) async fn start(
         config: ClientConfig,
         credentials: Option<Credentials>,
@@ -97,7 +98,7 @@ impl ClientCore {
         &self.config.platform
     }
 
-    /// Time since some fixed point of this process.
+    /// The monotonic clock.
     pub(crate) fn now(&self) -> Duration {
         self.config.platform.clock.monotonic()
     }
@@ -107,7 +108,7 @@ impl ClientCore {
         self.config.platform.clock.wall_ms() as i64
     }
 
-    /// A number that this client has not given out before.
+    /// Returns a number that is unique within this client.
     pub(crate) fn next_id(&self) -> u64 {
         self.next_id.fetch_add(1, Ordering::Relaxed)
     }
@@ -117,12 +118,12 @@ impl ClientCore {
         UniqueKeys::new(self.ip, std::process::id(), self.platform().rng.rng("unique keys").random())
     }
 
-    /// Asks for the routes of all topics in use again and again, and at once for those in doubt, until stopped.
+    /// Spawns the task that refreshes all routes periodically, and stale routes immediately.
     pub(crate) fn spawn_route_poll(self: &Arc<Self>) -> JoinHandle<()> {
         let core = self.clone();
         tokio::spawn(async move {
             let mut poll = tokio::time::interval(core.config.route_poll_interval);
-            poll.tick().await; // the first is at once, when there is nothing to ask for
+            poll.tick().await; // skip the immediate first tick
             loop {
                 let topics = tokio::select! {
                     () = core.stopped() => return,
@@ -134,13 +135,13 @@ impl ClientCore {
                         tracing::debug!(topic, error = &error as &dyn std::error::Error, "no fresh route");
                     }
                 }
-                // Between two leaders every send casts doubt.
+                // Rate limit: during an election, every send marks its route as stale.
                 tokio::time::sleep(STALE_REFRESH_INTERVAL).await;
             }
         })
     }
 
-    /// Runs `work` every `interval`, first after `interval`, until stopped.
+    /// Spawns a task that runs `work` after every `interval`, until the client stops.
     pub(crate) fn spawn_periodic<F>(
         self: &Arc<Self>,
         interval: Duration,
@@ -161,9 +162,9 @@ impl ClientCore {
         })
     }
 
-    /// Resolves when the client is shut down.
+    /// Waits until the client is stopped.
     pub(crate) async fn stopped(&self) {
-        // The sender lives in `self`, so it cannot be gone.
+        // Cannot fail, because `self` owns the sender.
         let _ = self.stop.subscribe().wait_for(|stopped| *stopped).await;
     }
 
@@ -171,19 +172,19 @@ impl ClientCore {
         *self.stop.borrow()
     }
 
-    /// Ends the tasks; connections stay for last words.
+    /// Stops the background tasks. Connections stay open for final requests.
     pub(crate) fn stop(&self) {
         self.stop.send_replace(true);
     }
 
-    /// Ends everything.
+    /// Stops the background tasks and closes all connections.
     pub(crate) async fn shutdown(&self) {
         self.stop();
         self.transport.shutdown().await;
     }
 
-    /// Asks the leader of a broker group, wherever it is: a request that may be repeated. After a failure that
-    /// another node may mend, the route is asked anew and the request goes out again, until `timeout`.
+    /// Sends an idempotent request to a broker group's leader. After a transient failure, refreshes the route
+    /// and retries until `timeout`.
     pub(crate) async fn call_leader(
         &self,
         topic: &str,
@@ -199,12 +200,12 @@ impl ClientCore {
             let target = route.write_target(broker_name, failed.as_deref(), attempt).map(str::to_owned);
             let error = match &target {
                 Some(addr) => {
-                    // A node that never answers must leave time for the next leader.
+                    // An unresponsive node must leave time to try the next leader.
                     let attempt_timeout = remaining.min(self.config.call_timeout).min(timeout / 2);
                     match self.transport.call(addr, request.clone(), attempt_timeout).await {
                         Ok(response) => {
                             if route.leader(broker_name) != Some(addr) {
-                                self.routes.mark_stale(topic); // it was forwarded
+                                self.routes.mark_stale(topic); // a follower forwarded the request
                             }
                             return Ok((addr.clone(), response));
                         }
@@ -229,15 +230,17 @@ impl ClientCore {
         unreachable!("the loop above has no end")
     }
 
-    /// Resolves when another node than `node` leads a broker group. For whoever waits long for an answer of `node`,
-    /// which may be dead without a word. Asks name servers only while nothing at all comes from `node`.
+    /// Waits until a node other than `node` leads the broker group.
+    ///
+    /// Long polls use this to abandon a leader that died without closing its connections. Name servers are
+    /// queried only while `node` is completely silent.
     pub(crate) async fn wait_for_leader_change(&self, topic: &str, broker_name: &str, node: &str) {
         let start = Instant::now();
         let (mut threshold, mut last_check) = (SILENCE_MIN, Duration::ZERO);
         loop {
             let silent = self.transport.silent_for(node).min(start.elapsed());
             if silent < last_check {
-                (threshold, last_check) = (SILENCE_MIN, Duration::ZERO); // it has said something
+                (threshold, last_check) = (SILENCE_MIN, Duration::ZERO); // the node has responded since
             }
             if silent < threshold {
                 tokio::time::sleep(threshold.saturating_sub(silent)).await;
@@ -253,22 +256,22 @@ impl ClientCore {
         }
     }
 
-    /// The route of a topic, which must have one.
+    /// Returns the route of a topic, or an error if it has none.
     pub(crate) async fn route(&self, topic: &str) -> Result<Arc<TopicRoute>, ClientError> {
         self.routes.get(topic, MissingTopic::Fail).await
     }
 }
 
-/// Routes in doubt are asked for this often at most.
+/// The minimum interval between refreshes of stale routes.
 const STALE_REFRESH_INTERVAL: Duration = Duration::from_millis(50);
-/// A node that has been silent for this long may have been deposed. The next look is after twice the time, and so on.
+/// A node that has been silent for this long may have been deposed. The interval between checks then doubles.
 const SILENCE_MIN: Duration = Duration::from_millis(500);
-/// The longest time between two looks.
+/// The longest interval between leader checks.
 const LEADER_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(4);
-/// Pause before a question to a leader is asked again.
+/// The delay before a request to a leader is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Whether a refusal passes by itself when another node leads.
+/// Whether a response code may clear up once another node leads.
 fn is_transient(code: i32) -> bool {
     matches!(
         code,
@@ -279,7 +282,7 @@ fn is_transient(code: i32) -> bool {
     )
 }
 
-/// Reads a number that an answer must have.
+/// Reads a required numeric field of a response.
 pub(crate) fn response_i64(
     addr: &str,
     request: i32,

@@ -1,4 +1,4 @@
-//! What can go wrong, and whether the request may have taken effect all the same.
+//! Error types, and whether a failed request may still have taken effect.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,9 +9,9 @@ use remoting::CallError;
 /// Whether a request that failed may have taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It certainly has not: the request never left, or the broker refused it before doing anything.
+    /// It did not: the request was never sent, or the broker rejected it before acting on it.
     Failed,
-    /// It may have: the request was written and no answer came, or the answer does not tell.
+    /// It may have: the request was sent but no response arrived, or the response is inconclusive.
     Unknown,
 }
 
@@ -22,21 +22,21 @@ impl Outcome {
     pub const NotDone: Self = Self::Failed;
 }
 
-/// Why a call failed.
+/// An error from a client operation.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
-    /// The configuration names no name server.
+    /// No name server is configured.
     #[error("no name server is given")]
     NoNameServer,
-    /// No name server answered.
+    /// No name server responded.
     #[error("none of the name servers {addrs} answered {request}")]
     NameServers {
-        /// All that were asked, separated by `;`.
+        /// The name servers that were tried, separated by `;`.
         addrs: String,
-        /// The request, by name.
+        /// The name of the request.
         request: &'static str,
-        /// What the last of them ended with.
+        /// The error from the last one.
         source: Box<ClientError>,
     },
     /// The topic does not exist, and cannot be created by sending to it.
@@ -51,15 +51,15 @@ pub enum ClientError {
         /// The cluster.
         cluster: String,
     },
-    /// A text that should be an offset message id.
+    /// An offset message id is invalid.
     #[error("{id:?} is not an offset message id")]
     Id {
-        /// The text.
+        /// The invalid id.
         id: String,
-        /// Why not.
+        /// The cause.
         source: protocol::message::id::IdError,
     },
-    /// The topic exists, but has no queue with the permission needed.
+    /// The topic exists, but none of its queues has the required permission.
     #[error("topic {topic} has no queue to {what}")]
     NoQueue {
         /// The topic.
@@ -67,7 +67,7 @@ pub enum ClientError {
         /// `send to` or `read from`.
         what: &'static str,
     },
-    /// The broker group has no leader at the moment, or is not known at all.
+    /// The broker group currently has no leader, or is unknown.
     #[error("broker group {broker_name} has no leader in the route")]
     NoLeader {
         /// The broker group.
@@ -76,63 +76,63 @@ pub enum ClientError {
     /// The request never left this process.
     #[error("{request} was not sent to {addr}")]
     NotSent {
-        /// Where to.
+        /// The destination.
         addr: String,
-        /// The request, by name.
+        /// The name of the request.
         request: &'static str,
-        /// Why not.
+        /// The cause.
         source: remoting::NotSent,
     },
-    /// The request was written and no answer came.
+    /// The request was sent, but no response arrived.
     #[error("{request} got no answer from {addr}")]
     NoAnswer {
-        /// Who was asked.
+        /// The destination.
         addr: String,
-        /// The request, by name.
+        /// The name of the request.
         request: &'static str,
-        /// A time-out, or the end of the connection.
+        /// A timeout, or a closed connection.
         source: remoting::Unknown,
     },
-    /// The other side answered with an error code.
+    /// The server responded with an error code.
     #[error("{addr} refused {request} with code {code} ({}): {remark}", code_name(*.code))]
     Refused {
-        /// Who refused.
+        /// The server.
         addr: String,
-        /// The request, by name.
+        /// The name of the request.
         request: &'static str,
-        /// A response code of RocketMQ.
+        /// RocketMQ's response code.
         code: i32,
-        /// The other side's own words.
+        /// The server's error message.
         remark: String,
-        /// Whether it may have been done before it was refused.
+        /// Whether the request may have taken effect despite the error.
         outcome: Outcome,
     },
-    /// The answer is not what the protocol promises.
+    /// The response is malformed.
     #[error("unreadable {what} in the answer of {addr} to {request}: {reason}")]
     BadAnswer {
-        /// Who answered.
+        /// The server.
         addr: String,
-        /// The request, by name.
+        /// The name of the request.
         request: &'static str,
-        /// The part that cannot be read.
+        /// The malformed part.
         what: &'static str,
-        /// What is wrong with it.
+        /// The cause.
         reason: String,
     },
-    /// The message breaks a rule that every broker has.
+    /// The message is invalid, and no broker would accept it.
     #[error(transparent)]
     Message(#[from] MessageError),
-    /// A text that should be the handle of a message to recall.
+    /// A recall handle is invalid.
     #[error(transparent)]
     RecallHandle(#[from] protocol::command::recall::HandleError),
-    /// The subscription expression cannot be read.
+    /// A subscription expression is invalid.
     #[error("bad subscription {expression:?} of topic {topic}: {reason}")]
     Subscription {
         /// The topic.
         topic: String,
         /// The expression.
         expression: String,
-        /// What is wrong with it.
+        /// The cause.
         reason: String,
     },
     /// The queue is not assigned to this consumer.
@@ -141,25 +141,25 @@ pub enum ClientError {
         /// The queue.
         queue: crate::MessageQueue,
     },
-    /// The file of a broadcasting consumer's offsets.
+    /// A broadcasting consumer's offset file cannot be read or written.
     #[error("offset file {}", path.display())]
     OffsetFile {
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The cause.
         source: std::io::Error,
     },
-    /// Another consumer of this machine has the same file for its offsets: give this one an instance name, or a
-    /// directory of its own.
+    /// Another consumer on this host is using the same offset file. Give this one its own instance name or
+    /// offset directory.
     #[error("offset file {} belongs to another consumer", path.display())]
     OffsetFileInUse {
         /// The file.
         path: PathBuf,
     },
-    /// The deadline passed before a request could be sent.
+    /// The deadline expired before the request could be sent.
     #[error("the deadline of {deadline_ms} ms passed")]
     Deadline {
-        /// The whole deadline, in milliseconds.
+        /// The total time allowed, in milliseconds.
         deadline_ms: u64,
     },
     /// The client was shut down.
@@ -167,11 +167,11 @@ pub enum ClientError {
     Stopped,
 }
 
-/// What is wrong with a message before it is sent.
+/// A validation error, detected before the message is sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MessageError {
-    /// A topic or group name with wrong characters or of a wrong length.
+    /// A topic or group name has an illegal character or length.
     #[error("bad name {name:?}: {reason}")]
     Name {
         /// The name.
@@ -179,37 +179,37 @@ pub enum MessageError {
         /// The rule it breaks.
         reason: String,
     },
-    /// Brokers refuse empty bodies.
+    /// The body is empty, which brokers reject.
     #[error("message without a body for topic {topic}")]
     EmptyBody {
         /// The topic.
         topic: String,
     },
-    /// The body is too big, even compressed.
+    /// The body is too large. The limit applies before compression.
     #[error("message body of {bytes} bytes exceeds the limit of {limit} bytes")]
     TooLarge {
-        /// Of the body.
+        /// The size of the body.
         bytes: usize,
-        /// The limit in force.
+        /// The configured limit.
         limit: usize,
     },
-    /// All properties together are too big.
+    /// The properties are too large in total.
     #[error("message properties of {bytes} bytes exceed the limit of {limit} bytes")]
     PropertiesTooLarge {
-        /// Encoded.
+        /// Their encoded size.
         bytes: usize,
         /// The limit of the stored layout.
         limit: usize,
     },
-    /// A property that cannot be stored, because its text holds a separator or is empty.
+    /// A property cannot be stored, because it is empty or contains a separator.
     #[error("bad message property {name:?}: {reason}")]
     Property {
         /// The property.
         name: String,
-        /// What is wrong.
+        /// The cause.
         reason: &'static str,
     },
-    /// A reply to a message that asks for none.
+    /// The message being replied to is not a request.
     #[error("message {msg_id} asks for no reply: it has no {missing}")]
     NoRequest {
         /// The message.
@@ -217,10 +217,11 @@ pub enum MessageError {
         /// The property that it lacks.
         missing: &'static str,
     },
-    /// A batch of no messages.
+    /// The batch is empty.
     #[error("a batch without messages")]
     EmptyBatch,
-    /// Messages of one batch go to one topic, undelayed, and not to a retry topic.
+    /// A message cannot be batched. All messages in a batch must go to the same topic, which must not be a
+    /// retry topic, and none may be delayed.
     #[error("message {index} of the batch {reason}")]
     Batch {
         /// Position of the message, from 0.
@@ -230,34 +231,34 @@ pub enum MessageError {
     },
 }
 
-/// A send that failed, after all its attempts.
+/// A send failed on every attempt.
 #[derive(Debug, thiserror::Error)]
 #[error("send failed after {attempts} attempts, {}", if *.outcome == Outcome::Unknown { "outcome unknown" } else { "nothing was stored" })]
 pub struct SendError {
-    /// Requests that were tried.
+    /// The number of attempts made.
     pub attempts: u32,
-    /// Over all attempts: unknown as soon as one of them is.
+    /// The combined outcome, which is unknown if that of any attempt is.
     pub outcome: Outcome,
-    /// The message's unique key, to look for it when the outcome is unknown.
+    /// The message's unique key, with which it can be looked up if the outcome is unknown.
     pub msg_id: String,
-    /// What the last attempt ended with.
+    /// The error from the last attempt.
     #[source]
     pub source: Box<ClientError>,
 }
 
-/// A request that got no reply.
+/// An error from [`Producer::request`](crate::Producer::request).
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
     /// The request could not be sent.
     #[error("the request was not sent")]
     NotSent(#[source] SendError),
-    /// The request is stored, and nobody replied to it in time. A consumer may still get it.
+    /// The request was stored, but no reply arrived in time. A consumer may still receive it.
     #[error("no reply to message {msg_id} within {waited:?}")]
     NoReply {
         /// The request's unique key.
         msg_id: String,
-        /// The whole time.
+        /// The timeout.
         waited: Duration,
     },
     /// The client was shut down.
@@ -266,12 +267,12 @@ pub enum RequestError {
 }
 
 impl SendError {
-    /// Whether the message may have been stored all the same.
+    /// Whether the message may have been stored despite the error.
     pub fn is_unknown(&self) -> bool {
         self.outcome == Outcome::Unknown
     }
 
-    /// The response code of the last attempt, if the broker answered at all.
+    /// The response code of the last attempt, if the broker responded.
     pub fn code(&self) -> Option<i32> {
         self.source.code()
     }
@@ -287,7 +288,7 @@ impl ClientError {
         }
     }
 
-    /// The response code, if the other side answered with one.
+    /// The response code, if the server rejected the request.
     pub fn code(&self) -> Option<i32> {
         match self {
             Self::Refused { code, .. } => Some(*code),
@@ -295,7 +296,7 @@ impl ClientError {
         }
     }
 
-    /// Wraps what a connection ended a call with.
+    /// Converts a transport error.
     pub(crate) fn from_call(addr: &str, request: &'static str, source: CallError) -> Self {
         let addr = addr.to_owned();
         match source {
@@ -305,17 +306,18 @@ impl ClientError {
     }
 }
 
-/// The name of a response code, for people.
+/// The name of a response code, for error messages.
 fn code_name(code: i32) -> &'static str {
     protocol::code::response_name(code).unwrap_or("unknown code")
 }
 
-/// Name of the extension field in which our brokers say whether a refused write was proposed.
+/// The header field in which Trireme reports whether a rejected write was proposed.
 const OUTCOME_FIELD: &str = "outcome";
 
-/// Whether a refused request may have been done, from its code and from what the broker says itself.
+/// Determines whether a rejected request may have taken effect.
 ///
-/// Without the field only codes that are given before anything is proposed count as "not done".
+/// Without the broker's `outcome` field, only codes that are returned before anything is proposed count as
+/// [`Outcome::Failed`].
 pub(crate) fn refused_outcome(code: i32, ext: &protocol::ExtFields) -> Outcome {
     match ext.get(OUTCOME_FIELD) {
         Some("none") => Outcome::Failed,

@@ -1,4 +1,4 @@
-//! Telling every broker, again and again, that this client is there and what it does.
+//! Heartbeats, which register a client and its groups with every broker.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use crate::core::ClientCore;
 use crate::inbound::InboundRouter;
 
-/// What a client is to its brokers.
+/// A client's role and group.
 #[derive(Clone, Debug)]
 pub(crate) enum Membership {
     /// A producer of a group.
@@ -34,7 +34,7 @@ impl Membership {
     }
 }
 
-/// Beats at once when a node or a connection is new, and otherwise at the configured interval.
+/// Spawns the task that sends heartbeats periodically, and immediately for a new node or connection.
 pub(crate) fn spawn(
     core: Arc<ClientCore>,
     inbound: Arc<InboundRouter>,
@@ -53,7 +53,7 @@ pub(crate) fn spawn(
     })
 }
 
-/// One heartbeat to every node of every route in use. Nodes that do not answer hear the next one.
+/// Sends a heartbeat to every node in the cached routes. A node that misses it gets the next one.
 pub(crate) async fn send_to_all(core: &Arc<ClientCore>, membership: &Membership) {
     let request =
         Command::request(RequestCode::HEART_BEAT).with_body(membership.heartbeat(&core.client_id).to_bytes());
@@ -69,7 +69,7 @@ pub(crate) async fn send_to_all(core: &Arc<ClientCore>, membership: &Membership)
     while requests.join_next().await.is_some() {}
 }
 
-/// Takes leave of every node. Without it they would find out by the closed connection.
+/// Unregisters from every node, which would otherwise notice only when the connection closes.
 pub(crate) async fn unregister(
     core: &Arc<ClientCore>,
     producer_group: Option<&str>,
@@ -86,7 +86,7 @@ pub(crate) async fn unregister(
         let (core, request) = (core.clone(), request.clone());
         requests.spawn(async move {
             let timeout = std::time::Duration::from_secs(1).min(core.config.call_timeout);
-            // Whoever is not there to hear it has forgotten us already.
+            // A node that is unreachable has already dropped this client.
             let _ = core.transport.call(&node, request, timeout).await;
         });
     }

@@ -1,4 +1,4 @@
-//! What brokers ask of a client: told to whoever it concerns.
+//! Routing of requests that brokers send to a client.
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
@@ -6,20 +6,20 @@ use protocol::{Command, ResponseCode};
 use remoting::{Connection, Handler, Responder};
 use tokio::sync::Notify;
 
-/// A consumer that brokers talk to.
+/// A part of the client that handles some requests from brokers.
 pub(crate) trait RequestReceiver: Send + Sync + 'static {
-    /// Whether requests with this code are its concern.
+    /// Whether it handles this request code.
     fn accepts(&self, code: i32) -> bool;
 
-    /// Takes a request that it wants. Must not block.
+    /// Handles a request. Must not block.
     fn handle(self: Arc<Self>, request: Command, responder: Responder);
 }
 
-/// The handler of one client's connections.
+/// Routes the requests on a client's connections to their receivers.
 #[derive(Default)]
 pub(crate) struct InboundRouter {
     receivers: Mutex<Vec<Weak<dyn RequestReceiver>>>,
-    /// Told when a connection has come up: the broker behind it may not know this client.
+    /// Notified when a connection opens, since that broker may not know this client yet.
     pub(crate) opened: Notify,
 }
 
@@ -28,7 +28,7 @@ impl InboundRouter {
         Arc::default()
     }
 
-    /// From now on the requests that it wants go to `receiver`.
+    /// Registers a receiver.
     pub(crate) fn register(&self, receiver: Weak<dyn RequestReceiver>) {
         self.receivers.lock().unwrap_or_else(PoisonError::into_inner).push(receiver);
     }

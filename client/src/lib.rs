@@ -1,4 +1,4 @@
-//! A client for RocketMQ and for Trireme: producer, consumers, and calls for operators.
+//! An async client for RocketMQ and Trireme, with a producer, four kinds of consumer, and an admin API.
 //!
 //! # Sending
 //!
@@ -7,9 +7,9 @@
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     // Name servers, `host:port`, separated by `;`. Nothing needs to be up yet.
+//!     // Name servers, `host:port`, separated by `;`. The cluster need not be running yet.
 //!     let producer = Producer::builder("my_producers", "127.0.0.1:9876").start().await?;
-//!     // On return it is on the disks of a majority.
+//!     // Returns once a majority of the nodes has stored the message.
 //!     let message = Message::new("TopicTest", "Hello").with_tag("TagA").with_keys(["order-7"]);
 //!     let sent = producer.send(message).await?;
 //!     println!("{} is at {}, offset {}", sent.msg_id, sent.queue, sent.queue_offset);
@@ -18,9 +18,9 @@
 //! }
 //! ```
 //!
-//! A [`Producer`] also sends [without waiting](Producer::send_async) for each answer, [one-way](Producer::send_oneway),
-//! in [batches](Producer::send_batch), [compressed](Compression), [in order by a key](Producer::send_by_key), and
-//! [waits for a reply](Producer::request).
+//! A [`Producer`] also supports [asynchronous](Producer::send_async), [oneway](Producer::send_oneway),
+//! [batched](Producer::send_batch) and [ordered](Producer::send_by_key) sends, [compression](Compression),
+//! and [request-reply](Producer::request).
 //!
 //! # Receiving
 //!
@@ -34,45 +34,46 @@
 //!         .subscribe("TopicTest", "TagA || TagB") // or "*"
 //!         .consume_from(ConsumeFrom::First)
 //!         .start(|message: Arc<ReceivedMessage>| async move {
-//!             println!("{} says {:?}", message.queue, message.body);
-//!             Consume::Success // or Later: it comes again after a while
+//!             println!("{}: {:?}", message.queue, message.body);
+//!             Consume::Success // or `Later`, to have it redelivered
 //!         })
 //!         .await?;
 //!     tokio::signal::ctrl_c().await?;
-//!     consumer.shutdown().await; // stores how far it came
+//!     consumer.shutdown().await; // stores the consumer offsets
 //!     Ok(())
 //! }
 //! ```
 //!
-//! | | who says which queues | who fetches | offsets |
+//! | Consumer | Queue assignment | Fetching | Offsets |
 //! |---|---|---|---|
-//! | [`PushConsumer`] | the members of its group divide them | the crate, and calls a handler | kept and stored for you |
-//! | [`LitePullConsumer`] | the members of its group divide them | you, with `poll` | stored when you `commit`, or with the next `poll` |
-//! | [`PullConsumer`] | you, with `assign` or at each `pull` | you | yours; it can keep and store them too |
-//! | [`PopConsumer`] | nobody: the broker shares messages, each for a time | you, with `pop` | none: you `ack` each message |
+//! | [`PushConsumer`] | balanced across the group | automatic; calls your handler | stored automatically |
+//! | [`LitePullConsumer`] | balanced across the group | you call `poll` | stored after `commit` or the next `poll` |
+//! | [`PullConsumer`] | you choose, with `assign` or in each `pull` | you call `pull` or `poll` | you track them, or call `commit` |
+//! | [`PopConsumer`] | none; the broker leases single messages | you call `pop` | none; you `ack` each message |
 //!
-//! Each takes all messages of a topic, those of some tags, or those that an expression over their properties fits:
+//! Every consumer can filter by tag or with an SQL92 expression over message properties:
 //! `.subscribe("Orders", Selector::sql("region = 'hangzhou' AND amount > 100"))`.
 //!
-//! A message comes *at least* once: again after a crash, or when members come and go. Handling should not mind.
+//! Delivery is *at least once*. A message can be redelivered after a crash or a rebalance, so handlers should
+//! be idempotent.
 //!
-//! # Order
+//! # Ordering
 //!
-//! Messages of one queue are stored in the order in which their sends were answered, and come in that order. So what
-//! must stay in order shares a key with [`Producer::send_by_key`], is sent one after the other, and is received with
-//! [`PushConsumerBuilder::start_in_order`]. A push consumer started with `start` handles messages of one queue side by
-//! side.
+//! A queue stores and delivers messages in the order in which their sends were acknowledged. To keep related
+//! messages in order, send them one at a time with the same key using [`Producer::send_by_key`], and consume
+//! them with [`PushConsumerBuilder::start_in_order`]. A push consumer started with `start` handles a queue's
+//! messages concurrently.
 //!
 //! # Transactions
 //!
-//! A [`TransactionProducer`] stores a message that consumers see once it is [committed](Transaction::commit), after the
-//! application has done its own part, and never if that failed. Whoever dies in between is asked later.
+//! A [`TransactionProducer`] stores a message that consumers see only after the application has finished its
+//! local transaction and [committed](Transaction::commit) it. If the producer dies in between, the broker
+//! asks its producer group for the outcome.
 //!
-//! # Errors, and what they leave behind
+//! # Errors
 //!
-//! What the outside can cause is an error value: [`ClientError`], or [`SendError`] for a send. A send is tried again
-//! within its [`RetryPolicy`] before it fails, and then says what is the one thing that matters: may the message have
-//! been stored all the same?
+//! Operations fail with a [`ClientError`], and sends with a [`SendError`]. A send is retried according to its
+//! [`RetryPolicy`], and its error says whether the message may have been stored anyway:
 //!
 //! ```no_run
 //! # async fn example(producer: client::Producer) {
@@ -83,46 +84,48 @@
 //!     Err(error) if error.outcome == Outcome::Unknown => println!("look for {} before sending again", error.msg_id),
 //!     Err(error) => match &*error.source {
 //!         ClientError::Message(MessageError::TooLarge { bytes, limit }) => println!("{bytes} of {limit} bytes"),
-//!         ClientError::Refused { code, remark, .. } => println!("the broker says {code}: {remark}"),
+//!         ClientError::Refused { code, remark, .. } => println!("rejected with code {code}: {remark}"),
 //!         other => println!("certainly not stored: {other}"),
 //!     },
 //! }
 //! # }
 //! ```
 //!
-//! Retries can store a message twice, when an attempt got no answer and took effect all the same: the copies have one
-//! [`msg_id`](ReceivedMessage::msg_id). A producer with [`retries(0)`](ProducerBuilder::retries) never does, and leaves
-//! the unknown to you.
+//! A retry stores a message twice if an earlier attempt took effect but got no response. The copies have the
+//! same [`msg_id`](ReceivedMessage::msg_id). With [`retries(0)`](ProducerBuilder::retries), the producer
+//! never creates duplicates and leaves unknown outcomes to you.
 //!
-//! # When a leader dies
+//! # Failover
 //!
-//! Routes are asked for every 30 s, and *at once* after anything failed: while a broker group elects a new leader,
-//! sends and pulls wait for the election and for nothing else. A leader that falls silent without closing its
-//! connections is left as soon as another one leads: sends ask after 250 ms, held pulls after half a second and then
-//! at growing intervals of up to 4 s.
+//! Routes are refreshed every 30 s, and immediately after any failure, so a failover delays sends and pulls
+//! only for as long as the election takes. If a leader stops responding without closing its connections, the
+//! client switches as soon as a new leader appears. Sends start checking after 250 ms. Long polls check after
+//! 500 ms, and then at growing intervals of up to 4 s.
 //!
-//! # Later
+//! # Delayed messages
 //!
-//! [`Message::with_delay`] and [`Message::with_delivery_at`] have a message delivered at any time, and until then
-//! [`Producer::recall`] takes it back. The 18 [delay levels](Message::with_delay_level) work with brokers before RocketMQ 5 too.
+//! [`Message::with_delay`] and [`Message::with_delivery_at`] schedule a message for an arbitrary time, and
+//! [`Producer::recall`] cancels it before then. The 18 [delay levels](Message::with_delay_level) also work
+//! with brokers older than RocketMQ 5.
 //!
-//! # Operating
+//! # Administration
 //!
-//! [`Admin`] creates topics and groups, finds messages, moves offsets, and asks what operators want to know.
-//! [`ClientConfig`] has the time-outs and the name servers that all of the above share.
+//! [`Admin`] creates topics and groups, looks up messages, resets offsets and reports statistics.
+//! [`ClientConfig`] holds the name servers and timeouts for every kind of client.
 //!
 //! # Security
 //!
-//! Builders take [`Credentials`], with which every request is signed, and [`ClientConfig::with_tls`] has a client speak TLS.
+//! Pass [`Credentials`] to a builder to sign every request, and use [`ClientConfig::with_tls`] to enable TLS.
 //!
-//! # What is not here
+//! # Limitations
 //!
-//! Message traces. Batches are never compressed. It knows nothing of
-//! how brokers work inside, and uses nothing of theirs.
+//! Message tracing is not supported, and batches are never compressed.
 //!
-//! The examples run against `trireme up` as they are: `cargo run -p client --example producer`; there are also
-//! `consumer`, `sql`, `ordered`, `many`, `pull`, `pop`, `broadcast`, `retry`, `later`, `request`, `transactions`, `admin` and
-//! `throughput`.
+//! # Examples
+//!
+//! The examples run unchanged against `trireme up`, for instance `cargo run -p client --example producer`.
+//! The others are `consumer`, `sql`, `ordered`, `many`, `pull`, `pop`, `broadcast`, `retry`, `later`,
+//! `request`, `transactions` and `admin`.
 
 mod admin;
 mod config;
@@ -154,7 +157,7 @@ pub use producer::{
     Compression, Decision, Producer, ProducerBuilder, QueueChoice, Recalled, Reply, SendOptions, SendResult,
     SendStatus, Sending, Transaction, TransactionProducer,
 };
-/// Codes, headers and bodies as they travel, for [`Admin`].
+/// The wire types that [`Admin`] accepts and returns.
 pub use protocol;
 pub use protocol::signature::Credentials;
 pub use queue::MessageQueue;

@@ -1,4 +1,4 @@
-//! A message to send: topic, body and properties, checked before it leaves.
+//! Outgoing messages and their validation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use protocol::message::{PROPERTIES_BYTES_MAX, properties};
 
 use crate::error::MessageError;
 
-/// What a message may have as a body, in bytes; the default of every broker (`maxMessageSize`).
+/// The default maximum body size in bytes, which matches the brokers' default `maxMessageSize`.
 pub const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// A message to send.
 ///
@@ -19,36 +19,37 @@ pub const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// Where it goes.
+    /// The destination topic.
     pub topic: String,
-    /// What it says. Never empty.
+    /// The payload, which must not be empty.
     pub body: Bytes,
-    /// A number of the application's own, stored as it is.
+    /// An application-defined flag, stored unchanged.
     pub flag: i32,
-    /// By name. The system's own names are in [`protocol::message::properties`].
+    /// The properties. System property names are listed in [`protocol::message::properties`].
     pub properties: BTreeMap<String, String>,
 }
 
 impl Message {
-    /// A message without tag, key or property.
+    /// Creates a message with no tag, keys or properties.
     pub fn new(topic: impl Into<String>, body: impl Into<Bytes>) -> Self {
         Self { topic: topic.into(), body: body.into(), flag: 0, properties: BTreeMap::new() }
     }
 
-    /// Sets the tag, by which consumers filter.
+    /// Sets the tag that consumers can filter on.
     #[must_use]
     pub fn with_tag(self, tag: impl Into<String>) -> Self {
         self.with_property(properties::TAGS, tag)
     }
 
-    /// Sets the keys, by which the message can be looked up. A key with a blank in it counts as several.
+    /// Sets the keys by which the message can be looked up. A key that contains spaces counts as several
+    /// keys.
     #[must_use]
     pub fn with_keys<I: IntoIterator<Item: AsRef<str>>>(self, keys: I) -> Self {
         let keys: Vec<String> = keys.into_iter().map(|key| key.as_ref().to_owned()).collect();
         self.with_property(properties::KEYS, keys.join(" "))
     }
 
-    /// Sets a property. An empty value removes it: an empty one cannot be stored.
+    /// Sets a property. An empty value removes the property, since empty values cannot be stored.
     #[must_use]
     pub fn with_property(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         let (name, value) = (name.into(), value.into());
@@ -60,7 +61,8 @@ impl Message {
         self
     }
 
-    /// Delivers after the delay of `level`: 1 is a second, 18 two hours, by the broker's `messageDelayLevel`.
+    /// Delays delivery by a delay level. With the broker's default `messageDelayLevel`, 1 is one second and
+    /// 18 is two hours.
     #[must_use]
     pub fn with_delay_level(self, level: u32) -> Self {
         self.with_property(
@@ -69,27 +71,32 @@ impl Message {
         )
     }
 
-    /// Delivers after `delay`, to the millisecond. Brokers of RocketMQ 5 and Trireme take up to three days, unless they are set
-    /// otherwise (`timerMaxDelaySec`). Until then the message can be [recalled](crate::Producer::recall).
+    /// Delays delivery by `delay`, with millisecond precision. Until then, the message can be
+    /// [recalled](crate::Producer::recall).
+    ///
+    /// Trireme and RocketMQ 5 accept delays of up to three days by default (`timerMaxDelaySec`).
     #[must_use]
     pub fn with_delay(self, delay: Duration) -> Self {
         self.with_property(properties::TIMER_DELAY_MS, delay.as_millis().to_string())
     }
 
-    /// Delivers at `epoch_ms`, milliseconds since the epoch by this machine's clock; otherwise as [`Message::with_delay`].
+    /// Like [`Message::with_delay`], but delivers at `epoch_ms`, in milliseconds since the epoch by this
+    /// machine's clock.
     #[must_use]
     pub fn with_delivery_at(self, epoch_ms: u64) -> Self {
         self.with_property(properties::TIMER_DELIVER_MS, epoch_ms.to_string())
     }
 
-    /// Sets how urgent it is, from 0 on: of a topic with the attribute `message.type=PRIORITY` consumers pop the messages with the
-    /// largest number first. A topic tells as many priorities apart as it has queues. Needs Trireme or a broker of RocketMQ 5.4.
+    /// Sets the priority, starting at 0. Requires Trireme or RocketMQ 5.4.
+    ///
+    /// In a topic with the attribute `message.type=PRIORITY`, pop consumers receive higher priorities first.
+    /// The topic has as many priority levels as it has queues.
     #[must_use]
     pub fn with_priority(self, priority: u32) -> Self {
         self.with_property(properties::PRIORITY, priority.to_string())
     }
 
-    /// Sets the application's own number.
+    /// Sets the application-defined flag.
     #[must_use]
     pub fn with_flag(mut self, flag: i32) -> Self {
         self.flag = flag;
@@ -101,20 +108,20 @@ impl Message {
         self.property(properties::TAGS)
     }
 
-    /// A property.
+    /// Returns the value of a property.
     pub fn property(&self, name: &str) -> Option<&str> {
         self.properties.get(name).map(String::as_str)
     }
 
-    /// The client's own id of the message, once it has one.
+    /// The client-assigned message id, if it has been set.
     pub fn unique_key(&self) -> Option<&str> {
         self.property(properties::UNIQ_KEY)
     }
 
-    /// Checks what every broker would refuse, and returns the properties as they are sent.
+    /// Validates the message and returns its encoded properties.
     ///
     /// # Errors
-    /// A bad topic, an empty body, one of more than `body_bytes_max`, properties that cannot be stored.
+    /// Fails if the topic or a property is invalid, or the body is empty or longer than `body_bytes_max`.
     pub(crate) fn validate(&self, body_bytes_max: usize) -> Result<String, MessageError> {
         validate_topic(&self.topic)?;
         if self.body.is_empty() {
@@ -126,7 +133,7 @@ impl Message {
         encode_properties(&self.properties)
     }
 
-    /// Why the message cannot be part of a batch to `topic`.
+    /// Returns the reason why the message cannot be part of a batch for `topic`, if any.
     pub(crate) fn batch_violation(&self, topic: &str) -> Option<&'static str> {
         if self.topic != topic {
             Some("goes to another topic than the first")
@@ -143,19 +150,19 @@ impl Message {
     }
 }
 
-/// Checks the name of a topic by the rules of the brokers.
+/// Validates a topic name as the brokers do.
 pub(crate) fn validate_topic(topic: &str) -> Result<(), MessageError> {
     protocol::names::validate_topic(topic)
         .map_err(|error| MessageError::Name { name: topic.to_owned(), reason: error.to_string() })
 }
 
-/// Checks the name of a group by the rules of the brokers.
+/// Validates a group name as the brokers do.
 pub(crate) fn validate_group(group: &str) -> Result<(), MessageError> {
     protocol::names::validate_group(group)
         .map_err(|error| MessageError::Name { name: group.to_owned(), reason: error.to_string() })
 }
 
-/// The properties as one text, checked: what the broker would drop or tear is an error here.
+/// Encodes properties, rejecting any that the broker would drop or split.
 pub(crate) fn encode_properties(map: &BTreeMap<String, String>) -> Result<String, MessageError> {
     let bytes = map.iter().map(|(name, value)| name.len() + value.len() + 2).sum();
     if bytes > PROPERTIES_BYTES_MAX {

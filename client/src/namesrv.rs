@@ -1,4 +1,4 @@
-//! Asking name servers: one is kept while it answers, the next is asked when it does not.
+//! Name server selection and failover.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -11,18 +11,17 @@ use tokio::time::Instant;
 use crate::error::ClientError;
 use crate::transport::Transport;
 
-/// A name server that did not answer is asked last for this long: one that swallows what it is sent costs a whole
-/// time-out each time.
+/// How long an unresponsive name server is tried last, since each attempt costs a full timeout.
 const AVOID_DURATION: Duration = Duration::from_secs(30);
 
-/// The name servers of one cluster. They know nothing of each other; any of them will do.
+/// The name servers of a cluster. They are independent of each other, and any of them can serve a request.
 pub(crate) struct NameServers {
     addrs: Vec<String>,
     timeout: Duration,
     transport: Arc<Transport>,
-    /// Index of the one to ask first.
+    /// The index of the one to try first.
     current: AtomicUsize,
-    /// Of each that did not answer when last asked, until when it is asked after the others.
+    /// For each one that failed its last request, the time until which it is tried last.
     avoided: Mutex<Vec<Option<Instant>>>,
 }
 
@@ -33,12 +32,12 @@ impl NameServers {
         Self { addrs, timeout, transport, current: AtomicUsize::new(0), avoided }
     }
 
-    /// All of them, as configured.
+    /// The configured addresses.
     pub(crate) fn addrs(&self) -> &[String] {
         &self.addrs
     }
 
-    /// Asks the current name server, then the others in turn, until one answers. An error code is an answer.
+    /// Tries the name servers in turn until one responds. An error code counts as a response.
     pub(crate) async fn request_any(&self, request: &Command) -> Result<Command, ClientError> {
         let mut last = None;
         for index in self.attempt_order() {
@@ -61,12 +60,12 @@ impl NameServers {
         })
     }
 
-    /// Indexes in the order of asking: from the current one on, those that did not answer lately at the end.
+    /// The order in which to try them: starting at the current one, with recent failures last.
     fn attempt_order(&self) -> Vec<usize> {
         let (first, count, now) = (self.current.load(Ordering::Relaxed), self.addrs.len(), Instant::now());
         let mut order: Vec<usize> = (0..count).map(|step| (first + step) % count).collect();
         let avoided = self.avoided.lock().expect("no panic while it is held");
-        order.sort_by_key(|index| avoided[*index].is_some_and(|until| until > now)); // stable
+        order.sort_by_key(|index| avoided[*index].is_some_and(|until| until > now)); // a stable sort
         order
     }
 
@@ -74,8 +73,11 @@ impl NameServers {
         self.avoided.lock().expect("no panic while it is held")[index] = until;
     }
 
-    /// Moves on to the next name server, because the current one told something that proved wrong. Not to one that did
-    /// not answer when last asked: a time-out would only lengthen what is already an outage. Whether there was another.
+    /// Switches to the next name server because the current one returned a stale route. Returns false if
+    /// there is no other.
+    ///
+    /// Name servers that failed their last request are skipped, since a timeout would only prolong the
+    /// outage.
     pub(crate) fn rotate(&self) -> bool {
         let (current, count) = (self.current.load(Ordering::Relaxed), self.addrs.len());
         let next = {
@@ -88,7 +90,7 @@ impl NameServers {
         next.is_some()
     }
 
-    /// The route of a topic; `None` if the topic has none.
+    /// Fetches a topic's route, or `None` if it has none.
     pub(crate) async fn route(&self, topic: &str) -> Result<Option<TopicRouteData>, ClientError> {
         let header = GetRouteInfo { topic: topic.to_owned(), accept_standard_json_only: Some(true) };
         let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).with_header(&header);

@@ -1,11 +1,11 @@
-//! The name of one queue.
+//! The identifier of a queue.
 
 use std::fmt;
 
 /// One queue of a topic in one broker group.
 ///
-/// Ordered by topic, broker group and number: consumers of a group must agree on the order when they divide
-/// the queues among themselves.
+/// Queues sort by topic, broker group and queue id. All consumers in a group must use the same order to
+/// allocate them consistently.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MessageQueue {
@@ -13,12 +13,12 @@ pub struct MessageQueue {
     pub topic: String,
     /// The broker group.
     pub broker_name: String,
-    /// The number in the group, from 0.
+    /// The queue id within the broker group, starting at 0.
     pub queue_id: i32,
 }
 
 impl MessageQueue {
-    /// The queue of this name.
+    /// Creates a queue identifier.
     pub fn new(topic: impl Into<String>, broker_name: impl Into<String>, queue_id: i32) -> Self {
         Self { topic: topic.into(), broker_name: broker_name.into(), queue_id }
     }

@@ -1,4 +1,4 @@
-//! A message as a consumer gets it.
+//! Messages as consumers receive them.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,60 +9,60 @@ use protocol::message::{self, MessageView, UnitError, id, properties};
 use crate::message::BODY_BYTES_MAX;
 use crate::queue::MessageQueue;
 
-/// A compressed body may become this big and no bigger.
+/// The maximum size of a decompressed body.
 pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 4 * BODY_BYTES_MAX;
 
-/// A message that was stored.
+/// A stored message, as received by a consumer or returned by a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceivedMessage {
-    /// The application's topic; of a message that is delivered again the first one, not the retry topic.
+    /// The topic it was sent to. For a redelivered message, this is the original topic, not the retry topic.
     pub topic: String,
     /// The queue it was pulled from.
     pub queue: MessageQueue,
-    /// Its place in that queue.
+    /// Its offset in that queue.
     pub queue_offset: i64,
-    /// Its place in the commitlog.
+    /// Its offset in the commitlog.
     pub commitlog_offset: i64,
-    /// What it says, decompressed; as it was stored if [`body_error`](Self::body_error) says so.
+    /// The decompressed body, or the stored bytes if [`body_error`](Self::body_error) is set.
     pub body: Bytes,
-    /// Why the body is raw: its system flag says that it is compressed, and it cannot be decompressed.
+    /// The error, if the body is marked as compressed but could not be decompressed.
     pub body_error: Option<String>,
-    /// By name, those of the system too.
+    /// The properties, including system properties.
     pub properties: BTreeMap<String, String>,
-    /// The number its sender gave it.
+    /// The application-defined flag.
     pub flag: i32,
-    /// Bits of the system; see [`protocol::message::sys_flag`].
+    /// The system flag; see [`protocol::message::sys_flag`].
     pub sys_flag: i32,
-    /// When its sender made it, milliseconds since the epoch by the sender's clock.
+    /// The send time, in milliseconds since the epoch by the producer's clock.
     pub born_timestamp_ms: i64,
-    /// Who sent it.
+    /// The producer's address.
     pub born_host: SocketAddr,
-    /// When it was stored, milliseconds since the epoch by the leader's clock.
+    /// The store time, in milliseconds since the epoch by the leader's clock.
     pub store_timestamp_ms: i64,
-    /// The node that took it.
+    /// The address of the node that stored it.
     pub store_host: SocketAddr,
-    /// How often it was delivered before and was not consumed.
+    /// The number of earlier deliveries that failed.
     pub reconsume_times: i32,
-    /// Bytes of the stored unit.
+    /// The size of the stored unit.
     pub stored_bytes: usize,
     /// Checksum of the stored body.
     pub body_crc: i32,
-    /// Where the half message of its transaction lies.
+    /// For a transactional message, the commitlog offset of its half message.
     pub prepared_transaction_offset: i64,
 }
 
 impl ReceivedMessage {
-    /// The sender's unique key; the offset message id if it has none.
+    /// The producer-assigned unique key, or the offset message id if there is none.
     pub fn msg_id(&self) -> String {
         self.property(properties::UNIQ_KEY).map_or_else(|| self.offset_msg_id(), str::to_owned)
     }
 
-    /// The broker's own id: where the message lies.
+    /// The broker-assigned id, which encodes the store host and the commitlog offset.
     pub fn offset_msg_id(&self) -> String {
         id::offset_message_id(self.store_host, self.commitlog_offset)
     }
 
-    /// A property.
+    /// Returns the value of a property.
     pub fn property(&self, name: &str) -> Option<&str> {
         self.properties.get(name).map(String::as_str)
     }
@@ -77,8 +77,8 @@ impl ReceivedMessage {
         self.property(properties::KEYS).unwrap_or_default().split_whitespace()
     }
 
-    /// Reads one stored unit, pulled from `broker_name`. A body that cannot be decompressed is handed over raw, with
-    /// the reason: a message that nobody can get past would hold up its queue forever.
+    /// Converts a unit pulled from `broker_name`. A body that cannot be decompressed is passed on as it is,
+    /// with the error, because failing would block the queue forever.
     pub(crate) fn from_unit(view: &MessageView<'_>, broker_name: &str) -> Self {
         let (body, body_error) = match message::decompress(view.body, view.sys_flag, DECOMPRESSED_BYTES_MAX) {
             Ok(body) => (Bytes::copy_from_slice(&body), None),
@@ -108,7 +108,7 @@ impl ReceivedMessage {
         }
     }
 
-    /// Reads stored units that stand one behind the other, as pull and query answers carry them.
+    /// Decodes the concatenated units of a pull or query response.
     pub(crate) fn decode_all(units: &[u8], broker_name: &str) -> Result<Vec<Self>, UnitError> {
         let mut messages = Vec::new();
         for unit in message::walk(units) {
@@ -130,7 +130,7 @@ pub(crate) mod tests {
         tagged(queue_offset, body, "")
     }
 
-    /// The same with a tag.
+    /// Like `message`, with a tag.
     pub(crate) fn tagged(queue_offset: i64, body: &'static str, tag: &str) -> ReceivedMessage {
         let unit = unit("T", body.as_bytes(), &format!("TAGS\u{1}{tag}\u{2}"), queue_offset, 0);
         ReceivedMessage::decode_all(&unit, "b").unwrap().remove(0)
@@ -178,7 +178,7 @@ pub(crate) mod tests {
         assert_eq!(ReceivedMessage::decode_all(&unit, "b").unwrap()[0].body, [b'a'; 900].as_slice());
     }
 
-    /// S29: it is one message's fault, and no reason to stand still.
+    /// One bad message must not stall the queue.
     #[test]
     fn a_body_that_fails_to_decompress_is_delivered_raw() {
         let mut units = unit("T", b"before", "", 0, 0);

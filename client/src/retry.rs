@@ -1,4 +1,4 @@
-//! When a failed send is tried again, and where: pure decisions, with the time handed in.
+//! The retry policy for sends. These functions are pure; the caller passes in the elapsed time.
 
 use std::time::Duration;
 
@@ -6,25 +6,26 @@ use protocol::ResponseCode;
 
 use crate::error::{ClientError, Outcome};
 
-/// Pause before the second attempt; it doubles with each further one.
+/// The backoff before the second attempt. It doubles with each further attempt.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
-/// The longest pause between two attempts. Short on purpose: an election takes a few hundred milliseconds,
-/// and what is waited beyond it is outage that the client makes itself.
+/// The longest backoff. It is short because an election takes at most a few hundred milliseconds, and waiting
+/// longer would only prolong the outage.
 const BACKOFF_MAX: Duration = Duration::from_millis(80);
 
-/// How often and how long one send may be tried.
+/// Limits on the attempts and duration of a send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetryPolicy {
-    /// Time for all attempts together, from the call to its return.
+    /// The total time allowed for all attempts.
     pub deadline: Duration,
-    /// Time for one attempt, so that one silent node does not use up the deadline.
+    /// The timeout for each attempt, so that one unresponsive node cannot use up the deadline.
     pub attempt_timeout: Duration,
-    /// Attempts after the first. `None`: as many as the deadline allows. `Some(0)`: exactly one attempt.
+    /// The number of attempts after the first. `None` retries until the deadline, and `Some(0)` disables
+    /// retries.
     pub retries_max: Option<u32>,
 }
 
 impl Default for RetryPolicy {
-    /// As many attempts as fit in 3 s, each of at most 1.5 s.
+    /// Retries for up to 3 s, with a timeout of 1.5 s per attempt.
     fn default() -> Self {
         Self {
             deadline: Duration::from_secs(3),
@@ -37,17 +38,15 @@ impl Default for RetryPolicy {
 /// What to do after an attempt has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RetryDecision {
-    /// Try again after this pause.
-    Retry {
-        /// The pause.
-        backoff: Duration,
-    },
+    /// Retry after a backoff.
+    Retry { backoff: Duration },
     /// Report the error.
     GiveUp,
 }
 
 impl RetryPolicy {
-    /// Decides after the failure of attempt number `attempt` (the first is 1), `elapsed` after the send began.
+    /// Decides whether to retry after attempt number `attempt` (starting at 1) has failed, `elapsed` into the
+    /// send.
     pub(crate) fn after_failure(
         &self,
         error: &ClientError,
@@ -65,10 +64,10 @@ impl RetryPolicy {
         RetryDecision::Retry { backoff }
     }
 
-    /// Time for the attempt that begins now, `elapsed` after the send began; `None` if none is left.
+    /// The timeout for an attempt that starts `elapsed` into the send, or `None` if the deadline has passed.
     pub(crate) fn attempt_time(&self, elapsed: Duration) -> Option<Duration> {
         let remaining = self.deadline.checked_sub(elapsed).filter(|remaining| !remaining.is_zero())?;
-        // With a single attempt there is nothing to save time for.
+        // A single attempt can use the whole deadline.
         Some(if self.retries_max == Some(0) { remaining } else { remaining.min(self.attempt_timeout) })
     }
 }
@@ -89,7 +88,7 @@ pub(crate) fn is_retryable(error: &ClientError) -> bool {
     }
 }
 
-/// Whether a response code to a send says "not now" rather than "never".
+/// Whether a send's response code indicates a transient failure.
 pub(crate) fn is_retry_code(code: i32) -> bool {
     matches!(
         code,
@@ -102,7 +101,7 @@ pub(crate) fn is_retry_code(code: i32) -> bool {
     )
 }
 
-/// The outcome of several attempts together: unknown as soon as one of them is.
+/// Combines the outcomes of two attempts. The result is unknown if either is.
 pub(crate) fn combine_outcomes(before: Outcome, this: Outcome) -> Outcome {
     if before == Outcome::Unknown { Outcome::Unknown } else { this }
 }

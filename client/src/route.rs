@@ -1,4 +1,4 @@
-//! What one route says: which queues there are, and who leads each broker group. Pure values.
+//! A topic's route: its queues, and the nodes and leader of each broker group.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::queue::MessageQueue;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicRoute {
     groups: BTreeMap<String, Group>,
-    /// Made from the template topic, since the topic itself does not exist yet.
+    /// Whether the route came from the template topic, because the topic does not exist yet.
     pub(crate) from_template: bool,
 }
 
@@ -25,7 +25,7 @@ struct Group {
 }
 
 impl TopicRoute {
-    /// Reads an answer of a name server.
+    /// Builds a route from a name server's response.
     pub fn new(data: &TopicRouteData) -> Self {
         let mut groups = BTreeMap::new();
         for queue in &data.queue_datas {
@@ -46,8 +46,9 @@ impl TopicRoute {
         Self { groups, from_template: false }
     }
 
-    /// The route of a topic that sending will create: that of the template topic, with at most `queues_max`
-    /// queues a broker group. Source: Java `MQClientInstance.updateTopicRouteInfoFromNameServer`.
+    /// Derives the route of a topic that a send will create from the template topic's, with at most
+    /// `queues_max` queues per broker group. Source: Java's
+    /// `MQClientInstance.updateTopicRouteInfoFromNameServer`.
     pub(crate) fn of_template(template: &TopicRouteData, queues_max: i32) -> Self {
         let mut route = Self { from_template: true, ..Self::new(template) };
         for group in route.groups.values_mut() {
@@ -58,12 +59,12 @@ impl TopicRoute {
         route
     }
 
-    /// Queues to send to, in order. Those of a group without a leader too: it will have one soon.
+    /// The writable queues, sorted. Groups without a leader are included, since they will soon have one.
     pub fn write_queues(&self, topic: &str) -> Vec<MessageQueue> {
         self.queues(topic, perm::WRITE, |group| group.write_queues)
     }
 
-    /// Queues to read from, in order.
+    /// The readable queues, sorted.
     pub fn read_queues(&self, topic: &str) -> Vec<MessageQueue> {
         self.queues(topic, perm::READ, |group| group.read_queues)
     }
@@ -76,12 +77,13 @@ impl TopicRoute {
             .collect()
     }
 
-    /// The leader of a broker group, if the name server knows one. For a group with a `groupAddress`, that address.
+    /// The leader of a broker group, if the name server knows one. For a group with a `groupAddress`, that
+    /// address.
     pub fn leader(&self, broker_name: &str) -> Option<&str> {
         self.groups.get(broker_name)?.addrs.get(&LEADER_BROKER_ID).map(String::as_str)
     }
 
-    /// Whether any broker group but this one has a leader.
+    /// Whether any other broker group has a leader.
     pub(crate) fn has_other_leader(&self, broker_name: &str) -> bool {
         self.broker_names().any(|name| name != broker_name && self.leader(name).is_some())
     }
@@ -98,7 +100,7 @@ impl TopicRoute {
         self.groups.get(broker_name)?.addrs.get(&broker_id).map(String::as_str)
     }
 
-    /// The broker groups, by name.
+    /// The names of the broker groups.
     pub fn broker_names(&self) -> impl Iterator<Item = &str> {
         self.groups.keys().map(String::as_str)
     }
@@ -108,8 +110,8 @@ impl TopicRoute {
         self.groups.values().flat_map(|group| group.addrs.values().map(String::as_str))
     }
 
-    /// Who should be tried for a write at attempt number `attempt`, counted from 1: the leader, and where a
-    /// leader is unknown or has just failed, the others in turn, because a node that does not lead forwards.
+    /// Chooses the node for attempt number `attempt` (starting at 1). This is the leader unless it is unknown
+    /// or has just failed. Otherwise the followers are tried in turn, since they forward writes.
     pub(crate) fn write_target(&self, broker_name: &str, failed: Option<&str>, attempt: u32) -> Option<&str> {
         if let Some(leader) = self.leader(broker_name).filter(|leader| Some(*leader) != failed) {
             return Some(leader);
@@ -117,7 +119,7 @@ impl TopicRoute {
         let others: Vec<&str> =
             self.nodes(broker_name).into_iter().filter(|addr| Some(*addr) != failed).collect();
         if others.is_empty() {
-            // The only node there is; perhaps it is back.
+            // Retry the only node; it may be back.
             return self.leader(broker_name).or_else(|| self.nodes(broker_name).first().copied());
         }
         Some(others[attempt as usize % others.len()])
@@ -133,7 +135,7 @@ pub(crate) mod tests {
     /// Name, permission, queues, ids and addresses.
     type Group<'a> = (&'a str, i32, i32, &'a [(i64, &'a str)]);
 
-    /// A route of one queue data and one broker data a group.
+    /// Builds route data from a description of each group.
     pub(crate) fn data(groups: &[Group<'_>]) -> TopicRouteData {
         let mut data = TopicRouteData::default();
         for (name, perm, queues, addrs) in groups {

@@ -1,4 +1,4 @@
-//! Routes of the topics in use: asked once, kept, and asked anew when something failed.
+//! The cache of topic routes, which is refreshed periodically and after failures.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
@@ -12,44 +12,43 @@ use crate::error::ClientError;
 use crate::namesrv::NameServers;
 use crate::route::TopicRoute;
 
-/// Routes by topic. Many callers may want the same refresh at once; one question answers them all.
+/// Routes by topic. Concurrent refreshes of a topic are coalesced into one request.
 pub(crate) struct RouteCache {
     namesrv: NameServers,
     topics: Mutex<HashMap<String, Arc<CacheEntry>>>,
-    /// Topics whose route proved not to be the best.
+    /// Topics whose routes are marked as stale.
     stale: Mutex<BTreeSet<String>>,
     stale_added: Notify,
-    /// Told when a route brings an address that was not there before.
+    /// Notified when a route includes a new address.
     pub(crate) new_nodes: Notify,
 }
 
-/// One topic's route and the order of its refreshes.
+/// A topic's route, and the lock that serializes its refreshes.
 struct CacheEntry {
     state: Mutex<EntryState>,
-    /// Held while a name server is asked.
+    /// Held during a request to a name server.
     refresh_lock: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
 struct EntryState {
     route: Option<Arc<TopicRoute>>,
-    /// Refreshes begun so far; a refresh that began after a caller's wish fulfils it.
+    /// The number of refreshes started. A caller can share any refresh that started after its call.
     refreshes_started: u64,
-    /// Number of the refresh that `route` comes from.
+    /// The number of the refresh that produced `route`.
     refresh_number: u64,
-    /// When it ended.
+    /// When that refresh finished.
     refreshed_at: Option<Instant>,
 }
 
 /// What to do about a topic that does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MissingTopic {
-    /// Report it.
+    /// Return an error.
     Fail,
-    /// Send by the route of the template topic, `TBW102`, with at most this many queues a group: the broker makes the
-    /// topic.
+    /// Use the route of the template topic, `TBW102`, so that the broker creates the topic on the first send.
     UseTemplate {
-        /// Queues that the new topic will have in each broker group.
+        /// The new topic's queue count in each broker group.
         queues: i32,
     },
 }
@@ -69,7 +68,7 @@ impl RouteCache {
         &self.namesrv
     }
 
-    /// The route at hand, asked for if there is none.
+    /// Returns the cached route, fetching it if necessary.
     pub(crate) async fn get(
         &self,
         topic: &str,
@@ -81,14 +80,14 @@ impl RouteCache {
         }
     }
 
-    /// The route at hand.
+    /// Returns the cached route.
     pub(crate) fn cached(&self, topic: &str) -> Option<Arc<TopicRoute>> {
         let topics = self.topics.lock().expect("no panic while it is held");
         let topic = topics.get(topic)?;
         topic.state.lock().expect("no panic while it is held").route.clone()
     }
 
-    /// The route as a name server tells it now, that is, by a question asked after this call.
+    /// Returns a route from a request that started after this call.
     pub(crate) async fn refresh(
         &self,
         name: &str,
@@ -119,8 +118,8 @@ impl RouteCache {
         Ok(route)
     }
 
-    /// The route at hand if it is no older than `age`, or as a name server tells it now. Many who look again and again
-    /// ask together no more often than one.
+    /// Returns the cached route if it is newer than `age`, and refreshes it otherwise. This lets many pollers
+    /// share one stream of requests.
     pub(crate) async fn recent(
         &self,
         name: &str,
@@ -138,7 +137,7 @@ impl RouteCache {
         }
     }
 
-    /// Notes that the route at hand is not the best one: whoever polls routes asks for it next.
+    /// Marks a route as stale, so that the background task refreshes it next.
     pub(crate) fn mark_stale(&self, topic: &str) {
         let mut stale = self.stale.lock().expect("no panic while it is held");
         if !stale.contains(topic) {
@@ -147,14 +146,14 @@ impl RouteCache {
         }
     }
 
-    /// Waits for doubts, then tells and forgets them.
+    /// Waits until routes are marked as stale, then returns and clears their topics.
     pub(crate) async fn take_stale(&self) -> BTreeSet<String> {
         self.stale_added.notified().await;
         std::mem::take(&mut *self.stale.lock().expect("no panic while it is held"))
     }
 
-    /// The route after `failed`, a node of `broker_name`, proved to be no use. If the name server still tells
-    /// that it leads, the next one is asked: the first may be behind.
+    /// Refreshes a route after the node `failed` has failed. If the name server still reports no other
+    /// leader, it may be lagging, so the next one is tried.
     pub(crate) async fn refresh_after_failure(
         &self,
         topic: &str,
@@ -185,12 +184,12 @@ impl RouteCache {
         Err(ClientError::NoRoute { topic: topic.to_owned() })
     }
 
-    /// Topics that have a route, for the periodic poll.
+    /// The topics in the cache.
     pub(crate) fn topics(&self) -> Vec<String> {
         self.topics.lock().expect("no panic while it is held").keys().cloned().collect()
     }
 
-    /// Every node of every route at hand, each once, with whether it leads a group.
+    /// The distinct nodes of all cached routes.
     pub(crate) fn nodes(&self) -> Vec<String> {
         let topics = self.topics.lock().expect("no panic while it is held");
         let mut nodes: Vec<String> = Vec::new();

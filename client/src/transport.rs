@@ -1,4 +1,4 @@
-//! Requests and answers: calls by address, with errors that say what they mean to a caller.
+//! Sending requests to an address, with signing and conversion to client errors.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -13,16 +13,16 @@ use remoting::{CallError, Handler};
 use crate::config::ClientConfig;
 use crate::error::{ClientError, refused_outcome};
 
-/// A silent connection is given up after a call that waited at least this long in vain.
+/// A silent connection is closed only after a request has waited at least this long.
 const SILENCE_MIN: Duration = Duration::from_millis(900);
 
 /// The connections of one client.
 pub(crate) struct Transport {
     remoting: remoting::Client,
     clock: Arc<dyn Clock>,
-    /// Who signs.
+    /// If set, every request is signed.
     credentials: Option<Credentials>,
-    /// When each address last answered anything, on the monotonic clock.
+    /// The time of the last response from each address, on the monotonic clock.
     last_response: Mutex<HashMap<String, Duration>>,
 }
 
@@ -53,7 +53,7 @@ impl Transport {
         }
     }
 
-    /// Sends a request and waits for its answer, whatever its code.
+    /// Sends a request and returns its response, whatever the code.
     pub(crate) async fn response(
         &self,
         addr: &str,
@@ -74,7 +74,7 @@ impl Transport {
         }
     }
 
-    /// Sends a request and waits for an answer with code 0.
+    /// Sends a request and returns its response. Any code other than 0 is an error.
     pub(crate) async fn call(
         &self,
         addr: &str,
@@ -90,7 +90,7 @@ impl Transport {
         }
     }
 
-    /// Sends a request that has no answer. Returns when it is queued for the socket.
+    /// Sends a oneway request, returning once it is queued for the socket.
     pub(crate) async fn oneway(&self, addr: &str, request: Command) -> Result<(), ClientError> {
         let name = request_name(request.code);
         self.remoting
@@ -99,7 +99,7 @@ impl Transport {
             .map_err(|error| ClientError::from_call(addr, name, error))
     }
 
-    /// The address of this machine as seen on the connection to `addr`.
+    /// The local address of the connection to `addr`.
     pub(crate) async fn local_ip(&self, addr: &str) -> Option<std::net::IpAddr> {
         Some(self.remoting.connection(addr).await.ok()?.local().ip())
     }
@@ -117,15 +117,17 @@ impl Transport {
         }
     }
 
-    /// How long nothing has come from `addr`; forever if nothing ever came.
+    /// The time since the last response from `addr`, or `Duration::MAX` if there has been none.
     pub(crate) fn silent_for(&self, addr: &str) -> Duration {
         let now = self.clock.monotonic();
         let last_response = self.last_response.lock().expect("no panic while it is held");
         last_response.get(addr).map_or(Duration::MAX, |time| now.saturating_sub(*time))
     }
 
-    /// After a time-out, closes a connection on which nothing at all came in the meantime: behind a healed
-    /// network cut TCP itself may wait for minutes before it tries again, a new connection works at once.
+    /// After a timeout, closes the connection if no response at all has arrived on it in the meantime.
+    ///
+    /// Once a partition heals, TCP may take minutes to retransmit, whereas a new connection works
+    /// immediately.
     fn close_if_silent(&self, addr: &str, error: &CallError, sent_at: Duration) {
         let timed_out = matches!(error, CallError::Unknown { reason: remoting::Unknown::Timeout(_), .. });
         if !timed_out || self.clock.monotonic() < sent_at + SILENCE_MIN {
@@ -139,7 +141,7 @@ impl Transport {
 }
 
 impl Drop for Transport {
-    /// A client that was dropped without a shutdown leaves no open connection behind.
+    /// Closes the connections of a client that was dropped without a shutdown.
     fn drop(&mut self) {
         for addr in self.last_response.get_mut().expect("no panic while it is held").keys() {
             self.remoting.close_addr(addr);
@@ -147,7 +149,7 @@ impl Drop for Transport {
     }
 }
 
-/// The error for an answer with another code than 0.
+/// The error for a response with a nonzero code.
 pub(crate) fn rejection_error(addr: &str, request: i32, response: &Command) -> ClientError {
     ClientError::Refused {
         addr: addr.to_owned(),
@@ -158,7 +160,7 @@ pub(crate) fn rejection_error(addr: &str, request: i32, response: &Command) -> C
     }
 }
 
-/// The error for an answer that cannot be read.
+/// The error for a malformed response.
 pub(crate) fn invalid_response(
     addr: &str,
     request: i32,
@@ -173,7 +175,7 @@ pub(crate) fn invalid_response(
     }
 }
 
-/// A request code's name, for people.
+/// The name of a request code, for error messages.
 pub(crate) fn request_name(code: i32) -> &'static str {
     protocol::code::request_name(code).unwrap_or("unknown request")
 }

@@ -1,14 +1,18 @@
-//! How long a group is without a leader for its clients, and what the time goes to.
+//! Measures the failover time that clients see, and breaks it down into stages.
 //!
-//! `cargo run --release -p cluster-tests --example failover -- [FAULT] [ROUNDS] [EVERY_MS]`, by default `kill 20 5`. The
-//! fault of every round is one of `kill` (SIGKILL of the leader), `stop` (SIGSTOP), `transfer` (planned handover). The
-//! program is `target/release/trireme`, three processes and a name server on this machine; `TRIREME` names another one.
+//! Run `cargo run --release -p cluster-tests --example failover -- [FAULT] [ROUNDS]
+//! [EVERY_MS]`; the defaults are `kill 20
+//! 5`. FAULT is `kill` (SIGKILL of the leader), `stop` (SIGSTOP) or `transfer` (a planned transfer). Three
+//! nodes and a name server run on this machine, from `target/release/trireme` or the binary in `TRIREME`.
 //!
-//! A round is the time from the fault to the first acknowledgement of a send that began after it, as our client has it with
-//! a route poll of 10 ms and its own retries, where a send begins every 5 ms whatever became of those before. Another client:
-//! `PRODUCER` is a command that gets name server, milliseconds and topic as arguments, and prints the beginning and the end of
-//! each acknowledged send in microseconds of the wall clock, such as
-//! `java -cp 'conformance/.cache/java-5.5.0/lib/*' conformance/clients/java/Failover.java`.
+//! Each round measures the time from the fault to the first acknowledgement of a send that started after it.
+//! The producer is our own client with its default retries and a route refresh every 10 ms, and it starts a
+//! send every `EVERY_MS` without waiting for earlier ones.
+//!
+//! To measure another client, set `PRODUCER` to a command such as `java -cp
+//! 'conformance/.cache/java-5.5.0/lib/*' conformance/clients/java/Failover.java`. It gets the name server,
+//! the interval and the topic as arguments, and must print the start and end of each acknowledged send in
+//! wall-clock microseconds.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -26,13 +30,13 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::time::Instant;
 
 const TOPIC: &str = "Failover";
-/// Between two rounds the group does what it does on any day for so long.
+/// The time of normal operation between two rounds.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
-/// Before the first round.
+/// The time of normal operation before the first round.
 const WARM_UP: Duration = Duration::from_secs(3);
 const ROUTE_POLL: Duration = Duration::from_millis(10);
 
-/// Acknowledged sends: when each began and ended, microseconds of the wall clock.
+/// The start and end of each acknowledged send, in wall-clock microseconds.
 #[derive(Default)]
 struct Acks {
     newest: Mutex<Vec<(u64, u64)>>,
@@ -46,7 +50,7 @@ impl Acks {
         self.count.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The end of the first one that began after `at`.
+    /// The earliest acknowledgement of a send that started after `at`.
     fn first_after(&self, at: u64) -> Option<u64> {
         let newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
         newest.iter().filter(|(started, _)| *started >= at).map(|(_, ended)| *ended).min()
@@ -91,7 +95,7 @@ async fn main() -> Result<()> {
         )),
         Err(_) => tokio::spawn(send(cluster.namesrv_addr(), every, Arc::clone(&acks), Arc::clone(&stop))),
     };
-    // A client that has just started does what it never does again.
+    // Exclude the client's one-time startup work.
     wait_for(|| (acks.count.load(Ordering::Relaxed) > 0).then_some(())).await?;
     tokio::time::sleep(WARM_UP).await;
     let mut gaps = Vec::new();
@@ -133,7 +137,7 @@ async fn main() -> Result<()> {
     cluster.finish().await
 }
 
-/// Begins to send a message every `every_ms`, whatever becomes of the others.
+/// Starts a send every `every_ms`, without waiting for earlier ones.
 async fn send(namesrv: String, every_ms: u64, acks: Arc<Acks>, stop: Arc<AtomicBool>) -> Result<()> {
     let config = ClientConfig { route_poll_interval: ROUTE_POLL, ..ClientConfig::new(&namesrv) };
     let producer = Arc::new(Producer::builder("failover_producers", config).start().await?);
@@ -141,7 +145,7 @@ async fn send(namesrv: String, every_ms: u64, acks: Arc<Acks>, stop: Arc<AtomicB
     let mut sends = tokio::task::JoinSet::new();
     while !stop.load(Ordering::Relaxed) {
         tick.tick().await;
-        while sends.try_join_next().is_some() {} // only to forget those that are done
+        while sends.try_join_next().is_some() {} // reap the finished sends
         let (producer, acks) = (Arc::clone(&producer), Arc::clone(&acks));
         sends.spawn(async move {
             let started = now_us();
@@ -156,7 +160,7 @@ async fn send(namesrv: String, every_ms: u64, acks: Arc<Acks>, stop: Arc<AtomicB
     Ok(())
 }
 
-/// Reads what another client says of its sends.
+/// Runs an external producer and reads its timings.
 async fn run_external_producer(
     command: String,
     namesrv: String,
@@ -188,7 +192,7 @@ async fn run_external_producer(
     Ok(())
 }
 
-/// Waits until all nodes are there and follow one leader, which acknowledges, and for some time more.
+/// Waits until all nodes follow one leader and sends are acknowledged, and then a little longer.
 async fn settle(cluster: &Cluster, acks: &Acks) -> Result<usize> {
     cluster.try_wait_for("a leader that all follow", WAIT_TIMEOUT, harness::ClusterView::converged).await?;
     tokio::time::sleep(SETTLE_TIME).await;
@@ -217,7 +221,7 @@ async fn wait_for<T>(mut probe: impl FnMut() -> Option<T>) -> Result<T> {
     }
 }
 
-/// What the new leader says its failover went to.
+/// The stages of the failover, as reported by the new leader.
 async fn stages(cluster: &Cluster, leader: usize) -> Result<String> {
     let deadline = Instant::now() + Duration::from_secs(5);
     loop {

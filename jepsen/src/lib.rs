@@ -1,13 +1,13 @@
-//! Breaks a group of nodes on purpose, takes down everything that clients, nodes and nemesis did, and
-//! judges from that alone whether the group kept its promises. The `jepsen` of Trireme.
+//! Jepsen-style fault-injection testing, exposed as `trireme chaos`. A run injects faults into a group,
+//! records what clients, nodes and the nemesis did, and checks that record against the group's guarantees.
 //!
-//! The way of a run: a [`scenario`] says what happens when; [`runner`] starts the processes and drives the
-//! [`workload`] and the [`nemesis`] through its phases; all of them write one [`history`]; the
-//! [`checker`]s read it, and [`report`] tells the result. The checkers depend on nothing but the history.
+//! A [`scenario`] describes the run. The [`runner`] starts the processes and drives the [`workload`] and the
+//! [`nemesis`] through the scenario's phases, and all of them write to one [`history`]. The [`checker`]s read
+//! nothing but that history, and [`report`] presents their verdicts.
 //!
-//! This crate knows the wire and HTTP, and nothing of how the nodes are made.
+//! The crate uses only the wire protocol and HTTP, and does not depend on the broker's internals.
 
-/// Prints a line. Whoever closed the output reads nothing, and the run goes on: nodes may be held or down just now.
+/// Like `println!`, but ignores a closed stdout. A panic could leave nodes paused or down.
 macro_rules! say {
     ($($text:tt)*) => {{
         use std::io::Write as _;

@@ -1,4 +1,4 @@
-//! What the nodes of a started group logged around certain moments.
+//! Extracts the nodes' log lines around given times, for the report.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,16 +10,16 @@ use platform::{Disk, OsDisk};
 /// One line of a node's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLine {
-    /// When, in nanoseconds of the run.
+    /// Nanoseconds since the start of the run.
     pub time_ns: u64,
-    /// Whose.
+    /// The node's name.
     pub node: Arc<str>,
-    /// Without the time.
+    /// The line without its timestamp.
     pub text: String,
 }
 
-/// The lines that fall into one of `spans`, in nanoseconds of a run that began at the wall time `started_ms`. A file that
-/// cannot be read has none.
+/// The lines that fall within one of `spans`, given in nanoseconds since the wall-clock time `started_ms`.
+/// Unreadable files are skipped.
 pub fn around(dir: &Path, started_ms: u64, spans: &[(u64, u64)]) -> Vec<LogLine> {
     let mut lines = Vec::new();
     for path in OsDisk.list(dir).unwrap_or_default() {

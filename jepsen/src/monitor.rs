@@ -1,4 +1,4 @@
-//! Looks at all nodes the whole time, and takes down what they say whenever it changes.
+//! The status monitor, which samples all nodes throughout a run and records every change and crash.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,20 +14,19 @@ use crate::history::{Actor, Fields, Function, Kind, Process};
 use crate::recorder::Recorder;
 use crate::workload::PROXY;
 
-/// How often.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How often, where each look asks a name server and the brokers' clients' port.
+/// Longer, because each sample of a RocketMQ group queries the name server and the brokers' client ports.
 const ROCKETMQ_SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The task that looks. Dropping it ends it.
+/// The sampling task. Dropping it stops the task.
 pub struct StatusMonitor {
     views: watch::Receiver<Option<ClusterView>>,
     task: JoinHandle<()>,
 }
 
 impl StatusMonitor {
-    /// Starts looking.
+    /// Starts sampling.
     pub fn start(
         group: Group,
         proxy: Option<Arc<ClientProxy>>,
@@ -39,17 +38,17 @@ impl StatusMonitor {
         Self { views, task }
     }
 
-    /// What was seen last, and what comes.
+    /// Subscribes to the latest view of the nodes.
     pub fn views(&self) -> watch::Receiver<Option<ClusterView>> {
         self.views.clone()
     }
 }
 
 impl StatusMonitor {
-    /// Ends the task, and returns when it has let go of the group.
+    /// Stops the task, and waits until it has dropped its handle to the group.
     pub async fn stop(mut self) {
         self.task.abort();
-        // The error says that it was aborted.
+        // The only possible error is the abort itself.
         let _ = (&mut self.task).await;
     }
 }
@@ -104,7 +103,7 @@ async fn run(
     }
 }
 
-/// How a node ended without our doing, or why it applies nothing any more, which is no better for its clients.
+/// Why a node exited unexpectedly or stopped applying its log. To clients, the two are equally bad.
 fn crash_reason(node: &NodeView) -> Option<String> {
     match (&node.status, node.state) {
         (Ok(status), _) => status.halted.as_ref().map(|reason| format!("applies nothing any more: {reason}")),
@@ -113,7 +112,7 @@ fn crash_reason(node: &NodeView) -> Option<String> {
     }
 }
 
-/// A broker that tells no term is in none.
+/// The fields of a status event. Term 0 means that the broker does not report terms.
 fn status_fields(status: &Status, nodes: &Nodes, node: usize) -> Fields {
     let leader = status.leader.as_deref();
     let leader = leader.and_then(|name| (0..nodes.size()).find(|node| node_name(*node) == name));

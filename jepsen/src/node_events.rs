@@ -1,5 +1,5 @@
-//! What the nodes tell of what happened to them (`GET /events`), on the clock of the run: elections, stops, repairs. For
-//! readers of the report; no checker looks at it.
+//! Collects the nodes' own events (`GET /events`), such as elections, shutdowns and repairs, and maps them
+//! onto the run's clock. They appear in the report; no checker uses them.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -18,38 +18,36 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::group::Nodes;
 use crate::recorder::Recorder;
 
-/// How often each node is asked.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
-/// How long it may take to answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
-/// Name of the file in the run's directory.
+/// The name of the file in the output directory.
 pub const FILE: &str = "nodes.jsonl";
 
-/// Something that happened to a node.
+/// An event that a node reported.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NodeEvent {
-    /// When, in nanoseconds of the run, as far as the node's clock can be trusted.
+    /// Nanoseconds since the start of the run, according to the node's clock.
     #[serde(rename = "t")]
     pub time_ns: u64,
-    /// To whom.
+    /// The node's name.
     pub node: Arc<str>,
-    /// The event as the node tells it.
+    /// The event's JSON document.
     pub event: Value,
 }
 
 impl NodeEvent {
-    /// What kind of event it is.
+    /// The event's kind, such as `failover`.
     pub fn kind(&self) -> &str {
         self.event["kind"].as_str().unwrap_or_default()
     }
 
-    /// What it says.
+    /// The event's message.
     pub fn text(&self) -> &str {
         self.event["text"].as_str().unwrap_or_default()
     }
 }
 
-/// The task that asks.
+/// A background task that polls the nodes for events.
 pub struct EventCollector {
     poller: Arc<Mutex<Poller>>,
     task: JoinHandle<()>,
@@ -60,18 +58,18 @@ struct Poller {
     nodes: Arc<Nodes>,
     recorder: Recorder,
     file: Appender,
-    /// Number of each node's next event, and when it answered last.
+    /// For each node, the number of its next event and the time of its last response.
     next: Vec<(u64, Duration)>,
-    /// Node, number and time of those that are known.
+    /// The node, number and timestamp of each event that was already recorded.
     seen: HashSet<(usize, u64, u64)>,
     node_events: Vec<NodeEvent>,
 }
 
 impl EventCollector {
-    /// Begins to ask. What happened before is left out.
+    /// Starts polling. Events from before the run are ignored.
     ///
     /// # Errors
-    /// If the file cannot be made.
+    /// If the file cannot be created.
     pub fn start(dir: &Path, net: Arc<dyn Net>, nodes: Arc<Nodes>, recorder: Recorder) -> Result<Self> {
         let file = Appender::create(&dir.join(FILE)).context("what the nodes tell")?;
         let next = vec![(0, Duration::ZERO); nodes.size()];
@@ -96,7 +94,7 @@ impl EventCollector {
         Ok(Self { poller, task })
     }
 
-    /// Asks once more, and gives back everything in order of time.
+    /// Polls one last time, and returns all events in chronological order.
     pub async fn finish(self) -> Vec<NodeEvent> {
         self.task.abort();
         let mut poller = self.poller.lock().await;
@@ -119,7 +117,7 @@ impl Poller {
             let Some(http) = self.nodes.addrs(node).http else { continue };
             let (next, last) = self.next[node];
             let Ok(events) = harness::events(&*self.net, &http, next, REQUEST_TIMEOUT).await else {
-                // It tells the rest when it is back. On an empty disk it counts from the beginning again.
+                // Start over when the node is back, because a wiped node numbers its events from 0 again.
                 self.next[node].0 = 0;
                 continue;
             };
@@ -131,7 +129,7 @@ impl Poller {
                 if at.is_zero() || !self.seen.insert((node, number, at_ms)) {
                     continue;
                 }
-                // A node whose clock is wrong has still said it between two questions.
+                // Even if the node's clock is wrong, the event happened between two polls.
                 let time_ns = at.clamp(last, now).as_nanos() as u64;
                 self.record(NodeEvent { time_ns, node: self.nodes.name(node), event });
             }
@@ -140,13 +138,13 @@ impl Poller {
     }
 
     fn record(&mut self, node_event: NodeEvent) {
-        // The report has it all the same if the file cannot be written.
+        // If the write fails, the event still reaches the report.
         let _ = serde_json::to_string(&node_event).map(|line| self.file.append(&format!("{line}\n")));
         self.node_events.push(node_event);
     }
 }
 
-/// What was written down of a run; nothing if there is no such file.
+/// Reads the events of a saved run. Returns none if the file is missing.
 pub fn read(dir: &Path) -> Vec<NodeEvent> {
     let text = files::read(&dir.join(FILE)).unwrap_or_default();
     let mut node_events: Vec<NodeEvent> =

@@ -1,4 +1,4 @@
-//! What somebody who watches a run is told: each fault and each outage as a line, and below them how it goes right now.
+//! Progress output: one line per phase, fault and outage, and a status line below them.
 
 use std::io::{IsTerminal, Write, stdout};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,16 +12,16 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::group::Nodes;
 use crate::recorder::Recorder;
 
-/// How often it is looked, and drawn on a terminal.
+/// How often the status is sampled and, on a terminal, redrawn.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
-/// How often the state is printed where nothing can be drawn over.
+/// How often the status is printed when stdout is not a terminal.
 const PRINT_INTERVAL: Duration = Duration::from_secs(10);
-/// Acknowledgements a second are those of the last second.
+/// The acknowledgement rate is measured over one second.
 const RATE_WINDOW_TICKS: usize = 10;
-/// Shorter times without an acknowledgement are the ordinary unevenness of a busy machine.
+/// Shorter gaps between acknowledgements are normal on a busy machine.
 const OUTAGE_MIN: Duration = Duration::from_millis(500);
 
-/// Where lines go, and one line that is drawn over. Cloning gives another handle.
+/// An output with a status line that is redrawn in place. Clones share the same output.
 #[derive(Clone)]
 pub struct Console(Arc<Mutex<ConsoleState>>);
 
@@ -32,13 +32,13 @@ struct ConsoleState {
 }
 
 impl Console {
-    /// The standard output.
+    /// A console that writes to stdout.
     pub fn new() -> Self {
         let is_terminal = stdout().is_terminal();
         Self(Arc::new(Mutex::new(ConsoleState { is_terminal, is_silent: false, status: String::new() })))
     }
 
-    /// Shows nothing.
+    /// A console that prints nothing.
     pub fn silent() -> Self {
         Self(Arc::new(Mutex::new(ConsoleState {
             is_terminal: false,
@@ -51,7 +51,7 @@ impl Console {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Prints a line that stays.
+    /// Prints a permanent line above the status line.
     pub fn line(&self, text: &str) {
         let state = self.state();
         if state.is_silent {
@@ -60,18 +60,18 @@ impl Console {
         if state.status.is_empty() {
             say!("{text}");
         } else {
-            // Whoever closed the output sees nothing, and the run goes on.
+            // The run continues even if stdout is closed.
             let _ = write!(stdout(), "\r\x1b[K{text}\n{}", state.status).and_then(|()| stdout().flush());
         }
     }
 
-    /// Draws the state over the one before; an empty text takes it away.
+    /// Replaces the status line. An empty text clears it.
     fn status(&self, text: &str) {
         let mut state = self.state();
         if state.is_terminal && state.status != text {
             text.clone_into(&mut state.status);
-            // No longer than one line, or the next one would not cover it.
-            let _ = write!(stdout(), "\r\x1b[K\x1b[?7l{text}\x1b[?7h").and_then(|()| stdout().flush()); // as above
+            // Disable line wrapping, or the next redraw would not erase all of it.
+            let _ = write!(stdout(), "\r\x1b[K\x1b[?7l{text}\x1b[?7h").and_then(|()| stdout().flush());
         }
     }
 
@@ -86,7 +86,7 @@ impl Default for Console {
     }
 }
 
-/// What the run does, as far as a reader of the state wants to know.
+/// The state shown in the status line.
 #[derive(Default)]
 struct RunState {
     phase: String,
@@ -94,7 +94,7 @@ struct RunState {
     faults: Vec<String>,
 }
 
-/// Tells how a run goes. Cloning gives another handle.
+/// Reports the progress of a run. Clones share the same state.
 #[derive(Clone)]
 pub struct Progress {
     console: Console,
@@ -103,7 +103,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Of a run that this recorder takes down.
+    /// Creates a reporter for the run that `recorder` records.
     pub fn new(console: Console, recorder: Recorder) -> Self {
         Self { console, recorder, state: Arc::default() }
     }
@@ -112,12 +112,12 @@ impl Progress {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tells something, with the time of the run.
+    /// Prints a line with the elapsed time.
     pub fn log(&self, text: &str) {
         self.console.line(&format!("{:7.1} s  {text}", self.recorder.now().as_secs_f64()));
     }
 
-    /// A phase begins.
+    /// Announces a new phase.
     pub fn phase(&self, name: &str, is_sending: bool) {
         {
             let mut state = self.state();
@@ -126,12 +126,12 @@ impl Progress {
         self.log(&format!("phase {name}"));
     }
 
-    /// A fault is in force, until [`Progress::healed`] is told the same.
+    /// Shows a fault as active until [`Self::healed`] is called with the same text.
     pub fn fault(&self, text: &str) {
         self.state().faults.push(text.to_owned());
     }
 
-    /// A fault is over, or nobody knows any more.
+    /// Removes a fault that was healed or whose state is unknown.
     pub fn healed(&self, text: &str) {
         let faults = &mut self.state().faults;
         if let Some(at) = faults.iter().position(|fault| fault == text) {
@@ -139,12 +139,12 @@ impl Progress {
         }
     }
 
-    /// All faults are over.
+    /// Removes all faults.
     pub fn all_healed(&self) {
         self.state().faults.clear();
     }
 
-    /// Watches until the handle is dropped.
+    /// Updates the status line until the returned handle is dropped.
     pub fn watch(&self, nodes: Arc<Nodes>, views: watch::Receiver<Option<ClusterView>>) -> ProgressTask {
         let task = tokio::spawn(self.clone().run(nodes, views));
         ProgressTask { task, console: self.console.clone() }
@@ -190,7 +190,7 @@ impl Progress {
     }
 }
 
-/// The task that watches. Dropping it ends it, and takes the state off the screen.
+/// The task that updates the status line. Dropping it stops the task and clears the line.
 pub struct ProgressTask {
     task: JoinHandle<()>,
     console: Console,
@@ -203,7 +203,7 @@ impl Drop for ProgressTask {
     }
 }
 
-/// Notices when there are acknowledgements again.
+/// Detects the end of a gap in acknowledgements.
 #[derive(Default)]
 struct OutageDetector {
     count: u64,
@@ -212,7 +212,7 @@ struct OutageDetector {
 }
 
 impl OutageDetector {
-    /// How long there was none, when there is one again.
+    /// Returns the length of the gap, if one has just ended.
     fn observe(&mut self, is_sending: bool, count: u64, last: Duration, now: Duration) -> Option<Duration> {
         if !is_sending {
             *self = Self { count, last: None };

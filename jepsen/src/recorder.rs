@@ -1,4 +1,5 @@
-//! Takes down what happens, in one order for all tasks, in memory and in `history.jsonl`.
+//! The recorder, which puts the events of all tasks in one order and keeps them in memory and in
+//! `history.jsonl`.
 
 use std::io;
 use std::path::Path;
@@ -10,10 +11,10 @@ use platform::{Clock, OsClock};
 
 use crate::history::{Event, Fields, Function, Kind, Process, to_jsonl};
 
-/// Lines are written in batches of this many events, and at the end.
+/// Events are written in batches of this size, and at the end.
 const EVENTS_PER_WRITE: usize = 500;
 
-/// The one place where events get their number and their time. Cloning gives another handle.
+/// Assigns each event its index and time. Clones share the same history.
 #[derive(Clone)]
 pub struct Recorder {
     inner: Arc<Inner>,
@@ -35,10 +36,10 @@ struct Log {
 }
 
 impl Recorder {
-    /// Starts `path` from nothing; time begins now.
+    /// Creates the file and starts the run's clock.
     ///
     /// # Errors
-    /// If the file cannot be made.
+    /// If the file cannot be created.
     pub fn create(path: &Path) -> io::Result<Self> {
         let file = Appender::create(path)?;
         let log = Log {
@@ -53,13 +54,13 @@ impl Recorder {
         Ok(Self { inner: Arc::new(Inner { clock: OsClock::new(), log: Mutex::new(log) }) })
     }
 
-    /// Takes one event down, and gives back its time.
+    /// Records an event and returns its time.
     ///
     /// # Panics
-    /// Never by itself: only if another thread panicked while it recorded.
+    /// If another thread panicked while recording.
     pub fn record(&self, process: Process, kind: Kind, function: Function, fields: Fields) -> Duration {
         let mut log = self.inner.log.lock().expect("nothing panics while recording");
-        // Under the lock, so that the order of times is the order of numbers.
+        // Read the clock under the lock, so that times and indexes are in the same order.
         let at = self.inner.clock.monotonic();
         let index = log.events.len() as u64;
         if (kind, function) == (Kind::Ok, Function::Send) {
@@ -90,19 +91,19 @@ impl Recorder {
         log.next_process - 1
     }
 
-    /// Wall time of the beginning, in milliseconds.
+    /// The wall-clock time of the start, in milliseconds.
     pub fn started_ms(&self) -> u64 {
         self.inner.clock.wall_ms().saturating_sub(self.inner.clock.monotonic().as_millis() as u64)
     }
 
-    /// Time since the beginning of something that happened at a wall time, in milliseconds, as far as this machine's clock
-    /// was not set since.
+    /// Converts a wall-clock time in milliseconds to the time since the start. Assumes that this machine's
+    /// clock has not been set since.
     pub fn time_of(&self, wall_ms: u64) -> Duration {
         let (now, wall_now) = (self.inner.clock.monotonic(), self.inner.clock.wall_ms());
         now.saturating_sub(Duration::from_millis(wall_now.saturating_sub(wall_ms)))
     }
 
-    /// Time since the beginning.
+    /// The time since the start.
     pub fn now(&self) -> Duration {
         self.inner.clock.monotonic()
     }
@@ -116,10 +117,10 @@ impl Recorder {
         (log.acked, log.last_acked)
     }
 
-    /// Everything so far, all of it written to the file.
+    /// Flushes the file and returns all events so far.
     ///
     /// # Errors
-    /// If a write failed, now or earlier.
+    /// If this or an earlier write failed.
     ///
     /// # Panics
     /// As [`Recorder::record`].

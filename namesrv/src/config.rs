@@ -1,4 +1,4 @@
-//! The name server's properties: RocketMQ's own names, and two of ours for HTTP.
+//! Name server configuration: RocketMQ's properties and a few Trireme extensions.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -9,47 +9,49 @@ use protocol::proof::RegisterSecret;
 use settings::{EffectiveValue, Notice, Properties, Reader, SettingErrors, Vocabulary};
 use tls::{ServerSettings, TrustedProxies};
 
-/// Everything a name server is told at start.
+/// The configuration of a name server.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// `bindAddress` and `listenPort`: where clients and brokers connect. `0.0.0.0:9876`.
+    /// `bindAddress` and `listenPort`: the port for clients and brokers. Default `0.0.0.0:9876`.
     pub listen: SocketAddr,
-    /// `httpAddress` (as `bindAddress`) and `httpPort` (`listenPort` + 3).
+    /// `httpAddress` and `httpPort`. Default `bindAddress` and `listenPort` + 3.
     pub http: SocketAddr,
-    /// Whether one of the two was set. If not, a name server whose HTTP port is taken starts without HTTP.
+    /// Whether either was set explicitly. If not, the name server starts without HTTP when that port is in
+    /// use.
     pub http_is_required: bool,
-    /// `kvConfigPath`: the file of the KV config. `$HOME/namesrv/kvConfig.json`.
+    /// `kvConfigPath`: the KV config file. Default `$HOME/namesrv/kvConfig.json`.
     pub kv_config_path: PathBuf,
-    /// `scanNotActiveBrokerInterval`: how often brokers that fell silent are looked for. 5,000 ms.
+    /// `scanNotActiveBrokerInterval`: how often to check for expired brokers. Default 5,000 ms.
     pub scan_interval: Duration,
-    /// `serverChannelMaxIdleTimeSeconds`: a connection without traffic for this long is closed. 120 s.
+    /// `serverChannelMaxIdleTimeSeconds`: idle connections are closed after this long. Default 120 s.
     pub idle_close: Duration,
-    /// `registerSecret`, or the first line of the file `registerSecretFile`, our own names: a broker that cannot prove that
-    /// it knows it is not registered. None: whoever reaches the port may say who leads.
+    /// `registerSecret`, or the first line of `registerSecretFile` (extensions): the secret that brokers must
+    /// authenticate with. Without it, anyone who can reach the port can register as a leader.
     pub register_secret: Option<RegisterSecret>,
-    /// How its ports speak TLS.
+    /// TLS settings for its ports.
     pub tls: ServerSettings,
     /// `trustedProxies`: the addresses from which `listen` accepts a PROXY header. Default none.
     pub trusted_proxies: TrustedProxies,
-    /// What may be changed while it runs.
+    /// The settings that can be changed at runtime.
     pub switches: Switches,
     /// Every property with its value, sorted by name, for `mqadmin getNamesrvConfig` and `-p`.
     pub effective: Vec<EffectiveValue>,
 }
 
-/// The switches that `mqadmin updateNamesrvConfig` may turn.
+/// The flags that `mqadmin updateNamesrvConfig` can change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a property of its own")]
 pub struct Switches {
-    /// `orderMessageEnable`: routes carry the order config of their topic. false.
+    /// `orderMessageEnable`: routes include their topic's order config. Default false.
     pub order_message_enable: bool,
-    /// `returnOrderTopicConfigToBroker`: brokers learn the order config when they register. true.
+    /// `returnOrderTopicConfigToBroker`: registration responses include the order config. Default true.
     pub return_order_topic_config_to_broker: bool,
-    /// `deleteTopicWithBrokerRegistration`: a leader's registration removes the topics it does not name. false.
+    /// `deleteTopicWithBrokerRegistration`: a leader's registration removes the topics that it omits. Default
+    /// false.
     pub delete_topic_with_broker_registration: bool,
-    /// `enableAllTopicList`: the list of all topics may be asked for. true.
+    /// `enableAllTopicList`: clients may list all topics. Default true.
     pub enable_all_topic_list: bool,
-    /// `enableTopicList`: the lists of topics by cluster and by unit may be asked for. true.
+    /// `enableTopicList`: clients may list topics by cluster and by unit. Default true.
     pub enable_topic_list: bool,
 }
 
@@ -65,7 +67,7 @@ impl Default for Switches {
     }
 }
 
-/// The names of [`Switches`], as the properties have them.
+/// The property names of the [`Switches`].
 const SWITCH_NAMES: [&str; 5] = [
     "orderMessageEnable",
     "returnOrderTopicConfigToBroker",
@@ -87,7 +89,7 @@ impl Switches {
     }
 }
 
-/// Names of RocketMQ's name server that are known and change nothing here.
+/// RocketMQ name server properties that are accepted but have no effect.
 const VOCABULARY: Vocabulary = Vocabulary {
     aliases: &[],
     without_effect: &[
@@ -120,14 +122,15 @@ const VOCABULARY: Vocabulary = Vocabulary {
     security: &["registerSecret*", "tls.*"],
 };
 
-/// Names that `mqadmin updateNamesrvConfig` may not touch. RocketMQ: `configBlackList`.
+/// Properties that `mqadmin updateNamesrvConfig` may not change; RocketMQ's `configBlackList`.
 const BLACK_LIST: [&str; 3] = ["configBlackList", "configStorePath", "kvConfigPath"];
 
 impl Config {
-    /// Reads the properties; `home` is what `$HOME` stands for. Also returns what the operator should know.
+    /// Builds the configuration from `properties`, expanding `$HOME` to `home`. Also returns notices for the
+    /// operator.
     ///
     /// # Errors
-    /// Every value that cannot be, each with its place.
+    /// Returns every invalid value with its location.
     pub fn read(properties: Properties, home: &str) -> Result<(Self, Vec<Notice>), SettingErrors> {
         let mut reader = Reader::new(properties, VOCABULARY, Path::new(home));
         let any_address = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
@@ -173,36 +176,36 @@ impl Config {
     }
 }
 
-/// Beside the listening port, so that several name servers on one machine do not meet. 9877 and 9878 are
-/// RocketMQ's controller.
+/// Derives the HTTP port from the listen port, so that several name servers can share a machine. RocketMQ's
+/// controller uses 9877 and 9878.
 fn default_http_port(listen_port: u16) -> u16 {
     if listen_port == 0 { 0 } else { listen_port.checked_add(3).unwrap_or(listen_port - 3) }
 }
 
-/// What was asked of [`LiveConfig::update`] and refused, with nothing changed.
+/// Why [`LiveConfig::update`] rejected an update. A rejected update changes nothing.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpdateError {
-    /// RocketMQ's text, which tools may know.
+    /// The property is blacklisted. The text is RocketMQ's, because tools may match on it.
     #[error("Can not update config in black list.")]
     BlackListed,
-    /// Known, and read only at start.
+    /// The property is read only at startup.
     #[error("{name} is read at start only: set it in the file and restart")]
     Immutable {
         /// The property.
         name: String,
     },
-    /// No such name.
+    /// The property does not exist.
     #[error("{name} is no known property")]
     Unknown {
         /// The property.
         name: String,
     },
-    /// Not a property file.
+    /// The request is not a valid property file.
     #[error("cannot read the properties: {0}")]
     Syntax(#[from] settings::SyntaxError),
 }
 
-/// The configuration of a name server that runs: the switches may change, the rest stays.
+/// The configuration of a running name server. Only the switches can change.
 pub(crate) struct LiveConfig {
     effective: Vec<EffectiveValue>,
     switches: [AtomicBool; SWITCH_NAMES.len()],
@@ -225,7 +228,7 @@ impl LiveConfig {
         switches
     }
 
-    /// Takes over what `text` (a property file) sets, until the next start: all of it or nothing.
+    /// Applies the properties in `text` atomically. The changes last until the next restart.
     pub fn update(&self, text: &[u8]) -> Result<(), UpdateError> {
         let properties = Properties::parse(text, "request")?;
         let mut changes = Vec::new();
@@ -249,7 +252,7 @@ impl LiveConfig {
         Ok(())
     }
 
-    /// All properties as the lines of a property file, sorted by name.
+    /// Formats all properties as a property file, sorted by name.
     pub fn text(&self) -> String {
         let mut switches = self.switches();
         let lines = self.effective.iter().map(|entry| match switches.by_name(entry.name) {

@@ -1,4 +1,4 @@
-//! HTTP for people and scripts: which groups there are, and who leads them.
+//! The HTTP API: registered groups, their leaders, and metrics.
 
 use std::fmt;
 use std::io;
@@ -21,10 +21,10 @@ use web::metrics::{Families, Format};
 use crate::processor::Shared;
 use crate::route_table::{Group, RouteTable};
 
-/// How long a request may still run when the name server stops.
+/// How long requests in flight may continue after shutdown starts.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The HTTP side of a name server.
+/// A running HTTP server.
 pub(crate) struct HttpServer {
     pub local: SocketAddr,
     task: JoinHandle<()>,
@@ -59,7 +59,7 @@ impl HttpServer {
         Ok(Self { local, task })
     }
 
-    /// Waits for requests that run; to be called when it was told to stop.
+    /// Waits for requests in flight. Call it after signaling shutdown.
     pub async fn join(mut self) {
         if timeout(SHUTDOWN_TIMEOUT, &mut self.task).await.is_err() {
             self.task.abort();
@@ -82,10 +82,11 @@ async fn leader(State(shared): State<Arc<Shared>>, Path(name): Path<String>) -> 
     }
 }
 
-/// One group, as its brokers have told of it.
+/// Describes one group as JSON.
 ///
-/// `leader` is the client-facing address of the leader, `null` while there is none; `term` the Raft term of the last
-/// leader that registered, 0 for plain Java brokers; `lastHeardMs` the age of a node's last registration or heartbeat.
+/// `leader` is the leader's client address, or `null` if there is none. `term` is the Raft term of the last
+/// leader that registered, or 0 for RocketMQ brokers. `lastHeardMs` is the age of a node's last registration
+/// or heartbeat.
 fn view(group: &Group, now: Duration) -> Value {
     let nodes = group.members.iter().map(|(id, member)| {
         let last_heard_ms = now.saturating_sub(member.last_heard).as_millis() as u64;
@@ -101,7 +102,7 @@ fn view(group: &Group, now: Duration) -> Value {
     })
 }
 
-/// Numbers for Prometheus. `node_id` is the broker group, as in the brokers' own metrics.
+/// Serves Prometheus metrics. `node_id` is the broker group, as in the brokers' own metrics.
 async fn metrics(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> Response {
     let format = Format::negotiate(&headers);
     let common = vec![("node_type", "nameserver".to_owned())];

@@ -1,4 +1,5 @@
-//! The KV config: the only thing a name server keeps on disk. Order topics live in it.
+//! The KV config, which is the only state that a name server keeps on disk. It holds the configuration of
+//! ordered topics.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -8,34 +9,34 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use platform::{Disk, OpenMode};
 use serde_json::{Value, json};
 
-/// Where `topic -> brokerName:queues;…` of order topics is kept.
+/// The namespace of ordered topics: `topic -> brokerName:queues;…`.
 pub(crate) const ORDER_TOPIC_CONFIG: &str = "ORDER_TOPIC_CONFIG";
 
-/// Broker groups whose write permission an operator has wiped are the keys here, so that a name server that starts
-/// anew does not switch it on.
+/// The namespace of broker groups whose write permission an operator has wiped, so that a restart does not
+/// restore it.
 pub(crate) const WRITE_PERM_WIPED: &str = "WRITE_PERM_WIPED";
 
 /// Keys and values of one namespace.
 pub(crate) type Table = BTreeMap<String, String>;
 type Namespaces = BTreeMap<String, Table>;
 
-/// Larger than any real one; what is larger is some other file.
+/// No real KV config is this large; a larger file must be something else.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// Why the KV config cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum KvError {
-    /// The disk said so.
+    /// An I/O error.
     #[error("cannot {action} the KV config {}: {source}", path.display())]
     Io {
-        /// What was tried: read, write.
+        /// `read` or `write`.
         action: &'static str,
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The file is there and is something else. It is left alone, for the next change would overwrite it.
+    /// The file is not a KV config. It is left untouched, because the next change would overwrite it.
     #[error("the KV config {} cannot be understood: {why}", path.display())]
     Format {
         /// The file.
@@ -45,20 +46,20 @@ pub enum KvError {
     },
 }
 
-/// Namespaces of keys and values. What a change has returned is on disk.
+/// A namespaced key-value store. A change is durable once it returns.
 ///
-/// The file has RocketMQ's form: `{"configTable":{"<namespace>":{"<key>":"<value>"}}}`. A namespace stays when
-/// its last key goes, as in RocketMQ, where "empty" and "never made" are told apart in answers.
+/// The file has RocketMQ's format: `{"configTable":{"<namespace>":{"<key>":"<value>"}}}`. As in RocketMQ, a
+/// namespace outlives its last key, and responses distinguish an empty namespace from a missing one.
 pub(crate) struct KvConfig {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     namespaces: RwLock<Arc<Namespaces>>,
-    /// Held over a whole change: one writes the file at a time.
+    /// Serializes changes.
     write_lock: Mutex<()>,
 }
 
 impl KvConfig {
-    /// Reads the file; none is an empty config.
+    /// Loads the file. A missing file is an empty config.
     pub fn open(disk: Arc<dyn Disk>, path: &Path) -> Result<Self, KvError> {
         let namespaces = if disk.exists(path) { read(&*disk, path)? } else { Namespaces::new() };
         Ok(Self {
@@ -73,12 +74,12 @@ impl KvConfig {
         self.snapshot().get(namespace)?.get(key).cloned()
     }
 
-    /// All of a namespace; `None` if there never was one.
+    /// Returns a namespace's entries, or `None` if it has never existed.
     pub fn list(&self, namespace: &str) -> Option<Table> {
         self.snapshot().get(namespace).cloned()
     }
 
-    /// Sets a value. Writes a file: not for an async worker.
+    /// Sets a value. Blocks on file I/O.
     pub fn put(&self, namespace: &str, key: &str, value: &str) -> Result<(), KvError> {
         self.mutate(|namespaces| {
             namespaces.entry(namespace.to_owned()).or_default().insert(key.to_owned(), value.to_owned());
@@ -86,15 +87,15 @@ impl KvConfig {
         })
     }
 
-    /// Forgets a value, if there is one. Writes a file: not for an async worker.
+    /// Removes a value, if present. Blocks on file I/O.
     pub fn delete(&self, namespace: &str, key: &str) -> Result<(), KvError> {
         self.mutate(|namespaces| {
             namespaces.get_mut(namespace).is_some_and(|table| table.remove(key).is_some())
         })
     }
 
-    /// `mutate` says whether it changed something. First the file, then what others read: a value once read
-    /// survives a crash.
+    /// Applies a closure that returns whether it changed anything. The file is written before readers see the
+    /// change, so any value that has been read survives a crash.
     fn mutate(&self, mutate: impl FnOnce(&mut Namespaces) -> bool) -> Result<(), KvError> {
         let _guard = self.write_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let mut namespaces = Namespaces::clone(&self.snapshot());
@@ -147,15 +148,12 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<Namespaces, KvError> {
         .collect()
 }
 
-/// A value as text, whatever a hand wrote it as.
+/// Converts a JSON value to text. A hand-edited file may contain numbers.
 fn to_text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Replaces the file. A crash leaves the old one or the new one:
-/// 1. The text goes to a file beside it, and to the disk.
-/// 2. The rename replaces the old file at once.
-/// 3. The directory goes to the disk, and the rename with it.
+/// Replaces the file atomically: writes and syncs a temporary file, renames it, then syncs the directory.
 fn write(disk: &dyn Disk, path: &Path, text: &[u8]) -> Result<(), KvError> {
     let write = || -> io::Result<()> {
         let dir = match path.parent() {

@@ -1,8 +1,9 @@
-//! The name server: who leads which broker group and serves which topics, as brokers tell it. Name servers are
-//! independent of each other; brokers register with all of them, and clients ask any.
+//! The name server, which tracks the leader and the topics of each broker group from the brokers'
+//! registrations.
 //!
-//! [`Namesrv`] wires the parts: `route_table` decides (pure), `processor` answers RocketMQ's requests, `liveness`
-//! removes brokers that fell silent, `http` answers people. Nothing but the KV config is kept on disk.
+//! Name servers are independent of each other: brokers register with all of them, and clients query any.
+//! [`Namesrv`] wires the parts together. `route_table` holds the routing logic, `processor` serves RocketMQ's
+//! requests, `liveness` expires brokers, and `http` serves the HTTP API. Only the KV config is kept on disk.
 
 mod config;
 mod http;
@@ -28,35 +29,35 @@ use http::HttpServer;
 use kv_config::KvConfig;
 use processor::{Processor, Shared};
 
-/// Why a name server does not start.
+/// Why a name server failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A port is taken, or not ours to take. The text names the address.
+    /// A port could not be bound. The message names the address.
     #[error(transparent)]
     Listen(#[from] io::Error),
-    /// TLS cannot be had as it is configured.
+    /// The TLS settings are unusable.
     #[error("cannot speak TLS")]
     Tls(#[from] tls::TlsError),
-    /// The KV config is there and cannot be read.
+    /// The KV config exists but cannot be read.
     #[error(transparent)]
     KvConfig(#[from] KvError),
 }
 
-/// A name server that runs. Dropped without [`shutdown`](Self::shutdown), it stops without waiting for anything.
+/// A running name server. Dropping it without [`shutdown`](Self::shutdown) stops it without waiting.
 pub struct Namesrv {
     server: Server,
     http: Option<HttpServer>,
     liveness: JoinHandle<()>,
-    /// Takes up new certificates.
+    /// Reloads certificates when their files change.
     certificates: JoinHandle<()>,
     stop: watch::Sender<bool>,
 }
 
 impl Namesrv {
-    /// Starts it. On return it answers requests.
+    /// Starts a name server, which is serving requests by the time this returns.
     ///
     /// # Errors
-    /// See [`StartError`]. Nothing of it runs then.
+    /// See [`StartError`]. Nothing is left running.
     pub async fn start(config: &Config, platform: &Platform) -> Result<Self, StartError> {
         let kv = KvConfig::open(platform.disk.clone(), &config.kv_config_path)?;
         let shared = Arc::new(Shared::new(config, kv, platform));
@@ -80,17 +81,17 @@ impl Namesrv {
         Ok(Self { server, http, liveness, certificates, stop })
     }
 
-    /// Where clients and brokers connect.
+    /// Returns the address for clients and brokers.
     pub fn local_addr(&self) -> SocketAddr {
         self.server.local_addr()
     }
 
-    /// Where HTTP is served, if it is.
+    /// Returns the HTTP address, if HTTP is being served.
     pub fn http_addr(&self) -> Option<SocketAddr> {
         self.http.as_ref().map(|http| http.local)
     }
 
-    /// Stops it. On return no task of it runs and its addresses are free.
+    /// Stops the name server, and waits until its tasks have ended and its ports are free.
     pub async fn shutdown(self) {
         self.stop.send_replace(true);
         self.certificates.abort();
@@ -98,14 +99,14 @@ impl Namesrv {
         if let Some(http) = self.http {
             http.join().await;
         }
-        let _ = self.liveness.await; // fails only if the runtime is going away
+        let _ = self.liveness.await; // fails only if the runtime is shutting down
     }
 }
 
-/// Runs a name server until `shutdown` resolves. Prints the line that start scripts look for.
+/// Runs a name server until `shutdown` resolves. Prints the boot line that RocketMQ's start scripts wait for.
 ///
 /// # Errors
-/// If it does not start.
+/// Fails if the name server cannot start.
 pub async fn run(
     config: Config,
     platform: Platform,

@@ -1,4 +1,5 @@
-//! Looks for brokers that fell silent. Those whose connection closed are gone already.
+//! Expiry of brokers that have stopped registering. Brokers whose connection closes are removed immediately
+//! instead.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::processor::{Shared, log_removed};
 
-/// Removes silent brokers from the routes every `period`, and closes their connections, until told to stop.
+/// Every `period`, removes expired brokers from the routes and closes their connections, until stopped.
 pub(crate) async fn watch(shared: Arc<Shared>, period: Duration, mut stopped: watch::Receiver<bool>) {
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -1,8 +1,8 @@
-//! Measures a group of three nodes in this process, on this disk: proposals a second by number of
-//! proposers, and the time from a leader's crash to the next acknowledged proposal.
+//! Benchmarks a three-node group in one process: proposals per second by number of proposers, and the time
+//! from a leader's crash to the next acknowledged proposal.
 //!
-//! `cargo run --release -p trireme-raft --example measure -- [DIR]`. All nodes, their fsyncs and the load share
-//! this machine, so the figures are for comparing one build with another.
+//! Run it with `cargo run --release -p trireme-raft --example measure -- [DIR]`. The nodes and the load share
+//! one machine and one disk, so the figures are only useful for comparing builds.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,20 +1,20 @@
 //! The definition of "caught up".
 //!
-//! A node is caught up while its applied state includes everything that the group had committed a short time ago. A leader knows
-//! that from its lease. A follower asks the leader for its commit index, and once it has applied that entry, its state is current as
-//! of the moment at which it *asked*. Heartbeats cannot serve as evidence: after a pause or a partition, old ones are still read from
-//! the socket.
+//! A node is caught up while its applied state includes everything that the group had committed a short time
+//! ago. A leader knows this from its lease. A follower requests the leader's commit index, and once it has
+//! applied that entry, its state is current as of the time it *sent the request*. Heartbeats are not
+//! evidence, because stale ones are still read from the socket after a pause or a partition.
 
 use std::time::Duration;
 
 use crate::config::Timing;
 use crate::timestamp::{Clocks, Timestamp};
 
-/// With default timeouts, a node whose state is older than this is behind. It outlasts an election, and lets consumers move to
-/// another node within three seconds.
+/// With default timeouts, a node whose state is older than this is behind. It outlasts an election, and lets
+/// consumers move to another node within three seconds.
 const AGE_MAX: Duration = Duration::from_millis(2_500);
 
-/// The moment as of which a node's state is current, and how long that counts.
+/// The time as of which a node's applied state is current, and how long that remains valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Freshness {
     as_of: Timestamp,
@@ -34,7 +34,7 @@ impl Freshness {
 pub(crate) struct CatchUpTracker {
     clocks: Clocks,
     age_max: Duration,
-    /// The leader's commit indexes that are not applied yet, each with the moment at which it was requested.
+    /// Commit indexes from the leader that are not applied yet, each with the time it was requested.
     targets: Vec<(Timestamp, u64)>,
     freshness: Option<Freshness>,
 }
@@ -46,13 +46,14 @@ impl CatchUpTracker {
         Self { clocks, age_max, targets: Vec::new(), freshness: None }
     }
 
-    /// Records that the leader answered a request made at `requested_at` with this commit index.
+    /// Records the commit index that the leader returned for a request sent at `requested_at`.
     pub(crate) fn add_target(&mut self, requested_at: Timestamp, commit_index: u64) {
         self.targets.retain(|(requested_at, _)| self.clocks.since(requested_at) <= self.age_max);
         self.targets.push((requested_at, commit_index));
     }
 
-    /// Takes in the applied index and, on a leader, the start of its lease. `None` until the node has caught up for the first time.
+    /// Updates the tracker with the applied index and, on a leader, the start of its lease. Returns `None`
+    /// until the node has caught up for the first time.
     pub(crate) fn advance(
         &mut self,
         applied_index: u64,

@@ -1,4 +1,4 @@
-//! What a node is told at start, and what of it is refused.
+//! Node configuration and its validation.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,14 +11,15 @@ use tls::PeerSettings;
 use crate::NodeId;
 use crate::membership::member::Member;
 
-/// When a silent leader is given up.
+/// Heartbeat interval and election timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// The leader shows itself this often, in milliseconds.
+    /// Interval between the leader's heartbeats, in milliseconds.
     pub heartbeat_ms: u64,
-    /// Lower end of the random part of a follower's patience, in milliseconds.
+    /// Lower bound of the randomized election timeout, in milliseconds.
     pub election_timeout_ms_min: u64,
-    /// Upper end of it, and the length of a leader's lease, in milliseconds.
+    /// Upper bound of the randomized election timeout, in milliseconds. Also the length of the leader's
+    /// lease.
     pub election_timeout_ms_max: u64,
 }
 
@@ -28,15 +29,15 @@ impl Default for Timing {
     }
 }
 
-/// What only the members of a group know. Never shown, not even in debug output.
+/// The secret shared by the members of a group. It is never printed, even by `Debug`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PeerSecret(String);
 
 impl PeerSecret {
-    /// Shortest secret: 16 random characters cannot be guessed over a network.
+    /// Minimum length. Sixteen random characters cannot be guessed over a network.
     pub const CHARS_MIN: usize = 16;
 
-    /// Takes a secret.
+    /// Wraps a secret. Its length is validated when the node starts.
     pub fn new(secret: impl Into<String>) -> Self {
         Self(secret.into())
     }
@@ -52,45 +53,46 @@ impl std::fmt::Debug for PeerSecret {
     }
 }
 
-/// Everything a node needs to know before it starts.
+/// Configuration of a node.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// The group's name. Nodes of another group are refused.
+    /// The group's name. Connections from other groups are rejected.
     pub group: String,
-    /// Which node this is; one of `members` unless it joins as a learner.
+    /// This node's id. It must be in `members` unless the node joins as a learner.
     pub node_id: NodeId,
-    /// The group's nodes and their `host:port` for peers.
+    /// The `host:port` of each member's Raft listener.
     pub members: BTreeMap<NodeId, String>,
-    /// Where to listen for peers. Port 0 takes a free one, see `Node::local_addr`.
+    /// The address to listen on for peers. Port 0 picks a free port; see `Node::local_addr`.
     pub listen: SocketAddr,
-    /// Where log, votes and checkpoints live. Locked while the node runs.
+    /// Directory for the log, the vote and checkpoints. It is locked while the node runs.
     pub dir: PathBuf,
-    /// Size of one segment in bytes; the same on every node of a group.
+    /// Segment size in bytes. It must be the same on every node of a group.
     pub segment_bytes: u64,
     /// When an appended entry counts as flushed.
     pub flush: FlushMode,
-    /// Heartbeat and patience.
+    /// Heartbeat interval and election timeouts.
     pub timing: Timing,
-    /// Told to peers in the handshake; this crate does not look into it. At most 64 KiB.
+    /// Opaque application data that is sent to peers in the handshake. At most 64 KiB.
     pub metadata: Bytes,
-    /// Told to peers in the handshake and, by the leader, in the log: where this node is to be reached.
+    /// This node's addresses. They are sent to peers in the handshake, and the leader records them in the
+    /// log.
     pub member: Member,
-    /// Whether this node, while it leads, leaves the group's feature level as it is.
+    /// If set, this node does not raise the group's feature level while it is the leader.
     pub hold_feature_level: bool,
-    /// Largest payload of one entry in bytes: a bigger proposal is refused.
+    /// Maximum payload of an entry in bytes. Larger proposals are rejected.
     pub entry_bytes_max: usize,
-    /// Peers prove that they know it before anything is said. `None`: whoever reaches the port is believed.
+    /// The secret that peers authenticate with. With `None`, anyone who can reach the port is trusted.
     pub peer_secret: Option<PeerSecret>,
-    /// Nodes without the secret are let in: for the time in which one after the other gets it.
+    /// Also accept peers without the secret, so that it can be rolled out one node at a time.
     pub peer_secret_is_optional: bool,
-    /// What peers that have the secret show each other besides.
+    /// Certificates that peers present in addition to the secret.
     pub peer_certificates: PeerSettings,
-    /// Whether an empty node forms the group of `members`. `false` for a node that waits to be added.
+    /// Whether an empty node bootstraps the group from `members`. `false` for a node that waits to be added.
     pub bootstrap: bool,
 }
 
 impl NodeConfig {
-    /// With defaults for all the rest: 1 GiB segments, sync flush, 16 MiB entries.
+    /// Creates a configuration with the defaults: 1 GiB segments, sync flush and 16 MiB entries.
     pub fn new(
         group: impl Into<String>,
         node_id: NodeId,
@@ -120,68 +122,69 @@ impl NodeConfig {
 }
 
 impl NodeConfig {
-    /// Where this node is, with the address for its peers that they know it by.
+    /// This node's addresses, with the Raft address taken from `members`, since that is the one its peers
+    /// use.
     pub(crate) fn own_member(&self) -> Member {
         let raft = self.members.get(&self.node_id).cloned().unwrap_or_else(|| self.member.raft.clone());
         Member { raft, ..self.member.clone() }
     }
 }
 
-/// A setting that would break a promise.
+/// An invalid configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// The timing does not leave room for a heartbeat to be late.
+    /// The election timeouts leave no room for a late heartbeat.
     #[error(
         "heartbeat of {heartbeat_ms} ms needs an election timeout above {} ms and a maximum above the \
          minimum, not {min_ms} to {max_ms} ms", heartbeat_ms + heartbeat_ms / 2
     )]
     Timing {
-        /// The heartbeat interval asked for.
+        /// The configured heartbeat interval.
         heartbeat_ms: u64,
-        /// The lower end asked for.
+        /// The configured minimum election timeout.
         min_ms: u64,
-        /// The upper end asked for.
+        /// The configured maximum election timeout.
         max_ms: u64,
     },
-    /// This node is not in the list of members it is to form a group of.
+    /// This node is to bootstrap a group that it is not a member of.
     #[error("{} is not among the members {}", crate::node_name(*.node_id), crate::node_names(.members))]
     NotAMember {
         /// This node.
         node_id: NodeId,
-        /// The list.
+        /// The configured members.
         members: Vec<NodeId>,
     },
-    /// The bytes about this node are too many for a handshake.
+    /// The application metadata is too large for a handshake.
     #[error("about of {bytes} bytes exceeds the limit of {limit} bytes")]
     Metadata {
-        /// How many there are.
+        /// Size of the metadata.
         bytes: usize,
-        /// How many there may be.
+        /// Maximum size.
         limit: usize,
     },
-    /// A secret that can be guessed.
+    /// The secret is short enough to be guessed.
     #[error("peer secret of {chars} characters is shorter than {min} characters")]
     PeerSecret {
-        /// How many it has.
+        /// Length of the secret.
         chars: usize,
-        /// How many it needs.
+        /// Minimum length.
         min: usize,
     },
-    /// An entry of the largest size does not fit into a segment.
+    /// An entry of the maximum size does not fit into a segment.
     #[error("entry limit of {entry_bytes_max} bytes does not fit into a segment of {segment_bytes} bytes")]
     EntryBytes {
-        /// The entry limit asked for.
+        /// The configured entry limit.
         entry_bytes_max: usize,
-        /// The segment size asked for.
+        /// The configured segment size.
         segment_bytes: u64,
     },
 }
 
-/// Largest `metadata`: it travels in every handshake.
+/// Maximum size of the application metadata, which is sent in every handshake.
 const METADATA_BYTES_MAX: usize = 64 << 10;
 
-/// Refuses what would break a promise.
+/// Rejects settings that would be unsafe or could not work.
 pub(crate) fn validate(config: &NodeConfig) -> Result<(), ConfigError> {
     let Timing { heartbeat_ms, election_timeout_ms_min: min_ms, election_timeout_ms_max: max_ms } =
         config.timing;
@@ -200,7 +203,7 @@ pub(crate) fn validate(config: &NodeConfig) -> Result<(), ConfigError> {
     if config.metadata.len() > METADATA_BYTES_MAX {
         return Err(ConfigError::Metadata { bytes: config.metadata.len(), limit: METADATA_BYTES_MAX });
     }
-    // A payload at the limit needs its header and pad, and a call over the wire.
+    // A payload of the maximum size must fit into a segment and into a frame, with its header and padding.
     let entry_bytes_max = config.entry_bytes_max;
     let available = config.segment_bytes.min(ENTRY_BYTES_HARD_MAX).saturating_sub(ENTRY_OVERHEAD_BYTES);
     if entry_bytes_max as u64 > available {
@@ -209,12 +212,12 @@ pub(crate) fn validate(config: &NodeConfig) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// What one frame between nodes can carry.
+/// Upper bound on the entry limit, so that an entry always fits into one frame between nodes.
 const ENTRY_BYTES_HARD_MAX: u64 = 32 << 20;
-/// Header and pad of an entry, and more.
+/// Allowance for an entry's header and padding.
 const ENTRY_OVERHEAD_BYTES: u64 = 1 << 10;
 
-/// openraft's settings. Those that promises rest on are the same for every node and not configurable.
+/// Builds openraft's configuration. The settings that safety depends on are fixed.
 pub(crate) fn raft_settings(config: &NodeConfig, may_campaign: bool) -> openraft::Config {
     let settings = openraft::Config {
         cluster_name: config.group.clone(),
@@ -229,7 +232,7 @@ pub(crate) fn raft_settings(config: &NodeConfig, may_campaign: bool) -> openraft
         max_append_entries: Some(64),
         api_channel_size: Some(1024),
         api_batch_linger_ms: 0,
-        // Retention alone purges: a policy would purge up to the last applied entry.
+        // Only retention purges the log. A snapshot policy would purge up to the last applied entry.
         snapshot_policy: openraft::SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: 1000,
@@ -242,7 +245,7 @@ pub(crate) fn raft_settings(config: &NodeConfig, may_campaign: bool) -> openraft
     settings
 }
 
-/// Promises that openraft's own defaults do not keep.
+/// Asserts the settings for which openraft's defaults would break our guarantees.
 fn assert_safe(settings: &openraft::Config) {
     assert_eq!(settings.enable_pre_vote, Some(true), "a node that comes back must not raise the term");
     assert_eq!(

@@ -1,4 +1,4 @@
-//! What the calls of a [`crate::Node`] can answer instead of a result.
+//! Errors returned by [`crate::Node`].
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,105 +9,105 @@ use crate::config::ConfigError;
 use crate::state::apply::ApplyError;
 use crate::{NodeId, node_name, node_name_or_unknown};
 
-/// A proposal was not acknowledged.
+/// Why a proposal was not acknowledged. Every variant except `Unknown` means that it was not appended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProposeError {
-    /// Nothing was proposed: another node leads, or none does. Also of messages that could not be stored for a moment, while
-    /// this node was not sure of its lead, if something younger is stored: they would be behind it.
+    /// This node is not the leader. Also returned for messages that were held back while the lease was in
+    /// doubt, if a later entry was stored in the meantime, since retrying them would reorder them.
     #[error("not the leader (leader: {})", node_name_or_unknown(*.leader))]
     NotLeader {
-        /// Who leads, as far as this node knows.
+        /// The leader, if this node knows it.
         leader: Option<NodeId>,
     },
-    /// Nothing was proposed: too much is waiting already.
+    /// Too many proposals are queued.
     #[error("too many proposals are waiting")]
     Overloaded,
-    /// It may be committed or lost; nobody here knows.
+    /// The proposal may or may not be committed.
     #[error("outcome unknown: it may still be committed")]
     Unknown,
-    /// Nothing was proposed: the payload is larger than an entry may be.
+    /// The payload exceeds the entry limit.
     #[error("payload of {bytes} bytes exceeds the limit of {limit} bytes")]
     TooLarge {
         /// Size of the payload.
         bytes: usize,
-        /// Largest allowed.
+        /// Maximum size.
         limit: usize,
     },
-    /// Nothing was proposed: the disk has no room for the next segment of the log.
+    /// The disk has no space for the next log segment.
     #[error("{needed} bytes are on their way or proposed, and the log has room for {left} only")]
     NoSpace {
-        /// What is on its way, with this proposal.
+        /// Bytes in flight, including this proposal.
         needed: u64,
-        /// What the log still takes.
+        /// Bytes that the log can still accept.
         left: u64,
     },
-    /// Nothing was proposed: messages that change something besides, in a group whose members do not all read that yet.
+    /// The proposal combines messages and effects, which not every member supports yet.
     #[error("messages with effects are of feature level {needed}, the group has {group}")]
     FeatureLevel {
-        /// The level it needs.
+        /// The required feature level.
         needed: u16,
-        /// The group's.
+        /// The group's feature level.
         group: u16,
     },
-    /// Nothing was proposed: the node is stopped.
+    /// The node is stopped.
     #[error("the node is stopped")]
     Stopped,
-    /// Nothing was proposed: the node cannot apply what is committed.
+    /// The node cannot apply a committed entry.
     #[error("the node applies nothing any more: {0}")]
     Halted(String),
 }
 
-/// No linearizable answer could be given.
+/// Why a linearizable read failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadIndexError {
-    /// Another node leads, or none does.
+    /// This node is not the leader.
     #[error("not the leader (leader: {})", node_name_or_unknown(*.leader))]
     NotLeader {
-        /// Who leads, as far as this node knows.
+        /// The leader, if this node knows it.
         leader: Option<NodeId>,
     },
-    /// A majority did not confirm in time.
+    /// A majority did not confirm this node's leadership in time.
     #[error("a majority did not confirm within {0:?}")]
     NoQuorum(Duration),
     /// The node is stopped.
     #[error("the node is stopped")]
     Stopped,
-    /// The node cannot apply what is committed.
+    /// The node cannot apply a committed entry.
     #[error("the node applies nothing any more: {0}")]
     Halted(String),
 }
 
-/// A call to a peer's application gave no answer.
+/// Why a call to the application on a peer got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
     /// No address is known for that node.
     #[error("{} is not known", node_name(*.0))]
     UnknownPeer(NodeId),
-    /// It was never sent.
+    /// The request was never sent.
     #[error("{} is not reachable: {reason}", node_name(*.node))]
     NotSent {
         /// The peer.
         node: NodeId,
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// It was sent, and the peer may have acted on it.
+    /// The request was sent, and the peer may have acted on it.
     #[error("no answer from {}: {reason}", node_name(*.node))]
     NoResponse {
         /// The peer.
         node: NodeId,
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// The request is larger than a call may be.
+    /// The request exceeds the size limit for calls.
     #[error("call of {bytes} bytes exceeds the limit of {limit} bytes")]
     TooLarge {
         /// Size of the request.
         bytes: usize,
-        /// Largest allowed.
+        /// Maximum size.
         limit: usize,
     },
     /// The node is stopped.
@@ -115,23 +115,23 @@ pub enum CallError {
     Stopped,
 }
 
-/// A change of leader, members or retention was not made.
+/// Why a leadership transfer, membership change, checkpoint or purge failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
-    /// Another node leads, or none does.
+    /// This node is not the leader.
     #[error("not the leader (leader: {})", node_name_or_unknown(*.leader))]
     NotLeader {
-        /// Who leads, as far as this node knows.
+        /// The leader, if this node knows it.
         leader: Option<NodeId>,
     },
-    /// The target of a transfer has no vote or no address.
+    /// The target of a transfer is not a voter.
     #[error("{} is not a voter of this group", node_name(*.0))]
     NotAVoter(NodeId),
-    /// The group refused; the text says why.
+    /// The change was rejected for the given reason.
     #[error("refused: {0}")]
     Rejected(String),
-    /// It was asked for, and not seen to happen in time.
+    /// The change was requested but did not complete in time. It may still happen.
     #[error("not done within {0:?}")]
     TimedOut(Duration),
     /// The node is stopped.
@@ -139,39 +139,39 @@ pub enum ChangeError {
     Stopped,
 }
 
-/// A node would not take the lead now, or did not answer.
+/// A node declined leadership or did not respond.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct CannotLead {
-    /// Which node.
+    /// The node.
     pub node: NodeId,
-    /// Why, in its own words if it answered.
+    /// The node's own reason, or the connection error.
     pub reason: String,
 }
 
-/// A node could not start. Nothing of it runs.
+/// Why a node failed to start. No part of it is left running.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// A setting would break a promise.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The address for peers cannot be had.
+    /// The peer listener could not be bound.
     #[error("cannot listen on {addr}")]
     Listen {
         /// The address.
         addr: SocketAddr,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// The nodes of the group cannot speak TLS to each other.
+    /// TLS between the nodes could not be set up.
     #[error("cannot speak TLS")]
     Tls(#[from] tls::TlsError),
     /// The commitlog cannot be opened or is damaged.
     #[error("cannot open the log")]
     Open(#[from] store::OpenError),
-    /// What old entries did is known from nowhere on this disk.
+    /// The log has been purged, and no checkpoint covers the purged entries.
     #[error(
         "the log begins behind entry {purged}, and no checkpoint that stands for the entries up to it is whole"
     )]
@@ -179,12 +179,12 @@ pub enum StartError {
         /// The last entry that was purged.
         purged: LogPoint,
     },
-    /// A small file beside the log cannot be read or written, or is damaged.
+    /// A metadata file is damaged, or cannot be read or written.
     #[error("cannot use {what}")]
     File {
-        /// Which.
+        /// The file's path or description.
         what: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
@@ -193,27 +193,27 @@ pub enum StartError {
         "the directory belongs to {} of group {found_group}, not to {} of group {group}", node_name(*.found_node), node_name(*.node)
     )]
     Identity {
-        /// The node written there.
+        /// The node recorded in the directory.
         found_node: NodeId,
-        /// The group written there.
+        /// The group recorded in the directory.
         found_group: String,
-        /// This node.
+        /// The configured node.
         node: NodeId,
-        /// This group.
+        /// The configured group.
         group: String,
     },
     /// The application's state cannot be restored.
     #[error(transparent)]
     Apply(#[from] ApplyError),
-    /// Raft itself did not start; the text says why.
+    /// openraft failed to start.
     #[error("raft did not start: {0}")]
     Raft(String),
-    /// The thread could not be made.
+    /// A thread could not be spawned.
     #[error("cannot start the node's thread")]
     Thread(#[source] std::io::Error),
 }
 
-/// A node did not stop cleanly. It is stopped all the same.
+/// The shutdown was not clean. The node has stopped regardless.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the node did not stop cleanly: {0}")]
 pub struct ShutdownError(pub String);

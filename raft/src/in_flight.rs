@@ -1,28 +1,29 @@
-//! What openraft was handed, in order, and what of it was refused.
+//! Tracks the entries submitted to openraft, so that retries cannot reorder them.
 //!
-//! openraft looks at its lease for each entry, so it may refuse one and take the next. Handed over again at once, the refused
-//! one would be stored behind what is younger. So it is held back until every entry handed over later has ended.
+//! openraft checks its lease for each entry, so it can reject one and accept the next. If the rejected entry
+//! were resubmitted immediately, it would be stored after a later one. It is therefore held back until every
+//! later entry has completed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use platform::mutants::is_active;
 
-/// The entries that openraft has, and those that it refused. Each has a number: its place in the order of handing over.
+/// Pending and rejected entries, numbered in submission order.
 pub(crate) struct InFlight<E> {
-    /// The number given last.
+    /// The number of the latest submission.
     last_number: u64,
-    /// Handed over, and not ended.
+    /// Submitted entries that have not completed.
     pending: BTreeSet<u64>,
     rejected: BTreeMap<u64, E>,
-    /// The newest one that ended and was not refused: it may be in the log.
+    /// The latest entry that completed without being rejected, and so may be in the log.
     newest_stored: u64,
 }
 
-/// An entry that was refused, and is held back no longer.
+/// A rejected entry that is no longer held back.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Released<E> {
     pub(crate) entry: E,
-    /// A younger one may be in the log.
+    /// Whether a later entry may be in the log.
     pub(crate) is_overtaken: bool,
 }
 
@@ -33,39 +34,40 @@ impl<E> Default for InFlight<E> {
 }
 
 impl<E> InFlight<E> {
-    /// The next entry is handed over: its number.
+    /// Registers a submission and returns its number.
     pub(crate) fn submit(&mut self) -> u64 {
         self.last_number += 1;
         self.pending.insert(self.last_number);
         self.last_number
     }
 
-    /// The entry with this number is not appended. It is held back.
+    /// Holds back an entry that openraft did not append.
     pub(crate) fn reject(&mut self, number: u64, entry: E) {
         self.pending.remove(&number);
         self.rejected.insert(number, entry);
     }
 
-    /// The entry with this number is stored, or nobody knows. Without effect if it was refused.
+    /// Records that an entry was stored or has an unknown outcome. Does nothing if it was rejected.
     pub(crate) fn complete(&mut self, number: u64) {
         if self.pending.remove(&number) {
             self.newest_stored = self.newest_stored.max(number);
         }
     }
 
-    /// Whether something is held back. Nothing may be handed over then.
+    /// Whether any entry is held back. If so, no new entry may be submitted.
     pub(crate) fn has_rejected(&self) -> bool {
         !self.rejected.is_empty()
     }
 
-    /// Keeps of what is held back only what `keep` returns.
+    /// Keeps only the rejected entries for which `keep` returns `Some`.
     pub(crate) fn retain(&mut self, mut keep: impl FnMut(E) -> Option<E>) {
         let rejected = std::mem::take(&mut self.rejected);
         self.rejected =
             rejected.into_iter().filter_map(|(number, entry)| Some((number, keep(entry)?))).collect();
     }
 
-    /// Takes out all that is held back, oldest first, once everything younger than the oldest has ended; before, nothing.
+    /// Releases all rejected entries, oldest first. Returns nothing while an entry that is newer than the
+    /// oldest of them is pending.
     pub(crate) fn release(&mut self) -> Vec<Released<E>> {
         let is_planted = is_active("refused-behind-later");
         let Some((oldest, _)) = self.rejected.first_key_value() else { return Vec::new() };
@@ -85,7 +87,7 @@ impl<E> InFlight<E> {
 mod tests {
     use super::*;
 
-    /// Hands over `count` entries, which get the numbers from 1 on.
+    /// Submits `count` entries, numbered from 1.
     fn submitted(count: u64) -> InFlight<&'static str> {
         let mut in_flight = InFlight::default();
         assert!((1..=count).all(|number| in_flight.submit() == number));
@@ -105,7 +107,7 @@ mod tests {
         in_flight.reject(4, "fourth");
         assert_eq!(in_flight.release(), [], "the third may be stored");
         in_flight.complete(3);
-        // The first is older than all of them: it need not have ended.
+        // The first entry precedes all of them, so it may still be pending.
         assert_eq!(in_flight.release(), [released("second", true), released("fourth", false)]);
         assert!(!in_flight.has_rejected());
     }
@@ -117,11 +119,11 @@ mod tests {
         for (number, entry) in [(2, "second"), (3, "third"), (4, "fourth")] {
             assert_eq!(in_flight.release(), []);
             in_flight.reject(number, entry);
-            in_flight.complete(number); // says nothing new
+            in_flight.complete(number); // no effect
         }
         let retried = ["second", "third", "fourth"];
         assert_eq!(in_flight.release(), retried.map(|entry| released(entry, false)));
-        // They have new places now.
+        // Resubmitted entries get new numbers.
         assert_eq!(in_flight.submit(), 5);
         in_flight.reject(5, "second");
         assert_eq!(in_flight.release(), [released("second", false)]);

@@ -1,12 +1,11 @@
-//! Raft over the commitlog: one group of nodes that agree on one log of payloads.
+//! Raft replication of the commitlog.
 //!
-//! [`Node`] is the only door. A payload is bytes that this crate never looks into; what the
-//! application makes of a committed one is its [`Apply`]. openraft does the agreeing and is seen in no
-//! public signature; the log itself is `store`'s.
+//! [`Node`] is the entry point. Payloads are opaque bytes, which the application interprets in its [`Apply`]
+//! implementation once they are committed. Consensus comes from openraft, which appears in no public
+//! signature, and the log comes from the `store` crate.
 //!
-//! This crate knows nothing of topics, clients or routes. Calls between the application's own parts on
-//! two nodes ([`PeerHandler`]) travel over the same connections, because a node has only one address
-//! for its peers.
+//! This crate knows nothing about topics, clients or routes. It also carries the application's own calls
+//! between nodes ([`PeerHandler`]), so that a node needs only one address for its peers.
 
 mod caught_up;
 mod config;
@@ -34,20 +33,19 @@ mod view;
 mod warnings;
 mod watch;
 
-/// Names a node forever: n0 is 1, n1 is 2, and so on.
+/// A node's permanent id: `n0` is 1, `n1` is 2, and so on.
 pub type NodeId = u64;
 
-/// What operators call a node: `n0` is node 1, and so on. Every text and log line names nodes so.
+/// The name that operators use for a node, such as `n0` for id 1. All messages and log lines use it.
 pub fn node_name(id: NodeId) -> String {
     format!("n{}", id.saturating_sub(1))
 }
 
-/// Several of them, for a sentence.
+/// A comma-separated list of node names.
 fn node_names<'a>(ids: impl IntoIterator<Item = &'a NodeId>) -> String {
     ids.into_iter().map(|id| node_name(*id)).collect::<Vec<_>>().join(", ")
 }
 
-/// One that may not be known.
 fn node_name_or_unknown(id: Option<NodeId>) -> String {
     id.map_or_else(|| "none known".to_owned(), node_name)
 }

@@ -1,4 +1,4 @@
-//! The node: its thread, its door, its end.
+//! [`Node`], the public handle to a running Raft node.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -37,39 +37,40 @@ use crate::types::{LogId, TypeConfig};
 use crate::view::{PeerHealth, View};
 use crate::{NodeId, node_name};
 
-/// A point that every read may rely on.
+/// The result of a linearizable read barrier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadIndex {
-    /// The term confirmed.
+    /// The term in which leadership was confirmed.
     pub term: u64,
-    /// Its leader: this node.
+    /// The leader, which is this node.
     pub leader: NodeId,
-    /// Everything acknowledged before the call is at or below this log index, and applied here.
+    /// Everything acknowledged before the call is at or below this index, and is applied on this node.
     pub log_index: u64,
 }
 
-/// A running node. Clones are handles to the same one; without any left it stops as if it had crashed.
+/// A handle to a running node. Clones refer to the same node, and dropping the last one stops it as if it had
+/// crashed.
 #[derive(Clone)]
 pub struct Node {
     shared: Arc<Shared>,
 }
 
-/// A purge that followers hold up is reported after this time; it goes on all the same.
+/// A purge that followers delay for this long returns an error, but continues in the background.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a node may take to say whether it would take the lead, and how soon it is asked again.
+/// Timeout for asking a node whether it would accept leadership.
 const MAY_LEAD_TIMEOUT: Duration = Duration::from_secs(1);
 const MAY_LEAD_RETRY_INTERVAL: Duration = Duration::from_millis(10);
-/// A change of members that finds no majority is given up after this time.
+/// Timeout for a membership change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between two tries while another change is under way.
+/// Delay between attempts while another membership change is in progress.
 const CHANGE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Node {
-    /// Starts a node on a thread of its own, and returns when it listens and its log is recovered,
-    /// which may take seconds. May be called from inside any runtime.
+    /// Starts a node on its own thread. Returns once the log is recovered and the node is listening, which
+    /// can take seconds. May be called from inside any runtime.
     ///
     /// # Errors
-    /// As [`StartError`] says; nothing runs then.
+    /// See [`StartError`].
     pub fn start(
         config: NodeConfig,
         platform: Platform,
@@ -91,12 +92,13 @@ impl Node {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// Starts a node on the caller's runtime, where its tasks take turns with all others, and returns when it listens and
-    /// its log is recovered. For simulations: on a `platform` of theirs nothing of it leaves the caller's thread, and what
-    /// happens follows from their seed. What recovers or applies much holds up the runtime meanwhile.
+    /// Starts a node on the caller's runtime. Returns once the log is recovered and the node is listening.
+    ///
+    /// This is meant for simulations: on a simulated `platform`, the node never leaves the caller's thread,
+    /// so a run is determined by its seed. Recovery and long runs of applies block the runtime.
     ///
     /// # Errors
-    /// As [`StartError`] says; nothing runs then.
+    /// See [`StartError`].
     pub async fn start_on_current_runtime(
         config: NodeConfig,
         platform: Platform,
@@ -109,13 +111,14 @@ impl Node {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// Proposes, and waits until it is committed and applied here. The place in the order of proposals
-    /// is taken at the call, before the first await. Dropping the future does not take it back.
+    /// Submits a proposal, and waits until it is committed and applied on this node.
     ///
-    /// Without a majority the wait has no end: it is the caller who sets a time.
+    /// The proposal's position in the log order is fixed by the call itself, before the first await, and
+    /// dropping the future does not cancel it. Without a quorum the future never completes, so the caller
+    /// must apply a timeout.
     ///
     /// # Errors
-    /// As [`ProposeError`] says; only `Unknown` leaves open whether it will be committed.
+    /// See [`ProposeError`]. Only `Unknown` means that the proposal may still be committed.
     pub fn propose(
         &self,
         proposal: Proposal,
@@ -123,12 +126,13 @@ impl Node {
         self.propose_in(None, proposal)
     }
 
-    /// As [`Node::propose`], for what was decided from the state as this node had it while it led `term`: in any
-    /// other term the proposal is refused as `NotLeader`, even if this node leads again. Another leader may have
-    /// decided the same meanwhile, or something newer.
+    /// Like [`Node::propose`], for a decision based on this node's state as the leader of `term`.
+    ///
+    /// In any other term the proposal fails with `NotLeader`, even if this node is the leader again, because
+    /// another leader may have made the same or a newer decision in between.
     ///
     /// # Errors
-    /// As [`ProposeError`] says. After `Unknown` the term is over, or the node stopped.
+    /// See [`ProposeError`]. After `Unknown`, the term is over or the node has stopped.
     pub fn propose_in_term(
         &self,
         term: u64,
@@ -137,10 +141,10 @@ impl Node {
         self.propose_in(Some(term), proposal)
     }
 
-    /// [`Node::propose_in_term`] with a term, [`Node::propose`] without.
+    /// Calls [`Node::propose_in_term`] if a term is given, and [`Node::propose`] otherwise.
     ///
     /// # Errors
-    /// As there.
+    /// See [`ProposeError`].
     pub fn propose_in(
         &self,
         required_term: Option<u64>,
@@ -156,7 +160,8 @@ impl Node {
         let node = self.shared.node;
         async move {
             match enqueued?.await {
-                // A term that has passed refuses as "not the leader" even if this node leads again.
+                // A proposal for a past term fails even if this node is the leader again. Do not redirect the
+                // caller to this node.
                 Ok(Err(ProposeError::NotLeader { leader })) => {
                     Err(ProposeError::NotLeader { leader: leader.filter(|leader| *leader != node) })
                 }
@@ -166,39 +171,40 @@ impl Node {
         }
     }
 
-    /// Sets how many bytes of the last segment proposals of normal priority must leave free once the log cannot allocate
-    /// another segment.
+    /// Sets how many bytes of the last segment proposals of normal priority must leave free once the log
+    /// cannot allocate another segment.
     pub fn set_reserved_bytes(&self, bytes: u64) {
         self.shared.proposer.set_reserved_bytes(bytes);
     }
 
-    /// Sets the commitlog offset at which the disk is expected to run out. Proposals of normal priority stop short of it by the reserved
-    /// bytes. With small segments, a burst can otherwise need several of them before an allocation has failed.
+    /// Sets the commitlog offset at which the disk is expected to run out. Proposals of normal priority stop
+    /// short of it by the reserved bytes. With small segments, a burst can otherwise need several of them
+    /// before an allocation has failed.
     pub fn set_capacity_end(&self, end: Option<CommitlogOffset>) {
         self.shared.proposer.set_capacity_end(end.map(|end| end.0));
     }
 
-    /// The most payload bytes that one proposal may have.
+    /// The maximum payload of a proposal in bytes.
     pub fn entry_bytes_max(&self) -> usize {
         self.shared.proposer.entry_bytes_max()
     }
 
-    /// Follows the node. Every change of leader, term and readiness becomes visible, though a slow
-    /// reader sees only the newest.
+    /// Subscribes to the node's views. Every change of leader, term or readiness is published, but a slow
+    /// receiver sees only the latest.
     pub fn views(&self) -> watch::Receiver<View> {
         self.shared.views.clone()
     }
 
-    /// The newest view.
+    /// The latest view.
     pub fn view(&self) -> View {
         self.shared.views.borrow().clone()
     }
 
-    /// Confirms with a majority that this node leads, and waits until it has applied all that was
+    /// Confirms this node's leadership with a majority, and waits until it has applied everything that was
     /// acknowledged before the call.
     ///
     /// # Errors
-    /// As [`ReadIndexError`] says.
+    /// See [`ReadIndexError`].
     pub async fn read_index(&self, time_limit: Duration) -> Result<ReadIndex, ReadIndexError> {
         let view = self.view();
         if is_active("leader-unconfirmed") && view.is_leader() {
@@ -210,7 +216,7 @@ impl Node {
             loop {
                 let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(time_limit);
                 let confirmed = raft.ensure_linearizable(option).await?;
-                // openraft may count a request that nobody has answered, see `quorum_acked_at`.
+                // openraft may count a request that got no response; see `quorum_acked_at`.
                 if self.has_quorum_ack_since(requested_at, confirmed.committed_leader_id().term) {
                     return Ok(confirmed);
                 }
@@ -229,7 +235,7 @@ impl Node {
             }
             Ok(Err(RaftError::Fatal(_))) => return Err(ReadIndexError::Stopped),
         };
-        // raft counts what was passed over as applied.
+        // openraft counts the entries that a halted node skipped as applied.
         if let Some(halted) = &*self.shared.halted.borrow() {
             return Err(ReadIndexError::Halted(halted.reason.clone()));
         }
@@ -247,7 +253,7 @@ impl Node {
     /// Calls the application on another node.
     ///
     /// # Errors
-    /// As [`CallError`] says.
+    /// See [`CallError`].
     pub async fn call_peer(
         &self,
         to: NodeId,
@@ -258,16 +264,19 @@ impl Node {
         peer.call_app(request, time_limit).await.map_err(|error| call_error(to, error))
     }
 
-    /// Calls the application on another node, over a connection that carries nothing else. Calls to one node arrive there
-    /// in the order in which this is called: the place is taken here, before the first await. They are answered in any
-    /// order, and one that fails holds up none behind it. A call whose future is dropped before it was sent is not sent.
+    /// Calls the application on another node over the ordered lane.
     ///
-    /// The parts of `request` are written one after the other, and arrive as one. `time_limit` counts from the first poll.
+    /// Calls to the same node arrive in the order in which this method is called; the position is fixed
+    /// before the first await. Responses can come in any order, and a failed call does not block later ones.
+    /// A call is not sent if its future is dropped first.
     ///
-    /// Only for groups of a feature level whose members all know this kind of connection: an older build refuses it.
+    /// The parts of `request` arrive concatenated. `time_limit` counts from the first poll.
+    ///
+    /// The group's feature level must include the ordered lane, because older builds reject it.
     ///
     /// # Errors
-    /// As [`CallError`] says: `NotSent` if no connection could be made, `NoResponse` if it broke after the call had left.
+    /// See [`CallError`]: `NotSent` if no connection could be opened, `NoResponse` if it broke after the
+    /// request was sent.
     pub fn call_ordered(
         &self,
         to: NodeId,
@@ -280,7 +289,7 @@ impl Node {
         async move { pending?.response(time_limit).await.map_err(|error| call_error(to, error)) }
     }
 
-    /// Whom to call with a request of so many bytes.
+    /// Looks up the peer, and checks the request's size.
     fn peer_for_call(&self, to: NodeId, bytes: usize) -> Result<Arc<Peer>, CallError> {
         let limit = FrameKind::AppCall.body_bytes_max();
         if bytes > limit {
@@ -289,39 +298,39 @@ impl Node {
         self.shared.network.peer(to).ok_or(CallError::UnknownPeer(to))
     }
 
-    /// What a peer told about itself in its last handshake.
+    /// The application metadata from a peer's last handshake.
     pub fn peer_metadata(&self, node: NodeId) -> Option<Bytes> {
         self.shared.network.peer(node)?.metadata()
     }
 
-    /// Reads the log.
+    /// A reader for the log.
     pub fn log(&self) -> LogReader {
         self.shared.reader.clone()
     }
 
-    /// This node.
+    /// This node's id.
     pub fn id(&self) -> NodeId {
         self.shared.node
     }
 
-    /// Where this node listens for peers.
+    /// The address on which this node listens for peers.
     pub fn local_addr(&self) -> SocketAddr {
         self.shared.local_addr
     }
 
-    /// Learns where a peer listens; replaces what was known.
+    /// Sets or replaces a peer's address.
     pub fn set_peer_addr(&self, node: NodeId, addr: impl Into<String>) {
         self.shared.network.set_addr(node, addr.into());
     }
 
-    /// Hands the lead to `to`, and returns when this node sees it lead. No proposal fails because of
-    /// it: those on the way are committed, later ones are refused with the new leader's name.
+    /// Transfers leadership to `to`, and returns once this node sees it as the leader.
     ///
-    /// A target that cannot lead yet, or is not to be reached, is waited for, and the lead stays here meanwhile.
+    /// Proposals in flight are committed, and later ones fail with `NotLeader` naming the new leader. If the
+    /// target is unreachable or not eligible yet, this node remains the leader while it waits.
     ///
     /// # Errors
-    /// As [`ChangeError`] says. After `Rejected` nothing has changed. After `TimedOut` this node may still lead, or
-    /// lead again.
+    /// See [`ChangeError`]. After `Rejected`, nothing has changed. After `TimedOut`, this node may still be
+    /// the leader, or may be elected again.
     pub async fn transfer_leader(&self, to: NodeId, time_limit: Duration) -> Result<(), ChangeError> {
         let mut views = self.views();
         {
@@ -350,34 +359,36 @@ impl Node {
         }
     }
 
-    /// Says why this node could not serve as the leader just now, or `None` that it could: while there is a reason it
-    /// refuses the lead when another node would hand it over. Whoever is elected leads all the same.
+    /// Sets or clears the reason why this node cannot be the leader. While one is set, the node declines
+    /// leadership transfers. It still leads if it wins an election.
     pub fn set_unfit(&self, reason: Option<String>) {
         self.shared.network.set_unfit(reason);
     }
 
-    /// Like [`Node::set_unfit`], for a node that is healthy otherwise: its peers still count on it for a quorum and for clients.
+    /// Like [`Node::set_unfit`], for a node that is healthy otherwise: its peers still count on it for a
+    /// quorum and for clients.
     pub fn set_prefers_to_follow(&self, reason: Option<String>) {
         self.shared.network.set_prefers_to_follow(reason);
     }
 
-    /// Asks `node` for its health now, where the view's copy is too old. `None` if it does not answer within a second or so.
+    /// Requests a node's health now, for when the copy in the view is too old. Returns `None` if it does not
+    /// respond within about a second.
     pub async fn health_of(&self, node: NodeId) -> Option<PeerHealth> {
         let peer = self.shared.network.peer(node)?;
         poll_peers::poll(&self.shared.network, &peer, &self.shared.views).await
     }
 
-    /// Whether `node` would take the lead if it were handed over now.
+    /// Checks whether `node` would accept a leadership transfer now.
     ///
     /// # Errors
-    /// Why not, or that it has not answered within `time_limit`.
+    /// If it declines, or does not respond within `time_limit`.
     pub async fn may_lead(&self, node: NodeId, time_limit: Duration) -> Result<(), CannotLead> {
         let result = self.shared.network.check_may_lead(node, time_limit).await;
         result.map_err(|error| CannotLead { node, reason: error.to_string() })
     }
 
-    /// openraft gives up the leader's lease before it asks the target, so the question comes first: a target that
-    /// then refuses would leave the group to an election.
+    /// Waits until `to` would accept leadership. openraft gives up the lease before it contacts the target,
+    /// so a target that then declined would force an election.
     async fn wait_until_eligible(&self, to: NodeId, deadline: Instant) -> Result<(), ChangeError> {
         let mut refusal = None;
         loop {
@@ -386,7 +397,7 @@ impl Node {
             else {
                 return Ok(());
             };
-            // What it said tells more than that there was no time left for its last answer.
+            // Prefer the target's own reason to a timeout of the last attempt.
             if refusal.is_none() || matches!(error, PeerError::UnexpectedResponse(_)) {
                 refusal = Some(error.to_string());
             }
@@ -398,12 +409,14 @@ impl Node {
         }
     }
 
-    /// Says that this node, which waits until it has heard every member once, need not wait for those that are not there:
-    /// a majority is enough to found the group, or to join it. If a member that is not there holds something, the first
-    /// founds a second group of the same name; the second loses what only that member and this node had.
+    /// Lets this fenced node bootstrap or join the group with reports from a majority, instead of waiting for
+    /// every member.
+    ///
+    /// This is unsafe if a missing member has data. Bootstrapping then creates a second group with the same
+    /// name, and joining loses the entries that only that member and this node had.
     ///
     /// # Errors
-    /// `Rejected` if this node waits for nobody.
+    /// `Rejected` if this node is not waiting for any member.
     pub fn skip_missing_members(&self) -> Result<(), ChangeError> {
         let network = &self.shared.network;
         if network.fence() == Fence::Closed {
@@ -415,28 +428,28 @@ impl Node {
         Err(ChangeError::Rejected(format!("this node{of_group} waits for no member")))
     }
 
-    /// Adds a node that copies the log without a vote, and returns when that is committed. The other
-    /// nodes must know its address from their configuration, or be told by `set_peer_addr`.
+    /// Adds a learner, which replicates the log but does not vote, and returns once that is committed. The
+    /// other nodes must know its address from their configuration or from `set_peer_addr`.
     ///
     /// # Errors
-    /// As [`ChangeError`] says.
+    /// See [`ChangeError`].
     pub async fn add_learner(&self, node: NodeId, addr: impl Into<String>) -> Result<(), ChangeError> {
         let member = Member { raft: addr.into(), ..Member::default() };
         self.set_peer_addr(node, member.raft.clone());
         self.change_with_retry(|| self.shared.raft.add_learner(node, member.clone(), false)).await
     }
 
-    /// Makes `voters` the group's voters; each must be a member or a learner already. Those who lose
-    /// their vote leave the group.
+    /// Replaces the group's voters. Each new voter must already be a member or a learner, and the removed
+    /// voters leave the group.
     ///
     /// # Errors
-    /// As [`ChangeError`] says.
+    /// See [`ChangeError`].
     pub async fn change_members(&self, voters: BTreeSet<NodeId>) -> Result<(), ChangeError> {
         let change = || ChangeMembers::ReplaceAllVoters(voters.clone());
         self.change_with_retry(|| self.shared.raft.change_membership(change(), false)).await
     }
 
-    /// The membership changes once at a time, and the group writes down new addresses of its own accord: that is waited for.
+    /// Retries while another membership change is in progress, such as the leader's own address updates.
     async fn change_with_retry<F>(&self, change: impl Fn() -> F) -> Result<(), ChangeError>
     where
         F: Future<Output = ChangeResult>,
@@ -452,19 +465,19 @@ impl Node {
         }
     }
 
-    /// Drops whole segments that lie below `offset`, on this node only, and returns the new first
-    /// offset of the log. Never drops what is not applied, nor the segment being written.
+    /// Deletes the whole segments below `offset` on this node, and returns the log's new start offset.
+    /// Unapplied entries and the active segment are never deleted.
     ///
     /// # Errors
-    /// As [`ChangeError`] says. After `TimedOut` the purge still happens, once no follower is being
-    /// sent what is to go.
+    /// See [`ChangeError`]. After `TimedOut`, the purge still happens once no follower is being sent the
+    /// affected entries.
     pub async fn purge_before(&self, offset: CommitlogOffset) -> Result<CommitlogOffset, ChangeError> {
         self.ensure_not_halted()?;
         let reader = &self.shared.reader;
         let boundary = loop {
             let Some(boundary) = self.boundary_below(offset)? else { return Ok(reader.ends().min) };
             let files = self.shared.files.upgrade().ok_or(ChangeError::Stopped)?;
-            // One that the disk has damaged would end the node.
+            // Purging to a damaged checkpoint would stop the node.
             let is_intact = files.has_checkpoint(boundary).await;
             if is_intact.map_err(|error| ChangeError::Rejected(error.to_string()))? {
                 break boundary;
@@ -499,7 +512,7 @@ impl Node {
         }
     }
 
-    /// The newest boundary at or below `offset` that has a checkpoint and is not purged yet.
+    /// The last segment boundary at or below `offset` that has a checkpoint and is not purged yet.
     fn boundary_below(&self, offset: CommitlogOffset) -> Result<Option<LogPoint>, ChangeError> {
         let files = self.shared.files.upgrade().ok_or(ChangeError::Stopped)?;
         let purged = self.shared.reader.purged();
@@ -514,10 +527,10 @@ impl Node {
         Ok(newest.map(|checkpoint| checkpoint.last))
     }
 
-    /// Writes a checkpoint of the applied state now, so that a restart has less to do. On disk on return.
+    /// Writes and flushes a checkpoint of the applied state, so that a restart has less to replay.
     ///
     /// # Errors
-    /// As [`ChangeError`] says.
+    /// See [`ChangeError`].
     pub async fn checkpoint_now(&self) -> Result<(), ChangeError> {
         self.ensure_not_halted()?;
         let (done, written) = oneshot::channel();
@@ -542,12 +555,12 @@ impl Node {
         })
     }
 
-    /// Stops: no more proposals, a last checkpoint, everything on disk, the log marked clean. Handing
-    /// over the lead first is the caller's decision. Returns when nothing of the node is left; a second
-    /// call waits for the first.
+    /// Shuts down cleanly: stops accepting proposals, writes a final checkpoint, flushes the log and marks it
+    /// clean. It does not transfer leadership first. Returns once the node has fully stopped; a second call
+    /// waits for the first.
     ///
     /// # Errors
-    /// If the last writes failed. The node is stopped all the same.
+    /// If the final writes failed. The node has stopped regardless.
     pub async fn shutdown(&self) -> Result<(), ShutdownError> {
         let (done, outcome) = oneshot::channel();
         let is_requested = self.shared.stop.send(Stop::Clean(done)).is_ok();
@@ -556,8 +569,8 @@ impl Node {
         outcome
     }
 
-    /// Stops as a crash would, without a checkpoint and without the mark of a clean shutdown; for
-    /// tests. Returns when nothing of the node is left.
+    /// Simulates a crash by stopping without a checkpoint or a clean shutdown marker. Returns once the node
+    /// has fully stopped.
     pub async fn crash(&self) {
         let _ = self.shared.stop.send(Stop::Abort); // it may have stopped already
         self.wait_until_stopped().await;
@@ -565,7 +578,7 @@ impl Node {
 
     async fn wait_until_stopped(&self) {
         let mut stopped = self.shared.stopped.clone();
-        let _ = stopped.wait_for(|stopped| *stopped).await; // a panicked thread is gone too
+        let _ = stopped.wait_for(|stopped| *stopped).await; // an error means that the thread panicked, which also stops it
     }
 }
 

@@ -1,4 +1,4 @@
-//! Turns openraft's metrics into views, and lifts the fence of a node that may have forgotten entries.
+//! The observer task, which turns openraft's metrics and this crate's own state into [`View`]s.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
@@ -24,30 +24,32 @@ use crate::view::{PeerView, Role, Serving, View};
 use crate::warnings::Warnings;
 use crate::{NodeId, node_name};
 
-/// Changes closer together than this are shown as one.
+/// Minimum interval between views. Changes within it are coalesced.
 const MIN_INTERVAL: Duration = Duration::from_millis(1);
-/// While only the log grows, views are this far apart, or a tick if that is less. Each view wakes every task that watches, on other
-/// threads.
+/// Interval between views under steady load, or the tick if that is shorter. Each view wakes every
+/// subscriber, including those on other threads.
 const STEADY_INTERVAL: Duration = Duration::from_millis(20);
-/// That begins once the log has grown for this time under one leader. Without load, each change shows at once.
+/// Load counts as steady once the log has grown for this long under one leader. Otherwise each change is
+/// published immediately.
 const STEADY_AFTER: Duration = Duration::from_millis(500);
 
-/// A peer to which no connection can be made for so long is told as unreachable: a restart takes less.
+/// A peer is reported as unreachable once connections have failed for this long, which is longer than a
+/// restart takes.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 
-/// Tells a node under steady load from one whose state changes.
+/// Detects steady load, in which only the log indexes change.
 #[derive(Default)]
 struct SteadyLoadDetector {
     /// Term, leader and readiness.
     state: (u64, Option<NodeId>, bool),
     applied_index: u64,
-    /// When an entry was applied last, and since when all is steady (monotonic).
+    /// The monotonic time at which the applied index last changed.
     applied_at: Duration,
     steady_since: Duration,
 }
 
 impl SteadyLoadDetector {
-    /// Whether the next view can wait.
+    /// Records a view, and returns whether the load is steady.
     fn update(&mut self, view: &View, now: Duration) -> bool {
         if std::mem::replace(&mut self.applied_index, view.applied_index) != view.applied_index {
             self.applied_at = now;
@@ -61,32 +63,31 @@ impl SteadyLoadDetector {
     }
 }
 
-/// What a view is made of besides the metrics.
+/// The task that publishes views.
 pub(crate) struct Observer {
     pub(crate) node: NodeId,
     pub(crate) group: String,
     pub(crate) network: Arc<Network>,
-    /// A leader that heard no majority for this long is not ready.
+    /// A leader is not ready if no majority has acknowledged it for this long.
     pub(crate) lease: Duration,
-    /// Time makes a leader unready without anything happening, so look this often.
+    /// A lease expires without any event, so the view is also refreshed at this interval.
     pub(crate) tick: Duration,
     pub(crate) views: watch::Sender<View>,
-    /// The readiness that was published last: time ends it without any change in the view.
+    /// The readiness that was last published. It can expire while the view stays the same.
     pub(crate) was_ready: AtomicBool,
-    /// Where applying stopped, if it did.
+    /// Where and why applying stopped, if it has.
     pub(crate) halted: watch::Receiver<Option<Halted>>,
     pub(crate) warnings: Warnings,
     pub(crate) level: FeatureLevel,
-    /// Whether this node leaves the feature level alone while it leads.
+    /// Whether this node does not raise the feature level while it is the leader.
     pub(crate) holds_level: bool,
-    /// What applying waits for.
     pub(crate) blockers: Blockers,
     pub(crate) dead_leader_detector: Arc<DeadLeaderDetector>,
     pub(crate) log: LogReader,
 }
 
 impl Observer {
-    /// Publishes views until raft is gone, and then the reason for good.
+    /// Publishes views until openraft stops. The last view carries the reason.
     pub(crate) async fn run(self, raft: RaftHandle) {
         let (mut metrics, mut roles) = (raft.metrics(), raft.server_metrics());
         drop(raft);
@@ -114,7 +115,7 @@ impl Observer {
             tokio::select! {
                 biased;
                 changed = metrics.changed() => if changed.is_err() {
-                    // A panic in openraft's core takes the sender with it, without a last word.
+                    // A panic in openraft's core drops the sender without a final update.
                     let mut view = self.view(&metrics.borrow_and_update());
                     let reason = view.fatal.take().unwrap_or_else(|| "raft stopped unexpectedly".into());
                     view.fail(reason);
@@ -127,7 +128,7 @@ impl Observer {
         }
     }
 
-    /// Publishes what there is now.
+    /// Publishes the current state immediately.
     pub(crate) fn publish_now(&self, raft: &RaftHandle) {
         self.publish(self.view(&raft.metrics().borrow_watched()));
     }
@@ -140,7 +141,7 @@ impl Observer {
         }
         self.views.send_if_modified(|current| {
             self.log_changes(current, &view);
-            // What made it fatal first stays.
+            // Keep the first fatal error.
             let fatal = current.fatal.take();
             let changed = flipped || *current != view || fatal.is_some();
             *current = view;
@@ -171,7 +172,7 @@ impl Observer {
         let voters: Vec<NodeId> = metrics.membership_config.voter_ids().collect();
         let applied_own_term =
             metrics.last_applied.is_some_and(|applied| applied.leader_id.term == metrics.current_term);
-        // openraft names whoever its vote on disk was for, though that one may be long gone.
+        // openraft reports the leader from its stored vote, even if that leader is long gone.
         let silence_max = 2 * self.lease;
         let leader_gone = match role {
             Role::Leader => None,
@@ -193,7 +194,7 @@ impl Observer {
         let is_closed = self.network.fence() == Fence::Closed;
         let configs = metrics.membership_config.membership().get_joint_config();
         let acked_at = self.network.quorum_acked_at(metrics.current_term, configs);
-        // What openraft says may count a request that nobody has answered, see `quorum_acked_at`.
+        // openraft may count a request that got no response; see `quorum_acked_at`.
         let quorum_acked = acked_at.zip(metrics.last_quorum_acked).map(|(acked_at, acked)| {
             let instant = acked.into_inner().min(acked_at.instant);
             Timestamp { instant, ..acked_at }
@@ -205,7 +206,7 @@ impl Observer {
                 || blocked_reason.is_some()
                 || halted.is_some()
                 || fatal.is_some()
-                // Others may have elected another one by now, without regard to its lease.
+                // The other nodes may already have declared this one dead and ignored its lease.
                 || !self.network.is_connected_to_majority(&voters) =>
             {
                 Serving::No
@@ -219,7 +220,7 @@ impl Observer {
             },
             None => Serving::No,
         };
-        // raft counts what was passed over as applied.
+        // openraft counts the entries that a halted node skipped as applied.
         let applied_index =
             halted.as_ref().map_or_else(|| index(&metrics.last_applied), |halted| halted.applied_index);
         let members = metrics.membership_config.nodes().map(|(id, _)| *id);

@@ -1,4 +1,4 @@
-//! Calls from the application on other nodes.
+//! The application's handler for calls from other nodes.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -10,14 +10,14 @@ use crate::NodeId;
 /// A boxed future.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Answers calls from the application on other nodes.
+/// Handles calls from the application on other nodes.
 pub trait PeerHandler: Send + Sync + 'static {
-    /// Called on the node's own thread: what takes long belongs on another runtime. The future may be
-    /// dropped when the caller hangs up.
+    /// Starts one call. This runs on the Raft thread, so slow work belongs on another runtime. The future may
+    /// be dropped if the caller disconnects.
     ///
-    /// The calls of one connection are made here in the order in which they arrive, each before the next one is read, while
-    /// the futures run side by side: whoever needs the order takes it before returning the future. For
-    /// [`crate::Node::call_ordered`] that order holds across connections too: once a call came over a new one, no more are
-    /// taken from the old one.
+    /// The calls on a connection are started in arrival order, each before the next is read, but their
+    /// futures run concurrently. A handler that depends on the order must record it before returning the
+    /// future. For [`crate::Node::call_ordered`] the order also holds across reconnects: once a call has
+    /// arrived on a new connection, no more are accepted from the old one.
     fn call(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes>;
 }

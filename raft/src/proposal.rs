@@ -1,24 +1,24 @@
-//! What is to be agreed on, and what is told of it when it is.
+//! Proposals and their receipts.
 
 use bytes::{Bytes, BytesMut};
 use store::EFFECT_OVERHEAD_BYTES;
 
 use crate::state::apply::Reply;
 
-/// What is to be agreed on, in one entry: messages and what they change. May be merged with others into one entry.
+/// Messages and effects that are committed atomically. Several proposals may be merged into one entry.
 #[derive(Clone, Debug, Default)]
 pub struct Proposal {
-    /// Units of the log's stored layout, one after the other, without offsets.
+    /// Concatenated units in their stored layout, with the offsets not yet filled in.
     pub units: BytesMut,
-    /// How many they are.
+    /// The number of units.
     pub unit_count: u32,
-    /// What changes with them, in order: records of the application.
+    /// The application's records of the state changes that go with the units, in order.
     pub effects: Vec<Bytes>,
-    /// How much of the remaining space it may use when the disk is full.
+    /// How much of the remaining space the proposal may use when the disk is full.
     pub priority: Priority,
 }
 
-/// Decides which proposals are refused first when the log cannot allocate its next segment.
+/// Determines which proposals are rejected first when the log cannot allocate its next segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Priority {
     /// Must leave the bytes that the application has reserved with `Node::set_reserved_bytes`.
@@ -26,49 +26,49 @@ pub enum Priority {
     Normal,
     /// Releases what pins an old segment, and may use the reserved bytes.
     Release,
-    /// A small command that lets old segments be dropped. Refused last.
+    /// A small command that lets old segments be deleted. Rejected last.
     Control,
 }
 
 impl Proposal {
-    /// `count` units that change nothing else.
+    /// A proposal of `count` units and no effects.
     pub fn units(units: BytesMut, count: u32) -> Self {
         Self { units, unit_count: count, ..Self::default() }
     }
 
-    /// One effect without units.
+    /// A proposal of one effect and no units.
     pub fn command(record: impl Into<Bytes>) -> Self {
         Self::default().with_effect(record)
     }
 
-    /// The same with one more effect.
+    /// Adds an effect.
     #[must_use]
     pub fn with_effect(mut self, record: impl Into<Bytes>) -> Self {
         self.effects.push(record.into());
         self
     }
 
-    /// The same with another priority.
+    /// Sets the priority.
     #[must_use]
     pub fn with_priority(mut self, priority: Priority) -> Self {
         self.priority = priority;
         self
     }
 
-    /// Payload bytes that it takes in an entry, at most.
+    /// An upper bound on the payload bytes that the proposal adds to an entry.
     pub(crate) fn bytes(&self) -> usize {
         let effects = self.effects.iter().map(|record| record.len() + EFFECT_OVERHEAD_BYTES);
         self.units.len() + effects.sum::<usize>()
     }
 }
 
-/// A proposal that is committed and applied here.
+/// The result of a proposal that is committed and applied on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Receipt {
     /// Term of the entry.
     pub term: u64,
     /// Log index of the entry.
     pub log_index: u64,
-    /// What applying gave, for this proposal's own units only.
+    /// This proposal's share of the result of applying the entry.
     pub reply: Reply,
 }

@@ -1,10 +1,14 @@
-//! Proposals of many callers become entries: one task takes what waits, merges it into one entry, and hands that to raft. It
-//! waits for more only while entries are on the way: for a moment, until one of them is done, or until what waits fills one.
+//! The proposer, which batches proposals from many callers into log entries.
 //!
-//! What raft refuses for want of a lease goes again, unless something younger is stored: see [`crate::in_flight`].
+//! A single task drains the queue, merges the proposals into one entry and submits it to openraft. With
+//! nothing in flight it does so immediately. Otherwise it waits briefly, or until an entry completes, or
+//! until the queue holds a full entry.
 //!
-//! Bounds, all ours, because raft counts messages and not bytes: bytes waiting or on the way, entries on
-//! the way, bytes and proposals of one entry.
+//! An entry that openraft rejects because the lease has lapsed is retried, unless a later entry was stored in
+//! the meantime; see [`crate::in_flight`].
+//!
+//! openraft limits only the number of messages, so the other limits are enforced here: bytes queued or in
+//! flight, entries in flight, and bytes and proposals per entry.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,71 +32,74 @@ use crate::state::state_machine::RaftHandle;
 use crate::types::{Callback, CommittedLeaderId, EntryParts, PartsSlot, Proposed, TypeConfig};
 use crate::view::View;
 
-/// Payload bytes that may wait or be on the way.
+/// Maximum payload bytes that are queued or in flight.
 pub(crate) const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
-/// Room that proposals leave to Raft's own entries when the log has no next segment.
+/// Space reserved for Raft's own entries when the log cannot allocate another segment.
 const RAFT_RESERVED_BYTES: u64 = 8 << 10;
-/// Further room that only proposals of [`Priority::Control`] may use.
+/// Additional space reserved for proposals with [`Priority::Control`].
 const CONTROL_RESERVED_BYTES: u64 = 8 << 10;
-/// Entries on the way that are not full, beside the first.
+/// Maximum number of partly filled entries in flight, in addition to the first.
 const SMALL_ENTRIES_MAX: usize = 8;
-/// At least between two of them while one is on the way. Each entry costs the same work at every node, however little is in it, and is
-/// no sooner done than the one before, since one sync takes all that was written before it. Where nodes are far from each
-/// other more of them are on the way.
+/// Minimum interval between partly filled entries while another entry is in flight. Every entry has a fixed
+/// cost on each node, and sending them closer together gains nothing, since one fsync covers everything
+/// written before it. The higher the network latency, the more of them are in flight.
 const SMALL_ENTRY_INTERVAL_MIN: Duration = Duration::from_millis(1);
-/// They are as far apart as this node needs to get one onto its disk, but no further than this: the followers may be faster.
+/// The interval follows this node's append time, but is capped at this value because the followers may be
+/// faster.
 const SMALL_ENTRY_INTERVAL_MAX: Duration = Duration::from_millis(5);
-/// Entries on the way beyond these, all full: what a slow disk or a far follower needs to be kept busy.
+/// Maximum number of full entries in flight, in addition to those above. It is enough to keep a slow disk or
+/// a distant follower busy.
 const FULL_ENTRIES_MAX: usize = 60;
-/// Proposals that may wait.
+/// Maximum number of queued proposals.
 const QUEUE_CAPACITY: usize = 64 << 10;
-/// An entry takes no further proposal once it has this many payload bytes.
+/// Proposals are merged into an entry up to this payload size.
 const ENTRY_BYTES_TARGET: usize = 256 << 10;
-/// Proposals of one entry.
+/// Maximum number of proposals per entry.
 const ENTRY_PROPOSALS_MAX: usize = 512;
-/// A refused proposal was not appended, and is tried again after this pause.
+/// Delay before retrying an entry that openraft rejected without appending it.
 const RETRY_INTERVAL: Duration = Duration::from_millis(3);
-/// A leader whose lease ran out, or that hands over, is either confirmed or replaced within this time.
+/// A leader whose lease has lapsed, or that is transferring leadership, is either confirmed or replaced
+/// within this time.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Outcome = Result<Receipt, ProposeError>;
 
-/// Takes proposals. Clones feed the same task.
+/// The sending side of the proposal queue. Clones feed the same task.
 #[derive(Clone)]
 pub(crate) struct Proposer {
     queue: mpsc::Sender<QueuedProposal>,
     bytes: Arc<Semaphore>,
     queued_bytes: Arc<QueuedBytes>,
     entry_bytes_max: usize,
-    /// Room that proposals of [`Priority::Normal`] leave to the others.
+    /// Space that proposals with [`Priority::Normal`] must leave for the others.
     reserved_bytes: Arc<AtomicU64>,
     /// The commitlog offset at which the disk is expected to run out; 0 if that is unknown or far away.
     capacity_end: Arc<AtomicU64>,
 }
 
-/// Payload bytes in the queue, and whom to wake once they fill an entry.
+/// The payload bytes in the queue, with a notification for when they fill an entry.
 #[derive(Default)]
 struct QueuedBytes {
     bytes: AtomicUsize,
     entry_filled: Notify,
 }
 
-/// One proposal in the queue.
+/// A proposal in the queue.
 struct QueuedProposal {
     content: Content,
-    /// The term in which the caller decided; in another one the proposal is refused.
+    /// The term in which it was queued. It is rejected in any other term.
     term: u64,
     caller: Caller,
 }
 
 enum Content {
-    /// May be merged with others.
+    /// Can be merged with other proposals.
     Mergeable(Proposal),
-    /// An entry of its own, in a group whose members do not all know effects.
+    /// Needs its own entry, because not every member supports effects yet.
     Command(Bytes),
 }
 
-/// Who waits for a proposal. Dropped unanswered, the outcome is unknown.
+/// The caller of a proposal. If this is dropped without a response, the caller sees an unknown outcome.
 struct Caller {
     responder: oneshot::Sender<Outcome>,
     unit_count: u32,
@@ -100,7 +107,7 @@ struct Caller {
     _bytes: OwnedSemaphorePermit,
 }
 
-/// Proposals that become one entry.
+/// The proposals that make up one entry.
 struct Batch {
     term: u64,
     proposed: Proposed,
@@ -119,7 +126,7 @@ impl Content {
 }
 
 impl Proposer {
-    /// A proposer and the queue its task works on.
+    /// Creates a proposer and the queue to pass to [`run`].
     pub(crate) fn new(entry_bytes_max: usize) -> (Self, Queue) {
         let (queue, receiver) = mpsc::channel(QUEUE_CAPACITY);
         let bytes = Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX));
@@ -150,14 +157,14 @@ impl Proposer {
         self.capacity_end.store(end.unwrap_or(0), Ordering::Relaxed);
     }
 
-    /// The room that a proposal can expect in a log whose end `appended` returns; `None` if there is no limit. An estimate must not
-    /// refuse what would free the disk.
+    /// The space that a proposal can expect in a log whose end `appended` returns, or `None` if there is no
+    /// limit. This is only an estimate, so it never applies to the proposals that free disk space.
     pub(crate) fn expected_space(&self, priority: Priority, appended: impl FnOnce() -> u64) -> Option<u64> {
         let end = self.capacity_end.load(Ordering::Relaxed);
         (end != 0 && priority == Priority::Normal).then(|| end.saturating_sub(appended()))
     }
 
-    /// The room that a proposal must leave free when the log has no next segment.
+    /// The space that a proposal must leave free when the log cannot allocate another segment.
     fn space_to_reserve(&self, priority: Priority) -> u64 {
         let for_others = match priority {
             Priority::Normal => CONTROL_RESERVED_BYTES + self.reserved_bytes.load(Ordering::Relaxed),
@@ -167,8 +174,8 @@ impl Proposer {
         RAFT_RESERVED_BYTES + for_others
     }
 
-    /// Puts a proposal into the queue, in the order of calls; the receiver hears of it. `required_term` is the term
-    /// in which the caller decided on it, where that matters.
+    /// Queues a proposal in call order, and returns a receiver for its outcome. If `required_term` is given,
+    /// the proposal is rejected in any other term.
     pub(crate) fn propose(
         &self,
         proposal: Proposal,
@@ -201,7 +208,7 @@ impl Proposer {
         let permit =
             Arc::clone(&self.bytes).try_acquire_many_owned(permits).map_err(|_| ProposeError::Overloaded)?;
         if let Some(left) = space_left {
-            // With what heads, pads and the rest of a segment take at most.
+            // Add half again as an upper bound for headers, padding and the unused end of a segment.
             let in_flight_bytes = IN_FLIGHT_BYTES_MAX.saturating_sub(self.bytes.available_permits()) as u64;
             let needed = in_flight_bytes + in_flight_bytes / 2 + self.space_to_reserve(priority);
             if needed > left {
@@ -222,7 +229,7 @@ impl Proposer {
     }
 }
 
-/// What is said of a proposal in a group of this feature level.
+/// Converts a proposal into the form that the group's feature level allows.
 fn content_at(mut proposal: Proposal, level: u16) -> Result<Content, ProposeError> {
     if level >= EFFECTS_SINCE || proposal.effects.is_empty() {
         return Ok(Content::Mergeable(proposal));
@@ -235,7 +242,7 @@ fn content_at(mut proposal: Proposal, level: u16) -> Result<Content, ProposeErro
     }
 }
 
-/// The task's end of the queue.
+/// The receiving side of the proposal queue.
 pub(crate) struct Queue {
     receiver: mpsc::Receiver<QueuedProposal>,
     queued_bytes: Arc<QueuedBytes>,
@@ -253,7 +260,7 @@ impl QueuedBytes {
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Returns once what waits fills an entry.
+    /// Waits until the queued proposals fill an entry.
     async fn wait_for_full_entry(&self) {
         while self.bytes.load(Ordering::Relaxed) < ENTRY_BYTES_TARGET {
             self.entry_filled.notified().await;
@@ -275,12 +282,12 @@ impl Queue {
     }
 }
 
-/// How many entries may be on the way.
+/// Limits and paces the entries in flight.
 struct Window {
     first: Arc<Semaphore>,
     small: Arc<Semaphore>,
     full: Arc<Semaphore>,
-    /// When there was room for an entry last.
+    /// When the last permit was granted.
     last_acquired: Instant,
 }
 
@@ -295,8 +302,8 @@ impl Window {
         }
     }
 
-    /// Room for one more entry: at once if none is on the way, else after a moment, or as soon as that one is done or a full one
-    /// can be made.
+    /// Waits for a permit for one more entry. It is granted immediately if no entry is in flight, and
+    /// otherwise after a short interval, when the first entry completes, or when a full entry is queued.
     async fn acquire(&mut self, queued_bytes: &QueuedBytes, append_time: Duration) -> OwnedSemaphorePermit {
         let small = async {
             sleep_until(
@@ -321,7 +328,7 @@ impl Window {
     }
 }
 
-/// What openraft has and what it refused, for the task and for the answers that come meanwhile.
+/// The pending and rejected entries, shared between the task and the completion callbacks.
 #[derive(Default)]
 struct Submissions {
     in_flight: Mutex<InFlight<Batch>>,
@@ -334,7 +341,7 @@ impl Submissions {
     }
 }
 
-/// The place of one entry in the order in which openraft gets them. Dropped, the entry has ended.
+/// An entry's position in the submission order. Dropping it marks the entry as completed.
 struct Ticket {
     number: u64,
     submissions: Arc<Submissions>,
@@ -346,7 +353,7 @@ impl Ticket {
         Self { number, submissions: Arc::clone(submissions) }
     }
 
-    /// The entry was not appended.
+    /// Holds the batch for a retry, since it was not appended.
     fn reject(self, batch: Batch) {
         self.submissions.lock().reject(self.number, batch);
         self.submissions.rejected.notify_one();
@@ -359,14 +366,14 @@ impl Drop for Ticket {
     }
 }
 
-/// Turns the queue into entries until the node stops.
+/// Turns queued proposals into entries until the node stops.
 pub(crate) async fn run(mut queue: Queue, raft: RaftHandle, views: watch::Receiver<View>, log: LogReader) {
     let mut window = Window::new();
     let queued_bytes = Arc::clone(&queue.queued_bytes);
-    let submissions = Arc::<Submissions>::default(); // at most as many entries as the window has room for
+    let submissions = Arc::<Submissions>::default(); // bounded by the window
     let mut carried_over: Option<QueuedProposal> = None;
     loop {
-        // What raft refused goes before anything younger, or not at all.
+        // Rejected entries are retried before any new ones, or not at all.
         if submissions.lock().has_rejected() {
             sleep(RETRY_INTERVAL).await;
             let retries = take_retries(&submissions, &views.borrow());
@@ -402,7 +409,8 @@ pub(crate) async fn run(mut queue: Queue, raft: RaftHandle, views: watch::Receiv
     }
 }
 
-/// Refused batches that may go again now, in their old order. Those that may not are answered.
+/// Takes the rejected batches that can be retried now, in their original order, and fails those that never
+/// can.
 fn take_retries(submissions: &Submissions, view: &View) -> Vec<Batch> {
     let mut in_flight = submissions.lock();
     in_flight.retain(|batch| keep_if_retryable(batch, view));
@@ -410,7 +418,7 @@ fn take_retries(submissions: &Submissions, view: &View) -> Vec<Batch> {
     released.filter_map(|Released { entry, is_overtaken }| entry.unless_overtaken(is_overtaken)).collect()
 }
 
-/// Builds one entry from what waits; what does not fit is held back for the next.
+/// Builds one entry from the queue. The first proposal that does not fit is left in `carried_over`.
 fn build_batch(
     first: QueuedProposal,
     queue: &mut Queue,
@@ -449,12 +457,12 @@ fn build_batch(
     Batch { term, proposed, callers, retry_deadline, permit }
 }
 
-/// Puts a proposal behind those that are in `parts`, which have `count` units.
+/// Appends a proposal to `parts`, and adds its units to `count`.
 fn merge(parts: &mut EntryParts, count: &mut u32, proposal: Proposal) {
     for record in &proposal.effects {
         parts.effects.push(*count, proposal.unit_count, record);
     }
-    // By their bytes and not by what is said of them: the log counts them, and refuses a wrong count.
+    // Go by the bytes and not by `unit_count`. The log counts the units itself, and rejects a mismatch.
     if !proposal.units.is_empty() {
         parts.units.push(proposal.units);
     }
@@ -462,7 +470,7 @@ fn merge(parts: &mut EntryParts, count: &mut u32, proposal: Proposal) {
 }
 
 impl Batch {
-    /// A refused batch that may go again. Messages may not if a younger entry is stored: they would be behind it.
+    /// Fails a rejected batch of messages if a later entry may be stored, since a retry would reorder them.
     fn unless_overtaken(self, is_overtaken: bool) -> Option<Self> {
         let has_units = matches!(self.proposed, Proposed::Units { count: 1.., .. });
         if is_overtaken && has_units {
@@ -473,7 +481,7 @@ impl Batch {
     }
 }
 
-/// A refused batch, if somebody still waits for it and this node still leads its term.
+/// Keeps a rejected batch if a caller is still waiting and this node is still the leader of its term.
 fn keep_if_retryable(mut batch: Batch, view: &View) -> Option<Batch> {
     if batch.callers.iter().all(|caller| caller.responder.is_closed()) {
         return None;
@@ -496,7 +504,8 @@ fn fail_all(callers: impl IntoIterator<Item = Caller>, error: &ProposeError) {
     }
 }
 
-/// Hands a batch to raft, unless something older is held back: then so is this one. `Err` if raft is stopped.
+/// Submits a batch to openraft, or holds it back if an older batch is waiting for a retry. Fails if Raft has
+/// stopped.
 async fn submit(raft: &RaftHandle, batch: Batch, submissions: &Arc<Submissions>) -> Result<(), ()> {
     let has_rejected = submissions.lock().has_rejected();
     let ticket = Ticket::next(submissions);
@@ -507,12 +516,12 @@ async fn submit(raft: &RaftHandle, batch: Batch, submissions: &Arc<Submissions>)
     let term = batch.term;
     let proposed = batch.proposed.clone();
     let callback = Callback::new(move |result| complete(batch, result, ticket));
-    // If raft is stopped the answer is dropped unasked, and with it the callers' senders.
+    // If Raft has stopped, the callback is dropped without being called, and so are the callers' senders.
     let leader = CommittedLeaderId::new(term);
     raft.write(proposed).with_leader(leader).responder(callback).await.map_err(drop)
 }
 
-/// Splits the outcome of an entry among its callers.
+/// Distributes the result of an entry to its callers.
 fn complete(batch: Batch, result: ClientWriteResult<TypeConfig>, ticket: Ticket) {
     match result {
         Ok(response) => {
@@ -530,7 +539,7 @@ fn complete(batch: Batch, result: ClientWriteResult<TypeConfig>, ticket: Ticket)
         }
         Err(ClientWriteError::ForwardToLeader(forward)) => match forward.reason {
             ForwardReason::LeaseExpired | ForwardReason::LeadershipTransfer => {
-                // Not appended, so nothing was taken out of the batch: it can go again.
+                // The entry was not appended, so the batch still has its payload and can be retried.
                 ticket.reject(batch);
             }
             ForwardReason::NotLeader => {

@@ -1,8 +1,9 @@
-//! A node's life: opens everything, runs it on one single-threaded runtime, and takes it apart again.
+//! Node startup and shutdown.
 //!
-//! Log, raft, proposer and peer sockets share the thread on purpose: one entry's way through them then
-//! needs no locks held apart and no wake-up of another thread but the flusher's. The runtime is the node's own
-//! ([`run`]), and all of it ends with that, or its caller's ([`run_on_current_runtime`]), where a group of tasks does the same.
+//! The log, openraft, the proposer and the peer sockets deliberately share one thread, so an entry passes
+//! through them without lock contention and wakes no thread except the flusher. The node either owns its
+//! runtime ([`run`]), and its tasks end with that runtime, or it uses the caller's
+//! ([`run_on_current_runtime`]), and a task group ends them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,10 +44,10 @@ use crate::types::initial_members;
 use crate::view::View;
 use crate::warnings::Warnings;
 
-/// The last checkpoint of a shutdown may take this long; without it the next start only has more to do.
+/// Timeout for the checkpoint at shutdown. Without that checkpoint, the next start just has more to replay.
 const FINAL_CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Runs a node on this thread until it is told to stop. Says on `started` how the start went.
+/// Runs a node on this thread until it is told to stop. Sends the result of the startup to `started`.
 pub(crate) fn run(
     config: NodeConfig,
     platform: &Platform,
@@ -58,29 +59,28 @@ pub(crate) fn run(
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            let _ = started.send(Err(StartError::Thread(error))); // the starter waits for this
+            let _ = started.send(Err(StartError::Thread(error))); // the caller is waiting for this
             return;
         }
     };
     let running = runtime.block_on(start(config, platform, apply, handler, stopped));
     match running {
         Err(error) => {
-            let _ = started.send(Err(error)); // the starter waits for this
+            let _ = started.send(Err(error)); // the caller is waiting for this
         }
         Ok((shared, running)) => {
-            let _ = started.send(Ok(shared)); // without a starter the channel to stop is closed
+            let _ = started.send(Ok(shared)); // if the caller is gone, this closes the stop channel
             let RunningNode { raft, files, stop, writer, checkpointer } = running;
             let shutdown = runtime.block_on(run_until_stopped(&raft, &files, stop));
             drop((raft, writer));
-            // Every task, and with them every use of the log.
+            // Dropping the runtime ends every task that uses the log.
             drop(runtime);
             finish(shutdown, files, checkpointer);
         }
     }
 }
 
-/// Starts a node on the caller's runtime, where it runs until it is told to stop. `stopped` becomes true when nothing of it
-/// is left.
+/// Starts a node on the caller's runtime. `stopped` becomes true once the node has fully stopped.
 pub(crate) async fn run_on_current_runtime(
     config: NodeConfig,
     platform: Platform,
@@ -108,10 +108,11 @@ pub(crate) async fn run_on_current_runtime(
     Ok(shared)
 }
 
-/// How a stop goes so far, and who wants to know; `None` if it is as a crash would be.
+/// The response channel and the result so far of a clean shutdown. `None` if the node stops as if it had
+/// crashed.
 type CleanShutdown = Option<(oneshot::Sender<Result<(), ShutdownError>>, Result<(), ShutdownError>)>;
 
-/// What remains to be done when no task is left.
+/// Completes the shutdown after all tasks have ended.
 fn finish(shutdown: CleanShutdown, files: Arc<Files>, checkpointer: Worker) {
     let is_written = checkpointer.join();
     if let Some((done, mut outcome)) = shutdown {
@@ -120,11 +121,11 @@ fn finish(shutdown: CleanShutdown, files: Arc<Files>, checkpointer: Worker) {
             outcome = Err(ShutdownError("the checkpoint thread panicked".into()));
         }
         drop(files);
-        let _ = done.send(outcome); // whoever asked may be gone
+        let _ = done.send(outcome); // the caller may be gone
     }
 }
 
-/// Returns once openraft's metrics tell what the disk told it; before, they are empty.
+/// Waits until openraft's metrics reflect the stored vote. They are empty at first.
 async fn wait_for_initial_metrics(raft: &RaftHandle, voted_term: u64) {
     let mut metrics = raft.metrics();
     loop {
@@ -132,14 +133,14 @@ async fn wait_for_initial_metrics(raft: &RaftHandle, voted_term: u64) {
             let metrics_now = metrics.borrow_and_update();
             metrics_now.current_term >= voted_term || metrics_now.running_state.is_err()
         };
-        // An error says that the core is gone, of which the observer tells.
+        // An error means that the core has stopped, which the observer reports.
         if is_loaded || metrics.changed().await.is_err() {
             return;
         }
     }
 }
 
-/// What a started node consists of.
+/// The parts of a running node that its shutdown needs.
 struct RunningNode {
     raft: RaftHandle,
     files: Arc<Files>,
@@ -157,7 +158,8 @@ async fn start(
 ) -> Result<(Shared, RunningNode), StartError> {
     let listen = config.listen;
     let (files, recovery) = Files::open(&config, platform)?;
-    // Not before there is somebody to answer: whoever looks for this node is to know at once that it is not there yet.
+    // Listen only after recovery, so that a probe gets a refused connection immediately instead of timing
+    // out.
     let listener =
         platform.net.listen(listen).await.map_err(|source| StartError::Listen { addr: listen, source })?;
     let local_addr = listener.local_addr();
@@ -242,19 +244,19 @@ async fn start(
     Ok((shared, RunningNode { raft, files, stop, writer, checkpointer }))
 }
 
-/// What this node's directory tells of its past, when it starts.
+/// The state of the directory at startup.
 struct StartupState {
     directory_state: DirectoryState,
-    /// It may have forgotten entries that it once acknowledged.
+    /// Whether it may have lost entries that it had acknowledged.
     may_have_lost_entries: bool,
-    /// It has neither an entry nor a vote.
+    /// Whether it has neither an entry nor a vote.
     is_new: bool,
 }
 
 impl StartupState {
     fn of(config: &NodeConfig, files: &Files, is_log_empty: bool, may_have_lost_entries: bool) -> Self {
         let has_voted = files.vote().is_some();
-        // An empty log beside a vote: the log was taken away, with all it had promised.
+        // A vote without a log means that the log was deleted, along with every entry it had acknowledged.
         let lost_log = is_log_empty && has_voted && config.members.len() > 1;
         Self {
             directory_state: files.directory_state(),
@@ -263,12 +265,12 @@ impl StartupState {
         }
     }
 
-    /// Whether it neither votes nor campaigns before it has heard of the others.
+    /// Whether the node starts fenced.
     fn is_fenced(&self) -> bool {
         self.may_have_lost_entries || self.directory_state != DirectoryState::Intact
     }
 
-    /// What a person should know of a fence that stands at the start; a new directory is not a surprise.
+    /// The alarm for a node that starts fenced. A new directory is expected, and raises none.
     fn fence_reason(&self) -> Option<&'static str> {
         match self.directory_state {
             DirectoryState::RolledBack => Some(
@@ -284,7 +286,7 @@ impl StartupState {
     }
 }
 
-/// openraft over the log and the state, as configured. It does nothing yet.
+/// Builds the openraft instance, without starting it.
 async fn build_raft(
     config: &NodeConfig,
     network: &Arc<Network>,
@@ -307,7 +309,7 @@ async fn build_raft(
         .map_err(|error| StartError::Raft(error.to_string()))
 }
 
-/// What the tasks of a node work with.
+/// The handles from which a node's background tasks are built.
 struct NodeContext {
     config: NodeConfig,
     platform: Platform,
@@ -320,7 +322,7 @@ struct NodeContext {
 }
 
 impl NodeContext {
-    /// Starts what goes on with the recovery once damaged entries are mended.
+    /// Spawns the recovery steps that are waiting for damaged entries to be repaired.
     fn finish_recovery(&self, is_pending: bool, damage: DamageMarker) {
         if is_pending {
             spawn(finish_restoring(self.raft.clone(), Arc::clone(&self.files)));
@@ -330,7 +332,7 @@ impl NodeContext {
         }
     }
 
-    /// Starts the elections that openraft does not begin by itself.
+    /// Spawns the dead leader detector and the slow-vote election.
     fn spawn_election_tasks(&self) -> Arc<DeadLeaderDetector> {
         let response_timeout = Duration::from_millis(self.config.timing.election_timeout_ms_min);
         let detector = Arc::new(DeadLeaderDetector::new(dead_leader::DetectorContext {
@@ -356,7 +358,7 @@ impl NodeContext {
         detector
     }
 
-    /// Starts the task that publishes views.
+    /// Spawns the task that publishes views.
     fn spawn_observer(&self, views: watch::Sender<View>, detector: Arc<DeadLeaderDetector>) {
         let observer = Observer {
             node: self.config.node_id,
@@ -374,12 +376,13 @@ impl NodeContext {
             dead_leader_detector: detector,
             log: self.files.reader().clone(),
         };
-        // Before anybody can look: a view without anything in it would tell of a term that went back.
+        // Publish before anyone can subscribe, because the default view would look like a term that went
+        // backward.
         observer.publish_now(&self.raft);
         spawn(observer.run(self.raft.clone()));
     }
 
-    /// Starts what follows from entries that cannot be applied or read: the lead goes to another node, or the log is given up.
+    /// Spawns the tasks that step down or discard the log when entries cannot be read or applied.
     fn spawn_damage_handlers(&self) {
         let (network, raft) = (|| Arc::clone(&self.network), || self.raft.clone());
         let (blockers, reader) = (self.files.blockers().clone(), self.files.reader().clone());
@@ -388,7 +391,8 @@ impl NodeContext {
         spawn(refill(Arc::clone(&self.files), network(), raft(), self.halted.clone()));
     }
 
-    /// Founds the group if that is for this node alone to do, and starts what keeps its place in it.
+    /// Bootstraps a single-node group, and spawns the tasks that manage the fence, the peer records and the
+    /// membership.
     async fn start_membership(&self, startup: &StartupState) -> Result<(), StartError> {
         let (group, node) = (&self.config.group, self.config.node_id);
         let members: BTreeSet<_> = self.config.members.keys().copied().collect();
@@ -406,7 +410,7 @@ impl NodeContext {
             let initialized = self.raft.initialize(initial_members(members.clone())).await;
             initialized.map_err(|error| StartError::Raft(error.to_string()))?;
         } else if self.files.group_id().is_none() && self.config.bootstrap && members.len() == 1 {
-            // Its identity was lost, and there is nobody else who would know.
+            // The identity file was lost, and there is no peer to learn the group id from.
             self.files.join_group(new_group_id(), 1).map_err(identity_error)?;
         }
         spawn(record_peer_progress(Arc::clone(&self.network), Arc::clone(&self.files), self.raft.clone()));
@@ -439,7 +443,7 @@ fn identity_error(source: std::io::Error) -> StartError {
     StartError::File { what: "the identity of this directory".into(), source }
 }
 
-/// Runs until told to stop. `Some` if the stop is to be a clean one, with how it went so far.
+/// Runs until told to stop. For a clean shutdown, returns its result so far.
 async fn run_until_stopped(
     raft: &RaftHandle,
     files: &Files,
@@ -449,7 +453,7 @@ async fn run_until_stopped(
         None | Some(Stop::Abort) => return None,
         Some(Stop::Clean(done)) => done,
     };
-    // A disk that fails meanwhile may keep raft from ever ending.
+    // A failing disk can block a clean shutdown forever, so it can still be aborted.
     let abort = async {
         while let Some(stop) = stop.recv().await {
             if matches!(stop, Stop::Abort) {
@@ -471,17 +475,17 @@ async fn shut_down_cleanly(raft: &RaftHandle, files: &Files) -> Result<(), Shutd
         machine.checkpoint_now(written);
         Box::pin(async {})
     });
-    // Who applies waits for something that may never come.
+    // A blocked state machine is waiting for a repair that may never come, so skip the checkpoint.
     let requested = match files.blockers().describe() {
         Some(_) => Ok(()),
         None => match tokio::time::timeout(FINAL_CHECKPOINT_TIMEOUT, request).await {
             Ok(requested) => requested,
-            Err(_) => Ok(()), // nothing comes of it below
+            Err(_) => Ok(()), // reported by the second timeout below
         },
     };
     let outcome = match requested {
         Ok(()) if files.blockers().describe().is_some() => Ok(()),
-        // It stopped for a reason of its own, which everybody has seen.
+        // Raft had already stopped, and its reason has been published.
         Err(fatal) => Err(ShutdownError(fatal.to_string())),
         Ok(()) => match tokio::time::timeout(FINAL_CHECKPOINT_TIMEOUT, checkpoint).await {
             Ok(Ok(outcome)) => outcome.map_err(|error| ShutdownError(error.to_string())),

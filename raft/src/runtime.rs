@@ -1,5 +1,6 @@
-//! tokio for openraft, with three things of our own: what openraft spawns belongs to the node that it works for, its
-//! randomness comes from `platform`, and its watch channels wake in order.
+//! The async runtime for openraft. It is tokio with three changes that make simulations deterministic:
+//! spawned tasks belong to their node, randomness comes from `platform`, and watch channels wake their
+//! receivers in order.
 
 use std::future::Future;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::watch::OrderedWatch;
 
 type Seedable = DeterministicRng<TokioRuntime>;
 
-/// The runtime that openraft sees.
+/// openraft's runtime.
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 
@@ -64,7 +65,8 @@ impl AsyncRuntime for Runtime {
         TokioRuntime::is_panic(join_error)
     }
 
-    /// A new one at each call, for openraft draws an election timeout now and then and nothing else.
+    /// Creates a new generator on each call, which is cheap enough because openraft only draws election
+    /// timeouts.
     fn thread_rng() -> Self::ThreadLocalRng {
         let scope = Seedable::scope(platform::random_seed(), async { Seedable::thread_rng() });
         scope.now_or_never().expect("it waits for nothing")

@@ -1,4 +1,4 @@
-//! What all handles of a running node have in common, and how it is told to stop.
+//! The state shared by all handles to a node, and the stop command.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -15,15 +15,15 @@ use crate::proposer::Proposer;
 use crate::state::state_machine::{Halted, RaftHandle, SnapshotBoundary};
 use crate::view::View;
 
-/// How a node is told to stop.
+/// A command to stop the node.
 pub(crate) enum Stop {
-    /// With a checkpoint and the mark of a clean shutdown; the sender hears how it went.
+    /// Write a checkpoint and the clean shutdown marker, and report the result.
     Clean(oneshot::Sender<Result<(), ShutdownError>>),
-    /// As a crash would.
+    /// Stop as if the process had crashed.
     Abort,
 }
 
-/// What all handles have in common.
+/// The state behind every [`crate::Node`] handle.
 pub(crate) struct Shared {
     pub(crate) node: NodeId,
     pub(crate) raft: RaftHandle,
@@ -36,6 +36,6 @@ pub(crate) struct Shared {
     pub(crate) halted: watch::Receiver<Option<Halted>>,
     pub(crate) local_addr: SocketAddr,
     pub(crate) stop: mpsc::UnboundedSender<Stop>,
-    /// Becomes true when the thread holds nothing any more.
+    /// Becomes true once the node has released all of its resources.
     pub(crate) stopped: watch::Receiver<bool>,
 }

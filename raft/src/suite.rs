@@ -1,4 +1,4 @@
-//! openraft's own storage suite over the real log, and what it does not ask.
+//! Runs openraft's storage test suite against the commitlog, and provides the golden file helper.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! When something happened, by all clocks of the machine.
+//! Timestamps taken from all of the machine's clocks.
 //!
-//! A timeout on one clock proves nothing about time elsewhere: while a virtual machine is suspended, or its hypervisor
-//! stops it, its monotonic clock may stand still, and the others elect another leader meanwhile. Mostly one of its clocks
-//! shows it afterwards, so the clock that says most counts.
+//! One clock is not enough to tell whether a lease has expired. While a virtual machine is suspended, its
+//! monotonic clock may stop, and the other nodes elect a new leader in the meantime. Usually at least one
+//! clock shows the gap afterward, so elapsed time is the maximum over all of them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use platform::mutants::is_active;
 
 use crate::types::TypeConfig;
 
-/// A moment of the clock that timers go by, as openraft has it. It stands still while the machine is suspended.
+/// An instant on the clock that drives openraft's timers. It does not advance while the machine is suspended.
 pub(crate) type RaftInstant = <<TypeConfig as RaftTypeConfig>::AsyncRuntime as AsyncRuntime>::Instant;
 
-/// One moment by three clocks.
+/// A point in time on three clocks: the timer clock, time since boot and the wall clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Timestamp {
     pub(crate) instant: RaftInstant,
@@ -27,7 +27,8 @@ pub(crate) struct Timestamp {
 }
 
 impl Timestamp {
-    /// The longest time that any clock has seen pass since. A wall clock that was set forward makes it too long, never too short.
+    /// The longest time that has elapsed on any of the clocks. A step of the wall clock can make it too long,
+    /// but never too short.
     fn max_elapsed_until(&self, now: &Self) -> Duration {
         let by_wall = Duration::from_millis(now.wall_ms.saturating_sub(self.wall_ms));
         if is_active("lease-on-wall-clock") {
@@ -38,7 +39,7 @@ impl Timestamp {
     }
 }
 
-/// The clocks of this machine.
+/// The machine's clocks.
 #[derive(Clone)]
 pub(crate) struct Clocks(pub(crate) Arc<dyn Clock>);
 
@@ -47,7 +48,7 @@ impl Clocks {
         Timestamp { instant: RaftInstant::now(), since_boot: self.0.monotonic(), wall_ms: self.0.wall_ms() }
     }
 
-    /// How long ago that was, at least, on any machine.
+    /// The time that has elapsed since `timestamp`, by the clock that advanced the most.
     pub(crate) fn since(&self, timestamp: &Timestamp) -> Duration {
         timestamp.max_elapsed_until(&self.now())
     }
@@ -59,7 +60,7 @@ impl fmt::Debug for Clocks {
     }
 }
 
-/// There is one set of them.
+/// A node has only one set of clocks, so all values are equal.
 impl PartialEq for Clocks {
     fn eq(&self, _: &Self) -> bool {
         true

@@ -1,7 +1,7 @@
-//! openraft's types, chosen: one leader a term, node ids without addresses, and our own entry.
+//! openraft's type configuration: one leader per term, numeric node ids and a custom entry type.
 //!
-//! An entry is a *draft* from the moment it is proposed until the commitlog has given it its place, and
-//! *sealed* whenever it was read from a log, ours or a peer's. Sealed bytes are never built again.
+//! An entry is a *draft* from its proposal until the commitlog assigns its offsets. An entry that was read
+//! from a log, ours or a peer's, is *sealed*, and its bytes are never encoded again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -21,7 +21,7 @@ use crate::runtime::Runtime;
 use crate::state::apply::Reply;
 use crate::state::snapshot_data::SnapshotData;
 
-/// The types of our group, for openraft.
+/// The types that openraft is instantiated with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TypeConfig;
 
@@ -58,25 +58,25 @@ pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, u64, Member, Sn
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
 pub(crate) type AppendResult = openraft::raft::StreamAppendResult<TypeConfig>;
 
-/// The log id of a place in the log.
+/// Converts the store's log position to openraft's.
 pub(crate) fn log_id(point: LogPoint) -> LogId {
     LogId::new(CommittedLeaderId::new(point.term), point.log_index)
 }
 
-/// The place in the log of a log id.
+/// Converts openraft's log position to the store's.
 pub(crate) fn log_point(id: &LogId) -> LogPoint {
     LogPoint { term: id.leader_id.term, log_index: id.index }
 }
 
-/// Units and what they change, of all proposals of one entry.
+/// The units and effects of all proposals in one entry.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EntryParts {
     pub(crate) units: Vec<BytesMut>,
     pub(crate) effects: EffectList,
 }
 
-/// Parts of an entry on their way from the proposer to the log. The log takes them out when it appends; if openraft
-/// refuses the proposal before, they are still here, and are proposed again.
+/// Carries an entry's parts from the proposer to the log without copying them. The log takes them when it
+/// appends. If openraft rejects the proposal before that, they are still here for the retry.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PartsSlot(Arc<Mutex<Option<EntryParts>>>);
 
@@ -85,22 +85,22 @@ impl PartsSlot {
         Self(Arc::new(Mutex::new(Some(parts))))
     }
 
-    /// The parts, if nobody took them yet.
+    /// Takes the parts, unless they were already taken.
     pub(crate) fn take(&self) -> Option<EntryParts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
 
-/// What a caller may have agreed on.
+/// The application data of an entry.
 #[derive(Clone, Debug)]
 pub(crate) enum Proposed {
     Units {
         slot: PartsSlot,
         count: u32,
     },
-    /// A command in a group whose members do not all know effects.
+    /// A command, for a group in which not every member supports effects.
     Command(Bytes),
-    /// A change of the group's own state.
+    /// A change to the group's own state.
     Group(Bytes),
 }
 
@@ -114,7 +114,7 @@ impl fmt::Display for Proposed {
     }
 }
 
-/// What an entry carries, before it has a place.
+/// The content of a draft entry.
 #[derive(Clone, Debug)]
 pub(crate) enum Payload {
     Blank,
@@ -157,7 +157,7 @@ impl RaftPayload for Payload {
     }
 }
 
-/// One entry, in openraft's hands.
+/// A log entry, as openraft sees it.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     leader: CommittedLeaderId,
@@ -169,23 +169,24 @@ pub(crate) struct Entry {
 enum Body {
     Draft(Payload),
     Sealed(StoredEntry),
-    /// It is there, and damaged. Only at start, when nobody can fetch it yet and only its place matters.
+    /// A placeholder for a damaged entry. It is used only at startup, when nothing can be repaired yet and
+    /// only the log id matters.
     Damaged,
 }
 
 impl Entry {
-    /// An entry that cannot be read.
+    /// Creates a placeholder for a damaged entry.
     pub(crate) fn damaged(point: LogPoint) -> Self {
         let leader = CommittedLeaderId::new(point.term);
         Self { leader, log_index: point.log_index, body: Body::Damaged }
     }
 
-    /// Whether only its place is known.
+    /// Whether this is a placeholder for a damaged entry.
     pub(crate) fn is_damaged(&self) -> bool {
         matches!(self.body, Body::Damaged)
     }
 
-    /// The bytes of the log, if it has a place there.
+    /// The stored form, unless this is a draft or a placeholder.
     pub(crate) fn sealed(&self) -> Option<&StoredEntry> {
         match &self.body {
             Body::Sealed(stored) => Some(stored),
@@ -193,7 +194,7 @@ impl Entry {
         }
     }
 
-    /// What the commitlog is to append, in a group of this feature level.
+    /// Converts the entry for appending to the commitlog, encoding it for the given feature level.
     pub(crate) fn into_pending(self, level: u16) -> PendingEntry {
         let mut effects = EffectList::default();
         let (kind, unit_count, payload) = match self.body {
@@ -268,7 +269,7 @@ impl RaftEntry for Entry {
         match &self.body {
             Body::Draft(payload) => payload.get_membership(),
             Body::Sealed(stored) if stored.header.kind == EntryKind::Membership => {
-                // The checksum was right, so these are the bytes that one of us wrote.
+                // The entry was verified and decoded when it was read or received.
                 Some(decode_membership(&stored.payload()).expect("a membership entry holds a membership"))
             }
             Body::Sealed(_) | Body::Damaged => None,
@@ -276,8 +277,8 @@ impl RaftEntry for Entry {
     }
 }
 
-/// Calls back with the outcome of a proposal. Dropped uncalled, the closure goes, and with it whatever
-/// it was to answer.
+/// A completion callback for a proposal. Dropping it without a call also drops the response channels that it
+/// owns.
 pub(crate) struct Callback<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> Callback<T> {
@@ -292,19 +293,19 @@ impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for Callback<T> {
     }
 }
 
-/// The first membership: nobody's address, so that it has the same bytes on every node.
+/// The initial membership. It has no addresses, so that its bytes are the same on every node.
 pub(crate) fn initial_members(ids: impl IntoIterator<Item = u64>) -> BTreeMap<u64, Member> {
     ids.into_iter().map(|id| (id, Member::default())).collect()
 }
 
-/// A membership as it stands in the log and in checkpoints.
+/// A membership as stored in the log and in checkpoints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MembershipRecord {
     configs: Vec<BTreeSet<u64>>,
     nodes: BTreeMap<u64, Member>,
 }
 
-/// Its first version, without addresses.
+/// Version 1, which has no addresses.
 #[derive(Serialize, Deserialize)]
 struct MembershipRecordV1 {
     configs: Vec<BTreeSet<u64>>,
@@ -360,16 +361,16 @@ impl TryFrom<MembershipRecord> for Membership {
     }
 }
 
-/// A membership and the entry that brought it, if one did.
+/// A membership and the id of the entry that introduced it, if any.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredMembershipRecord {
     log_id: Option<(u64, u64)>,
-    /// A record of its own, of a version that all members read.
+    /// A nested record, in a version that all members can read.
     membership: Vec<u8>,
 }
 
 impl StoredMembershipRecord {
-    /// For a group of this feature level.
+    /// Encodes `stored` for the given feature level.
     pub(crate) fn of(stored: &StoredMembership, level: u16) -> Self {
         Self {
             log_id: stored.log_id().map(|id| (id.leader_id.term, id.index)),
@@ -393,12 +394,12 @@ fn encode_membership(membership: &Membership, level: u16) -> BytesMut {
     BytesMut::from(bytes.as_slice())
 }
 
-/// Reads what `encode_membership` wrote.
+/// The inverse of `encode_membership`.
 pub(crate) fn decode_membership(bytes: &[u8]) -> Result<Membership, CodecError> {
     codec::decode::<MembershipRecord>(bytes)?.try_into()
 }
 
-/// A membership with something in it.
+/// A non-empty membership for tests.
 #[cfg(test)]
 pub(crate) fn stored_membership_sample() -> StoredMembershipRecord {
     let configs = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 4])];

@@ -1,4 +1,4 @@
-//! What a node tells about itself and its group.
+//! [`View`], a point-in-time summary of a node and its group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use crate::membership::member::Member;
 use crate::timestamp::{Clocks, Timestamp};
 use crate::{NodeId, node_name};
 
-/// What a node is in its term.
+/// A node's Raft role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// It alone takes proposals.
+    /// The only node that accepts proposals.
     Leader,
-    /// It copies the leader's log and may vote.
+    /// Replicates the leader's log and may vote.
     Follower,
-    /// It asks for votes.
+    /// Is requesting votes.
     Candidate,
-    /// It copies the leader's log and has no vote; also a node that belongs to no group yet.
+    /// Replicates the leader's log but does not vote. A node that has not joined a group is also a learner.
     #[default]
     Learner,
 }
@@ -33,7 +33,7 @@ pub enum Role {
 pub struct PeerHealth {
     /// See [`View::is_caught_up`].
     pub is_caught_up: bool,
-    /// Why the group cannot count on it: a full disk, say, or a drain.
+    /// Why the group cannot count on it, such as a full disk or a drain.
     pub unfit: Option<String>,
 }
 
@@ -44,122 +44,125 @@ impl PeerHealth {
     }
 }
 
-/// One peer as this node sees it.
+/// A peer as seen by this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerView {
-    /// Which node.
+    /// The peer's id.
     pub id: NodeId,
-    /// `host:port` of its raft socket.
+    /// `host:port` of its Raft listener.
     pub addr: String,
-    /// Why this node has not been able to connect to it for 2 s or longer, with the address that was tried.
+    /// The connection error, including the address, if this node has failed to connect for 2 s or longer.
     pub unreachable: Option<String>,
-    /// Last log index it is known to hold, inclusive. Only the leader knows; `None` before the first answer.
+    /// The last log index that it is known to have. `None` on a follower, and until the peer's first
+    /// response.
     pub matched_index: Option<u64>,
-    /// Milliseconds since anything valid came from it; `None` if nothing ever did.
+    /// Milliseconds since its last valid frame, or `None` if there has been none.
     pub last_contact_ms: Option<u64>,
-    /// Its answer to the last poll, about a second old at most; `None` if it did not answer.
+    /// Its response to the last poll, at most about a second old. `None` if it did not respond.
     pub health: Option<PeerHealth>,
     /// Whether it belonged to a group at the last handshake.
     pub has_group: bool,
-    /// It answered, but the handshake failed: a different group, say, or a different secret.
+    /// Whether it responded but the handshake failed, for example because of a different group or secret.
     pub is_mismatched: bool,
-    /// What it told about itself in its handshake; empty before.
+    /// The application metadata from its handshake. Empty before the first one.
     pub metadata: Bytes,
 }
 
-/// One moment of a node. Indexes are inclusive, 0 where there is nothing yet.
+/// A node's state at one point in time. Indexes are inclusive, and 0 if there is no such entry yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
-    /// The newest term this node knows.
+    /// The latest term that this node knows.
     pub term: u64,
-    /// What it is in that term.
+    /// Its role in that term.
     pub role: Role,
-    /// Who leads that term and was heard lately; the node itself if it leads.
+    /// The leader of that term, if it is this node or has been heard from recently.
     pub leader: Option<NodeId>,
-    /// How this node knows that the leader of the term is gone, if it does.
+    /// The evidence that the leader of that term is dead, if there is any.
     pub leader_gone: Option<String>,
-    /// Last entry in its log.
+    /// The last entry in its log.
     pub last_log_index: u64,
-    /// Last entry it knows to be committed.
+    /// The last entry in its log that it knows to be committed.
     pub commit_index: u64,
-    /// Last entry it knows to be committed, though it may not have it yet.
+    /// The last entry that it knows to be committed, even if it does not have it yet.
     pub known_commit_index: u64,
-    /// Last entry it has applied.
+    /// The last entry that it has applied.
     pub applied_index: u64,
-    /// Last entry it has dropped from the front of its log.
+    /// The last entry that it has purged.
     pub purged_index: u64,
-    /// Until when it may serve, were it alone to decide; see [`View::is_ready`].
+    /// The lease from which [`View::is_ready`] is computed.
     pub(crate) serving: Serving,
     /// How recent its applied state is known to be; see [`View::is_caught_up`].
     pub(crate) freshness: Option<Freshness>,
-    /// It leads a group that is about to get the feature level at which sends keep their order.
+    /// Whether it leads a group that is about to reach the feature level at which sends keep their order.
     pub(crate) awaits_level: bool,
-    /// The others, by id.
+    /// The other nodes, ordered by id.
     pub peers: Vec<PeerView>,
-    /// Those with a vote, this node perhaps among them.
+    /// The voters, which may include this node.
     pub voters: Vec<NodeId>,
-    /// It may have forgotten entries it once acknowledged, and neither votes nor campaigns until it has
-    /// caught up.
+    /// Whether it may have lost acknowledged entries, and so does not vote or campaign until it has caught
+    /// up.
     pub fenced: bool,
-    /// Why it applies nothing any more, though it runs: a committed entry that this build or this node cannot
-    /// take in. It keeps its log and votes, but does not lead or serve.
+    /// Why it has stopped applying: a committed entry that this build or this node cannot apply. It keeps its
+    /// log and still votes, but does not lead or serve clients.
     pub halted: Option<String>,
-    /// What it waits for before it goes on applying: a part of its log that is damaged, and is fetched from another node.
-    /// It does not serve meanwhile.
+    /// The log damage that blocks it until the entries are fetched from another node. It does not serve
+    /// clients in the meantime.
     pub blocked_reason: Option<String>,
-    /// Why the newest checkpoint is not on disk; it is tried again. Until then a restart has more to do, and nothing
-    /// behind the last one can be purged.
+    /// Why the latest checkpoint could not be written. Until a retry succeeds, a restart has more to replay,
+    /// and the log cannot be purged beyond the previous checkpoint.
     pub checkpoint_error: Option<String>,
-    /// The group's random id; `None` before this node belongs to one.
+    /// The group's random id, or `None` until this node has joined one.
     pub group_id: Option<GroupId>,
-    /// What a person has to look at, one sentence each, until it is over.
+    /// Active conditions that need an operator's attention, one message each.
     pub alarms: Vec<String>,
-    /// How this node's configuration differs from the group's membership, which counts.
+    /// How this node's configuration differs from the group's membership, which takes precedence.
     pub configuration_differs: Option<String>,
-    /// What this build can write and read.
+    /// The highest feature level that this build supports.
     pub feature_level: u16,
-    /// What all members can, and the group therefore writes.
+    /// The feature level that all members support, and that the group therefore writes.
     pub group_feature_level: u16,
-    /// The members as the log has them.
+    /// The members according to the log.
     pub members: BTreeMap<NodeId, Member>,
-    /// Why it stopped for good: a failed write, a broken promise. The process should end. Also set after a
-    /// shutdown, which whoever asked for it knows.
+    /// Why the node has stopped, such as a failed write or a violated invariant. The process should exit. It
+    /// is also set after a requested shutdown.
     pub fatal: Option<String>,
 }
 
-/// What a node's readiness is computed from, at the moment somebody asks.
+/// The inputs from which readiness is computed on each request.
 ///
-/// An answer kept as a plain "ready" would be wrong in the one case that matters: a leader that was stopped past
-/// its lease and goes on finds the old view, and the requests that waited in its sockets, before it hears of the
-/// new term.
+/// A cached "ready" flag would be wrong in the one case that matters. A leader that resumes after a pause
+/// longer than its lease sees its old view, and the requests that queued up in its sockets, before it learns
+/// of the new term.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Serving {
-    /// It does not lead, or has not applied the first entry of its term.
+    /// Not the leader, or the first entry of its term is not applied yet.
     #[default]
     No,
-    /// It is the only voter and needs nobody's word.
+    /// The only voter, which needs no confirmation.
     Alone,
-    /// It leads, as of the sending of what a majority last answered.
+    /// The leader, for as long as its lease lasts.
     Since {
-        /// When that was sent.
+        /// The send time of the latest request that a majority acknowledged.
         quorum_acked: Timestamp,
-        /// Nobody else can have been elected for so long after it, unless the others hold this node for gone, or it
-        /// offered them the lead.
+        /// No other leader can be elected for this long afterward, unless the followers declare this node
+        /// dead or it offers them leadership.
         lease: Duration,
-        /// Whether it did.
+        /// Whether it has offered leadership to another node.
         transfer_offer: TransferOffer,
         clocks: Clocks,
     },
 }
 
-/// The newest term whose lead this node has offered to another one. Whoever takes it may be elected and serve long before
-/// this node hears of it, so it serves no longer in that term from the moment before the offer leaves; openraft takes no
-/// entries in it either. Seen at once by all views. 0, which nobody leads, until there is one.
+/// The latest term in which this node offered leadership to another, or 0 if it never has. All views share
+/// the value.
+///
+/// The target can be elected and start serving long before this node hears of it. So this node stops serving
+/// in that term just before it sends the offer, and openraft accepts no more entries in it either.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TransferOffer(Arc<AtomicU64>);
 
 impl TransferOffer {
-    /// The lead of `term` is about to be offered.
+    /// Records that leadership of `term` is about to be offered.
     pub(crate) fn offer(&self, term: u64) {
         self.0.fetch_max(term, Ordering::SeqCst);
     }
@@ -178,8 +181,9 @@ impl PartialEq for TransferOffer {
 impl Eq for TransferOffer {}
 
 impl View {
-    /// Whether it may serve and announce itself: it leads, its first entry of this term is applied, and a majority
-    /// answered within the lease, as of now. Time alone ends it, so ask anew for each request.
+    /// Whether this node may serve and register as the leader: it has applied the first entry of its term,
+    /// and a majority has acknowledged it within the lease. The result expires with time, so check it for
+    /// each request.
     pub fn is_ready(&self) -> bool {
         match &self.serving {
             Serving::No => false,
@@ -191,15 +195,16 @@ impl View {
         }
     }
 
-    /// Whether its applied state includes everything that the group had committed a short time ago (2.5 s with default timeouts).
-    /// A node that is not caught up must not serve clients: users, permissions and the feature level are part of that state. Time alone
-    /// ends it, so ask anew for each request.
+    /// Whether the applied state includes everything that the group had committed a short time ago (2.5 s
+    /// with default timeouts). A node that is not caught up must not serve clients, because users,
+    /// permissions and the feature level are part of that state. The result expires with time, so check it
+    /// for each request.
     pub fn is_caught_up(&self) -> bool {
         self.is_current_leader()
             || (self.stall_reason().is_none() && self.freshness.as_ref().is_some_and(Freshness::is_recent))
     }
 
-    /// Why it is not caught up; `None` if it is.
+    /// Why this node is not caught up, or `None` if it is.
     pub fn behind_reason(&self) -> Option<String> {
         if self.is_caught_up() {
             return None;
@@ -220,23 +225,23 @@ impl View {
         })
     }
 
-    /// Why its state cannot be trusted, however recent it is.
+    /// Why the state cannot be trusted, however recent it is.
     fn stall_reason(&self) -> Option<&str> {
         let fenced = self.fenced.then_some("fenced until it has copied the leader's log");
         self.fatal.as_deref().or(self.halted.as_deref()).or(self.blocked_reason.as_deref()).or(fenced)
     }
 
-    /// Whether it leads, and its own state is therefore the group's.
+    /// Whether this node is a ready leader, so that its own state is the group's.
     pub(crate) fn is_current_leader(&self) -> bool {
         !self.awaits_level && self.is_ready()
     }
 
-    /// The term in which it may serve, as of now; `None` if it may not. See [`View::is_ready`].
+    /// The current term if [`View::is_ready`], and `None` otherwise.
     pub fn serving_term(&self) -> Option<u64> {
         self.is_ready().then_some(self.term)
     }
 
-    /// Milliseconds since a majority last answered, as of now; only a leader that serves knows.
+    /// Milliseconds since a majority last acknowledged this node, or `None` unless it is a serving leader.
     pub fn quorum_ack_age_ms(&self) -> Option<u64> {
         match &self.serving {
             Serving::No => None,
@@ -247,7 +252,7 @@ impl View {
         }
     }
 
-    /// Ends its service for good.
+    /// Marks the node as permanently stopped.
     pub(crate) fn fail(&mut self, reason: String) {
         (self.fatal, self.serving) = (Some(reason), Serving::No);
     }
@@ -268,7 +273,7 @@ mod tests {
         View { term: 1, role: Role::Leader, serving, ..View::default() }
     }
 
-    /// S9: nothing looks at the node between the stop of its process and the request that waited in the socket.
+    /// After a pause, the process serves a queued request before anything has refreshed the view.
     #[test]
     fn readiness_expires_without_any_event() {
         let (clock, lease) = (Arc::new(ManualClock::default()), Duration::from_secs(400));
@@ -285,7 +290,7 @@ mod tests {
         assert_eq!(leading(Serving::No).quorum_ack_age_ms(), None);
     }
 
-    /// Under load a deposed leader told the end of a queue as it was before the lead went away, 40 ms later.
+    /// Otherwise a deposed leader could still report a stale queue end after the transfer.
     #[test]
     fn readiness_ends_when_leadership_of_the_term_is_offered() {
         let transfer_offer = TransferOffer::default();

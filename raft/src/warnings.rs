@@ -1,17 +1,17 @@
-//! What a running node has to say about itself that raft's metrics do not know.
+//! Warnings about this node that appear in its view but not in openraft's metrics.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Set where it happens, shown in every view.
+/// The current warnings, shared between the tasks that set them and the observer.
 #[derive(Clone, Default)]
 pub(crate) struct Warnings(Arc<Mutex<WarningSet>>);
 
-/// In words.
+/// A copy of the current warnings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WarningSet {
-    /// Why the newest checkpoint is not on disk; it is tried again.
+    /// Why the latest checkpoint could not be written. The write is being retried.
     pub(crate) checkpoint: Option<String>,
-    /// How this node's configuration differs from the log.
+    /// How this node's configuration differs from the membership in the log.
     pub(crate) configuration: Option<String>,
 }
 
@@ -20,7 +20,7 @@ impl Warnings {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Says whether that is news.
+    /// Returns whether the warning changed.
     pub(crate) fn set_configuration(&self, differs: Option<String>) -> bool {
         let mut warnings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let has_changed = warnings.configuration != differs;

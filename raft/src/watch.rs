@@ -1,10 +1,10 @@
-//! [`platform::watch`] for openraft.
+//! Adapts [`platform::watch`], which wakes its receivers in order, to openraft's watch traits.
 
 use openraft::rt::watch::{RecvError, SendError, Watch, WatchReceiver, WatchSender};
 use openraft::{OptionalSend, OptionalSync};
 use platform::watch::{self, Receiver, Ref, Sender};
 
-/// For openraft.
+/// openraft's watch channel implementation.
 pub(crate) struct OrderedWatch;
 
 impl Watch for OrderedWatch {

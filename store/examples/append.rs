@@ -1,7 +1,7 @@
-//! How fast the commitlog takes messages: `cargo run --release -p trireme-store --example append [directory]`.
+//! Commitlog append benchmark: `cargo run --release -p trireme-store --example append [directory]`.
 //!
-//! Prints messages of 1 KiB a second, in entries of 1, 16 and 256 of them, in both flush modes, with up to 64 entries
-//! waiting for their flush, as Raft has them.
+//! Prints the throughput for 1 KiB messages in entries of 1, 16 and 256 messages, in both flush modes. Like
+//! Raft, it keeps up to 64 unflushed entries in flight.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex};
@@ -11,7 +11,7 @@ use platform::Platform;
 use protocol::message::{UnitFields, encode_unit};
 use store::{Checkpoints, CommitLog, DraftEntry, EffectList, EntryKind, FlushMode, LogOptions, PendingEntry};
 
-/// Each measurement takes about so long.
+/// Approximate duration of each measurement.
 const DURATION_MS: u128 = 3_000;
 const IN_FLIGHT_MAX: usize = 64;
 const BODY_BYTES: usize = 1024;

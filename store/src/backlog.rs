@@ -1,10 +1,10 @@
-//! What is built in memory and waits for a file.
+//! The write backlog of the consume queues or the key index.
 
-/// What waits for a file, in memory.
+/// Data that is buffered in memory and not yet written to a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// How many bytes.
+    /// Number of buffered bytes.
     pub bytes: u64,
-    /// Why the last attempt to write failed, if it did.
+    /// The error of the last write, if it failed.
     pub error: Option<String>,
 }

@@ -1,11 +1,13 @@
-//! The one way our own structures become bytes: in files, in the log, and between nodes.
+//! The record codec, which encodes all of Trireme's own structures: in files, in the log and between nodes.
 //!
 //! ```text
-//! kind: u16 | version of that kind: u16 | body bytes: u32 | crc32c of all but these 4 bytes: u32 | body
+//! kind: u16 | version: u16 | body length: u32 | crc32c of everything else: u32 | body
 //! ```
-//! All big-endian. The body is bincode with numbers of fixed width. A kind is never used for anything else, and a
-//! version is never changed once it is written: a new field or variant is a new version, and the reader of the old
-//! one stays. Every version has its bytes in `testdata/<name>-v<version>.bin` of its crate, see `codec::golden`.
+//!
+//! Integers are big-endian, and the body is bincode with fixed-width integers. A kind is never reused, and a
+//! version never changes once it has been written: a new field or variant needs a new version, and the
+//! decoder for the old one stays. Each version has golden bytes in its crate's
+//! `testdata/<name>-v<version>.bin`; see `codec::golden`.
 
 pub mod format_v1;
 #[cfg(any(test, feature = "golden"))]
@@ -20,47 +22,47 @@ use serde::de::DeserializeOwned;
 const KIND_AT: usize = 0;
 const VERSION_AT: usize = KIND_AT + size_of::<u16>();
 const BODY_BYTES_AT: usize = VERSION_AT + size_of::<u16>();
-const CRC_AT: usize = BODY_BYTES_AT + size_of::<u32>(); // crc32c of what stands before it and of the body
+const CRC_AT: usize = BODY_BYTES_AT + size_of::<u32>(); // crc32c of the preceding fields and the body
 const BODY_AT: usize = CRC_AT + size_of::<u32>();
 const _: () = assert!(BODY_AT == 12);
 
-/// What this build can write and read. Raised with the first new kind, or version of one, after a release; the group writes
-/// it once all of its members can read it.
+/// The highest feature level this build supports. The first new record kind or version after a release raises
+/// it. A group starts writing the new records once all of its members can read them.
 ///
-/// | level | new |
+/// | level | adds |
 /// |---:|---|
-/// | 1 | everything before there were levels |
-/// | 2 | `membership` 2: names and addresses of the members |
+/// | 1 | everything that predates feature levels |
+/// | 2 | `membership` 2: member names and addresses |
 /// | 3 | entries with effects; `level-delivered` 1 |
-/// | 4 | `peer-request`: a client's request for the leader of one term only |
-/// | 5 | effects and tables of transactions, timers, popping, filters and what else came with them |
-/// | 6 | `taken`: the numbers of sends in their entries; sends between nodes go over a connection of their own |
-/// | 7 | `pop-give-back`: a popped message comes again without having used up a try |
-/// | 8 | `set-user`, `users`: who may do what; nodes with a secret speak TLS to each other |
-/// | 9 | the start of the log is replicated; nodes poll each other's health |
+/// | 4 | `peer-request`: a forwarded request that is valid for one term only |
+/// | 5 | effects and tables for transactions, timers, pop, filters and related features |
+/// | 6 | `taken`: send sequence numbers in log entries; a dedicated connection for forwarded sends |
+/// | 7 | `pop-give-back`: returning a popped message without using up a delivery attempt |
+/// | 8 | `set-user`, `users`: access control; TLS between nodes that share a secret |
+/// | 9 | a replicated log start; peer health polling |
 pub const FEATURE_LEVEL: u16 = 9;
-/// From this level on an entry may have effects, and every command is one.
+/// The first feature level at which entries can carry effects, and every command is an effect.
 pub const EFFECTS_SINCE: u16 = 3;
 
-/// From this level on a request is forwarded for one term only.
+/// The first feature level at which a forwarded request is valid for one term only.
 pub const TERM_OF_FORWARD_SINCE: u16 = 4;
 
-/// From this level on the group has transactions, timers, popping and replicated filters.
+/// The first feature level with transactions, timers, pop and replicated filters.
 pub const MESSAGING_SINCE: u16 = 5;
 
-/// From this level on the sends that a node takes have numbers, and the log has them.
+/// The first feature level at which sends have sequence numbers that are recorded in the log.
 pub const NUMBERED_SINCE: u16 = 6;
 
-/// From this level on consumers may give a popped message back without using up a try.
+/// The first feature level at which consumers can return a popped message without using up an attempt.
 pub const GIVE_BACK_SINCE: u16 = 7;
 
-/// From this level on the group has users.
+/// The first feature level with users.
 pub const USERS_SINCE: u16 = 8;
 
-/// From this level on nodes that share a secret speak TLS.
+/// The first feature level at which nodes that share a secret use TLS.
 pub const TLS_SINCE: u16 = 8;
 
-/// The level of this process: [`FEATURE_LEVEL`], or less in a test of a group of mixed builds.
+/// The feature level of this process: [`FEATURE_LEVEL`], unless a mixed-version test lowers it.
 pub fn feature_level() -> u16 {
     static LEVEL: OnceLock<u16> = OnceLock::new();
     *LEVEL.get_or_init(|| {
@@ -69,95 +71,97 @@ pub fn feature_level() -> u16 {
     })
 }
 
-/// The kind of the record that `bytes` begin with, if there is a head. Whether it is intact [`decode`] says.
+/// Peeks at the kind of the record at the start of `bytes`, without verifying it.
 pub fn kind_of(bytes: &[u8]) -> Option<u16> {
     bytes.first_chunk().copied().map(u16::from_be_bytes)
 }
 
-/// Bytes of a record before its body.
+/// Size of a record header.
 pub const RECORD_HEADER_BYTES: usize = BODY_AT;
 
-/// A structure of ours that becomes bytes.
+/// A structure with a stable, versioned encoding.
 pub trait Record: Serialize + DeserializeOwned {
-    /// Its number, which no other kind ever has. The first byte says whose it is: 1 `store`, 2 `raft`, 3 `broker`.
+    /// The unique id of this kind. The high byte names the owning crate: 1 `store`, 2 `raft`, 3 `broker`.
     const KIND: u16;
-    /// What it is called in errors and in the names of its golden bytes.
+    /// The name used in error messages and golden file names.
     const NAME: &'static str;
-    /// The version written now.
+    /// The current version.
     const VERSION: u16 = 1;
     /// The oldest version that can be read.
     const OLDEST: u16 = Self::VERSION;
-    /// The feature level of a group in which the newest version may be written.
+    /// The feature level a group needs before the current version may be written.
     const SINCE: u16 = 1;
-    /// Most bytes of one record, head included; nothing larger is ever written or allocated.
+    /// Maximum encoded size, including the header. Nothing larger is written or allocated.
     const BYTES_MAX: usize;
 
-    /// The version for a group of a level below `SINCE`, and its body.
+    /// Encodes the body for a group whose feature level is below `SINCE`. Returns the version used and the
+    /// body.
     ///
     /// # Errors
-    /// If there is none, or the value cannot be said in it.
+    /// If no older version can represent the value.
     fn encode_old(&self, level: u16) -> Result<(u16, Vec<u8>), CodecError> {
         Err(CodecError::Level { name: Self::NAME, version: Self::VERSION, since: Self::SINCE, level })
     }
 
-    /// Reads the body of a version from `OLDEST` on that is not the newest. Without a reader of its own it is read
-    /// as the newest: right for a form that has only got more variants behind its last one.
+    /// Decodes the body of a version in `OLDEST..VERSION`. The default decodes it as the current version,
+    /// which is correct for an enum that has only gained variants at the end.
     ///
     /// # Errors
-    /// If it is not such a body.
+    /// If the body is invalid.
     fn decode_old(version: u16, body: &[u8]) -> Result<Self, CodecError> {
         let _ = version;
         decode_body(Self::NAME, body, Self::BYTES_MAX)
     }
 
-    /// Reads the body of a record of format version 1, see [`format_v1`]. Right for what entries of the log have.
+    /// Decodes a body in format version 1; see [`format_v1`]. Only records that occur in log entries need
+    /// this.
     ///
     /// # Errors
-    /// If it is not such a body, or such records are carried over.
+    /// If the body is invalid, or `trireme migrate` has to convert this kind.
     fn decode_format_v1(body: &[u8]) -> Result<Self, CodecError> {
         let _ = body;
         Err(CodecError::FormatV1 { name: Self::NAME })
     }
 }
 
-/// Why bytes could not be made or read.
+/// An error encoding or decoding a record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
-    /// It is intact, and as builds of format version 1 wrote it.
+    /// The record is intact but in format version 1.
     #[error("{name} has format version 1: carry the store over with `trireme migrate OLD NEW`")]
     FormatV1 {
-        /// What was wanted.
+        /// The name of the expected record.
         name: &'static str,
     },
-    /// There is less than a record's head, or less than the head says.
+    /// The input is shorter than a header, or than the length in its header.
     #[error("{name}: {bytes} bytes are too few, {needed} are needed")]
     Truncated {
-        /// What was wanted.
+        /// The name of the expected record.
         name: &'static str,
-        /// What there is.
+        /// Bytes available.
         bytes: usize,
-        /// What the head needs, or says.
+        /// Bytes required.
         needed: usize,
     },
-    /// It is another kind of record, or none of ours.
+    /// The record is of a different kind.
     #[error(
         "{name}: kind {found:#06x} where kind {wanted:#06x} belongs; it takes a build that knows this kind"
     )]
     Kind {
-        /// What was wanted.
+        /// The name of the expected record.
         name: &'static str,
-        /// Its kind.
+        /// The expected kind.
         wanted: u16,
-        /// What was found.
+        /// The kind found.
         found: u16,
     },
-    /// A later build wrote it, or a much older one.
+    /// The version is too new or too old for this build.
     #[error(
         "{name} (kind {kind:#06x}) has version {found}, this build reads {oldest} to {newest}; it takes {} build",
         if found > newest { "a newer" } else { "an older" }
     )]
     Version {
-        /// What was wanted.
+        /// The name of the expected record.
         name: &'static str,
         /// Its kind.
         kind: u16,
@@ -165,66 +169,66 @@ pub enum CodecError {
         found: u16,
         /// The oldest version that can be read.
         oldest: u16,
-        /// The newest one.
+        /// The newest version that can be read.
         newest: u16,
     },
-    /// Damaged.
+    /// The record is corrupt.
     #[error("{name}: checksum {found:#010x}, its bytes have {computed:#010x}")]
     Checksum {
-        /// What was wanted.
+        /// The name of the expected record.
         name: &'static str,
-        /// As written.
+        /// The stored checksum.
         found: u32,
-        /// As it should be.
+        /// The checksum of the bytes.
         computed: u32,
     },
-    /// More bytes than one of its kind may have.
+    /// The record exceeds the size limit of its kind.
     #[error("{name} of {bytes} bytes exceeds the limit of {limit} bytes")]
     TooLarge {
-        /// What it is.
+        /// The name of the record.
         name: &'static str,
-        /// Its bytes, head included.
+        /// Its size, including the header.
         bytes: u64,
-        /// The most it may have.
+        /// The limit.
         limit: usize,
     },
-    /// The group's members cannot all read it yet.
+    /// Some members of the group cannot read this version yet.
     #[error("{name} version {version} is of feature level {since}, the group has {level}")]
     Level {
-        /// What it is.
+        /// The name of the record.
         name: &'static str,
         /// The version.
         version: u16,
-        /// The level it needs.
+        /// The required feature level.
         since: u16,
-        /// The group's.
+        /// The group's feature level.
         level: u16,
     },
-    /// Something stands behind it.
+    /// More bytes follow the record.
     #[error("{name}: {bytes} bytes behind its end")]
     TrailingBytes {
-        /// What was wanted.
+        /// The name of the expected record.
         name: &'static str,
-        /// How many.
+        /// Number of trailing bytes.
         bytes: usize,
     },
-    /// Intact, and yet not what it should be.
+    /// The checksum matches, but the body is invalid.
     #[error("{name}: {reason}")]
     Content {
-        /// What was wanted.
+        /// The name of the expected record.
         name: &'static str,
-        /// What is wrong.
+        /// The cause.
         reason: String,
     },
 }
 
 impl CodecError {
-    /// Intact bytes that do not say what they should.
+    /// Builds a [`CodecError::Content`] for the record type `R`.
     pub fn content<R: Record>(reason: &impl ToString) -> Self {
         Self::Content { name: R::NAME, reason: reason.to_string() }
     }
 
-    /// Whether the bytes are whole, and it is this build that cannot read them.
+    /// Whether the data is intact but unsupported by this build.
     pub fn is_unsupported(&self) -> bool {
         matches!(self, Self::Kind { .. } | Self::Version { .. } | Self::FormatV1 { .. })
     }
@@ -236,20 +240,20 @@ impl From<CodecError> for std::io::Error {
     }
 }
 
-/// The bytes of `record`, in its newest version.
+/// Encodes `record` in its current version.
 ///
 /// # Errors
-/// If there are more than its kind may have.
+/// If it exceeds the size limit of its kind.
 pub fn encode<R: Record>(record: &R) -> Result<Vec<u8>, CodecError> {
     let mut bytes = Vec::new();
     encode_into(record, &mut bytes)?;
     Ok(bytes)
 }
 
-/// Puts the bytes of `record` behind those that are in `bytes`.
+/// Appends the encoding of `record` to `bytes`.
 ///
 /// # Errors
-/// As for [`encode`]; `bytes` is as before then.
+/// Same as [`encode`]. `bytes` is left unchanged.
 pub fn encode_into<R: Record>(record: &R, bytes: &mut Vec<u8>) -> Result<(), CodecError> {
     let start = bytes.len();
     bytes.resize(start + BODY_AT, 0);
@@ -271,7 +275,7 @@ pub fn encode_into<R: Record>(record: &R, bytes: &mut Vec<u8>) -> Result<(), Cod
     Ok(())
 }
 
-/// Puts the head before a body that is in its place already.
+/// Fills in the header of a record whose body is already in place.
 fn write_header(record: &mut [u8], kind: u16, version: u16) {
     let (header, body) = record.split_at_mut(BODY_AT);
     header[KIND_AT..VERSION_AT].copy_from_slice(&kind.to_be_bytes());
@@ -281,10 +285,10 @@ fn write_header(record: &mut [u8], kind: u16, version: u16) {
     header[CRC_AT..].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// The bytes of `record` for a group of this feature level, which all of its members can read.
+/// Encodes `record` in a version that every member of a group at feature level `level` can read.
 ///
 /// # Errors
-/// As for [`encode`], or if the record cannot be said at that level.
+/// Same as [`encode`], or if no such version can represent the record.
 pub fn encode_at<R: Record>(record: &R, level: u16) -> Result<Vec<u8>, CodecError> {
     if R::SINCE <= level {
         return encode(record);
@@ -296,7 +300,7 @@ pub fn encode_at<R: Record>(record: &R, level: u16) -> Result<Vec<u8>, CodecErro
     Ok(bytes)
 }
 
-/// A body alone, for writers of old versions.
+/// Encodes a bare body, for implementations of [`Record::encode_old`].
 ///
 /// # Errors
 /// If it is too large.
@@ -309,10 +313,10 @@ pub fn encode_body<T: Serialize>(
     encoded.map_err(|error| CodecError::Content { name, reason: error.to_string() })
 }
 
-/// The record whose bytes these are, all of them.
+/// Decodes exactly one record.
 ///
 /// # Errors
-/// If they are not.
+/// If the record is invalid, or bytes follow it.
 pub fn decode<R: Record>(bytes: &[u8]) -> Result<R, CodecError> {
     let mut rest = bytes;
     match decode_prefix(&mut rest) {
@@ -322,10 +326,10 @@ pub fn decode<R: Record>(bytes: &[u8]) -> Result<R, CodecError> {
     }
 }
 
-/// The record that `bytes` begin with; they begin behind it on return.
+/// Decodes the record at the start of `bytes` and advances past it.
 ///
 /// # Errors
-/// If they do not begin with one; they are as before then.
+/// If there is no valid record. `bytes` is left unchanged.
 pub fn decode_prefix<R: Record>(bytes: &mut &[u8]) -> Result<R, CodecError> {
     let name = R::NAME;
     let short = |needed| CodecError::Truncated { name, bytes: bytes.len(), needed };
@@ -338,7 +342,7 @@ pub fn decode_prefix<R: Record>(bytes: &mut &[u8]) -> Result<R, CodecError> {
     let Some((body, rest)) = rest.split_at_checked(body_bytes) else {
         return Err(if kind == R::KIND && total > R::BYTES_MAX { too_large } else { short(total) });
     };
-    // Before anything is believed: a damaged kind is damage, not another kind.
+    // Verify the checksum first, so that a corrupt kind is reported as corruption.
     let found = u32::from_be_bytes([c0, c1, c2, c3]);
     let computed = crc32c::crc32c_append(crc32c::crc32c(&header[..CRC_AT]), body);
     if found != computed {
@@ -363,7 +367,7 @@ pub fn decode_prefix<R: Record>(bytes: &mut &[u8]) -> Result<R, CodecError> {
     Ok(record)
 }
 
-/// Reads a body alone, for readers of old versions.
+/// Decodes a bare body, for implementations of [`Record::decode_old`].
 ///
 /// # Errors
 /// If `body` is not exactly a `T`.
@@ -376,7 +380,8 @@ pub fn decode_body<T: DeserializeOwned>(
     decoded.map_err(|error| CodecError::Content { name, reason: error.to_string() })
 }
 
-/// Writes the body of `table` alone, however long: for a section of a checkpoint, which has its kind and version.
+/// Streams the bare body of `table` without a size limit. Used for checkpoint sections, which record kind and
+/// version separately.
 ///
 /// # Errors
 /// If the writer fails.
@@ -385,10 +390,10 @@ pub fn write_body<R: Record>(table: &R, mut writer: impl std::io::Write) -> std:
     options.serialize_into(&mut writer, table).map_err(io_error::<R>)
 }
 
-/// Reads the body of a section of that many bytes.
+/// Decodes the body of a checkpoint section that is `bytes` long.
 ///
 /// # Errors
-/// If the reader fails, or it is not such a body.
+/// If the reader fails, or the body is invalid.
 pub(crate) fn read_body<R: Record>(reader: impl std::io::Read, bytes: u64) -> std::io::Result<R> {
     let options = bincode::DefaultOptions::new().with_fixint_encoding().with_big_endian().with_limit(bytes);
     options.deserialize_from(reader).map_err(io_error::<R>)
@@ -507,7 +512,7 @@ mod tests {
         let mut bytes = before.clone();
         let error = encode_into(&large, &mut bytes).unwrap_err();
         assert_eq!((bytes, &error), (before, &CodecError::TooLarge { name: "crew", bytes: 237, limit: 100 }));
-        // A lying length is refused before anything is allocated.
+        // A forged length is rejected before anything is allocated.
         let mut forged = encode(&crew()).unwrap();
         forged[BODY_BYTES_AT..CRC_AT].copy_from_slice(&u32::MAX.to_be_bytes());
         assert!(matches!(decode::<Crew>(&forged), Err(CodecError::TooLarge { .. })));

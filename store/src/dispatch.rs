@@ -1,4 +1,4 @@
-//! From committed entries to consume queues and key index.
+//! Dispatch: adding the messages of committed entries to the consume queues and the key index.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,34 +11,34 @@ use crate::consume_queue::{QueueUnit, Queues};
 use crate::key_index::KeyIndex;
 use crate::{CommitlogOffset, QueueOffset};
 
-/// Why queues and index did not take in an entry.
+/// An error dispatching an entry.
 #[derive(Debug, thiserror::Error)]
 pub enum DispatchError {
     /// A queue or the index could not be written out.
     #[error("cannot write consume queue or key index: {0}")]
     Io(#[from] io::Error),
-    /// The payload is not units.
+    /// The payload is not a sequence of valid units.
     #[error("no message unit at commitlog offset {offset}: {source}")]
     Unit {
-        /// Where the unit begins.
+        /// The unit's commitlog offset.
         offset: CommitlogOffset,
-        /// What is wrong with it.
+        /// The cause.
         source: message::UnitError,
     },
-    /// The message is not the next one of its queue.
+    /// The message is not the next one in its queue.
     #[error(
         "message {found} of queue {topic}-{queue_id} at commitlog offset {offset}, but the queue's next is {expected}"
     )]
     QueueOffset {
-        /// Where its unit begins.
+        /// The message's commitlog offset.
         offset: CommitlogOffset,
         /// Its topic.
         topic: String,
         /// Its queue.
         queue_id: u32,
-        /// The queue offset it has.
+        /// Its queue offset.
         found: QueueOffset,
-        /// The one it should have.
+        /// The queue's next offset.
         expected: QueueOffset,
     },
     /// The log could not be read.
@@ -46,14 +46,14 @@ pub enum DispatchError {
     Log(#[from] ReadError),
 }
 
-/// Takes in the units of one committed entry. Then tells
-/// `on_unit` of each of them: the message, its queue offset and its commitlog offset.
+/// Adds the messages of one committed entry to the queues and the index. Calls `on_unit` for each message
+/// with its queue offset and commitlog offset.
 ///
-/// Half messages and roll-backs have no place in a queue, and roll-backs no key.
+/// Half messages and rollbacks are not added to a queue, and rollbacks are not indexed.
 ///
 /// # Errors
-/// If the payload is not units, or one is not the next of its queue: those before are in. The commitlog checks that they
-/// follow, but not over a hole.
+/// If a unit is invalid or out of order; the units before it have been added. The commitlog validates the
+/// order on append, except while it has a hole.
 pub fn dispatch_units(
     entry: &StoredEntry,
     queues: &Queues,
@@ -65,7 +65,7 @@ pub fn dispatch_units(
     dispatch_payload(&units, payload_offset(entry)..entry.header.end(), queues, index, on_unit)
 }
 
-/// Takes in units that lie at `range.start`, in an entry that ends at `range.end`.
+/// Dispatches units that start at `range.start`, in an entry that ends at `range.end`.
 pub(crate) fn dispatch_payload(
     units: &[u8],
     range: Range<CommitlogOffset>,
@@ -105,12 +105,12 @@ pub(crate) fn dispatch_payload(
     Ok(())
 }
 
-/// What the consume queue keeps of a message.
+/// Builds the consume queue unit for a message.
 pub(crate) fn queue_unit(view: &MessageView<'_>, offset: CommitlogOffset) -> QueueUnit {
     QueueUnit { offset, size: view.unit_bytes() as u32, tag_hash: message::queue_code(view) }
 }
 
-/// The unique key, then each part of the keys property.
+/// Indexes the message's unique key, and each of its space-separated keys.
 pub(crate) fn put_keys(
     view: &MessageView<'_>,
     offset: CommitlogOffset,
@@ -125,8 +125,8 @@ pub(crate) fn put_keys(
     }
 }
 
-/// Whether what is left of a damaged entry says of each of its messages where it belongs: all of them are there, at the
-/// place they say, and each is the next one of its queue. Only bodies, tags and keys may be wrong then.
+/// Whether the messages of a damaged entry can still be placed: all of them parse, are at the offsets they
+/// name, and are next in their queues. If so, only bodies, tags and keys can be wrong.
 pub fn has_valid_positions(entry: &StoredEntry, queues: &Queues) -> bool {
     let Ok(units) = entry.units() else { return false };
     let mut offset = payload_offset(entry);
@@ -153,7 +153,7 @@ pub fn has_valid_positions(entry: &StoredEntry, queues: &Queues) -> bool {
     count == entry.header.unit_count
 }
 
-/// Where the payload of an entry lies.
+/// The commitlog offset of an entry's payload.
 pub fn payload_offset(entry: &StoredEntry) -> CommitlogOffset {
     entry.header.offset.plus(ENTRY_HEADER_BYTES as u64)
 }

@@ -1,7 +1,8 @@
-//! Segments, the commitlog, and what is built from its committed entries: consume queues and key index.
+//! The storage engine: the commitlog and its segments, checkpoints, and the consume queues and key index that
+//! are derived from committed entries.
 //!
-//! Synchronous. Knows term, index and payload of an entry and the layout of message units; knows no network,
-//! no vote and no leader. All files go through `platform::Disk`.
+//! The crate is synchronous, and does all file I/O through `platform::Disk`. It knows an entry's term, index
+//! and payload, and the layout of message units, but nothing about networking, votes or leaders.
 
 mod backlog;
 mod checkpoint;

@@ -1,39 +1,39 @@
-//! One process a directory, and the mark by which a node knows how its last run ended.
+//! The lock that keeps a second process out of a store directory.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use platform::{Disk, DiskLock};
 
-/// Why a directory could not be locked.
+/// An error locking a directory.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// Another process, or another part of this one, has it.
+    /// Another process, or another handle in this one, holds the lock.
     #[error("{} is in use by another process", dir.display())]
     InUse {
         /// The directory.
         dir: PathBuf,
     },
-    /// The system refused.
+    /// An I/O error.
     #[error("cannot lock {}: {source}", dir.display())]
     Io {
         /// The directory.
         dir: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// Keeps a directory ours until dropped.
+/// An exclusive lock on a directory, released on drop.
 pub struct DirLock {
     _lock: Box<dyn DiskLock>,
 }
 
 impl DirLock {
-    /// Makes `dir` if missing, and locks it.
+    /// Locks `dir`, creating it if needed.
     ///
     /// # Errors
-    /// If somebody else has it, or the disk fails.
+    /// If it is already locked, or the disk fails.
     pub fn acquire(disk: &dyn Disk, dir: &Path) -> Result<Self, LockError> {
         let io_error = |source| LockError::Io { dir: dir.to_path_buf(), source };
         disk.create_dir_all(dir).map_err(io_error)?;

@@ -1,8 +1,8 @@
-//! From log index to place, for the entries of one segment.
+//! The per-segment index from log index to commitlog offset.
 //!
-//! The segment being written has an exact table. A sealed one keeps an anchor every 64 KiB, from which headers
-//! are walked: an exact table of small entries would cost 8 MiB a segment. What a sealed segment keeps also goes
-//! to a sidecar file, so that a restart need not read the segment.
+//! The active segment has an exact table. For small entries that would cost 8 MiB per segment, so a sealed
+//! segment keeps only one anchor per 64 KiB, and lookups scan headers from there. The anchors are also saved
+//! in a sidecar file, so that a restart does not have to read the segment.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,21 +15,21 @@ use crate::codec::{self, Record};
 use crate::commitlog::layout::{ENTRY_HEADER_BYTES, EntryHeader};
 use crate::segment::Segment;
 
-/// At least this far apart, in bytes, two anchors of a sealed segment lie.
+/// Minimum distance between two anchors, in bytes.
 const ANCHOR_BYTES: u64 = 64 << 10;
 
-/// A segment of 2 GiB has 32,768 anchors, and hardly more than a few terms.
+/// A 2 GiB segment has 32,768 anchors, and rarely more than a few terms.
 const SIDECAR_BYTES_MAX: usize = 16 << 20;
 
-/// Where the entries of one segment lie.
+/// The positions of the entries in one segment.
 #[derive(Clone)]
 pub(crate) struct SegmentIndex {
-    /// Index of the first entry. Only means something if `count > 0`.
+    /// Index of the first entry. Only meaningful if `count > 0`.
     first_index: u64,
     count: u64,
     /// The first entry of each term, oldest first.
     terms: Vec<LogPoint>,
-    /// Commitlog offset behind the last entry; where the first goes if there is none.
+    /// The offset just past the last entry, or of the first entry to come.
     end: u64,
     positions: Positions,
 }
@@ -47,7 +47,7 @@ struct Anchor {
     offset: u64,
 }
 
-/// A place at or before the wanted entry, from which headers are walked.
+/// An entry boundary at or before the target, from which headers are scanned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EntryStart {
     pub(crate) log_index: u64,
@@ -55,12 +55,12 @@ pub(crate) struct EntryStart {
 }
 
 impl SegmentIndex {
-    /// An empty one; the first entry goes to `end`.
+    /// Creates an empty index whose first entry will be at `end`.
     pub(crate) fn new(end: u64) -> Self {
         Self { first_index: 0, count: 0, terms: Vec::new(), end, positions: Positions::Exact(Vec::new()) }
     }
 
-    /// Takes in the entry that follows.
+    /// Adds the next entry.
     ///
     /// # Panics
     /// If it leaves a gap, or the segment is sealed.
@@ -101,14 +101,14 @@ impl SegmentIndex {
         Some(LogPoint { term, log_index: self.first_index + self.count - 1 })
     }
 
-    /// Commitlog offset behind the last entry.
+    /// The offset just past the last entry.
     pub(crate) fn end(&self) -> u64 {
         self.end
     }
 
-    /// Takes in the `count` entries that follow, all of `term`, which lie between `offset` and `end` and cannot be
-    /// read: where each of them begins is not known before they are written anew ([`SegmentIndex::place`]). Until
-    /// then all of them stand for the whole of it.
+    /// Adds `count` unreadable entries, all in the term of `first`, that occupy `offset..end`. Their
+    /// individual offsets are unknown until they are repaired ([`SegmentIndex::set_offset`]), so each maps to
+    /// the whole range.
     pub(crate) fn push_hole(&mut self, first: LogPoint, count: u64, offset: u64, end: u64) {
         assert!(offset >= self.end && offset < end, "{offset}..{end} overlaps what ends at {}", self.end);
         let Positions::Exact(offsets) = &mut self.positions else {
@@ -126,7 +126,7 @@ impl SegmentIndex {
         self.end = end;
     }
 
-    /// Takes in where an entry lies that could not be read before.
+    /// Records the offset of a repaired entry.
     pub(crate) fn set_offset(&mut self, log_index: u64, offset: u64) {
         if let Positions::Exact(offsets) = &mut self.positions
             && let Some(slot) = offsets.get_mut(log_index.wrapping_sub(self.first_index) as usize)
@@ -135,7 +135,7 @@ impl SegmentIndex {
         }
     }
 
-    /// Where an entry of this segment begins and ends, as far as that is known without reading.
+    /// Returns the start and end offsets of an entry, as far as they are known without I/O.
     pub(crate) fn known_bounds(&self, log_index: u64) -> (Option<u64>, Option<u64>) {
         let past_end = EntryStart { log_index: self.first_index + self.count, offset: self.end };
         match &self.positions {
@@ -172,7 +172,7 @@ impl SegmentIndex {
         self.terms[after - 1].term
     }
 
-    /// Where to begin walking to reach the entry `log_index` of this segment.
+    /// Returns the scan start for the entry `log_index` of this segment.
     pub(crate) fn start_of(&self, log_index: u64) -> EntryStart {
         match &self.positions {
             Positions::Exact(offsets) => {
@@ -186,7 +186,7 @@ impl SegmentIndex {
         }
     }
 
-    /// Where to begin walking to reach the entry whose bytes `offset` lies in; `None` before the first entry.
+    /// Returns the scan start for the entry that contains `offset`, or `None` before the first entry.
     pub(crate) fn start_at(&self, offset: u64) -> Option<EntryStart> {
         match &self.positions {
             Positions::Exact(offsets) => {
@@ -201,8 +201,8 @@ impl SegmentIndex {
         }
     }
 
-    /// The least stretch around `offset` whose ends are known without reading: its first entry, and the one behind its
-    /// last. `None` outside the entries.
+    /// Returns the start and the exclusive end of the smallest range around `offset` that is known without
+    /// I/O. Returns `None` if no entry contains `offset`.
     pub(crate) fn range_at(&self, offset: u64) -> Option<(EntryStart, EntryStart)> {
         let start = self.start_at(offset).filter(|_| self.count > 0 && offset < self.end)?;
         let past_end = EntryStart { log_index: self.first_index + self.count, offset: self.end };
@@ -222,12 +222,12 @@ impl SegmentIndex {
         Some((start, next.unwrap_or(past_end)))
     }
 
-    /// Whether it has a place for every entry.
+    /// Whether the index has the offset of every entry.
     pub(crate) fn is_exact(&self) -> bool {
         matches!(self.positions, Positions::Exact(_))
     }
 
-    /// Forgets the exact table, for no entry follows in this segment.
+    /// Replaces the exact table with anchors, once the segment is complete.
     pub(crate) fn seal(&mut self) {
         let Positions::Exact(offsets) = &self.positions else { return };
         let mut anchors: Vec<Anchor> = Vec::new();
@@ -239,7 +239,7 @@ impl SegmentIndex {
         self.positions = Positions::Anchors(anchors.into());
     }
 
-    /// The same with an exact table, for entries may follow again.
+    /// Returns a copy with an exact table, so that the segment can be appended to again.
     pub(crate) fn to_exact(&self, segment: &Segment) -> io::Result<Self> {
         if matches!(self.positions, Positions::Exact(_)) {
             return Ok(self.clone());
@@ -253,8 +253,8 @@ impl SegmentIndex {
         Ok(index)
     }
 
-    /// Keeps the entries up to `last_kept` of an exact table; `end` is where the next one goes if none is left.
-    /// Returns where the dropped ones began, oldest first.
+    /// Drops the entries after `last_kept` from an exact table, and returns their offsets in order. If no
+    /// entry remains, the next one goes to `end`.
     pub(crate) fn truncate(&mut self, last_kept: Option<u64>, end: u64) -> Vec<u64> {
         let Positions::Exact(offsets) = &mut self.positions else {
             panic!("a sealed segment is made exact first")
@@ -276,7 +276,7 @@ impl SegmentIndex {
     }
 }
 
-/// Reads the header at `offset`, which an index says is there.
+/// Reads the header at `offset`, where the index expects one.
 pub(crate) fn read_header(segment: &Segment, offset: u64) -> io::Result<EntryHeader> {
     let mut bytes = [0; ENTRY_HEADER_BYTES];
     segment.read(offset, &mut bytes)?;
@@ -294,7 +294,7 @@ pub(crate) fn read_header(segment: &Segment, offset: u64) -> io::Result<EntryHea
     }
 }
 
-/// What a sealed segment holds, on disk beside it.
+/// The index of a sealed segment, as stored next to it.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Sidecar {
     base: u64,
@@ -316,8 +316,9 @@ pub(crate) fn sidecar_path(dir: &Path, base: u64) -> PathBuf {
     dir.join(format!("{base:020}.index"))
 }
 
-/// The bytes of a sealed segment's sidecar. It is to be written only when the segment itself is on disk: an
-/// intact sidecar proves that it is. `None` if it would be too large: such a segment is read at each start.
+/// Encodes the sidecar of a sealed segment. Write it only after the segment is durable, because an intact
+/// sidecar is taken as proof of that. Returns `None` if it is too large; such a segment is scanned at every
+/// startup.
 pub(crate) fn encode_sidecar(base: u64, index: &SegmentIndex) -> Option<Vec<u8>> {
     let Positions::Anchors(anchors) = &index.positions else { panic!("only a sealed segment has a sidecar") };
     let sidecar = Sidecar {
@@ -331,7 +332,7 @@ pub(crate) fn encode_sidecar(base: u64, index: &SegmentIndex) -> Option<Vec<u8>>
     codec::encode(&sidecar).ok()
 }
 
-/// Reads a sidecar; `None` if it is not an intact one of the segment at `base` that holds entries.
+/// Decodes a sidecar. Returns `None` if it is corrupt, empty, or belongs to another segment.
 pub(crate) fn decode_sidecar(bytes: &[u8], base: u64) -> Option<SegmentIndex> {
     let sidecar: Sidecar = codec::decode(bytes).ok()?;
     let is_ours = sidecar.base == base;
@@ -391,7 +392,6 @@ mod tests {
         assert!(decode_sidecar(&encode_sidecar(4096, &sealed).unwrap(), 0).is_none());
     }
 
-    /// Entries whose headers cannot be read, between others that can.
     #[test]
     fn hole_entries_share_one_range_until_repaired() {
         let mut index = SegmentIndex::new(4096);

@@ -1,30 +1,30 @@
-//! Offsets and log points as types of their own, so that no two kinds of number are ever mixed up.
+//! Newtypes for offsets and log positions, so that they cannot be mixed up.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Bytes from the start of the commitlog; RocketMQ calls it the physical offset.
+/// A byte offset in the commitlog. RocketMQ calls it the physical offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CommitlogOffset(pub u64);
 
-/// Units from the start of one consume queue; RocketMQ calls it the logical offset.
+/// A message's position in its consume queue. RocketMQ calls it the logical offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct QueueOffset(pub u64);
 
-/// One place in the replicated log: the index of an entry and the term it was proposed in.
+/// Identifies a log entry by its term and index.
 ///
-/// Ordered as Raft orders logs: by term first, then by index.
+/// Ordered as Raft compares logs: by term, then by index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LogPoint {
     /// The term the entry was proposed in.
     pub term: u64,
-    /// The entry's index, from 1 or 0 on, with no gaps.
+    /// The entry's log index. Indexes are consecutive, and start at 0 or 1.
     pub log_index: u64,
 }
 
 impl CommitlogOffset {
-    /// The offset `bytes` further on.
+    /// Adds `bytes` to the offset.
     #[must_use]
     pub fn plus(self, bytes: u64) -> Self {
         Self(self.0 + bytes)

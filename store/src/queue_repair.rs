@@ -1,8 +1,8 @@
-//! Consume queues held against the log that they were built from: units that say something else are mended.
+//! Validates consume queues against the log, and repairs the units that disagree.
 //!
-//! The files of a queue have Java's form, without room for a checksum. But every unit can be computed again from its
-//! message, so a damaged one is not a loss, once it is noticed: by a consumer whose message does not lie where the unit says
-//! ([`repair_around`]), or by the scrub that reads the whole log anyway ([`check_queues`]).
+//! Queue files use RocketMQ's format, which has no checksum. Every unit can be recomputed from its message,
+//! though, so corruption is harmless once it is detected: either by a pull that does not find the expected
+//! message ([`repair_around`]), or by the scrub, which reads the whole log anyway ([`check_queues`]).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,19 +14,20 @@ use crate::consume_queue::{ConsumeQueue, QueueUnit, Queues};
 use crate::dispatch::{DispatchError, payload_offset, queue_unit};
 use crate::{CommitlogOffset, QueueOffset};
 
-/// Entries are read in pieces of this size.
+/// Bytes of log read at a time.
 const READ_BYTES: u64 = 4 << 20;
-/// So many neighbours on each side may be damaged too.
+/// How many units to search on each side for an intact neighbor.
 const NEIGHBORS_MAX: u64 = 256;
-/// Without an intact neighbour so much of the log is looked through.
+/// Bytes of log to search when there is no intact later neighbor.
 const SEARCH_BYTES: u64 = 256 << 20;
-/// Units of a queue that are read at once: twice as many each time. With many queues a step meets each only once.
+/// Units read per page. The size doubles with each read, because with many queues a scrub step sees most of
+/// them only once.
 const PAGE_UNITS_MIN: usize = 16;
 const PAGE_UNITS_MAX: usize = 512;
-/// Of how many queues they are kept.
+/// Maximum number of queues with a cached page.
 const PAGES_MAX: usize = 1_024;
 
-/// Whether `view` is the message at `at` of `queue`, and `unit` what the queue keeps of it.
+/// Whether `view` is the message at offset `at` of `queue`, and matches `unit`.
 pub fn unit_matches(view: &MessageView<'_>, queue: &ConsumeQueue, at: QueueOffset, unit: &QueueUnit) -> bool {
     view.unit_bytes() as u64 == u64::from(unit.size)
         && view.queue_offset as u64 == at.0
@@ -35,11 +36,11 @@ pub fn unit_matches(view: &MessageView<'_>, queue: &ConsumeQueue, at: QueueOffse
         && message::queue_code(view) == unit.tag_hash
 }
 
-/// Mends the unit at `at`, and the damaged ones around it, from the messages that the log holds between its intact
-/// neighbours. Returns how many said something else.
+/// Repairs the unit at `at` and any corrupt units around it, using the log between its intact neighbors.
+/// Returns the number of units repaired.
 ///
 /// # Errors
-/// If queue or log cannot be read, or what the log holds there is damaged itself.
+/// If the queue or the log cannot be read, or that part of the log is itself damaged.
 pub fn repair_around(queue: &ConsumeQueue, log: &LogReader, at: QueueOffset) -> Result<u64, DispatchError> {
     let (min, max) = (queue.min().0, queue.max().0);
     let ends = log.ends();
@@ -68,11 +69,11 @@ pub fn repair_around(queue: &ConsumeQueue, log: &LogReader, at: QueueOffset) -> 
     Ok(repaired)
 }
 
-/// Holds all queues against the messages at `from..to` of the log, which must be applied. Returns how many units said
-/// something else, and were mended.
+/// Validates all queues against the messages in `from..to`, which must be applied. Returns the number of
+/// units repaired.
 ///
 /// # Errors
-/// As [`repair_around`].
+/// Same as [`repair_around`].
 pub fn check_queues(
     queues: &Queues,
     log: &LogReader,
@@ -93,19 +94,20 @@ pub fn check_queues(
     Ok(repaired)
 }
 
-/// Stretches of queues, each read at once: the log has its messages in the order of their queues.
+/// Caches one page of units per queue. The log holds each queue's messages in order, so lookups are
+/// sequential.
 #[derive(Default)]
 struct PageCache(HashMap<*const ConsumeQueue, Page>);
 
 struct Page {
-    /// Keeps its address from being another queue's.
+    /// Keeps the queue alive, so that its address is not reused.
     _queue: Arc<ConsumeQueue>,
     from: QueueOffset,
     units: Vec<QueueUnit>,
 }
 
 impl PageCache {
-    /// Whether the queue has this unit there. What cannot be read has none.
+    /// Whether the queue has `unit` at `at`. An unreadable unit does not match.
     fn contains(&mut self, queue: &Arc<ConsumeQueue>, at: QueueOffset, unit: QueueUnit) -> bool {
         let lookup =
             |page: &Page| page.units.get(usize::try_from(at.0.checked_sub(page.from.0)?).ok()?).copied();
@@ -126,7 +128,7 @@ impl PageCache {
     }
 }
 
-/// The unit at `at`, if it says where its message lies.
+/// Returns the unit at `at` if it points to the right message.
 fn valid_unit(queue: &ConsumeQueue, log: &LogReader, at: QueueOffset) -> Option<QueueUnit> {
     let unit = queue.unit(at).ok()??;
     let bytes = log.slice(unit.offset, unit.size).ok()?;
@@ -134,7 +136,7 @@ fn valid_unit(queue: &ConsumeQueue, log: &LogReader, at: QueueOffset) -> Option<
     unit_matches(&view, queue, at, &unit).then_some(unit)
 }
 
-/// Tells of every message with a place in a queue at `from..to`, in order.
+/// Calls `on_message` for each queued message in `from..to`, in order.
 fn for_each_queued(
     log: &LogReader,
     from: CommitlogOffset,
@@ -174,7 +176,7 @@ fn for_each_queued(
     Ok(())
 }
 
-/// The entry that `from` lies in, or else the first one behind it.
+/// The index of the entry that contains `from`, or else of the next entry.
 fn first_index(log: &LogReader, from: CommitlogOffset) -> Result<Option<u64>, ReadError> {
     match log.entry_at_offset(from)? {
         Some(entry) => Ok(Some(entry.header.log_index)),

@@ -1,8 +1,9 @@
-//! Consume queues and key index after a restart: brought to the state of a checkpoint, from whatever a crash left.
+//! Restores the consume queues and the key index to a checkpoint after a restart.
 //!
-//! Both are written without waiting for the disk, so a checkpoint does not promise that they reach it. What is
-//! missing is in the log: they say up to where they can be trusted, and are caught up from there. What is damaged in the
-//! log is waited for by the caller; what is damaged on every node is passed over, and leaves lost messages in the queues.
+//! Both are written without waiting for the disk, so they may be behind the checkpoint. Each records how far
+//! it can be trusted, and the rest is replayed from the log. If the log is damaged, the caller waits for the
+//! repair and retries. Entries that are damaged on every node are skipped, and leave placeholders for lost
+//! messages in the queues.
 
 use std::io;
 
@@ -16,16 +17,16 @@ use crate::dispatch::{DispatchError, payload_offset, put_keys, queue_unit};
 use crate::key_index::KeyIndex;
 use crate::{CommitlogOffset, LastUpdate, QueueOffset};
 
-/// Units and keys are written out when so many bytes of them wait.
+/// Buffered bytes at which units and keys are written out.
 const WRITE_OUT_BYTES: u64 = 4 << 20;
-/// Entries are read in pieces of this size.
+/// Bytes of log read at a time.
 const READ_BYTES: u64 = 4 << 20;
 
-/// Brings queues and index to the state of `checkpoint`, before entries behind it are applied again. Reads no more
-/// of the log than what a crash may have cost them; all of it if their files are gone.
+/// Brings the queues and the index to the state of `checkpoint`, before later entries are reapplied. It
+/// replays only what a crash may have lost, which is the whole log if their files are gone.
 ///
 /// # Errors
-/// If disk or log fail; what is there then is not to be used.
+/// If the disk or the log fails. The queues and the index must not be used in that case.
 pub fn restore(
     log: &LogReader,
     checkpoint: &Checkpoint,
@@ -48,7 +49,7 @@ pub fn restore(
         }
     }
     queues.advance_covered(end);
-    queues.trim_below(min)?; // a crash may have come between a purge and this
+    queues.trim_below(min)?; // a crash may have separated a purge from its trim
     queues.mark_trusted();
     index.truncate_to(end)?;
     index.trim_below(min)?;
@@ -64,10 +65,10 @@ pub fn restore(
     Ok(())
 }
 
-/// Has what was appended written out now and then: all of it at once may be more than the memory holds.
+/// Triggers write-outs during a replay, whose output may not fit in memory.
 struct PeriodicWriter<F: Fn() -> io::Result<()>> {
     write_out: F,
-    /// At so many waiting bytes.
+    /// Buffered bytes at which the next write-out happens.
     threshold: u64,
 }
 
@@ -76,7 +77,7 @@ impl<F: Fn() -> io::Result<()>> PeriodicWriter<F> {
         Self { write_out, threshold: WRITE_OUT_BYTES }
     }
 
-    /// On a full disk it stays in memory: nodes start all the same, and make room.
+    /// On a full disk the data stays buffered: the node must start anyway, so that it can free space.
     fn write_if_due(&mut self, buffered_bytes: u64) {
         if buffered_bytes >= self.threshold {
             self.threshold =
@@ -85,7 +86,7 @@ impl<F: Fn() -> io::Result<()>> PeriodicWriter<F> {
     }
 }
 
-/// Appends what is missing of the units of entries from `from` up to the checkpoint.
+/// Appends the missing units of the entries from `from` up to the checkpoint.
 fn catch_up_queues(
     log: &LogReader,
     from: CommitlogOffset,
@@ -107,14 +108,14 @@ fn catch_up_queues(
         if let Some(lost) = lost {
             fill_with_lost(queues, topic, queue_id, at, lost);
         }
-        // Some units behind those that were trusted may be there.
+        // Some units past the trusted offset may already exist.
         if max.is_none_or(|max| max <= at) {
             queues.append(topic, queue_id, at, queue_unit(view, offset));
             writer.write_if_due(queues.backlog().bytes);
         }
         Ok(())
     })?;
-    // Queues without a message in what is left of the log have an end all the same.
+    // Queues with no message in the retained log still need their end offset.
     for (topic, queue_id, next) in &checkpoint.seal.queue_ends {
         let (next, queue) = (QueueOffset(*next), queues.get(topic, *queue_id));
         match lost {
@@ -131,7 +132,8 @@ fn catch_up_queues(
     Ok(())
 }
 
-/// What a queue lacks up to `end` was in entries that no node has any more, the last of them at `lost`.
+/// Pads a queue up to `end` with placeholders for messages that no node has. The last lost entry is at
+/// `lost`.
 fn fill_with_lost(queues: &Queues, topic: &str, queue_id: u32, end: QueueOffset, lost: CommitlogOffset) {
     let max = queues.get(topic, queue_id).map_or(0, |queue| queue.max().0);
     for at in max..end.0 {
@@ -139,7 +141,7 @@ fn fill_with_lost(queues: &Queues, topic: &str, queue_id: u32, end: QueueOffset,
     }
 }
 
-/// Puts what is missing of the keys of entries from `from` up to the checkpoint.
+/// Adds the missing keys of the entries from `from` up to the checkpoint.
 fn catch_up_index(
     log: &LogReader,
     from: CommitlogOffset,
@@ -160,15 +162,15 @@ fn catch_up_index(
     lost.map(drop)
 }
 
-/// What is told of a unit: the message, where it lies, and where the last entry before it was passed over, if any was.
+/// Receives each message, its commitlog offset, and the offset of the last lost entry before it, if any.
 type UnitVisitor<'a> = &'a mut dyn FnMut(
     &MessageView<'_>,
     CommitlogOffset,
     Option<CommitlogOffset>,
 ) -> Result<(), DispatchError>;
 
-/// Tells of every unit of the entries from `from` up to the checkpoint, in order. Returns where the last entry lies that
-/// was passed over, because it is damaged on every node.
+/// Visits every unit from `from` up to the checkpoint, in order. Returns the offset of the last entry that
+/// was skipped because it is damaged on every node.
 fn for_each_unit(
     log: &LogReader,
     from: CommitlogOffset,
@@ -207,7 +209,7 @@ fn damaged(entry: &StoredEntry, source: EntryError) -> ReadError {
     ReadError::Damaged { log_index: entry.header.log_index, source }
 }
 
-/// Some entries from `first` on, up to the first one that is damaged; an error if that is the first.
+/// Reads a batch of entries from `first` on, stopping at a damaged one. Fails if the first one is damaged.
 fn read_intact(log: &LogReader, first: u64, last: u64) -> Result<Vec<StoredEntry>, ReadError> {
     let mut entries = log.entries(first..last + 1, READ_BYTES)?;
     let damaged = entries.iter().enumerate().find_map(|(at, entry)| Some((at, entry.verify().err()?)));

@@ -1,4 +1,4 @@
-//! Finding a queue offset by time.
+//! Queue offset lookup by store time.
 
 use std::io;
 
@@ -8,43 +8,44 @@ use crate::QueueOffset;
 use crate::commitlog::{LogReader, ReadError};
 use crate::consume_queue::{ConsumeQueue, partition_point};
 
-/// Which side to take when no message, or several, have exactly the wanted time.
+/// Which message to choose when none, or several, have exactly the requested time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Boundary {
-    /// The first of equal ones, or the first later one.
+    /// The first match, or else the first later message.
     Lower,
-    /// The last of equal ones, or the last earlier one.
+    /// The last match, or else the last earlier message.
     Upper,
 }
 
-/// Why a search by time failed.
+/// An error searching by time.
 #[derive(Debug, thiserror::Error)]
 pub enum SearchError {
-    /// The consume queue.
+    /// The consume queue could not be read.
     #[error("cannot read the consume queue: {0}")]
     Queue(#[from] io::Error),
-    /// The commitlog.
+    /// The commitlog could not be read.
     #[error("cannot read the commitlog: {0}")]
     Log(#[from] ReadError),
-    /// What a unit of the queue points at.
+    /// A queue unit does not point to a valid message.
     #[error("no message at {queue_offset} of {topic}-{queue_id}: {source}")]
     Unit {
         /// The topic.
         topic: String,
         /// The queue.
         queue_id: u32,
-        /// The unit.
+        /// The unit's queue offset.
         queue_offset: QueueOffset,
-        /// What is wrong with the message.
+        /// The cause.
         source: message::UnitError,
     },
 }
 
-/// The queue offset for a store timestamp, as RocketMQ answers: code 29, `SEARCH_OFFSET_BY_TIMESTAMP`. In an empty
-/// queue that is its next offset, which RocketMQ calls 0, for its empty queues have always begun there.
+/// Finds the queue offset for a store timestamp, with the semantics of RocketMQ's
+/// `SEARCH_OFFSET_BY_TIMESTAMP` (code 29). For an empty queue it returns the next offset. RocketMQ returns 0,
+/// but its empty queues always start there.
 ///
 /// # Errors
-/// If queue or log cannot be read.
+/// If the queue or the log cannot be read.
 pub fn offset_by_time(
     queue: &ConsumeQueue,
     log: &LogReader,
@@ -53,7 +54,7 @@ pub fn offset_by_time(
 ) -> Result<QueueOffset, SearchError> {
     let (min, max) = (queue.min().0, queue.max().0);
     let time_at = |at: u64| store_timestamp(queue, log, QueueOffset(at));
-    // A unit that is trimmed while we look is older than everything that is left.
+    // A unit that is trimmed during the search is older than all remaining ones.
     let found = match boundary {
         Boundary::Lower => {
             partition_point(min, max, |at| Ok(time_at(at)?.is_none_or(|time| time < timestamp_ms)))
@@ -66,15 +67,15 @@ pub fn offset_by_time(
     Ok(QueueOffset(match boundary {
         Boundary::Lower => found,
         Boundary::Upper if min == max => min,
-        Boundary::Upper if found == min => 0, // before all: RocketMQ says 0, wherever the queue begins
+        Boundary::Upper if found == min => 0, // before the first message: RocketMQ returns 0 regardless of `min`
         Boundary::Upper => found - 1,
     }))
 }
 
-/// When the message at `at` was stored; `None` if it is trimmed.
+/// Returns the store time of the message at `at`, or `None` if it has been trimmed.
 ///
 /// # Errors
-/// If queue or log cannot be read.
+/// If the queue or the log cannot be read.
 pub fn store_timestamp(
     queue: &ConsumeQueue,
     log: &LogReader,

@@ -1,16 +1,18 @@
-//! A small value on disk that is replaced as a whole: the vote, the committed index, the purge point.
+//! Slot files, which store one small value that is replaced atomically, such as the vote or the purge point.
 //!
-//! Two slots of 4 KiB are written in turn, each with a sequence number and a checksum. A value that fits
-//! [`ATOMIC_BYTES_MAX`] lies in one sector, which a disk writes whole or not at all, and in one page, which a kill
-//! does not divide: whatever happens, each slot holds one of the values that were written to it.
+//! The file has two 4 KiB slots that are written alternately, each with a sequence number and a checksum. A
+//! value of up to [`ATOMIC_BYTES_MAX`] bytes fits in one sector, which a disk writes atomically, and in one
+//! page, which a kill cannot split. Each slot therefore always holds a value that was written to it.
 //!
-//! So a slot that is damaged was not torn, it has rotted, and what it held may have been the last value, reported as
-//! durable. The other slot is a value that was once true; nobody can tell whether it still is. [`SlotFile::open`] gives
-//! it, and says so by [`SlotFile::has_damaged_slot`]: who opens must take the value for one of the past (a node
-//! raises its fence) and make that durable *before* the next write, which heals the file. Damaged is a slot that
-//! fails its checksum or lies in the other's place, and one that is blank although it must have been written: slot 1
-//! is blank only in a file of an older build, while slot 0 holds number 0. A longer value can be torn, and is then told as damaged too: to wait
-//! behind a fence for nothing is better than to go back without a word.
+//! It follows that a damaged slot is corrupt rather than torn, and may have held the latest durable value.
+//! The other slot holds a value that was once current, but may be stale. [`SlotFile::open`] returns it and
+//! sets [`SlotFile::has_damaged_slot`]. The caller must then treat the value as stale (a node fences itself),
+//! and make that decision durable *before* the next write repairs the file.
+//!
+//! A slot counts as damaged if it fails its checksum, has the other slot's sequence parity, or is blank
+//! although it must have been written. Only files from older builds have a blank slot 1, and only while slot
+//! 0 has sequence number 0. A longer value can be torn, and is then reported as damaged too: a needless fence
+//! is better than a silent rollback.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -20,7 +22,7 @@ use platform::mutants::is_active;
 use platform::{Disk, DiskFile, OpenMode};
 
 const MAGIC_AT: usize = 0;
-const CRC_AT: usize = MAGIC_AT + size_of::<u32>(); // crc32c of all bytes behind it, value included
+const CRC_AT: usize = MAGIC_AT + size_of::<u32>(); // crc32c of all following bytes, including the value
 const SEQUENCE_AT: usize = CRC_AT + size_of::<u32>();
 const VALUE_BYTES_AT: usize = SEQUENCE_AT + size_of::<u64>();
 const VALUE_AT: usize = VALUE_BYTES_AT + size_of::<u32>();
@@ -29,23 +31,23 @@ const _: () = assert!(VALUE_AT == 20);
 /// `TRIs`.
 const MAGIC: u32 = 0x5452_4973;
 const SLOT_BYTES: usize = 4096;
-/// Longest value.
+/// Maximum size of a value.
 pub const VALUE_BYTES_MAX: usize = SLOT_BYTES - VALUE_AT;
-/// Longest value whose slot is never torn.
+/// Maximum size of a value that can never be torn.
 pub const ATOMIC_BYTES_MAX: usize = 512 - VALUE_AT;
 
-/// Why a slot file could not be opened.
+/// An error opening a slot file.
 #[derive(Debug, thiserror::Error)]
 pub enum SlotError {
-    /// The system refused.
+    /// An I/O error.
     #[error("{}: {source}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// Neither slot is intact: no write of ours leaves that behind.
+    /// Neither slot is intact, which no interrupted write can cause.
     #[error("{}: both slots are damaged. In a group, empty this node's directory: the others fill it again", path.display())]
     Damaged {
         /// The file.
@@ -57,13 +59,13 @@ pub enum SlotError {
 pub struct SlotFile {
     path: PathBuf,
     file: Arc<dyn DiskFile>,
-    /// Of the newest slot; it lies in slot `sequence % 2`.
+    /// The sequence number of the current value, which is in slot `sequence % 2`.
     sequence: u64,
     value: Vec<u8>,
     has_damaged_slot: bool,
 }
 
-/// What lies in one slot.
+/// The contents of one slot.
 enum SlotState<'a> {
     Intact { sequence: u64, value: &'a [u8] },
     Blank,
@@ -71,7 +73,7 @@ enum SlotState<'a> {
 }
 
 impl SlotFile {
-    /// Opens `path`. A file that does not exist is made, with an empty value. What is read is on disk on return.
+    /// Opens `path`, creating it with an empty value if needed. The value read is durable on return.
     ///
     /// # Errors
     /// If the disk fails, or both slots are damaged.
@@ -107,9 +109,8 @@ impl SlotFile {
         if has_damaged_slot {
             tracing::error!(path = %path.display(), sequence, "a slot is damaged: what is left may be older than what was last written");
         }
-        // A process that was killed before its sync, or whose sync failed, may have left this in the page cache only,
-        // in the second case as if it had been written. Whoever reads it acts on it, so it must not be gone after a
-        // loss of power: it is written once more.
+        // After a kill or a failed sync, the value may exist only in the page cache, possibly marked clean.
+        // The caller is about to act on it, so rewrite and sync it.
         let parent = path.parent().unwrap_or(Path::new("."));
         let slot = slot_bytes(sequence, &value);
         file.write_all_at(&[IoSlice::new(&slot)], sequence % 2 * SLOT_BYTES as u64).map_err(io_error)?;
@@ -122,25 +123,25 @@ impl SlotFile {
         &self.value
     }
 
-    /// A slot was damaged when the file was opened, so that the value may be older than the one last written.
+    /// Whether a slot was damaged on open, in which case the value may be stale.
     pub fn has_damaged_slot(&self) -> bool {
         self.has_damaged_slot
     }
 
-    /// The file.
+    /// The file's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// For syncing what was written without one, from another thread.
+    /// The file handle, for syncing an unsynced write from another thread.
     pub fn file(&self) -> Arc<dyn DiskFile> {
         Arc::clone(&self.file)
     }
 
-    /// Replaces the value; with `sync` it is on disk on return, and all earlier ones are.
+    /// Replaces the value. With `sync`, it is durable on return.
     ///
     /// # Errors
-    /// If the disk fails: the value on disk is then either of the two.
+    /// If the disk fails. The file then holds either the old or the new value.
     ///
     /// # Panics
     /// If the value is longer than [`VALUE_BYTES_MAX`].
@@ -157,26 +158,26 @@ impl SlotFile {
         Ok(())
     }
 
-    /// As [`SlotFile::write`], in both slots: the loss of one of them then costs nothing. For what is written seldom, and of which
-    /// an older value is of no use.
+    /// Writes the value to both slots, so that losing one cannot expose an older value. Use it for rarely
+    /// written values whose predecessors are useless.
     ///
     /// # Errors
-    /// As there.
+    /// Same as [`SlotFile::write`].
     ///
     /// # Panics
-    /// As there.
+    /// Same as [`SlotFile::write`].
     pub fn write_both(&mut self, value: &[u8], sync: bool) -> io::Result<()> {
         self.write(value, false)?;
         self.write(value, sync)
     }
 }
 
-/// Makes the file under another name first, so that a file under this name always has its slots.
+/// Creates the file under a temporary name first, so that it never exists without valid slots.
 fn create(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let temporary = path.with_extension("new");
     let file = disk.open(&temporary, OpenMode::Create)?;
     file.set_len(2 * SLOT_BYTES as u64)?;
-    // Both, so that nothing is lost with one of them.
+    // Initialize both slots, so that either one can be lost.
     for sequence in [0, 1] {
         file.write_all_at(&[IoSlice::new(&slot_bytes(sequence, &[]))], sequence * SLOT_BYTES as u64)?;
     }
@@ -223,7 +224,6 @@ mod tests {
     use super::*;
     use platform::OsDisk;
 
-    /// S18: the one before is given, but not without a word.
     #[test]
     fn last_value_round_trips_and_a_damaged_slot_is_reported() {
         let dir = tempfile::tempdir().unwrap();

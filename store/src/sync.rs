@@ -1,4 +1,4 @@
-//! Locks whose holders do not panic half-way through a change, so poison is looked through.
+//! Lock helpers that ignore poisoning. No holder panics in the middle of an update.
 
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 

@@ -1,4 +1,4 @@
-//! What the tests of this crate have in common.
+//! Shared helpers for this crate's tests.
 
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -16,17 +16,17 @@ use crate::{
     WorkerMode,
 };
 
-/// The wall clock of [`platform`] begins here.
+/// The initial wall time of [`platform`].
 pub(crate) const START_MS: u64 = 1_700_000_000_000;
 
-/// A machine with this disk and a clock that stands still.
+/// A platform with the given disk and a manual clock.
 pub(crate) fn platform(disk: Arc<dyn Disk>) -> (Platform, Arc<ManualClock>) {
     let clock = Arc::new(ManualClock::at(START_MS));
     let platform = Platform { disk, clock: Arc::clone(&clock) as Arc<dyn Clock>, ..Platform::os() };
     (platform, clock)
 }
 
-/// Small segments, and no threads.
+/// Options with small segments and no threads.
 pub(crate) fn options(dir: &str, flush: FlushMode) -> LogOptions {
     LogOptions { segment_bytes: 4096, flush, worker_mode: WorkerMode::Inline, ..LogOptions::new(dir) }
 }
@@ -41,7 +41,7 @@ pub(crate) fn open(
     Ok((log, recovery, checkpoints))
 }
 
-/// A unit that is not sealed.
+/// Encodes an unsealed unit.
 pub(crate) fn unit(topic: &str, queue_id: u32, body: &[u8], properties: &str, sys_flag: i32) -> BytesMut {
     let host: SocketAddr = "127.0.0.1:10911".parse().unwrap();
     let fields = UnitFields {
@@ -62,7 +62,7 @@ pub(crate) fn unit(topic: &str, queue_id: u32, body: &[u8], properties: &str, sy
     bytes
 }
 
-/// A draft of units, one part each.
+/// A draft entry with one payload part per unit.
 pub(crate) fn units(log_index: u64, term: u64, units: Vec<BytesMut>) -> DraftEntry {
     DraftEntry {
         log_index,
@@ -74,7 +74,7 @@ pub(crate) fn units(log_index: u64, term: u64, units: Vec<BytesMut>) -> DraftEnt
     }
 }
 
-/// A draft of a command.
+/// A draft command entry.
 pub(crate) fn command(log_index: u64, term: u64, payload: &[u8]) -> DraftEntry {
     DraftEntry {
         log_index,
@@ -86,25 +86,25 @@ pub(crate) fn command(log_index: u64, term: u64, payload: &[u8]) -> DraftEntry {
     }
 }
 
-/// A callback, and where its result arrives.
+/// A callback, and the channel that receives its result.
 pub(crate) fn done() -> (FlushCallback, Receiver<std::io::Result<()>>) {
     let (sender, receiver) = sync_channel(1);
     (Box::new(move |result| sender.send(result).unwrap()), receiver)
 }
 
-/// A callback that is not waited for.
+/// A callback that discards its result.
 pub(crate) fn ignore() -> FlushCallback {
     Box::new(|_| {})
 }
 
-/// The seed of a random test: `SEED` of the environment, or `fallback`.
+/// The seed of a random test: the `SEED` environment variable, or `fallback`.
 pub(crate) fn seed(fallback: u64) -> u64 {
     let seed = std::env::var("SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(fallback);
     println!("SEED={seed}");
     seed
 }
 
-/// Results of callbacks in the order they came.
+/// Records callback results in the order they arrive.
 #[derive(Clone, Default)]
 pub(crate) struct CallbackLog(Arc<Mutex<Vec<(u64, bool)>>>);
 
@@ -126,7 +126,7 @@ pub(crate) fn golden<R: Record + PartialEq + std::fmt::Debug>(newest: &[R], old:
     crate::codec::golden::check(dir, newest, old);
 }
 
-/// A table of a test.
+/// A checkpoint table for tests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Blob(pub(crate) Vec<u8>);
 
@@ -147,7 +147,7 @@ pub(crate) fn checkpoint(
     checkpoints.dir().write(last, next_offset, seal, |sections| sections.put(&Blob(blob.to_vec())))
 }
 
-/// A seal state with something in it.
+/// A non-empty seal state.
 pub(crate) fn seal_sample() -> SealState {
     SealState {
         queue_ends: vec![("TopicTest".into(), 0, 7), ("TopicTest".into(), 3, 9)],

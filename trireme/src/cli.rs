@@ -1,14 +1,14 @@
-//! The command line: what can be asked for, and the help that teaches it.
+//! The command line and its help texts.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, Subcommand};
 
-/// The release, and the commit it was built from.
+/// The release number and the commit that the binary was built from.
 pub(crate) const VERSION: &str = env!("TRIREME_VERSION");
 
-/// Trireme: a message broker that speaks RocketMQ, three nodes on one Raft log.
+/// Trireme: a RocketMQ-compatible message broker, replicated with Raft.
 #[derive(Debug, Parser)]
 #[command(name = "trireme", version = VERSION, disable_help_subcommand = true, arg_required_else_help = true)]
 #[command(help_template = with_examples("\
@@ -47,7 +47,8 @@ pub(crate) enum Command {
     Bench(ForwardedArgs),
     /// Carry the store of a node over that a build of format version 1 wrote
     Migrate(MigrateArgs),
-    /// Print a sample: a property file, a systemd unit, a wrapper script, completions for a shell; without a name, which there are
+    /// Print a sample: a property file, a systemd unit, a wrapper script, completions for a shell; without a
+    /// name, which there are
     Conf {
         /// As `trireme conf` lists it
         #[arg(value_name = "NAME")]
@@ -112,7 +113,8 @@ pub(crate) struct UpArgs {
     /// Nodes in the group: 3, or 1 that survives nothing; a directory keeps the number it began with
     #[arg(long, value_name = "N", value_parser = ["1", "3"])]
     pub nodes: Option<String>,
-    /// The address of this machine to listen on and to tell clients; with 0.0.0.0 the one it sends from is told
+    /// The address of this machine to listen on and to tell clients; with 0.0.0.0 the one it sends from is
+    /// told
     #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
     pub host: std::net::IpAddr,
     /// A property for every broker, over all others; repeatable
@@ -121,7 +123,8 @@ pub(crate) struct UpArgs {
     /// Do not restart a node, the name server or the proxy when it dies
     #[arg(long)]
     pub no_restart: bool,
-    /// Run no proxy, and put the nodes themselves into topic routes; implied by setting secondName, pullFromFollowers or groupAddress
+    /// Run no proxy, and put the nodes themselves into topic routes; implied by setting secondName,
+    /// pullFromFollowers or groupAddress
     #[arg(long)]
     pub direct: bool,
 }
@@ -182,7 +185,8 @@ pub(crate) struct ProxyArgs {
     /// The host to put into routes; default the address that the client connected to (advertiseHost)
     #[arg(long, value_name = "HOST")]
     pub advertise: Option<String>,
-    /// A fixed port for a broker group, which also takes PORT - 2; repeatable. Other groups get a port from 20000 to 20999 (groupPorts)
+    /// A fixed port for a broker group, which also takes PORT - 2; repeatable. Other groups get a port from
+    /// 20000 to 20999 (groupPorts)
     #[arg(long, value_name = "NAME=PORT")]
     pub group: Vec<String>,
     /// Override a property; repeatable
@@ -236,7 +240,7 @@ pub(crate) struct BrokerArgs {
 }
 
 impl BrokerArgs {
-    /// Options and arguments that stand in RocketMQ's command lines and change nothing here, a sentence each.
+    /// Returns a warning for each RocketMQ option or argument that has no effect here.
     pub(crate) fn ignored_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if self.enable_proxy {
@@ -258,12 +262,13 @@ impl BrokerArgs {
     }
 }
 
-/// A help template that ends with `examples`. clap wraps `after_help`, which breaks commands, but never a template's own text.
+/// A help template that ends with `examples`. clap wraps `after_help`, which breaks commands, but never a
+/// template's own text.
 fn with_examples(examples: &str) -> String {
     ["{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}{after-help}\n\n", examples].concat()
 }
 
-/// Puts the subcommand in that the program's file name stands for.
+/// Inserts the subcommand that the binary's file name implies, such as `broker` for `mqbroker`.
 pub(crate) fn expand_aliases(args: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut args: Vec<_> = args.into_iter().collect();
     let name = args.first().and_then(|name| Path::new(name).file_stem()).and_then(OsStr::to_str);
@@ -282,13 +287,13 @@ pub(crate) fn expand_aliases(args: impl IntoIterator<Item = OsString>) -> Vec<Os
     args
 }
 
-/// What the tools for operators are called: the program's own name is the first argument.
+/// The name under which the admin tool presents itself, given `argv[0]`.
 pub(crate) fn admin_name(program: Option<&OsStr>) -> &'static str {
     let stem = program.and_then(|name| Path::new(name).file_stem());
     if stem == Some(OsStr::new("mqadmin")) { "mqadmin" } else { "trireme admin" }
 }
 
-/// Options of two letters behind one dash, which RocketMQ's script has and nobody else.
+/// Rewrites the two-letter options of RocketMQ's script, which clap cannot parse, as long options.
 fn expand_short_option(arg: &mut OsString) {
     let long = match arg.to_str() {
         Some("-pc") => "--proxyConfigPath",
@@ -335,7 +340,6 @@ mod tests {
         assert!(matches!(parse("mqbroker --enable-proxy").unwrap().command, Command::Broker(_)));
     }
 
-    /// S27: the command lines of RocketMQ's own compose files ended with status 2.
     #[test]
     fn accepts_command_lines_from_rocketmq_compose_files() {
         let parse_broker = |line: &str| match parse(line).unwrap().command {

@@ -1,7 +1,7 @@
-//! RocketMQ's settings outside the property file: `-D` options in the environment, and the file `tls.config.file`.
+//! RocketMQ settings from outside the property file: `-D` options in the environment, and `tls.config.file`.
 //!
-//! TLS settings from there are honoured, because ignoring them would leave ports open. In order of precedence: `--set`, the
-//! property file, `tls.config.file`, `-D` options.
+//! TLS settings from these sources are honored, because ignoring them would leave ports unprotected. In order
+//! of precedence: `--set`, the property file, `tls.config.file`, `-D` options.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use settings::{Entry, Notice, Place, Properties, Reader, Vocabulary};
 
 use crate::property_file;
 
-/// The variables that RocketMQ's scripts and the JVM take options from. Later ones win.
+/// The variables from which RocketMQ's scripts and the JVM read options. Later ones win.
 const JAVA_OPTION_VARS: [&str; 5] =
     ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "JAVA_OPT", "JAVA_OPT_EXT", "_JAVA_OPTIONS"];
 const TLS_FILE: &str = "tls.config.file";
@@ -26,8 +26,8 @@ const STRICT_VALUES: [(&str, &str); 5] = [
     ("tls.enable", "true"),
 ];
 
-/// Adds the TLS settings from the environment and from `tls.config.file` to `properties`. Returns warnings about the
-/// options that are ignored.
+/// Adds the TLS settings from the environment and from `tls.config.file` to `properties`. Returns warnings
+/// about the options that are ignored.
 ///
 /// # Errors
 /// If `tls.config.file` cannot be read, or one source weakens what another demands.
@@ -106,7 +106,7 @@ fn describe(entry: &Entry) -> String {
     format!("{} ({})", entry.key, entry.place)
 }
 
-/// Puts `entries` below everything in `properties`, in their own order.
+/// Adds `entries` at the lowest precedence, keeping their relative order.
 fn add_fallbacks<'a>(
     properties: &mut Properties,
     entries: impl IntoIterator<Item = &'a Entry, IntoIter: DoubleEndedIterator>,

@@ -1,4 +1,5 @@
-//! Logging of the long-running commands: one line an event on the standard error, which nobody has to read.
+//! Logging for the long-running commands. Events go to standard error, and a blocked reader never stalls the
+//! process.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::IsTerminal;
@@ -9,20 +10,19 @@ use tracing_subscriber::EnvFilter;
 #[cfg(test)]
 use tracing_subscriber::filter::LevelFilter;
 
-/// Environment variables that say what is logged, the first one set wins.
+/// Environment variables that hold the log filter. The first one that is set wins.
 const FILTER_VARS: [&str; 2] = ["TRIREME_LOG", "RUST_LOG"];
-/// Each change of state once. What openraft tells at info is the working of each election, several lines a step, and its warnings repeat several times a second
-/// while a peer is down, which the node itself says once. It stands before what is asked for, which may overrule it.
+/// Silences openraft, which logs several lines per election step and repeats its warnings while a peer is
+/// down. The node logs each state change once itself. The user's filter comes later and can override this.
 const OPENRAFT_FILTER: &str = "openraft=error";
 const DEFAULT_FILTER: &str = "info";
-/// How long the end of a process waits for whoever reads its last words.
+/// How long an exiting process waits for its output to be read.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Starts logging: what changes and what is wrong, unless the environment says otherwise. Colours only on a
-/// terminal.
+/// Initializes logging, at `info` level unless the environment sets a filter. Uses colors only on a terminal.
 ///
 /// # Errors
-/// A filter that cannot be read.
+/// If the filter cannot be parsed.
 pub(crate) fn init() -> anyhow::Result<()> {
     let directives = FILTER_VARS.iter().find_map(|name| {
         let filter = std::env::var(name).ok().filter(|filter| !filter.trim().is_empty())?;
@@ -46,8 +46,8 @@ fn filter(directives: &str) -> Result<EnvFilter, tracing_subscriber::filter::Par
     EnvFilter::try_new(format!("{OPENRAFT_FILTER},{directives}"))
 }
 
-/// A failed assertion in one task or thread ends the process: a group survives a crashed node, and does not survive
-/// one that lives on half. It does not wait for a standard error that nobody reads.
+/// Makes a panic in any task or thread abort the process. A group tolerates a crashed node, but not one that
+/// keeps running half broken. The hook does not block if nobody reads standard error.
 pub(crate) fn abort_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();
@@ -62,7 +62,7 @@ pub(crate) fn abort_on_panic() {
     }));
 }
 
-/// Lets what was logged and printed get out, if anybody reads it.
+/// Flushes buffered logs and output, giving up if nobody reads them.
 pub(crate) fn flush() {
     for sink in [Sink::stderr(), Sink::stdout()] {
         sink.flush(FLUSH_TIMEOUT);
@@ -73,8 +73,8 @@ pub(crate) fn flush() {
 mod tests {
     use super::*;
 
-    /// S26: debug of our own crates is what `TRIREME_LOG=debug` asks for, in a release as well, and openraft's
-    /// hundreds of lines a second are not.
+    /// `TRIREME_LOG=debug` must work in release builds too, without turning on openraft's hundreds of lines
+    /// per second.
     #[test]
     fn debug_means_our_own_crates_unless_openraft_is_named() {
         for (directives, max_level, openraft) in [

@@ -1,4 +1,4 @@
-//! Facts about this machine and process that stand in where a property file is silent. Asked for once, at start.
+//! Host facts that supply configuration defaults. They are read once, at startup.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use broker::config::Machine;
 
-/// Looks around.
+/// Reads the host name, home directory, local address and `NAMESRV_ADDR`.
 pub(crate) fn detect() -> Machine {
     Machine {
         host_name: rustix::system::uname().nodename().to_string_lossy().into_owned(),
@@ -16,14 +16,14 @@ pub(crate) fn detect() -> Machine {
     }
 }
 
-/// `$HOME`, or where we are.
+/// `$HOME`, or the current directory if it is not set.
 pub(crate) fn home() -> PathBuf {
     let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
     home.map_or_else(|| PathBuf::from("."), PathBuf::from)
 }
 
-/// The source address of local connections to `local`, an address of this machine. It is not always `local` itself: Linux
-/// reaches 127.0.0.2 from 127.0.0.1, and a secondary address from the primary one.
+/// The source address of local connections to `local`, an address of this machine. It is not always `local`
+/// itself: Linux reaches 127.0.0.2 from 127.0.0.1, and a secondary address from the primary one.
 pub(crate) fn source_address(local: IpAddr) -> IpAddr {
     let probe = || -> io::Result<IpAddr> {
         let target = UdpSocket::bind((local, 0))?;
@@ -37,15 +37,16 @@ pub(crate) fn source_address(local: IpAddr) -> IpAddr {
     probe().unwrap_or(local)
 }
 
-/// The address by which others reach this machine: the one it would send from, else any that is not the loopback,
-/// else the loopback.
+/// The address at which other hosts reach this one: the outbound address, else any non-loopback address, else
+/// loopback.
 fn local_ip() -> IpAddr {
     outbound_ip()
         .or_else(|| first_local_ip(&std::fs::read_to_string("/proc/net/fib_trie").unwrap_or_default()))
         .unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
 }
 
-/// Asks the routing table. "Connecting" a datagram socket sends nothing; the address is one kept for documents.
+/// Queries the routing table. Connecting a UDP socket sends nothing, and the target is reserved for
+/// documentation.
 fn outbound_ip() -> Option<IpAddr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
     socket.connect("192.0.2.1:9").ok()?;
@@ -53,8 +54,8 @@ fn outbound_ip() -> Option<IpAddr> {
     (!ip.is_loopback() && !ip.is_unspecified()).then_some(ip)
 }
 
-/// The first local address of Linux' routing trie, for a machine without a default route. There an address line
-/// is followed by what it is: `|-- 10.0.0.7`, then `/32 host LOCAL`.
+/// The first non-loopback local address in Linux's routing trie, for hosts without a default route. Each
+/// address line is followed by its type: `|-- 10.0.0.7`, then `/32 host LOCAL`.
 fn first_local_ip(fib_trie: &str) -> Option<IpAddr> {
     let lines: Vec<_> = fib_trie.lines().map(str::trim).collect();
     lines.windows(2).filter(|pair| pair[1].ends_with("host LOCAL")).find_map(|pair| {

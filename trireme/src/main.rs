@@ -1,5 +1,5 @@
-//! The one binary: takes the command line apart and hands over. What it runs is in the other crates; its own work
-//! is `trireme up`, and being a well-behaved process.
+//! The `trireme` binary. It parses the command line and dispatches to the other crates. Only `up`, `migrate`,
+//! `conf` and process concerns such as signals and logging live here.
 
 mod cli;
 mod java_options;
@@ -19,7 +19,8 @@ use platform::Sink;
 
 use cli::{Cli, Command};
 
-/// A broker allocates for every request. It takes more of them with this than with the C library's.
+/// The broker allocates on every request, and its throughput is higher with mimalloc than with the system
+/// allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

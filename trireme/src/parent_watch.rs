@@ -1,8 +1,9 @@
-//! A child of `trireme up` ends with its parent, however that ends.
+//! Makes a child of `trireme up` exit when its parent does, however the parent dies.
 //!
-//! Two ties, because each has a gap. The kernel kills the child when its parent dies, which also reaches a child
-//! that is stopped; but only on Linux, and not if the parent died before the child asked for it. The child's
-//! standard input is a pipe that the parent holds open and never writes to; its end is the parent's end.
+//! There are two mechanisms, because neither is enough alone. The parent-death signal also kills a child that
+//! is paused, but it exists only on Linux and misses a parent that died before the child requested it. In
+//! addition, the child's standard input is a pipe that the parent holds open and never writes to, so end of
+//! file means that the parent is gone.
 
 use std::io::Read;
 use std::time::Duration;
@@ -12,17 +13,17 @@ use platform::watch;
 
 use crate::log;
 
-/// Set by the parent to its own process id. A node started by hand is tied to nobody.
+/// The parent sets this to its own process id. It is not set for a node that was started by hand.
 pub(crate) const PARENT_PID_VAR: &str = "TRIREME_PARENT";
 
-/// How long an orphan may take to stop by itself.
+/// How long an orphaned process gets to shut down cleanly.
 const ORPHAN_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Ties this process to the parent that the environment names, if it names one. `stop` is set when that parent is
-/// gone, and the process ends soon after in any case.
+/// Watches the parent named in the environment, if there is one. When it exits, `stop` is set, and the
+/// process exits shortly afterwards whether or not it has shut down.
 pub(crate) fn install(platform: &Platform, stop: &watch::Sender<bool>) {
     let Ok(parent) = std::env::var(PARENT_PID_VAR) else { return };
-    // Best effort: where the kernel refuses, the pipe below still holds.
+    // Best effort: if the kernel rejects this, the pipe below still works.
     let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
     let is_parent_alive =
         rustix::process::getppid().is_some_and(|pid| pid.as_raw_nonzero().to_string() == parent);

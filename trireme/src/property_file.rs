@@ -6,10 +6,10 @@ use anyhow::Context;
 use platform::{Disk, OpenMode};
 use settings::Properties;
 
-/// A property file is a few KiB; anything far above is a mistake.
+/// A property file is a few KiB, so anything this large is the wrong file.
 const CONFIG_BYTES_MAX: u64 = 1 << 20;
 
-/// The properties in the file; none without a path.
+/// Reads the properties in `path`. Returns an empty set if there is no path.
 pub(crate) fn read(disk: &dyn Disk, path: Option<&Path>) -> anyhow::Result<Properties> {
     let Some(path) = path else { return Ok(Properties::new()) };
     let read = || -> std::io::Result<Vec<u8>> {

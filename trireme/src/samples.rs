@@ -1,4 +1,5 @@
-//! `trireme conf`: what a machine needs beside the program, for those who installed nothing else.
+//! `trireme conf`: sample configurations, systemd units, wrapper scripts and shell completions, embedded in
+//! the binary.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -10,7 +11,7 @@ use platform::Sink;
 
 use crate::cli::Cli;
 
-/// Name, what it is, text.
+/// Name, description and contents.
 const SAMPLES: [(&str, &str, &str); 14] = [
     ("broker.conf", "one node by itself, for development", include_str!("../conf/broker.conf")),
     ("broker-a-n0.conf", "a group on three machines", include_str!("../conf/broker-a-n0.conf")),
@@ -44,19 +45,20 @@ const SAMPLES: [(&str, &str, &str); 14] = [
     ("trireme-proxy.service", "systemd unit of a proxy", include_str!("../conf/trireme-proxy.service")),
 ];
 
-/// Scripts that stand in for RocketMQ's, with the subcommand that each runs. Unlike links, they work with `sh mqbroker`.
+/// Scripts that stand in for RocketMQ's, with the subcommand that each runs. Unlike links, they work with
+/// `sh mqbroker`.
 const WRAPPERS: [(&str, &str); 3] = [("mqbroker", "broker"), ("mqnamesrv", "namesrv"), ("mqadmin", "admin")];
 
 /// The variable in which a wrapper passes its name on, since POSIX `exec` cannot set the program name.
 pub(crate) const CALLED_AS: &str = "TRIREME_CALLED_AS";
 
-/// Where completions stand among them.
+/// The name prefix of the shell completions.
 const COMPLETIONS_PREFIX: &str = "completions/";
 
-/// Prints one sample, or tells which there are.
+/// Prints the named sample, or lists all samples.
 ///
 /// # Errors
-/// If there is none of that name, or nobody reads it.
+/// If there is no sample with that name.
 pub(crate) fn run(name: Option<&str>) -> anyhow::Result<ExitCode> {
     let text = match name {
         None => list(),

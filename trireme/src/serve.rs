@@ -1,4 +1,4 @@
-//! Runs a name server, a broker or a proxy in this process until it is told to stop.
+//! Runs a name server, a broker or a proxy in this process until it receives a signal.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -13,7 +13,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::cli::{BrokerArgs, NamesrvArgs, ProxyArgs};
 use crate::{java_options, log, machine, parent_watch, property_file};
 
-/// A server that has not stopped by then is ended the hard way. Longer than its own deadlines.
+/// How long a server may take to shut down before the process exits anyway. Longer than the server's own
+/// deadlines.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// `trireme broker`, `mqbroker`.
@@ -84,7 +85,7 @@ pub(crate) fn namesrv(args: &NamesrvArgs) -> anyhow::Result<ExitCode> {
     }
     serve(platform, SHUTDOWN_TIMEOUT, async |platform, mut shutdown| {
         let stop = async move {
-            // An error says that the sender is gone, which means the same.
+            // An error means that the sender was dropped, which is also a reason to stop.
             let _ = shutdown.wait_for(|stop| *stop).await;
         };
         Ok(namesrv::run(config, platform, stop).await?)
@@ -130,7 +131,7 @@ pub(crate) fn proxy(args: &ProxyArgs) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Loads every certificate that the node would load at its start.
+/// Loads every certificate that the node would load at startup.
 fn check_certificates(config: &broker::BrokerConfig, platform: &Platform) -> Result<(), tls::TlsError> {
     tls::Server::new(config.tls.clone(), platform)?;
     if let Some(settings) = &config.tls_client {
@@ -142,7 +143,7 @@ fn check_certificates(config: &broker::BrokerConfig, platform: &Platform) -> Res
     Ok(())
 }
 
-/// A file of which nothing counts is another one than was meant, and the node would start empty and alone.
+/// A file without a single known property is the wrong file, and would start an empty standalone node.
 fn check_any_key_known(file_keys: &BTreeSet<String>, notices: &[Notice]) -> anyhow::Result<()> {
     let unknown = notices.iter().filter_map(|notice| match notice {
         Notice::Unknown { key, .. } => Some(key.as_str()),
@@ -181,14 +182,14 @@ fn log_notices(notices: &[Notice]) {
     }
 }
 
-/// Beside a listing on the standard output, which stays a property file.
+/// Prints to standard error, so that the listing on standard output remains a valid property file.
 fn print_notices(notices: &[Notice]) {
     for notice in notices {
         eprintln!("{notice}");
     }
 }
 
-/// Runs `server` until it ends or a signal asks it to.
+/// Runs `server` until it exits, and tells it to shut down on SIGINT or SIGTERM.
 fn serve(
     platform: Platform,
     shutdown_timeout: Duration,
@@ -221,12 +222,12 @@ fn serve(
             _ = interrupt.recv() => Err(anyhow::anyhow!("interrupted while stopping")),
         }
     });
-    // Tasks that hang in a blocking call must not keep a process that has stopped.
+    // A task that is stuck in a blocking call must not keep the process alive.
     runtime.shutdown_timeout(Duration::from_secs(1));
     result.inspect(|()| tracing::info!("stopped")).map(|()| ExitCode::SUCCESS)
 }
 
-/// A broker has a file a queue and a socket a client; the usual soft limit of 1,024 is a shell's.
+/// A broker needs a file per queue and a socket per client, so the usual soft limit of 1,024 is too low.
 fn raise_file_limit() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);

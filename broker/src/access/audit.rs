@@ -1,6 +1,7 @@
-//! The audit line of an administrative request.
+//! Audit logging for administrative requests.
 //!
-//! It is built from the fields that the request's handler reads, so that additional fields cannot make it name something else.
+//! The log line is built from the same fields that the handler reads, so extra fields cannot make it name a
+//! different resource.
 
 use protocol::command::access::{AclInfo, PolicyEntryInfo, UserInfo};
 use protocol::signature::ACCESS_KEY;
@@ -16,12 +17,13 @@ use crate::request::Request;
 use crate::request::permissions::RequiredPermissions;
 use crate::state::Action;
 
-/// Resources, rules or properties that one line lists.
+/// Maximum number of resources, rules or properties listed in one line.
 const LISTED_MAX: usize = 16;
 
-/// Logs a request for a change that only operators make: once, at the node that the client is connected to.
+/// Logs an administrative change. Only the node that the client is connected to logs it.
 ///
-/// `user` is present only if that user signed the request. A name without a valid signature is logged as `claimed`.
+/// `user` is present only if that user signed the request. A name without a valid signature is logged as
+/// `claimed`.
 pub fn log_change(node: &Node, permissions: RequiredPermissions, request: &Request) {
     let is_write = |action: &Action| matches!(action, Action::Create | Action::Update | Action::Delete);
     if request.origin.connection().is_none()
@@ -105,7 +107,7 @@ fn rule_text(rule: &PolicyEntryInfo) -> String {
     if rule.source_ips.is_empty() { text } else { format!("{text} from {}", rule.source_ips.join("|")) }
 }
 
-/// The first items, and how many were left out.
+/// Joins the first items, and appends how many were omitted.
 fn list(items: impl IntoIterator<Item = String>) -> String {
     let mut items = items.into_iter();
     let listed: Vec<_> = items.by_ref().take(LISTED_MAX).map(|item| printable(&item)).collect();

@@ -1,4 +1,4 @@
-//! Whether a client may do what it asks for.
+//! Authentication and authorization of client requests.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use crate::request::Rejection;
 use crate::request::permissions::RequiredPermissions;
 use crate::state::User;
 
-/// Bytes of a client's own text that the log and the report keep.
+/// Client-supplied text is truncated to this length in logs and reports.
 const PRINTED_BYTES_MAX: usize = 128;
 
-/// Why a request is denied, in RocketMQ's words.
+/// The reason a request was denied. The messages match RocketMQ's where it has one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccessDenied {
     #[error("username cannot be null.")]
@@ -46,10 +46,11 @@ impl From<AccessDenied> for Rejection {
     }
 }
 
-/// The user that makes an allowed request; `None` if its code needs no user.
+/// Authenticates and authorizes a request. Returns its user, or `None` if the request code is exempt from
+/// authentication.
 ///
 /// # Errors
-/// If it is not allowed.
+/// Returns the reason if the request is denied.
 pub fn authorize_request(
     node: &Node,
     access: &Access,
@@ -71,22 +72,22 @@ pub fn authorize_request(
     Ok(Some(user))
 }
 
-/// The user that signed a request.
+/// Returns the user that signed a request.
 ///
 /// # Errors
-/// If nobody did who is known and enabled.
+/// Fails unless the request has a valid signature from an enabled user.
 pub fn authenticate(node: &Node, request: &Command) -> Result<Arc<User>, AccessDenied> {
-    // A lock is not held while a body of megabytes is hashed.
+    // The tables are not locked while the signature is checked, since the body may be megabytes.
     let user = enabled_user(node, request.ext.get(ACCESS_KEY).unwrap_or_default())?;
     if is_signed_with(request, &user.password.0) { Ok(user) } else { Err(AccessDenied::BadSignature) }
 }
 
-/// The user of this name.
+/// Looks up a user by name.
 ///
 /// # Errors
-/// If there is none, or it is disabled.
+/// Fails if the user does not exist or is disabled.
 pub fn enabled_user(node: &Node, name: &str) -> Result<Arc<User>, AccessDenied> {
-    // The C++ client signs without a name.
+    // The C++ client signs requests even when it has no user name.
     if name.is_empty() {
         return Err(AccessDenied::NoUser);
     }
@@ -95,16 +96,16 @@ pub fn enabled_user(node: &Node, name: &str) -> Result<Arc<User>, AccessDenied> 
     if user.is_enabled { Ok(user) } else { Err(AccessDenied::DisabledUser(printable(name))) }
 }
 
-/// A client's own text as one short line.
+/// Truncates client-supplied text and replaces its control characters, so that it is safe to log.
 pub fn printable(text: &str) -> String {
     let chars = text.char_indices().take_while(|(index, _)| *index < PRINTED_BYTES_MAX);
     chars.map(|(_, character)| if character.is_control() { '?' } else { character }).collect()
 }
 
-/// Whether the rules of `user` allow `asked`. A super user needs none.
+/// Checks an access against the rules of `user`. A super user is always allowed.
 ///
 /// # Errors
-/// If not.
+/// Fails if a rule denies the access or no rule matches.
 pub fn authorize(user: &User, requested: &ResourceAccess, from: IpAddr) -> Result<(), AccessDenied> {
     let decision = decide(user, requested, from);
     if user.is_super || decision == Decision::Allowed {

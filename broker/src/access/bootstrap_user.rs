@@ -1,4 +1,5 @@
-//! The super user that the configuration names: a first one, or one for operators who are locked out.
+//! Creates the super user named in the configuration, either as the group's first user or to recover from a
+//! lockout.
 
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use crate::access::users::ensure_super_user;
 use crate::config::BootstrapUser;
 use crate::node::Node;
 
-/// Makes the user when this node leads: `resetAuthenticationUser` once in each run, `initAuthenticationUser` while there is no user.
+/// Creates the user whenever this node becomes the leader: `resetAuthenticationUser` once per process, and
+/// `initAuthenticationUser` if there are no users.
 pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let access = &node.config.access;
     let (mut reset, first) = (access.reset_user.as_ref(), access.initial_user.as_ref());
@@ -39,7 +41,7 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
                         "initAuthenticationUser"
                     };
                     info!(target: "audit", user = username, property, "the configuration makes this user a super user");
-                    continue; // the first one may still be missing
+                    continue; // `initAuthenticationUser` has not been checked yet
                 }
                 Err(error) => warn!(user = username, %error, "super user of the configuration not made yet"),
             }

@@ -1,20 +1,21 @@
-//! Who may do what.
+//! Access control.
 //!
-//! The node that a client is connected to asks this once for each request, before anything else is done with it; the other nodes
-//! believe it. Users and their rules are replicated, so each node knows them. A request that names a stored message by its offset is
-//! checked once more where that message is read: see [`permit_message`].
+//! Each request is authorized once, before anything else happens to it, by the node that the client is
+//! connected to. The other nodes trust that decision. Users and their rules are replicated, so any node can
+//! make it. A request that names a stored message by its offset is checked again where the message is read;
+//! see [`permit_message`].
 //!
-//! | file | has |
+//! | file | contents |
 //! |---|---|
-//! | `resources.rs` | which resources a request is about |
-//! | `authorize.rs` | who asks, and whether it is allowed |
-//! | `policy.rs` | whether the rules of a user allow that |
-//! | `push.rs` | whether a client may receive what the broker sends unasked |
-//! | `audit.rs` | the audit line of an administrative request |
-//! | `report.rs` | who is refused, or would be |
-//! | `users.rs` | how users are made and changed |
-//! | `requests.rs` | the requests for that: codes 3001 to 3010 |
-//! | `bootstrap_user.rs` | the user that the configuration names |
+//! | `resources.rs` | the resources that a request accesses |
+//! | `authorize.rs` | authentication and authorization |
+//! | `policy.rs` | rule evaluation |
+//! | `push.rs` | authorization of requests from the broker to a client |
+//! | `audit.rs` | audit logging |
+//! | `report.rs` | the report of denied requests |
+//! | `users.rs` | user and rule management |
+//! | `requests.rs` | the handlers for it (request codes 3001 to 3010) |
+//! | `bootstrap_user.rs` | the super user from the configuration |
 
 mod audit;
 pub mod authorize;
@@ -44,14 +45,14 @@ use resources::{ResourceAccess, requested};
 
 pub use audit::log_change;
 
-/// Topics in which the broker keeps messages of other topics.
+/// System topics that hold messages on behalf of other topics.
 const HOLDING_TOPICS: [&str; 4] =
     [names::SCHEDULE_TOPIC, names::TIMER_TOPIC, names::HALF_TOPIC, names::TRANS_CHECK_MAX_TIME_TOPIC];
 
-/// Whether the client may have this done. What is returned asks again, for requests that wait before they are answered.
+/// Authorizes a request. For a long poll, returns a guard that checks it again before the response is sent.
 ///
 /// # Errors
-/// If not.
+/// Returns `NO_PERMISSION` if the request is denied and the group enforces access control.
 pub fn permit(
     node: &Arc<Node>,
     permissions: RequiredPermissions,
@@ -62,15 +63,16 @@ pub fn permit(
     Ok(is_guarded.then(|| guard(node, permissions, request, user)))
 }
 
-/// Permits the sends of one read of a socket. Most have the user and the topic of the one before, and need only their signature checked.
+/// Authorizes the sends from one socket read. Most have the same user and topic as the previous one, so only
+/// their signature needs checking.
 #[derive(Default)]
 pub struct SendAuthCache(Option<(Key, Arc<User>, i32, String)>);
 
 impl SendAuthCache {
-    /// As [`permit`].
+    /// Like [`permit`], for a send.
     ///
     /// # Errors
-    /// If the client may not send this.
+    /// Returns `NO_PERMISSION` if the send is denied and the group enforces access control.
     pub fn permit(
         &mut self,
         node: &Node,
@@ -91,14 +93,14 @@ impl SendAuthCache {
     }
 }
 
-/// `None` if the request passes without a user that is allowed to make it.
+/// Applies the access mode. Returns the authorized user, or `None` if the request may proceed without one.
 fn check(
     node: &Node,
     permissions: RequiredPermissions,
     request: &Request,
 ) -> Result<Option<Arc<User>>, Rejection> {
     let live = node.live();
-    // Another node has asked this of its own client.
+    // A forwarded request was authorized by the forwarding node.
     let Origin::Client(connection) = &request.origin else { return Ok(None) };
     if live.access.mode == AccessMode::Off {
         return Ok(None);
@@ -113,7 +115,8 @@ fn check(
     }
 }
 
-/// Everything that a denied request lacks, so that one round of `accessReport --fix` allows it.
+/// Collects every permission that a denied request lacks, so that a single run of `accessReport --fix` grants
+/// them all.
 fn collect_denials(
     node: &Node,
     permissions: RequiredPermissions,
@@ -132,11 +135,12 @@ fn collect_denials(
     vec![(requested.into_iter().next(), first.clone())]
 }
 
-/// Whether the client may do one of `actions` with a stored message that it named by its offset. The topic in the request proves
-/// nothing about that message. [`permit`] has checked the signature, here or at the client's node.
+/// Authorizes access to a stored message that the client named by its offset, since the topic in the request
+/// says nothing about that message. [`permit`] has already checked the signature, here or on the client's
+/// node.
 ///
 /// # Errors
-/// If not.
+/// Returns `NO_PERMISSION` if none of `actions` is allowed and the group enforces access control.
 pub fn permit_message(
     node: &Node,
     request: &Request,
@@ -151,7 +155,8 @@ pub fn permit_message(
     let (caller, requested) = (Caller::of(request), ResourceAccess::topic(real_topic(&view), actions));
     let decision = enabled_user(node, caller.user).and_then(|user| {
         authorize(&user, &requested, caller.from.ip()).inspect_err(|denied| {
-            // In `observe` a request with a bad signature gets here too. It must not suggest a rule for that user.
+            // In `observe` mode, requests with a bad signature get this far. They must not lead to a
+            // suggested rule for that user.
             if authenticate(node, request).is_ok() {
                 node.own::<AccessReport>().record(
                     node,
@@ -180,17 +185,18 @@ fn is_long_poll(request_code: i32) -> bool {
     )
 }
 
-/// Checks a held request again before it is answered, unless it was allowed for `user` and that user is unchanged.
+/// Builds the guard for a long poll. It authorizes the request again, unless `user` is unchanged since the
+/// first check.
 fn guard(
     node: &Arc<Node>,
     permissions: RequiredPermissions,
     request: &Request,
     user: Option<Arc<User>>,
 ) -> PermissionGuard {
-    // A pull that waits is held by the node, which must not be held by it.
+    // The node owns held pulls, so a strong reference would form a cycle.
     let node = Arc::downgrade(node);
     let from = request.origin.client().ip();
-    // The code alone decides about an unsigned request, so an open group copies no headers.
+    // Only the code matters for an unsigned request, so avoid copying its headers.
     let is_signed = request.ext.contains(ACCESS_KEY);
     let command = if is_signed { request.command.clone() } else { Command::request(request.code) };
     Box::new(move || {

@@ -1,23 +1,23 @@
-//! Whether the rules of a user allow what is asked. Source: RocketMQ `AuthorizationEvaluator`, `PolicyEntry`.
+//! Evaluates a user's ACL rules, following RocketMQ's `AuthorizationEvaluator` and `PolicyEntry`.
 //!
-//! Of the rules that are about the resource, one of the actions and the client's address, the most specific one decides. The user's
-//! default rules count where none of the others does.
+//! Among the rules that match the resource, one of the actions and the client's address, the most specific
+//! one decides. The user's default rules apply only if no other rule matches.
 
 use std::net::IpAddr;
 
 use crate::access::resources::ResourceAccess;
 use crate::state::{Action, NamePattern, ResourceKind, ResourcePattern, Rule, Rules, User};
 
-/// What a user's rules say.
+/// The result of evaluating a user's rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
     Allowed,
     Denied,
-    /// No rule is about it.
+    /// No rule matches.
     NoRule,
 }
 
-/// What the rules of `user` say about `asked` by a client at `from`.
+/// Evaluates the rules of `user` for an access by a client at `from`.
 pub fn decide(user: &User, requested: &ResourceAccess, from: IpAddr) -> Decision {
     let rule =
         [&user.rules, &user.defaults].into_iter().find_map(|rules| most_specific(rules, requested, from));
@@ -38,7 +38,7 @@ fn most_specific<'a>(rules: &'a Rules, requested: &ResourceAccess, from: IpAddr)
     let by_name = requested.name.as_ref().and_then(|name| {
         let literal = rules.get(&pattern(NamePattern::Literal(name.clone()))).filter(applies);
         literal.or_else(|| {
-            // Backwards, for a longer prefix stands behind a shorter one.
+            // Iterate in reverse, because a longer prefix sorts after a shorter one.
             let prefixes = pattern(NamePattern::Prefix(String::new()))..=pattern(NamePattern::Prefix(name.clone()));
             let is_prefix = |pattern: &ResourcePattern| matches!(&pattern.name, NamePattern::Prefix(prefix) if name.starts_with(prefix));
             let mut prefixes = rules.range(prefixes).rev().filter(|(pattern, _)| is_prefix(pattern));
@@ -59,7 +59,7 @@ mod tests {
 
     const ACTIONS: [&[Action]; 3] = [&[Action::Pub], &[Action::Sub, Action::Get], &[Action::List]];
 
-    /// RocketMQ's rule as it is written down: gather, sort, take the first.
+    /// A literal implementation of RocketMQ's algorithm: filter, sort, and take the first rule.
     fn reference_decide(user: &User, requested: &ResourceAccess, from: IpAddr) -> Decision {
         for rules in [&user.rules, &user.defaults] {
             let matches_resource = |pattern: &ResourcePattern| {

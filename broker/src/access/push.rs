@@ -1,7 +1,9 @@
-//! Authorization of the requests that the broker sends to clients: check-backs, replies, notifications and relayed admin requests.
+//! Authorization of the requests that the broker sends to clients: check-backs, replies, notifications and
+//! relayed admin requests.
 //!
-//! No client request precedes a push, so the broker remembers which user signed the client's registration and checks that user's
-//! current rights before each one. A push is allowed where the client request that it corresponds to would be.
+//! No client request precedes a push, so the broker remembers which user signed the client's registration and
+//! checks that user's current rights before each one. A push is allowed where the client request that it
+//! corresponds to would be.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,7 +17,8 @@ use crate::node::Node;
 use crate::node::clients::{ClientInfo, Requester};
 use crate::state::{Action, NamePattern, ResourceKind, ResourcePattern, Rule, User};
 
-/// Whether a producer may be asked about a half message of `topic`. The check-back carries the whole message.
+/// Whether a producer may receive a check-back for a half message of `topic`. The check-back carries the
+/// whole message.
 pub fn may_check_back(node: &Node, client: &ClientInfo, topic: &str) -> bool {
     is_allowed(node, client.signer.as_ref(), RequestCode::END_TRANSACTION, |user| {
         authorize(user, &ResourceAccess::topic(topic, &[Action::Pub]), client.addr.ip()).is_ok()
@@ -29,7 +32,7 @@ pub fn may_be_member(node: &Node, client: &ClientInfo, group: &str) -> bool {
     })
 }
 
-/// Whether a consumer may be handed a message of `topic`.
+/// Whether a consumer may receive a message of `topic`.
 pub fn may_consume(node: &Node, client: &ClientInfo, topic: &str) -> bool {
     is_allowed(node, client.signer.as_ref(), RequestCode::PULL_MESSAGE, |user| {
         authorize(user, &ResourceAccess::topic(topic, &[Action::Sub]), client.addr.ip()).is_ok()
@@ -45,7 +48,8 @@ pub fn may_receive_replies(node: &Node, requester: &Requester, from: IpAddr) -> 
     })
 }
 
-/// Whether `user` may send to any topic of an application. Consumers, too, may send traces and replies.
+/// Whether `user` may send to any application topic. The trace and reply topics do not count, because
+/// consumers send to them too.
 fn is_producer(user: &User, from: IpAddr) -> bool {
     let is_auxiliary =
         |topic: &str| topic == names::TRACE_TOPIC || topic.ends_with(names::REPLY_TOPIC_SUFFIX);

@@ -1,4 +1,5 @@
-//! Who is refused, or would be: for the operator who wants to know that before anybody is.
+//! The access report: requests that were denied, or that would be denied under enforcement. Operators use it
+//! to fix their rules before they enforce them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,21 +17,22 @@ use crate::node::Node;
 use crate::node::clients::ConnectionId;
 use crate::request::Request;
 
-/// Rows that are kept. At this number the older half makes room.
+/// Maximum number of rows. When it is reached, the older half is evicted.
 const ROWS_MAX: usize = 10_000;
-/// Rows of one view, the newest ones: with the longest names they still fit the answer that `trireme admin` reads.
+/// Maximum number of rows in a response. Even with the longest names, it stays within the size that
+/// `trireme admin` reads.
 pub const ROWS_SHOWN_MAX: usize = 2_000;
-/// A user is logged once in this time for each reason: a client that is refused asks again at once.
+/// Each user and reason is logged once per interval, since a denied client retries immediately.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// Lines in that time, for all users together: a stranger can make up any number of names.
+/// Maximum number of lines per interval across all users, since an attacker can invent any number of names.
 const LOG_LINES_MAX: usize = 100;
 
-/// Who asks.
+/// The sender of a request.
 pub struct Caller<'a> {
-    /// As the caller says; empty if it does not.
+    /// The user name that the caller claims, or empty if there is none.
     pub user: &'a str,
     pub from: SocketAddr,
-    /// `None` over HTTP, and for a client of another node.
+    /// `None` for HTTP callers and forwarded requests.
     pub connection: Option<ConnectionId>,
 }
 
@@ -45,7 +47,7 @@ impl<'a> Caller<'a> {
     }
 }
 
-/// What a client was denied over one connection.
+/// The denials of one access on one connection.
 struct Row {
     connection: Option<ConnectionId>,
     client_id: Option<String>,
@@ -55,13 +57,13 @@ struct Row {
     last_ms: u64,
 }
 
-/// Whom this node refused since it started, or would have refused.
+/// The requests that this node has denied, or would have denied, since it started.
 #[derive(Default)]
 pub struct AccessReport(Mutex<Inner>);
 
 #[derive(Default)]
 struct Inner {
-    /// By the client's address, its user, and what it asked, if the request says that.
+    /// Keyed by client address, user, and the requested access if the request named one.
     rows: BTreeMap<(SocketAddr, String, Option<ResourceAccess>), Row>,
     /// Users and reasons that were logged since `logged_since` (monotonic).
     logged: BTreeSet<(String, &'static str)>,
@@ -90,7 +92,7 @@ impl AccessReport {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes note of what a caller may not have done, each with its reason.
+    /// Records and logs a caller's denied accesses.
     pub fn record(
         &self,
         node: &Node,
@@ -118,15 +120,15 @@ impl AccessReport {
         }
     }
 
-    /// Forgets all.
+    /// Removes all rows.
     pub fn clear(&self) {
         self.lock().rows.clear();
     }
 
-    /// What is noted and still holds, a row for each client and what it asks.
+    /// The denials that still apply, merged into one row per client and access.
     fn denials(&self, node: &Node) -> Vec<Denial> {
         let mut inner = self.lock();
-        // What was allowed since is no longer denied.
+        // Drop the rows that the current rules allow.
         inner.rows.retain(|_, row| {
             let AccessDenied::Rules { user, asked: requested, from, .. } = &row.denied else { return true };
             enabled_user(node, user).and_then(|user| authorize(&user, requested, *from)).is_err()
@@ -179,7 +181,7 @@ fn reason(denied: &AccessDenied) -> &'static str {
     }
 }
 
-/// How access control stands, for `GET /access`.
+/// The body of `GET /access`.
 pub fn view(node: &Node) -> Access {
     let denials = node.own::<AccessReport>().denials(node);
     let (users, super_users) = {

@@ -1,4 +1,4 @@
-//! The requests about users: codes 3001 to 3005, and about what is allowed to them: 3006 to 3010.
+//! Handlers for user management (request codes 3001 to 3005) and ACL management (3006 to 3010).
 
 use std::sync::Arc;
 
@@ -47,25 +47,25 @@ fn parse_update(request: &Request) -> Result<UserUpdate, RequestError> {
     })
 }
 
-/// Code 3001.
+/// Handles `AUTH_CREATE_USER`.
 pub async fn create_user(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     users::create(&node, &request, &parse_username(&request)?, parse_update(&request)?).await?;
     Ok(success(&request).into())
 }
 
-/// Code 3002.
+/// Handles `AUTH_UPDATE_USER`.
 pub async fn update_user(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     users::update(&node, &request, &parse_username(&request)?, parse_update(&request)?).await?;
     Ok(success(&request).into())
 }
 
-/// Code 3003.
+/// Handles `AUTH_DELETE_USER`.
 pub async fn delete_user(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     users::delete(&node, &request, &parse_username(&request)?).await?;
     Ok(success(&request).into())
 }
 
-/// A password is all that a client needs to be that user: only a super user sees it.
+/// The password is enough to impersonate the user, so only super users may see it.
 fn user_info(user: &User, with_password: bool) -> UserInfo {
     UserInfo {
         password: with_password.then(|| user.password.0.clone()),
@@ -75,7 +75,7 @@ fn user_info(user: &User, with_password: bool) -> UserInfo {
     }
 }
 
-/// Code 3004; no body if there is no such user.
+/// Handles `AUTH_GET_USER`. The response has no body if the user does not exist.
 pub fn get_user(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let name = parse_username(request)?;
     let with_password = is_signed_by_super_user(node, request);
@@ -84,7 +84,7 @@ pub fn get_user(node: &Arc<Node>, request: &Request) -> HandlerResult {
     Ok(info.map_or(response.clone(), |info| response.with_body(info.to_bytes())).into())
 }
 
-/// Code 3005; no body if there is none.
+/// Handles `AUTH_LIST_USER`. The response has no body if no user matches.
 pub fn list_users(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let filter = ListUsers::read(request)?.filter.unwrap_or_default();
     let with_password = is_signed_by_super_user(node, request);
@@ -112,7 +112,7 @@ fn policy_type(text: Option<&str>) -> PolicyType {
     if is_default { PolicyType::Default } else { PolicyType::Custom }
 }
 
-/// Codes 3006 and 3007: both set the rules that are named, and leave the others.
+/// Handles `AUTH_CREATE_ACL` and `AUTH_UPDATE_ACL`. Both set the given rules and leave the others unchanged.
 pub async fn set_acl(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     if request.body.is_empty() {
         return Err(RequestError::rejected(code::SYSTEM_ERROR, "The body of acl is null"));
@@ -124,7 +124,7 @@ pub async fn set_acl(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     Ok(success(&request).into())
 }
 
-/// The subject whose rules codes 3006 and 3007 set. As in RocketMQ, the body overrides the header.
+/// The subject whose rules a request sets. As in RocketMQ, the body overrides the header.
 pub fn acl_subject(request: &Command, acl: &AclInfo) -> Option<String> {
     acl.subject.clone().or_else(|| AclRequest::read(request).ok()?.subject)
 }
@@ -160,7 +160,7 @@ fn parse_rule(entry: &PolicyEntryInfo) -> Result<Rule, UserError> {
     Ok(Rule { actions, sources: sources.map(str::parse).collect::<Result<_, _>>()?, is_allowed })
 }
 
-/// Code 3008.
+/// Handles `AUTH_DELETE_ACL`.
 pub async fn delete_acl(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = DeleteAcl::read(&request)?;
     let name = parse_subject(header.subject.as_deref())?;
@@ -171,7 +171,7 @@ pub async fn delete_acl(node: Arc<Node>, request: Arc<Request>) -> HandlerResult
     Ok(success(&request).into())
 }
 
-/// The rules about resources that contain `filter`; `None` if there are none.
+/// The user's rules for resources whose name contains `filter`, or `None` if there are none.
 fn acl_info(user: &User, filter: &str) -> Option<AclInfo> {
     let entries = |rules: &Rules| -> Vec<PolicyEntryInfo> {
         let rules = rules.iter().map(|(pattern, rule)| (pattern.to_string(), rule));
@@ -191,7 +191,7 @@ fn acl_info(user: &User, filter: &str) -> Option<AclInfo> {
     (!policies.is_empty()).then_some(AclInfo { policies, subject })
 }
 
-/// Code 3009; no body if nothing is allowed to the user.
+/// Handles `AUTH_GET_ACL`. The response has no body if the user has no rules.
 pub fn get_acl(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let name = parse_subject(AclRequest::read(request)?.subject.as_deref())?;
     let tables = node.group.tables();
@@ -202,7 +202,7 @@ pub fn get_acl(node: &Arc<Node>, request: &Request) -> HandlerResult {
     Ok(acl_info(user, "").map_or(response.clone(), |info| response.with_body(info.to_bytes())).into())
 }
 
-/// Code 3010; no body if there is none.
+/// Handles `AUTH_LIST_ACL`. The response has no body if no rule matches.
 pub fn list_acls(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = ListAcls::read(request)?;
     let (subject, resource) =

@@ -1,4 +1,4 @@
-//! Which resources a request is about, and what the client wants to do with each.
+//! Extracts the resources that a request accesses, and the actions it performs on them.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,25 +13,25 @@ use protocol::{Command, JsonError, RequestCode as code, names};
 use crate::request::permissions::{Permission, RequiredPermissions, Resource};
 use crate::state::{Action, ResourceKind};
 
-/// Fields that name a topic, by any code but those with one-letter names.
+/// Header fields that name topics, except in requests with one-letter field names.
 const TOPIC_FIELDS: [&str; 2] = ["topic", "topicList"];
-/// Fields that name consumer groups.
+/// Header fields that name consumer groups.
 const GROUP_FIELDS: [&str; 7] =
     ["consumerGroup", "group", "groupName", "srcGroup", "destGroup", "compareGroup", "filterGroups"];
-/// Longer than the name of any topic or group.
+/// An upper bound on the length of any valid topic or group name.
 const NAME_BYTES_MAX: usize = 512;
 
-/// One of these actions has to be allowed on a resource.
+/// An access to one resource. It is allowed if any one of the actions is.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ResourceAccess {
     pub actions: &'static [Action],
     pub kind: ResourceKind,
-    /// `None`: all resources of the kind.
+    /// The resource's name, or `None` for all resources of this kind.
     pub name: Option<String>,
 }
 
 impl ResourceAccess {
-    /// One of `actions` on a topic. A retry topic stands for its group.
+    /// An access to a topic. A retry topic counts as its consumer group.
     pub fn topic(topic: &str, actions: &'static [Action]) -> Self {
         match owning_group(topic) {
             Some(group) => Self {
@@ -43,7 +43,7 @@ impl ResourceAccess {
         }
     }
 
-    /// One of `actions` on a consumer group, which may be given as its retry topic.
+    /// An access to a consumer group, which may be named by its retry topic.
     pub fn group(group: &str, actions: &'static [Action]) -> Self {
         let group = names::group_of_retry_topic(group).unwrap_or(group);
         Self { actions, kind: ResourceKind::Group, name: Some(group.to_owned()) }
@@ -56,17 +56,18 @@ impl fmt::Display for ResourceAccess {
     }
 }
 
-/// Topics and consumer groups that a request names.
+/// The topics and consumer groups that a request names.
 #[derive(Default)]
 struct NamedResources {
     topics: Vec<String>,
     groups: Vec<String>,
 }
 
-/// What `request` asks for; `None` if it names nothing that it would have to name, or something that cannot be a name.
+/// Resolves `permissions` against the resources that `request` names. Returns `None` if a required name is
+/// missing or any name is invalid.
 ///
 /// # Errors
-/// If its body cannot be read.
+/// Returns an error if the request's body is malformed.
 pub fn requested(
     permissions: RequiredPermissions,
     request: &Command,
@@ -97,7 +98,8 @@ pub fn requested(
         let mut seen = BTreeSet::new();
         requested.retain(|access| seen.insert(access.clone()));
     }
-    // A producer's heartbeat names none. Old clients name a stored message by its offset alone: `permit_message` checks its topic.
+    // A producer's heartbeat names no resource. Old clients identify a stored message only by its offset, and
+    // `permit_message` checks its topic.
     let may_name_none =
         [code::HEART_BEAT, code::UNREGISTER_CLIENT, code::END_TRANSACTION, code::VIEW_MESSAGE_BY_ID];
     let is_complete =
@@ -105,13 +107,13 @@ pub fn requested(
     Ok(is_complete.then_some(requested))
 }
 
-/// The consumer group whose own topic this is.
+/// The consumer group that owns `topic`, if it is a retry topic.
 fn owning_group(topic: &str) -> Option<&str> {
     let of_pop = names::parts_of_pop_retry_topic(topic).map(|(group, _)| group);
     of_pop.or_else(|| names::group_of_retry_topic(topic))
 }
 
-/// The right to consume for a group includes sending its messages back.
+/// Permission to consume as a group includes sending to its retry topic.
 fn group_actions(actions: &'static [Action]) -> &'static [Action] {
     if actions == [Action::Pub] { &[Action::Sub] } else { actions }
 }
@@ -124,7 +126,8 @@ fn resources(request: &Command) -> Result<NamedResources, JsonError> {
         code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE | code::SEND_REPLY_MESSAGE_V2 => {
             topics.extend(request.ext.get("b").map(str::to_owned));
         }
-        // Java clients echo the half topic when they answer a check-back. `permit_message` checks the message's own topic.
+        // Java clients echo the half topic when they respond to a check-back. `permit_message` checks the
+        // message's real topic.
         code::END_TRANSACTION => {}
         code::HEART_BEAT => {
             for consumer in HeartbeatData::read(body)?.consumer_data_set {
@@ -182,7 +185,8 @@ fn resources(request: &Command) -> Result<NamedResources, JsonError> {
     Ok(resources)
 }
 
-/// All that the fields name: more than one never means less to be allowed.
+/// Every name in any of `fields`. Adding a field to a request can therefore only increase the permissions it
+/// needs.
 fn names_in_fields<'a>(request: &'a Command, fields: &'a [&str]) -> impl Iterator<Item = String> + 'a {
     let values = fields.iter().filter_map(|field| request.ext.get(field));
     values.flat_map(|value| value.split([';', ','])).map(|name| name.trim().to_owned())

@@ -1,4 +1,4 @@
-//! How users are made, changed and removed, and what is allowed to them. The leader does it, one change after the other.
+//! User and ACL management. The leader makes these changes one at a time.
 
 use std::sync::Arc;
 
@@ -15,11 +15,11 @@ use crate::node::submit::{SubmitError, Ticket, submit_effect};
 use crate::request::Request;
 use crate::state::{ResourcePattern, Rule, RuleError, Rules, SetUser, Tables, User};
 
-/// Held while a user is changed: what is decided from the tables must still hold when the change is applied.
+/// Serializes changes to users, so that a check against the tables still holds when the change is applied.
 #[derive(Default)]
 pub struct UserChangeLock(Mutex<()>);
 
-/// Why a user is not changed, in RocketMQ's words where it has some.
+/// The reason a change to a user failed. The messages match RocketMQ's where it has one.
 #[derive(Debug, thiserror::Error)]
 pub enum UserError {
     #[error("The username is blank")]
@@ -58,7 +58,7 @@ pub enum UserError {
     NotSubmitted(#[from] SubmitError),
 }
 
-/// What of a user is set; `None` stays as it is.
+/// The attributes to set on a user. `None` leaves an attribute unchanged.
 #[derive(Clone, Debug, Default)]
 pub struct UserUpdate {
     pub password: Option<String>,
@@ -66,7 +66,7 @@ pub struct UserUpdate {
     pub is_enabled: Option<bool>,
 }
 
-/// Rules that count before the others, or after them.
+/// Which of a user's two rule sets to use. Custom rules take precedence over default rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PolicyType {
     Custom,
@@ -84,10 +84,10 @@ async fn lock_users(node: &Node) -> MutexGuard<'_, ()> {
     node.own::<UserChangeLock>().0.lock().await
 }
 
-/// Makes a user.
+/// Creates a user. Creating an identical user again succeeds, because tools send the request to every node.
 ///
 /// # Errors
-/// As [`UserError`] says. The same user again is none: tools make it at each node.
+/// See [`UserError`].
 pub async fn create(node: &Node, request: &Request, name: &str, update: UserUpdate) -> Result<(), UserError> {
     let _guard = lock_users(node).await;
     let password = update.password.filter(|password| !password.trim().is_empty());
@@ -104,10 +104,10 @@ pub async fn create(node: &Node, request: &Request, name: &str, update: UserUpda
     put(node, request.ticket(), name, Some(user)).await
 }
 
-/// Changes a user.
+/// Updates a user.
 ///
 /// # Errors
-/// As [`UserError`] says.
+/// See [`UserError`].
 pub async fn update(node: &Node, request: &Request, name: &str, update: UserUpdate) -> Result<(), UserError> {
     let _guard = lock_users(node).await;
     let existing = existing(node, name).ok_or(UserError::NotFound)?;
@@ -130,10 +130,10 @@ pub async fn update(node: &Node, request: &Request, name: &str, update: UserUpda
     put(node, request.ticket(), name, Some(user)).await
 }
 
-/// Removes a user, with all that is allowed to it. One that is not there is no error.
+/// Deletes a user and its rules. Deleting a user that does not exist succeeds.
 ///
 /// # Errors
-/// As [`UserError`] says.
+/// See [`UserError`].
 pub async fn delete(node: &Node, request: &Request, name: &str) -> Result<(), UserError> {
     let _guard = lock_users(node).await;
     let Some(existing) = existing(node, name) else { return Ok(()) };
@@ -142,10 +142,10 @@ pub async fn delete(node: &Node, request: &Request, name: &str) -> Result<(), Us
     put(node, request.ticket(), name, None).await
 }
 
-/// Sets rules of a user; those about other resources stay.
+/// Sets some of a user's rules, leaving those for other resources unchanged.
 ///
 /// # Errors
-/// As [`UserError`] says.
+/// See [`UserError`].
 pub async fn set_rules(
     node: &Node,
     request: &Request,
@@ -165,10 +165,10 @@ pub async fn set_rules(
     put(node, request.ticket(), name, Some(user)).await
 }
 
-/// Removes the rule about `pattern`, or all rules of a user.
+/// Deletes the rule for `pattern`, or all of a user's rules. Deleting a rule that does not exist succeeds.
 ///
 /// # Errors
-/// As [`UserError`] says. A rule that is not there is none.
+/// See [`UserError`].
 pub async fn delete_rules(
     node: &Node,
     request: &Request,
@@ -178,7 +178,7 @@ pub async fn delete_rules(
 ) -> Result<(), UserError> {
     let _guard = lock_users(node).await;
     let Some(existing) = existing(node, name).filter(|user| has_rules(user)) else {
-        // Tools remove it at each node.
+        // Tools send the request to every node, so the rules may already be gone.
         return if existing(node, name).is_some() { Ok(()) } else { Err(UserError::NoAcl) };
     };
     let mut user = User::clone(&existing);
@@ -193,15 +193,15 @@ pub async fn delete_rules(
     put(node, request.ticket(), name, Some(user)).await
 }
 
-/// Whether anything is allowed to a user, or forbidden.
+/// Whether a user has any rules.
 pub fn has_rules(user: &User) -> bool {
     !(user.rules.is_empty() && user.defaults.is_empty())
 }
 
-/// The user of the configuration becomes a super user with this password, and keeps its rules.
+/// Makes `name` an enabled super user with the given password, keeping any rules it already has.
 ///
 /// # Errors
-/// As [`SubmitError`] says.
+/// Fails if the change cannot be committed in `term`.
 pub async fn ensure_super_user(node: &Node, term: u64, name: &str, password: &str) -> Result<(), UserError> {
     let _guard = lock_users(node).await;
     let mut user =
@@ -224,18 +224,19 @@ async fn put(node: &Node, ticket: Ticket, name: &str, user: Option<User>) -> Res
     Ok(())
 }
 
-/// Whether there is a user that may do everything.
+/// Whether there is an enabled super user.
 pub fn has_super_user(tables: &Tables) -> bool {
     tables.users().any(|user| user.is_super && user.is_enabled)
 }
 
-/// Whether a super user asks. While there is none, a caller on the machine of a node may make the first.
+/// Whether the caller may create or change super users. That requires a super user, except that a loopback
+/// caller may create the first one.
 pub fn may_change_super(node: &Node, request: &Request) -> bool {
     is_signed_by_super_user(node, request)
         || !has_super_user(&node.group.tables()) && request.origin.client().ip().to_canonical().is_loopback()
 }
 
-/// Whether a super user has signed the request, whether clients have to or not.
+/// Whether a super user signed the request, regardless of the access mode.
 pub fn is_signed_by_super_user(node: &Node, request: &Command) -> bool {
     authenticate(node, request).is_ok_and(|user| user.is_super)
 }
@@ -248,7 +249,7 @@ fn check_super(node: &Node, request: &Request, existing: &User) -> Result<(), Us
     }
 }
 
-/// Nobody is locked out.
+/// Prevents a lockout by protecting the last enabled super user while access control is on.
 fn check_not_last_super_user(node: &Node, existing: &User) -> Result<(), UserError> {
     let is_on = node.live().access.mode != AccessMode::Off;
     let tables = node.group.tables();

@@ -1,4 +1,4 @@
-//! The broker's properties by command. What may be set while it runs, and how long that holds: `config/live.rs`.
+//! Reads and updates broker properties at runtime. `config/live.rs` defines which ones can be changed.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -18,20 +18,20 @@ use crate::request::Request;
 use crate::state::Change;
 use crate::topics::create;
 
-/// Names that nobody may set from outside. Source: RocketMQ `configBlackList` and its fixed part.
+/// Properties that cannot be set remotely. These are the fixed entries of RocketMQ's `configBlackList`.
 const BLACK_LIST: [&str; 3] = ["configBlackList", "brokerConfigPath", "rocketmqHome"];
 
-/// What exportConfigs and exportMetrics read without asking whether it is there.
+/// Properties that `exportConfigs` and `exportMetrics` read without checking that they exist.
 const TOOL_DEFAULTS: &str = "filterServerNums=0\nslaveReadEnable=false\nuseTLS=false\n";
 
-/// Longer than any value that means something.
+/// Far longer than any meaningful value.
 const VALUE_BYTES_MAX: usize = 4_096;
 
-/// This node's values in force, and the role it has now in RocketMQ's words, a line each.
+/// Lists this node's effective properties, one per line, including its current role in RocketMQ's terms.
 pub fn effective_properties(node: &Node) -> String {
     let (broker_id, _) = registration::broker_id(node);
     let role = if broker_id == 0 { "SYNC_MASTER" } else { "SLAVE" };
-    // exportMetrics takes this for the number of processors.
+    // `exportMetrics` reports this as the number of processors.
     let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
     let mut text = String::new();
     for line in node.live().listing().lines() {
@@ -46,7 +46,7 @@ pub fn effective_properties(node: &Node) -> String {
     text
 }
 
-/// Why properties are not set.
+/// The reason why a configuration update was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error("Can not update config in black list.")]
@@ -70,10 +70,10 @@ pub enum ConfigError {
     Submit(#[from] SubmitError),
 }
 
-/// Sets values for the whole group, all of them or none, and takes note of who wanted it.
+/// Atomically sets properties for the whole group, and records an event with the client's address.
 ///
 /// # Errors
-/// As [`ConfigError`] says.
+/// See [`ConfigError`].
 pub async fn set(
     node: &Node,
     request: &Request,
@@ -110,7 +110,8 @@ pub async fn set(
     Ok(())
 }
 
-/// A script that sets `brokerIP1` on each node, as it would with RocketMQ, must not take failover away from the group.
+/// Rejects a group address that belongs to a single member. A script that sets `brokerIP1` on each node, as
+/// it would with RocketMQ, must not disable failover.
 fn check_not_a_member(node: &Node, address: String) -> Result<(), ConfigError> {
     let voters = node.group.raft.view().voters;
     if voters.len() > 1 && voters.iter().any(|id| node.remoting_addr_of(*id).as_ref() == Some(&address)) {
@@ -119,7 +120,7 @@ fn check_not_a_member(node: &Node, address: String) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// A mode must not shut everybody out.
+/// Rejects an access mode that would lock everyone out.
 fn check_mode(node: &Node, mode: &str) -> Result<(), ConfigError> {
     let has_users = node.group.views.borrow().group_feature_level >= USERS_SINCE;
     if mode != AccessMode::Off.name() && !has_users {
@@ -131,7 +132,7 @@ fn check_mode(node: &Node, mode: &str) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// What is set over what, for the events.
+/// Describes the new and previous values for the event log.
 fn describe_changes(before: &BrokerConfig, set: &BTreeMap<String, String>) -> String {
     let describe = |(name, value): (&String, &String)| {
         let previous = before

@@ -1,4 +1,4 @@
-//! Fingerprints of what a node holds, to hold the nodes of a group against each other.
+//! Digests of a node's data, for comparing the nodes of a group.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use store::{QueueOffset, ReadError};
 use crate::node::Node;
 use crate::state::SectionSink;
 
-/// FNV-1a, 64 bits: no secret depends on it, and it needs no table.
+/// 64-bit FNV-1a. Nothing here needs a cryptographic hash.
 struct Fingerprint(u64);
 
 impl Fingerprint {
@@ -45,14 +45,14 @@ impl SectionSink for Fingerprint {
     }
 }
 
-/// What a node holds, in fingerprints.
+/// Digests of a node's log, consume queues and tables.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Digest {
     node: String,
-    /// First log index that is in it.
+    /// The first log index covered.
     from: u64,
-    /// Last log index that is in it.
+    /// The last log index covered.
     upto: u64,
     #[serde(rename = "digest")]
     pub entries: String,
@@ -62,7 +62,7 @@ pub struct Digest {
     pub tables: String,
 }
 
-/// What a node holds of a consume queue.
+/// The digest of one consume queue.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct QueueDigest {
@@ -74,14 +74,14 @@ pub struct QueueDigest {
     units: String,
 }
 
-/// Why there is no digest.
+/// An error from computing a digest.
 #[derive(Debug, thiserror::Error)]
 pub enum DigestError {
     #[error("the log is empty")]
     EmptyLog,
     #[error("entry {upto} is above the applied index {applied_index}")]
     NotApplied { upto: u64, applied_index: u64 },
-    /// The range is not held, or an entry is damaged.
+    /// This node does not have the range, or an entry is damaged.
     #[error(transparent)]
     Log(#[from] ReadError),
     #[error(transparent)]
@@ -90,14 +90,15 @@ pub enum DigestError {
     QueueEndsEarly { topic: String, queue_id: u32, at: QueueOffset, max: QueueOffset },
 }
 
-/// Fingerprints of the log entries `from` to `upto` (inclusive; by default all that this node retains and has
-/// applied), of every consume queue, and of the replicated tables. Every entry's checksum is verified on the way.
+/// Computes digests of the log entries `from..=upto`, of every consume queue and of the replicated tables.
+/// The range defaults to everything that this node retains and has applied. Every entry's checksum is
+/// verified.
 ///
-/// The log part is the same on all nodes for the same range; queues and tables are those of the moment, so
-/// compare them at rest.
+/// The log digest of a given range is the same on every node. The other digests reflect the current state, so
+/// compare them only while the group is idle.
 ///
 /// # Errors
-/// As [`DigestError`] says.
+/// See [`DigestError`].
 pub fn digest(node: &Node, from: Option<u64>, upto: Option<u64>) -> Result<Digest, DigestError> {
     let view = node.group.raft.view();
     let first = node.group.log.first_index().ok_or(DigestError::EmptyLog)?;
@@ -111,7 +112,7 @@ pub fn digest(node: &Node, from: Option<u64>, upto: Option<u64>) -> Result<Diges
     let mut queues = Vec::new();
     for info in node.group.queues.list() {
         let store::QueueInfo { topic, queue_id, min, max } = info;
-        // A queue dropped since it was listed has nothing to show.
+        // The queue may have been deleted since it was listed.
         let Some(queue) = node.group.queues.get(&topic, queue_id) else { continue };
         let mut fingerprint = Fingerprint::new();
         let mut offset = min;

@@ -1,4 +1,4 @@
-//! What operators and their tools ask of a node: its configuration, its figures, fingerprints of what it holds.
+//! Admin requests about a node: its configuration, runtime statistics and data digests.
 
 pub mod config;
 pub mod digest;

@@ -1,5 +1,5 @@
-//! The requests of operators and their tools about a node: properties (codes 25 and 26), figures (28, 315 and 907), cleaning up (329,
-//! 306 and 316).
+//! Handlers for admin requests: properties (codes 25 and 26), statistics (28, 315 and 907) and cleanup (306,
+//! 316 and 329).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use crate::node::Node;
 use crate::request::{HandlerResult, Origin, Request, RequestError, Response, success};
 use crate::stats::Rate;
 
-/// Code 26: this node's values in force.
+/// Handles `GET_BROKER_CONFIG` (26), which returns this node's effective properties.
 pub fn config(node: &Arc<Node>, request: &Request) -> Response {
     let version = String::from_utf8_lossy(&DataVersion::default().to_bytes()).into_owned();
     let header = GetBrokerConfigResponse { version };
     success(request).with_header(&header).with_body(config::effective_properties(node)).into()
 }
 
-/// Code 25: sets values for the whole group.
+/// Handles `UPDATE_BROKER_CONFIG` (25), which sets properties for the whole group.
 pub async fn update_config(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let parsed = Properties::parse(&request.body, "updateBrokerConfig");
     let parsed = parsed.map_err(|_| RequestError::rejected(code::SYSTEM_ERROR, "string2Properties error"))?;
@@ -49,14 +49,14 @@ impl From<ConfigError> for RequestError {
     }
 }
 
-/// Code 28.
+/// Handles `GET_BROKER_RUNTIME_INFO` (28).
 pub fn runtime_info(node: &Arc<Node>, request: &Request) -> Response {
     let table = KvTable { table: runtime::table(node) };
     success(request).with_body(table.to_bytes()).into()
 }
 
-/// Code 315: the sum over the group's nodes for a client, this node's share for a peer. A pair never counted is answered without a log
-/// line: dashboards ask for thousands.
+/// Handles `VIEW_BROKER_STATS_DATA` (315). A client gets the sum over all nodes, and a peer gets this node's
+/// share. Unknown keys are not logged, because dashboards query thousands of them.
 pub async fn stats(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = ViewBrokerStats::read(&request)?;
     let item = |rate: Rate| BrokerStatsItem { avgpt: 0.0, sum: rate.sum as i64, tps: rate.per_second };
@@ -78,19 +78,21 @@ pub async fn stats(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     Ok(success(&request).with_body(data.to_bytes()).into())
 }
 
-/// Code 907.
+/// Handles `GET_BROKER_HA_STATUS` (907).
 pub fn ha_status(node: &Arc<Node>, request: &Request) -> Response {
     success(request).with_body(runtime::ha_status(node).to_bytes()).into()
 }
 
-/// Code 329: retention looks now, on this node, at any hour.
+/// Handles `DELETE_EXPIRED_COMMITLOG` (329), which runs retention on this node immediately, whatever the
+/// hour.
 pub async fn delete_expired(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let expired = retention::expire(&node, true).await;
     expired.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
     Ok(success(&request).into())
 }
 
-/// Codes 306 and 316: queues and topics are kept in step with the log all the time.
+/// Handles the cleanup requests 306 and 316. There is nothing to do, because queues and topics are always
+/// kept in step with the log.
 pub fn no_op(_node: &Arc<Node>, request: &Request) -> Response {
     success(request).into()
 }

@@ -1,4 +1,4 @@
-//! The figures of a node, for tools.
+//! Runtime statistics in the form that RocketMQ's tools expect.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,12 @@ use crate::node::leader::role_name;
 use crate::stats::{Counter, name as stat};
 use crate::timer;
 
-/// RocketMQ's pools of threads and how many requests may wait for each there. Requests wait for no thread here, so
-/// that none of these queues ever holds one.
+/// RocketMQ's thread pools and their queue capacities. This broker has no such pools, so it always reports
+/// them as empty.
 const POOLS: [(&str, u32); 5] =
     [("send", 10_000), ("pull", 100_000), ("litePull", 100_000), ("query", 20_000), ("ack", 100_000)];
 
-/// Everything that `clusterList`, `brokerStatus` and dashboards read by name. Reads what may be cold.
+/// Returns the values that `clusterList`, `brokerStatus` and dashboards read by name. May block on the disk.
 pub fn table(node: &Node) -> BTreeMap<String, String> {
     let cluster = &node.config.identity.cluster;
     let puts = node.stats.counter(stat::BROKER_PUT_NUMS, cluster);
@@ -47,7 +47,7 @@ pub fn table(node: &Node) -> BTreeMap<String, String> {
     put("getTotalTps", format_rates(&[&stats.read_hits, &stats.read_misses]));
     put("getFoundTps", format_rates(&[&stats.read_hits]));
     put("getMissTps", format_rates(&[&stats.read_misses]));
-    // Tools of version 4 spell it with one r.
+    // The 4.x tools spell it with one "r".
     for name in ["getTransferredTps", "getTransferedTps"] {
         put(name, format_rates(&[&gets]));
     }
@@ -78,7 +78,7 @@ pub fn table(node: &Node) -> BTreeMap<String, String> {
     put("getMessageEntireTimeMax", stats.longest_read_ms().to_string());
     put("putLatency99", format!("{}.00", stats.put_times.percentile_ms(990)));
     put("putLatency999", format!("{}.00", stats.put_times.percentile_ms(999)));
-    // What RocketMQ says where it has no such pool: none can run out.
+    // RocketMQ reports this value when the transient store pool is disabled.
     put("remainTransientStoreBufferNumbs", i32::MAX.to_string());
     put("remainHowManyDataToFlush", format!("{} B", ends.appended.0.saturating_sub(ends.flushed.0)));
     put("remainHowManyDataToCommit", "0 B".into());
@@ -118,7 +118,7 @@ fn disk_usage(node: &Node) -> (String, String) {
     (format!("{ratio:.2}"), capacity)
 }
 
-/// Raft's progress in the words of RocketMQ's replication.
+/// Reports Raft replication progress as RocketMQ's HA status.
 pub fn ha_status(node: &Node) -> HaStatus {
     let view = node.group.raft.view();
     let end = node.group.log.ends().committed.0 as i64;

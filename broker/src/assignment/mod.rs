@@ -1,4 +1,4 @@
-//! Queues shared out by the broker instead of by its clients, for groups that pull and for such that pop.
+//! Server-side rebalancing: the broker assigns queues to the clients of a pull or pop group.
 
 pub mod requests;
 
@@ -20,18 +20,18 @@ use crate::state::{Change, RequestMode, SetPopMode};
 use crate::topics::create;
 use crate::topics::defaults;
 
-/// How long a name server may take to tell a topic's queues on other broker groups.
+/// How long to wait for a name server to report a topic's queues in other broker groups.
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The mode of a group that pulls, by RocketMQ's name.
+/// RocketMQ's name for the pull request mode.
 pub const PULL: &str = "PULL";
-/// The mode of a group that pops.
+/// RocketMQ's name for the pop request mode.
 pub const POP: &str = "POP";
 /// Limit on the queues that are assigned per broker group. Other brokers may register any number.
 const QUEUES_MAX: i32 = 65_536;
-/// In an assignment: any queue of the broker group.
+/// The queue id that stands for any queue of a broker group.
 const ANY_QUEUE: i32 = -1;
 
-/// Which queues of a topic a client has, and how it gets at them; `None` for a strategy that is not known here.
+/// Returns a client's queues and request mode for a topic, or `None` if the strategy is unknown.
 pub async fn assign(node: &Node, query: &QueryAssignment) -> Option<(Vec<MessageQueue>, &'static str)> {
     let queues = readable_queues(node, &query.topic).await;
     if query.message_model == "BROADCASTING" {
@@ -46,8 +46,8 @@ pub async fn assign(node: &Node, query: &QueryAssignment) -> Option<(Vec<Message
     })
 }
 
-/// The queues of a client that pops: its own, and those of the next `share` clients; any queue of each broker group where that
-/// is everybody's.
+/// Assigns a pop client its own queues and those of the next `share` clients. If that covers every client, it
+/// gets [`ANY_QUEUE`] of each broker group instead.
 fn assign_shared(
     strategy: Strategy,
     client_id: &str,
@@ -68,7 +68,8 @@ fn assign_shared(
     next.flat_map(|client| strategy.allocate(client, queues, clients)).collect()
 }
 
-/// The readable queues of a topic on all broker groups, sorted; those of this one where no name server tells more.
+/// Returns the topic's readable queues in all broker groups, sorted. If no name server responds, only the
+/// local ones.
 async fn readable_queues(node: &Node, topic: &str) -> Vec<MessageQueue> {
     let local_count = node
         .group
@@ -107,14 +108,14 @@ async fn readable_queues(node: &Node, topic: &str) -> Vec<MessageQueue> {
     queues
 }
 
-/// Why a mode was not set.
+/// The reason why a request mode could not be set.
 #[derive(Debug, thiserror::Error)]
 pub enum SetModeError {
     #[error("retry topic is not allowed to set mode")]
     RetryTopic,
     #[error("topic[{0}] not exist")]
     UnknownTopic(String),
-    /// The group does not exist, and may not be made.
+    /// The group does not exist and cannot be created automatically.
     #[error(transparent)]
     UnknownGroup(#[from] Rejection),
     #[error("mode {0} is neither {PULL} nor {POP}")]
@@ -125,10 +126,10 @@ pub enum SetModeError {
     Submit(#[from] SubmitError),
 }
 
-/// Sets how a group gets at a topic; makes the group where it does not exist.
+/// Sets whether a group pulls or pops a topic, creating the group if necessary.
 ///
 /// # Errors
-/// As [`SetModeError`] says.
+/// See [`SetModeError`].
 pub async fn set_mode(node: &Node, request: SetMessageRequestMode) -> Result<(), SetModeError> {
     let SetMessageRequestMode { topic, consumer_group: group, mode, pop_share_queue_num } = request;
     if names::group_of_retry_topic(&topic).is_some() {

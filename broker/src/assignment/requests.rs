@@ -1,4 +1,4 @@
-//! The requests about who gets which queues, and how: codes 400 to 402.
+//! Handlers for queue assignment and request modes: codes 400 to 402.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::node::Node;
 use crate::request::{HandlerResult, Request, RequestError, Response, success};
 use crate::state::RequestMode;
 
-/// Code 400: which queues of a topic a client has.
+/// Handles `QUERY_ASSIGNMENT` (400).
 pub async fn query_assignment(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let query = QueryAssignment::read(&request.body)?;
     let assigned = match view::defer_to_leader(&node, &request).await {
@@ -21,14 +21,14 @@ pub async fn query_assignment(node: Arc<Node>, request: Arc<Request>) -> Handler
         Ok(Some(response)) => return Ok(response.into()),
         Err(_) => None,
     };
-    // The client keeps what it has.
+    // An empty body makes the client keep its current assignment.
     let Some((queues, mode)) = assigned else { return Ok(success(&request).with_body("{}").into()) };
     let assigned = |message_queue| Assignment { message_queue, mode: mode.into() };
     let message_queue_assignments = queues.into_iter().map(assigned).collect();
     Ok(success(&request).with_body(Assignments { message_queue_assignments }.to_bytes()).into())
 }
 
-/// Code 401: how a group gets at a topic.
+/// Handles `SET_MESSAGE_REQUEST_MODE` (401).
 pub async fn set_mode(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     assignment::set_mode(&node, SetMessageRequestMode::read(&request.body)?).await?;
     Ok(success(&request).into())
@@ -48,7 +48,7 @@ impl From<SetModeError> for RequestError {
     }
 }
 
-/// Code 402.
+/// Handles `GET_ALL_MESSAGE_REQUEST_MODE` (402).
 pub fn all_modes(node: &Arc<Node>, request: &Request) -> Response {
     let tables = node.group.tables();
     let pulls = tables.request_modes().iter().flat_map(|(topic, groups)| {

@@ -1,4 +1,4 @@
-//! Clients come, stay and go, and their groups are told of it by notices (code 40).
+//! Client registration: heartbeats, unregistration and disconnects, and the notifications that they trigger.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::state::{GroupConfig, TopicConfig};
 use crate::topics::create;
 use crate::topics::defaults;
 
-/// Groups and retry topics that a heartbeat needs and that do not exist.
+/// The consumer groups and retry topics that a heartbeat refers to but that do not exist yet.
 pub struct MissingResources {
     groups: Vec<GroupConfig>,
     topics: Vec<TopicConfig>,
@@ -53,15 +53,16 @@ pub fn find_missing(node: &Node, beat: &HeartbeatData) -> MissingResources {
     MissingResources { groups, topics }
 }
 
-/// Makes what is missing, and has the name servers know of it, because the client asks them next. Where no leader serves
-/// the client is taken in all the same; its next heartbeat tries again.
+/// Creates the missing groups and topics and updates the name servers, which the client queries next.
+///
+/// If there is no leader, the client is registered anyway, and its next heartbeat tries again.
 pub async fn create_missing(node: &Node, missing: MissingResources, client: &ClientInfo) {
     if let Err(error) = create::create(node, missing.topics, missing.groups).await {
         debug!(client = client.client_id, %error, "group or retry topic not created");
     }
 }
 
-/// The client behind a request.
+/// Describes the client that sent `request`.
 pub fn client_info(node: &Node, connection: &Connection, client_id: String, request: &Command) -> ClientInfo {
     ClientInfo {
         endpoint: Endpoint::Local(connection.id()),
@@ -69,13 +70,15 @@ pub fn client_info(node: &Node, connection: &Connection, client_id: String, requ
         addr: connection.peer(),
         language: request.language.name().to_owned(),
         version: request.version,
-        // In every mode, so that pushes continue when the group starts to enforce.
+        // Record the signer in every mode, so that pushes keep working when the group starts to enforce.
         signer: authenticate(node, request).ok(),
     }
 }
 
-/// Registers a client and notifies the groups that it changes. If it changes one, this returns only once the other nodes know,
-/// because the client may ask any of them next. Returns whether the client is to send its subscriptions in full next time.
+/// Registers a client and notifies the groups that changed. Returns whether the client must send its full
+/// subscriptions next time.
+///
+/// If a group changed, this waits until the other nodes know, because the client may query any of them next.
 pub async fn register(node: &Node, connection: &Connection, beat: &HeartbeatData, info: &ClientInfo) -> bool {
     let now_ms = sync::now_ms(node);
     let mut to_notify = BTreeSet::new();
@@ -83,7 +86,8 @@ pub async fn register(node: &Node, connection: &Connection, beat: &HeartbeatData
     let mut is_sub_change = beat.heartbeat_fingerprint == 0;
     {
         let mut clients = node.clients();
-        // Checked under the lock: nothing would remove a registration made after its connection was cleaned up.
+        // Checked under the lock: nothing would remove a registration made after its connection was cleaned
+        // up.
         if connection.is_closed() {
             return true;
         }
@@ -97,7 +101,8 @@ pub async fn register(node: &Node, connection: &Connection, beat: &HeartbeatData
             if beat.heartbeat_fingerprint != 0 {
                 let previous = clients.fingerprints.insert(group.clone(), beat.heartbeat_fingerprint);
                 is_sub_change |= previous.is_some_and(|previous| previous != beat.heartbeat_fingerprint);
-                // A node that never saw the full form needs it, else every pull of the group would fail.
+                // A node that has never seen a full heartbeat needs one, or all of the group's pulls would
+                // fail.
                 is_sub_change |= beat.without_sub && !clients.consumers.has_subscriptions(group);
             }
             let subscriptions: Vec<_> = subscriptions_of(consumer);
@@ -128,8 +133,9 @@ pub async fn register(node: &Node, connection: &Connection, beat: &HeartbeatData
     is_sub_change
 }
 
-/// Notes a connection that works for a consumer group without having sent a heartbeat for it. A stock client does that for up to
-/// 30 s after it reconnects, and this is what keeps it a member meanwhile. The request must have been authorized.
+/// Records a connection that acts for a consumer group without having sent a heartbeat for it. A stock client
+/// does so for up to 30 s after it reconnects, and this keeps it a member in the meantime. The request must
+/// have been authorized.
 pub fn record_activity(node: &Node, connection: &Connection, request: &Command) {
     let is_consumer_request = matches!(
         request.code,
@@ -153,12 +159,12 @@ pub fn record_activity(node: &Node, connection: &Connection, request: &Command) 
     }
 }
 
-/// The tag codes are computed here: the C++ client sends zeros.
+/// Recomputes the tag hashes, because the C++ client sends zeros.
 fn subscriptions_of(consumer: &ConsumerData) -> Vec<SubscriptionData> {
     consumer.subscription_data_set.iter().map(|data| data.clone().with_tag_codes()).collect()
 }
 
-/// The client on `connection` leaves a group of producers, a group of consumers, or both.
+/// Removes the client on `connection` from a producer group, a consumer group, or both.
 pub fn unregister(
     node: &Node,
     connection: ConnectionId,
@@ -183,9 +189,11 @@ pub fn unregister(
     }
 }
 
-/// Removes the members whose user has lost the right to its group, so that the others take over their queues at once.
+/// Removes the members whose user has lost the right to its group, so that the others take over their queues
+/// at once.
 ///
-/// A member without a signer may have registered before its user existed. Its next heartbeat decides, or it expires.
+/// A member without a signer may have registered before its user existed. Its next heartbeat decides, or it
+/// expires.
 pub fn evict_revoked(node: &Node) {
     let groups: Vec<_> = node.clients().consumers.names().map(str::to_owned).collect();
     for group in &groups {
@@ -201,7 +209,8 @@ pub fn evict_revoked(node: &Node) {
     }
 }
 
-/// Removes the clients of a connection that has ended. If it was displaced, its consumers stay members for a grace period.
+/// Removes the clients of a connection that has ended. If it was displaced, its consumers stay members for a
+/// grace period.
 pub fn on_disconnect(node: &Node, connection: &Connection) {
     let is_shared = sync::is_shared(node);
     let left = {

@@ -1,4 +1,5 @@
-//! Size limits on heartbeats. The client id is copied for each group, and a new group costs a retry topic and notifications.
+//! Size limits on heartbeats. The client id is copied for each group, and a new group costs a retry topic and
+//! notifications.
 
 use protocol::ResponseCode as code;
 use protocol::command::heartbeat::HeartbeatData;
@@ -14,7 +15,7 @@ const GROUPS_MAX: usize = 4_096;
 /// Checks a heartbeat before anything is created or registered.
 ///
 /// # Errors
-/// The first limit that it exceeds.
+/// Returns the first limit that it exceeds.
 pub fn check(beat: &HeartbeatData) -> Result<(), Rejection> {
     let bytes = beat.client_id.len();
     if bytes > CLIENT_ID_BYTES_MAX {

@@ -1,4 +1,5 @@
-//! Clients: their heartbeats, the registry that the nodes share, and the requests that the broker sends to them.
+//! Clients: their heartbeats, the registry that the nodes share, and the requests that the broker sends to
+//! them.
 
 pub mod heartbeat;
 mod limits;

@@ -1,5 +1,5 @@
-//! Sends a request to a client, wherever it is connected. The node that holds the connection authorizes the request, since only
-//! that node knows who signed the client's heartbeat.
+//! Sends a request to a client, wherever it is connected. The node that holds the connection authorizes the
+//! request, since only that node knows who signed the client's heartbeat.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use crate::node::peer_call::{PeerRequest, PeerResponse};
 /// Time for the call between the nodes, on top of the client's own.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Sends `request` to `client` and returns its response; `None` for a one-way request.
+/// Sends `request` to `client` and returns its response, or `None` for a one-way request.
 ///
 /// # Errors
-/// As [`PushError`] says.
+/// See [`PushError`].
 pub async fn send(
     node: &Node,
     client: &ClientInfo,

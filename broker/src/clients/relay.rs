@@ -1,4 +1,4 @@
-//! What a broker asks clients on behalf of an operator.
+//! Relays admin requests to consumers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use crate::lookup;
 use crate::node::Node;
 use crate::node::clients::wire::{Push, PushError};
 
-/// How long one client may take to answer. Source: RocketMQ `AdminBrokerProcessor.callConsumer`.
+/// Time limit for a consumer's response, as in RocketMQ's `AdminBrokerProcessor.callConsumer`.
 const CLIENT_TIMEOUT_MS: u32 = 10_000;
-/// How long each of a group's clients may take. Source: RocketMQ `Broker2Client.getConsumeStatus`.
+/// Time limit for each consumer to report its offsets, as in RocketMQ's `Broker2Client.getConsumeStatus`.
 const STATUS_TIMEOUT_MS: u32 = 5_000;
 
-/// Why a client was not asked, or did not answer.
+/// The reason a request was not relayed or got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum RelayError {
     #[error("The Consumer <{group}> <{client_id}> not online")]
@@ -39,10 +39,11 @@ pub enum RelayError {
     NoMessage,
 }
 
-/// Asks one client of a group, and returns what it answers as it came. `topic` is that of the message in the request, if it has one.
+/// Sends a request to one consumer of a group and returns its response unchanged. `topic` is the topic of the
+/// message in the request, if any.
 ///
 /// # Errors
-/// `NotOnline`, `NotAllowed`, `NoResponse`.
+/// Returns `NotOnline`, `NotAllowed` or `NoResponse`.
 pub async fn call_consumer(
     node: &Node,
     group: &str,
@@ -61,7 +62,7 @@ pub async fn call_consumer(
     })
 }
 
-/// Calls a member over the first of its connections that is still there.
+/// Calls a member on the first of its connections that is still open.
 async fn call_member(
     node: &Node,
     group: &str,
@@ -86,22 +87,22 @@ async fn call_member(
     Err(PushError::Offline)
 }
 
-/// A message that a client is to consume now.
+/// A message that an operator wants a client to consume immediately.
 pub struct DirectMessage {
-    /// As it is stored.
+    /// The message in its stored form.
     pub unit: Bytes,
     /// The topic that it was sent to.
     pub topic: String,
-    /// 0 for a topic that is gone.
+    /// 0 if the topic has been deleted.
     pub topic_sys_flag: i32,
-    /// 0 for a group that is not known.
+    /// 0 if the group does not exist.
     pub group_sys_flag: i32,
 }
 
-/// The message of that offset id, for a client that is online. Reads what may be cold.
+/// Checks that the client is online and loads the message with the given offset id. May read cold data.
 ///
 /// # Errors
-/// As [`RelayError`] says; never `NoResponse` or `NotAllowed`.
+/// Fails if the client is offline or the id does not identify a message.
 pub fn load_direct_message(
     node: &Node,
     group: &str,
@@ -123,8 +124,8 @@ pub fn load_direct_message(
     })
 }
 
-/// How far each client of a group says it is, or the one that is asked for; those that do not tell are left out. `None`
-/// if the group has no member.
+/// Queries the consumers of a group, or the one named in `header`, for their offsets. Consumers that do not
+/// respond are omitted. Returns `None` if the group has no members.
 pub async fn query_offsets(
     node: &Arc<Node>,
     header: &ConsumerStatus,

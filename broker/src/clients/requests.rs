@@ -1,5 +1,5 @@
-//! The requests of clients about themselves (codes 34, 35, 38 and 46), of tools about them (203, 204, 328 and 345), and of
-//! tools to them (307, 309 and 223).
+//! Handlers for the client registry: heartbeats and other requests from clients, admin queries about clients,
+//! and admin requests that are relayed to clients.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -28,8 +28,8 @@ use crate::request::execute::{LeaderQuery, query_leader};
 use crate::request::{HandlerResult, Origin, Request, RequestError, Response, success};
 use crate::state::Action;
 
-/// Code 34. What a heartbeat brings into being (a group, its retry
-/// topic) is committed and known to the name servers before the answer, because the client asks for it next.
+/// Handles `HEART_BEAT`. Any group or retry topic that it creates is committed and registered with the name
+/// servers before the response, because the client looks them up next.
 pub async fn heartbeat(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let beat = HeartbeatData::read(&request.body)?;
     limits::check(&beat)?;
@@ -37,7 +37,7 @@ pub async fn heartbeat(node: Arc<Node>, request: Arc<Request>) -> HandlerResult 
         return Err(RequestError::rejected(code::SYSTEM_ERROR, "a heartbeat is not forwarded"));
     };
     let info = heartbeat::client_info(&node, connection, beat.client_id.clone(), &request);
-    // At once, if it can be: what the client says next may be that it leaves.
+    // Avoid yielding if possible, because the client's next request may be to unregister.
     let missing = heartbeat::find_missing(&node, &beat);
     if !missing.is_empty() {
         heartbeat::create_missing(&node, missing, &info).await;
@@ -49,7 +49,7 @@ pub async fn heartbeat(node: Arc<Node>, request: Arc<Request>) -> HandlerResult 
     Ok(success(&request).with(IS_SUPPORT_HEART_BEAT_V2, true).with(IS_SUB_CHANGE, is_sub_change).into())
 }
 
-/// Code 35. Its fields are looked at one by one: a client that names no group leaves none.
+/// Handles `UNREGISTER_CLIENT`. All of its fields are optional.
 pub fn unregister(node: &Arc<Node>, request: &Request) -> Response {
     if let Origin::Client(connection) = &request.origin {
         let [client_id, producers, consumers] =
@@ -59,16 +59,18 @@ pub fn unregister(node: &Arc<Node>, request: &Request) -> Response {
     success(request).into()
 }
 
-/// Code 38. All clients of a group must get the same list, so that they divide the same queues.
+/// Handles `GET_CONSUMER_LIST_BY_GROUP`. All consumers in a group must get the same list, or they would
+/// assign queues inconsistently.
 pub async fn consumer_list(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let group = GetConsumerList::read(&request)?.consumer_group;
-    // The Go client takes an error for "no consumers" and gives up its queues. It keeps them if the connection ends.
+    // The Go client treats an error as "no consumers" and gives up its queues, but keeps them if the
+    // connection closes.
     if let Some(response) =
         view::defer_to_leader(&node, &request).await.map_err(|_| RequestError::Disconnect)?
     {
         return Ok(response.into());
     }
-    // Without a shared registry the leader's table counts. This node's own is better than none.
+    // Without a shared registry, the leader's list is authoritative. The local one is a fallback.
     if !sync::is_shared(&node)
         && !node.group.is_ready()
         && let LeaderQuery::Response(reply) =
@@ -87,7 +89,7 @@ pub async fn consumer_list(node: Arc<Node>, request: Arc<Request>) -> HandlerRes
     Ok(success(&request).with_body(ConsumerList { consumer_id_list }.to_bytes()).into())
 }
 
-/// Code 46: whether the broker can filter as the client wants.
+/// Handles `CHECK_CLIENT_CONFIG`, which checks that the broker can evaluate a consumer's filter.
 pub fn check_config(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let config = match CheckClientConfig::read(&request.body) {
         Err(_) if request.body.is_empty() => CheckClientConfig::default(),
@@ -109,7 +111,7 @@ impl From<FilterError> for RequestError {
     }
 }
 
-/// Code 203.
+/// Handles `GET_CONSUMER_CONNECTION_LIST`.
 pub async fn consumer_connections(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     if let Some(response) = view::defer_to_leader(&node, &request).await? {
         return Ok(response.into());
@@ -139,13 +141,13 @@ fn connection_json(client: &ClientInfo) -> ConnectionJson {
     }
 }
 
-/// Each client once: one may be connected to several nodes.
+/// Removes duplicates, since a client may be connected to several nodes.
 fn distinct<'a>(clients: impl Iterator<Item = &'a ClientInfo>) -> impl Iterator<Item = &'a ClientInfo> {
     let mut seen = HashSet::new();
     clients.filter(move |client| seen.insert(&client.client_id))
 }
 
-/// Code 204.
+/// Handles `GET_PRODUCER_CONNECTION_LIST`.
 pub async fn producer_connections(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     if let Some(response) = view::defer_to_leader(&node, &request).await? {
         return Ok(response.into());
@@ -163,7 +165,7 @@ pub async fn producer_connections(node: Arc<Node>, request: Arc<Request>) -> Han
     Ok(success(&request).with_body(body.to_bytes()).into())
 }
 
-/// Code 328.
+/// Handles `GET_ALL_PRODUCER_INFO`.
 pub async fn all_producers(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     if let Some(response) = view::defer_to_leader(&node, &request).await? {
         return Ok(response.into());
@@ -187,7 +189,7 @@ pub async fn all_producers(node: Arc<Node>, request: Arc<Request>) -> HandlerRes
     Ok(success(&request).with_body(ProducerTable { data }.to_bytes()).into())
 }
 
-/// Code 345: what a group wants of a topic.
+/// Handles `QUERY_SUBSCRIPTION_BY_CONSUMER`, which returns a group's subscription to a topic.
 pub async fn subscription(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     if let Some(response) = view::defer_to_leader(&node, &request).await? {
         return Ok(response.into());
@@ -198,7 +200,7 @@ pub async fn subscription(node: Arc<Node>, request: Arc<Request>) -> HandlerResu
     Ok(success(&request).with_body(body.to_bytes()).into())
 }
 
-/// Code 307: what a client is doing, by its own word.
+/// Handles `GET_CONSUMER_RUNNING_INFO` by relaying it to the consumer.
 pub async fn running_info(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = GetConsumerRunningInfo::read(&request)?;
     if let Some(response) = view::defer_to_leader(&node, &request).await? {
@@ -207,7 +209,7 @@ pub async fn running_info(node: Arc<Node>, request: Arc<Request>) -> HandlerResu
     relay_to_client(&node, &header.consumer_group, &header.client_id, None, relayed(&request), &request).await
 }
 
-/// Code 309: a client consumes one message now.
+/// Handles `CONSUME_MESSAGE_DIRECTLY`, which makes a consumer process one message immediately.
 pub async fn consume_directly(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = ConsumeMessageDirectly::read(&request)?;
     let (group, client_id) = (header.consumer_group, header.client_id.unwrap_or_default());
@@ -221,8 +223,10 @@ pub async fn consume_directly(node: Arc<Node>, request: Arc<Request>) -> Handler
     relay_to_client(&node, &group, &client_id, Some(message.topic), relayed_request, &request).await
 }
 
-/// What the client gets: the request's own fields, also those that are not known here. The operator's signature is removed: it does not
-/// cover the request code, so the client could reuse it for another request.
+/// Copies a request for relaying, including any fields that the broker does not know.
+///
+/// The operator's signature is removed. It does not cover the request code, so the client could reuse it for
+/// another request.
 fn relayed(request: &Command) -> Command {
     let mut ext = request.ext.clone();
     for field in [ACCESS_KEY, SECURITY_TOKEN, SIGNATURE] {
@@ -231,7 +235,7 @@ fn relayed(request: &Command) -> Command {
     Command { ext, ..Command::request_of_broker(request.code) }
 }
 
-/// The client's answer goes back as it came, byte for byte.
+/// Relays a request to a consumer and returns its response byte for byte.
 async fn relay_to_client(
     node: &Node,
     group: &str,
@@ -261,7 +265,8 @@ impl From<RelayError> for RequestError {
     }
 }
 
-/// Code 223: how far the clients of a group say they are.
+/// Handles `INVOKE_BROKER_TO_GET_CONSUMER_STATUS`, which collects the offsets that a group's consumers
+/// report.
 pub async fn consumer_status(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = ConsumerStatus::read(&request)?;
     if let Some(response) = view::defer_to_leader(&node, &request).await? {

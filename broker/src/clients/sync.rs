@@ -1,6 +1,7 @@
 //! Registry replication. Every node long-polls each of its peers for the changes to that peer's clients.
 //!
-//! A poll acknowledges the previous page, and its response shows that the peer is alive. An idle group exchanges only empty pages.
+//! A poll acknowledges the previous page, and its response shows that the peer is alive. An idle group
+//! exchanges only empty pages.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use crate::node::ticks::Ticks;
 
 /// How long a poll is held while nothing changes. Two of these must fit well within a mirror's lease.
 const POLL_HOLD: Duration = Duration::from_millis(400);
-/// A peer that takes longer to answer counts as down.
+/// A peer that takes longer to respond is considered down.
 const POLL_TIMEOUT: Duration = Duration::from_millis(1_500);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// How often orphans are expired and new peers are picked up.
@@ -49,7 +50,7 @@ pub fn peers(node: &Node) -> Vec<NodeId> {
     node.group.views.borrow().peers.iter().map(|peer| peer.id).collect()
 }
 
-/// Monotonic time, as the registry takes it.
+/// Monotonic time in milliseconds, as the registry expects it.
 pub fn now_ms(node: &Node) -> u64 {
     node.monotonic().as_millis() as u64
 }
@@ -117,7 +118,7 @@ async fn poll(node: &Node, peer: NodeId, request: SyncRequest) -> Result<SyncRes
     }
 }
 
-/// Answers a peer's poll.
+/// Handles a peer's long poll.
 pub async fn handle_poll(node: &Node, peer: NodeId, request: SyncRequest) -> PeerResponse {
     let (acked, mut versions) = {
         let mut clients = node.clients();
@@ -131,8 +132,9 @@ pub async fn handle_poll(node: &Node, peer: NodeId, request: SyncRequest) -> Pee
     page.map_or_else(|| PeerResponse::Refused("the node is starting".into()), PeerResponse::Clients)
 }
 
-/// Waits until every peer that is up has applied the local changes made so far. A peer that stays silent for the whole wait has
-/// lost its lease on this node's clients by then, and knows that its registry may be incomplete.
+/// Waits until every peer that is up has applied the local changes made so far. A peer that stays silent for
+/// the whole wait has lost its lease on this node's clients by then, and knows that its registry may be
+/// incomplete.
 pub async fn wait_for_peers(node: &Node) {
     if !is_shared(node) {
         return;

@@ -1,5 +1,5 @@
-//! Guards the requests that are answered from the registry, so that none gets an answer known to be partial. A consumer that
-//! believes it is alone takes all queues.
+//! Guards requests that are served from the registry, so that none gets a response that is known to be
+//! incomplete. A consumer that believes it is alone takes all queues.
 
 use std::time::Duration;
 
@@ -32,11 +32,11 @@ pub fn is_complete(node: &Node) -> bool {
     sync::is_shared(node) && node.clients().is_complete(&peers, leadership, sync::now_ms(node))
 }
 
-/// Returns the leader's response to `request` if this node's registry is incomplete, and `None` if this node is to answer. Below
-/// feature level 9 it always is.
+/// Returns the leader's response to `request` if this node's registry is incomplete, or `None` if this node
+/// should respond itself. Below feature level 9, it always does.
 ///
 /// # Errors
-/// If no complete registry is available in time.
+/// Fails if no complete registry is available in time.
 pub async fn defer_to_leader(node: &Node, request: &Request) -> Result<Option<Command>, RequestError> {
     if !sync::is_shared(node) {
         return Ok(None);

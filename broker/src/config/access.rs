@@ -1,18 +1,18 @@
-//! Whether clients have to prove who they are, and may do only what is allowed to them.
+//! Authentication and authorization settings.
 
 use serde::Deserialize;
 use settings::Reader;
 
 use super::Quorum;
 
-/// What is done with requests of those who may not have them done.
+/// How the broker treats unauthorized requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccessMode {
-    /// Nobody is asked anything.
+    /// Requests are not checked.
     Off,
-    /// They are done, and it is noted who would be refused.
+    /// Unauthorized requests are served, and recorded.
     Observe,
-    /// They are refused.
+    /// Unauthorized requests are rejected.
     Enforce,
 }
 
@@ -20,25 +20,25 @@ impl AccessMode {
     const NAMES: [(&'static str, Self); 3] =
         [("off", Self::Off), ("observe", Self::Observe), ("enforce", Self::Enforce)];
 
-    /// The mode with this name.
+    /// Parses a mode name.
     pub(super) fn from_name(name: &str) -> Option<Self> {
         Self::NAMES.iter().find(|(label, _)| *label == name).map(|(_, mode)| *mode)
     }
 
-    /// As the configuration has it.
+    /// Returns the name used in the configuration.
     pub fn name(self) -> &'static str {
         Self::NAMES.iter().find(|(_, mode)| *mode == self).map_or("", |(label, _)| label)
     }
 }
 
-/// Who may change something over HTTP, beside users who may update the cluster.
+/// Who may make changes over HTTP, in addition to users with permission to update the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HttpAccess {
-    /// This machine, and all others until `accessMode` is `enforce`.
+    /// Local clients, and also remote ones unless `accessMode` is `enforce`.
     Auto,
-    /// This machine.
+    /// Local clients.
     Loopback,
-    /// Nobody: for a node behind a proxy on its own machine.
+    /// Nobody else. Use this for a node behind a reverse proxy on the same machine.
     Users,
 }
 
@@ -47,12 +47,12 @@ impl HttpAccess {
         [("auto", Self::Auto), ("loopback", Self::Loopback), ("users", Self::Users)];
 }
 
-/// A super user that the configuration names.
+/// A superuser defined in the configuration.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 pub struct BootstrapUser {
-    /// Its name.
+    /// The user name.
     pub username: String,
-    /// In clear.
+    /// The password, in plain text.
     pub password: String,
 }
 
@@ -62,30 +62,31 @@ impl std::fmt::Debug for BootstrapUser {
     }
 }
 
-/// Which clients have to sign, and how permissions are checked.
+/// Authentication and authorization settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Access {
-    /// `accessMode`, our own name: `off`, `observe` or `enforce`. Default `off`; `enforce` with `authenticationEnabled`.
+    /// `accessMode` (extension): `off`, `observe` or `enforce`. Default `off`, or `enforce` with
+    /// `authenticationEnabled`.
     pub mode: AccessMode,
-    /// `httpAccess`, our own name: `auto`, `loopback` or `users`. Default `auto`.
+    /// `httpAccess` (extension): `auto`, `loopback` or `users`. Default `auto`.
     pub http: HttpAccess,
-    /// Whether it counts what is allowed to a user. Not with `authenticationEnabled` alone: then a signature is enough, as in
-    /// RocketMQ.
+    /// Whether users' rules are checked. With `authenticationEnabled` alone a valid signature is enough, as
+    /// in RocketMQ.
     pub checks_permissions: bool,
-    /// `authenticationWhitelist`: request codes that need no user, between commas. Default none.
+    /// `authenticationWhitelist`: comma-separated request codes that need no user. Default none.
     pub authentication_whitelist: Vec<i32>,
     /// `authorizationWhitelist`: request codes that any user may use. Default none.
     pub authorization_whitelist: Vec<i32>,
-    /// `initAuthenticationUser`: a super user to begin with, as `{"username":"…","password":"…"}`. Made by the first leader while
-    /// there is no user. Default none.
+    /// `initAuthenticationUser`: the initial superuser, as `{"username":"…","password":"…"}`. The leader
+    /// creates it if there are no users. Default none.
     pub initial_user: Option<BootstrapUser>,
-    /// `resetAuthenticationUser`, our own name: the same, but made at every start whatever users there are, for operators who are locked
-    /// out. Default none.
+    /// `resetAuthenticationUser` (extension): a superuser that is written at every start, for operators who
+    /// are locked out. Default none.
     pub reset_user: Option<BootstrapUser>,
 }
 
 impl Access {
-    /// Whether a user's rules decide about requests with this code.
+    /// Returns whether a user's rules apply to requests with this code.
     pub fn checks_rules(&self, request_code: i32) -> bool {
         let lists = [&self.authentication_whitelist, &self.authorization_whitelist];
         self.checks_permissions && !lists.iter().any(|list| list.contains(&request_code))
@@ -129,14 +130,14 @@ impl Access {
     }
 }
 
-/// RocketMQ's lists also have names of gRPC's calls, of which there are none here.
+/// Reads a list of request codes, ignoring the gRPC method names that RocketMQ also allows there.
 fn read_codes(reader: &mut Reader, name: &'static str) -> Vec<i32> {
     reader.list(name, ',').iter().filter_map(|code| code.parse().ok()).collect()
 }
 
 fn read_user(reader: &mut Reader, name: &'static str) -> Option<BootstrapUser> {
     let text = reader.optional_text(name)?;
-    // The password must not be seen.
+    // Keep the password out of listings.
     reader.derive(name, "");
     let user = serde_json::from_str::<BootstrapUser>(&text).ok();
     let user = user.filter(|user| !user.username.trim().is_empty() && !user.password.is_empty());

@@ -1,17 +1,17 @@
-//! What spares clients the stop or the death of a node.
+//! Settings that shield clients from a node's shutdown or failure.
 
 use settings::Reader;
 
-/// What spares clients the stop or the death of a node. All names are our own.
+/// Failover settings. All of them are Trireme extensions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failover {
-    /// `drainOnStop`: told to stop, this node first waits until no client needs it any more, up to 35 s. Default false.
+    /// `drainOnStop`: on shutdown, first wait up to 35 s until no client depends on this node. Default false.
     pub drain_on_stop: bool,
-    /// `secondName`: a follower registers the group under a second name, so that producers go on when the leader dies. Every
-    /// node then listens on `listenPort` + 1 and - 1 too. Deprecated. Default false.
+    /// `secondName`: a follower registers the group under a second name, so that producers can continue when
+    /// the leader fails. Every node then also listens on `listenPort` + 1 and - 1. Deprecated. Default false.
     pub second_name: bool,
-    /// `pullFromFollowers`: consumers are sent to the followers for their messages, so that they go on when the leader dies.
-    /// Default `secondName`.
+    /// `pullFromFollowers`: direct consumers to the followers, so that they can continue when the leader
+    /// fails. Defaults to the value of `secondName`.
     pub pull_from_followers: bool,
 }
 

@@ -1,10 +1,10 @@
-//! Who a node is to clients and name servers.
+//! The names that clients and name servers know a node by.
 
 use settings::Reader;
 
 use super::Machine;
 
-/// Cluster, group name and permission.
+/// The node's cluster, broker name, permission and region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// `brokerClusterName`: a set of broker groups that share topics. Default `DefaultCluster`.
@@ -13,7 +13,7 @@ pub struct Identity {
     pub broker_name: String,
     /// `brokerPermission`: 2 (write), 4 (read) or 6 (both) for every topic of this broker. Default 6.
     pub permission: u32,
-    /// `regionId`, told to producers in each answer. Default `DefaultRegion`.
+    /// `regionId`: returned to producers in every response. Default `DefaultRegion`.
     pub region: String,
 }
 
@@ -31,14 +31,14 @@ impl Identity {
         let allowed = format!("a whole number from -1 to {}", u32::MAX);
         let broker_id = reader.parsed("brokerId", 0_i64, &allowed, parse, ToString::to_string);
         if broker_id > 0 {
-            // RocketMQ sets it to 0 for masters, and counts from dLegerSelfId in a group.
+            // RocketMQ also ignores it: masters use 0, and group members derive it from `dLegerSelfId`.
             reader
                 .warn(format!("brokerId = {broker_id} is ignored: the leader is 0, follower n<k> is k + 1"));
         }
         let roles = [("ASYNC_MASTER", false), ("SYNC_MASTER", false), ("SLAVE", true)];
         let is_role = |written: &str| roles.iter().any(|(role, _)| *role == written);
         if reader.raw_value("brokerRole").is_some_and(|written| !is_role(written)) {
-            // RocketMQ ignores other words, and people have all kinds of them there.
+            // RocketMQ ignores other values, and real files contain all sorts of them.
             reader.adjust("brokerRole", "ASYNC_MASTER".into(), "ASYNC_MASTER or SYNC_MASTER".into());
         } else {
             reader.one_of("brokerRole", &false, &roles);
@@ -49,8 +49,8 @@ impl Identity {
     }
 }
 
-/// `SLAVE` is harmless in a group, where RocketMQ's followers write it back into their files. A standalone node with it
-/// would be a second, empty master.
+/// Rejects `SLAVE` on a standalone node, which would become a second, empty master. It is harmless in a
+/// group, where RocketMQ's followers write it back into their files.
 pub(super) fn check_role(reader: &mut Reader, is_group: bool) {
     if reader.raw_value("brokerRole") != Some("SLAVE") {
         return;

@@ -1,8 +1,8 @@
-//! The configuration in force: what the node was started with, and over it what was set while the group runs.
+//! The live configuration: the startup configuration, overridden by properties set at runtime.
 //!
-//! Properties set by `mqadmin updateBrokerConfig` are replicated (`tables`), so they count on every node of the
-//! group and over restarts and changes of the leader. Only [`CHANGEABLE`] ones may be set; what they mean is read by
-//! the same code that reads the file, so a bad value is refused in the same words.
+//! Properties set with `mqadmin updateBrokerConfig` are replicated, so they apply to every node and survive
+//! restarts and failovers. Only the [`CHANGEABLE`] ones may be set. They are parsed by the same code as the
+//! file, so an invalid value gets the same error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tracing::{error, info};
 
 use super::{AccessMode, BrokerConfig};
 
-/// Names that may be set while the node runs: each is looked up anew at every use.
+/// The properties that may be set at runtime. Code must read them from the live configuration on every use.
 pub const CHANGEABLE: [&str; 23] = [
     "accessMode",
     "autoCreateSubscriptionGroup",
@@ -42,32 +42,32 @@ pub const CHANGEABLE: [&str; 23] = [
 
 const ACCESS_MODE: &str = "accessMode";
 
-/// What errors name as the place of a property that was set while the node runs.
+/// The source that errors cite for a property set at runtime.
 const SOURCE_NAME: &str = "updateBrokerConfig";
 
-/// Why properties were not set. Nothing changes then.
+/// Why an update was rejected. A rejected update changes nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum SetError {
-    /// No such name.
+    /// The property does not exist.
     #[error("{key} is no known property{}", .nearest.as_ref().map_or_else(String::new, |name| format!("; did you mean {name}?")))]
     Unknown {
-        /// As written.
+        /// The name as given.
         key: String,
-        /// The known name most like it.
+        /// The most similar known name.
         nearest: Option<String>,
     },
-    /// Known, but only read at the start.
+    /// The property is read only at startup.
     #[error("{key} cannot be changed while the broker runs: set it in the broker's file and restart")]
     Immutable { key: String },
-    /// A value that a file could hold only because the start replaces it with the nearest allowed one.
+    /// The value is out of range. In a file it would be clamped, with a warning.
     #[error("{key} = \"{value}\" is refused; allowed is {allowed}")]
     OutOfRange { key: String, value: String, allowed: String },
-    /// Values that are not allowed.
+    /// A value is invalid.
     #[error(transparent)]
     Invalid(#[from] settings::SettingErrors),
 }
 
-/// The configuration in force. Shared; reading costs no lock.
+/// The current configuration, shared and readable without a lock.
 pub struct LiveConfig {
     base: BrokerConfig,
     current: ArcSwap<BrokerConfig>,
@@ -76,20 +76,20 @@ pub struct LiveConfig {
 }
 
 impl LiveConfig {
-    /// What the node was started with.
+    /// Starts from the node's startup configuration.
     pub fn new(base: BrokerConfig) -> Self {
         Self { current: ArcSwap::from_pointee(base.clone()), conflicts: ArcSwap::default(), base }
     }
 
-    /// The configuration in force now.
+    /// Returns the current configuration.
     pub fn current(&self) -> Guard<Arc<BrokerConfig>> {
         self.current.load()
     }
 
-    /// Whether `requested` may be set over what is in force, given what was set before.
+    /// Checks that `requested` can be set on top of the `existing` overrides.
     ///
     /// # Errors
-    /// As [`SetError`] says.
+    /// See [`SetError`].
     pub fn check(
         &self,
         existing: &BTreeMap<String, String>,
@@ -113,7 +113,7 @@ impl LiveConfig {
         }
         let mut all = existing.clone();
         all.extend(requested.clone());
-        // The caller would see success for a value that is not in force.
+        // Clamping would report success for a value that never takes effect.
         for notice in with_overrides(&self.base, &all)?.notices {
             if let Notice::Adjusted { key, value, allowed, .. } = notice
                 && requested.contains_key(&key)
@@ -124,8 +124,8 @@ impl LiveConfig {
         Ok(())
     }
 
-    /// Puts `properties` in force. One that conflicts with this node's file is left out and raises an alarm, except
-    /// `accessMode`, which always applies: a node must never be more open than its group.
+    /// Applies the replicated `properties`. One that conflicts with this node's file is ignored and raises an
+    /// alarm, except `accessMode`, which always applies: a node must never be more open than its group.
     pub fn refresh(&self, properties: &BTreeMap<String, String>) {
         let mut config = self.base.clone();
         let (mut applied, mut conflicts) = (BTreeMap::new(), Vec::new());

@@ -1,23 +1,23 @@
-//! Facts about the machine that stand in where the properties are silent.
+//! Facts about the host that supply defaults for unset properties.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 
-/// What the caller found out about the machine it runs on.
+/// The host's name, home directory, address and environment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Machine {
-    /// Default of `brokerName`.
+    /// The default for `brokerName`.
     pub host_name: String,
-    /// Default of `storePathRootDir` is `store` in it.
+    /// The home directory. `storePathRootDir` defaults to `store` inside it.
     pub home: PathBuf,
-    /// Default of `brokerIP1`: the first local address that others can reach, or else the loopback.
+    /// The default for `brokerIP1`: the first routable local address, or else the loopback address.
     pub local_ip: IpAddr,
-    /// `$NAMESRV_ADDR`, the default of `namesrvAddr`.
+    /// `$NAMESRV_ADDR`, the default for `namesrvAddr`.
     pub namesrv_addr: Option<String>,
 }
 
 impl Machine {
-    /// A machine without a network, for tests and for groups on one machine.
+    /// Describes a host with only a loopback address, for tests and single-machine groups.
     pub fn loopback(home: impl Into<PathBuf>) -> Self {
         Self {
             host_name: "localhost".to_owned(),

@@ -1,83 +1,84 @@
-//! What a node grants to producers and consumers.
+//! Limits and features for producers and consumers.
 
 use settings::Reader;
 
-/// RocketMQ's 18 levels of delay.
+/// RocketMQ's 18 default delay levels.
 const DELAY_LEVELS: &str = "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h";
-/// Beside its body a message has properties and fields of at most this many bytes, and so has its log entry.
-/// Source: RocketMQ `MessageExtEncoder` (64 KiB over the body).
+/// The most that properties, fields and entry framing add to a message body. From RocketMQ's
+/// `MessageExtEncoder`.
 const MESSAGE_OVERHEAD_BYTES: u64 = 64 * 1024;
-/// Larger frames are refused by every RocketMQ endpoint. Source: RocketMQ `NettyDecoder`.
+/// Every RocketMQ endpoint rejects larger frames. From RocketMQ's `NettyDecoder`.
 const FRAME_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// Limits and switches of sending, pulling, delays and transactions.
+/// Settings for sends, pulls, delayed messages and transactions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of RocketMQ's by itself")]
 pub struct Messages {
     /// `maxMessageSize`: largest body in bytes. Default 4,194,304.
     pub body_bytes_max: u64,
-    /// `autoCreateTopicEnable`: whether sending to an unknown topic makes it. Default true.
+    /// `autoCreateTopicEnable`: whether a send to an unknown topic creates it. Default true.
     pub auto_create_topic: bool,
-    /// `autoCreateSubscriptionGroup`: whether an unknown consumer group is made at its first use. Default true.
+    /// `autoCreateSubscriptionGroup`: whether an unknown consumer group is created on first use. Default
+    /// true.
     pub auto_create_group: bool,
-    /// `defaultTopicQueueNums`: most queues of a topic made by sending to it. Default 8.
+    /// `defaultTopicQueueNums`: the most queues that an automatically created topic gets. Default 8.
     pub default_topic_queues: u32,
-    /// `flushConsumerOffsetInterval`: milliseconds. Consumer offsets are in the Raft log long before. Default 5,000.
+    /// `flushConsumerOffsetInterval`: accepted but unused. Default 5,000.
     pub flush_consumer_offset_interval_ms: u64,
-    /// `longPollingEnable`: whether a pull that finds nothing waits as long as the client allows. Default true.
+    /// `longPollingEnable`: whether an empty pull is held for as long as the client allows. Default true.
     pub long_polling: bool,
-    /// `shortPollingTimeMills`: milliseconds it waits otherwise. Default 1,000.
+    /// `shortPollingTimeMills`: how long it is held otherwise. Default 1,000.
     pub short_polling_ms: u64,
-    /// `waitTimeMillsInSendQueue`: milliseconds a send may wait before it is taken up. Default 200.
+    /// `waitTimeMillsInSendQueue`: accepted but unused. Default 200.
     pub wait_in_send_queue_ms: u64,
-    /// `maxTransferBytesOnMessageInMemory`: most bytes of one pull near the end of the log. Default 262,144.
+    /// `maxTransferBytesOnMessageInMemory`: byte limit of a pull near the end of the log. Default 262,144.
     pub pull_bytes_max_in_memory: u64,
-    /// `maxTransferCountOnMessageInMemory`: most messages of such a pull. Default 32.
+    /// `maxTransferCountOnMessageInMemory`: message limit of such a pull. Default 32.
     pub pull_count_max_in_memory: u64,
-    /// `maxTransferBytesOnMessageInDisk`: most bytes of one pull far behind the end. Default 65,536.
+    /// `maxTransferBytesOnMessageInDisk`: byte limit of a pull far behind the end. Default 65,536.
     pub pull_bytes_max_on_disk: u64,
-    /// `maxTransferCountOnMessageInDisk`: most messages of such a pull. Default 8.
+    /// `maxTransferCountOnMessageInDisk`: message limit of such a pull. Default 8.
     pub pull_count_max_on_disk: u64,
-    /// `messageDelayLevel`: milliseconds of level 1, 2 and so on; the same on every node of a group.
+    /// `messageDelayLevel`: the delay of each level, from level 1. Must be the same on every node of a group.
     pub delay_levels_ms: Vec<u64>,
-    /// `timerWheelEnable`: whether messages may name any time of delivery. Default true.
+    /// `timerWheelEnable`: whether messages may set an arbitrary delivery time. Default true.
     pub timers: bool,
-    /// `timerMaxDelaySec`: how far away that time may be, in seconds. Default 259,200.
+    /// `timerMaxDelaySec`: how far in the future that time may be. Default 259,200.
     pub timer_delay_s_max: u64,
-    /// `recallMessageEnable`: whether producers may take back messages that wait for their time. Default true.
+    /// `recallMessageEnable`: whether producers may recall pending timer messages. Default true.
     pub recall: bool,
-    /// `rejectTransactionMessage`: whether half messages are refused. Default false.
+    /// `rejectTransactionMessage`: whether half messages are rejected. Default false.
     pub reject_transactions: bool,
-    /// `transactionTimeOut`: milliseconds before a half message is asked about. Default 6,000.
+    /// `transactionTimeOut`: delay before the first check-back of a half message. Default 6,000.
     pub transaction_timeout_ms: u64,
-    /// `transactionCheckInterval`: milliseconds until it is asked about again. Default 30,000.
+    /// `transactionCheckInterval`: delay between check-backs. Default 30,000.
     pub transaction_check_interval_ms: u64,
-    /// `transactionCheckMax`: after so many questions a half message is given up. Default 15.
+    /// `transactionCheckMax`: check-backs before a half message is abandoned. Default 15.
     pub transaction_checks_max: u32,
-    /// `lockMaxLiveTime`: milliseconds for which a client that consumes in order holds a queue without renewing its lock.
-    /// Default 60,000. At RocketMQ a system property, `rocketmq.broker.rebalance.lockMaxLiveTime`.
+    /// `lockMaxLiveTime`: how long a queue lock lasts without renewal. Default 60,000. In RocketMQ this is
+    /// the system property `rocketmq.broker.rebalance.lockMaxLiveTime`.
     pub lock_lease_ms: u64,
     /// `storeReplyMessageEnable`: whether replies are stored in the reply topic too. Default true.
     pub store_replies: bool,
-    /// `idempotentWindowSeconds`: for so long a message that is sent again is stored once, in topics made while this is set.
-    /// Default 0, for never. A name of ours.
+    /// `idempotentWindowSeconds` (extension): the deduplication window of newly created topics. Default 0,
+    /// which disables it.
     pub idempotent_window_s: u32,
-    /// `enablePropertyFilter`: whether consumers may filter by SQL92 over properties. Default true; RocketMQ
-    /// has false, and then refuses to start every consumer that asks for it.
+    /// `enablePropertyFilter`: whether consumers may filter with SQL92. Default true. RocketMQ's default is
+    /// false, which makes such consumers fail at startup.
     pub property_filter: bool,
-    /// `popInflightMessageThreshold`: most messages of one queue that the consumers of a group may have popped and not
-    /// acknowledged. Default 10,000.
+    /// `popInflightMessageThreshold`: the most unacknowledged popped messages per group and queue. Default
+    /// 10,000.
     pub pop_inflight_max: u64,
-    /// `traceOn`, told to clients in each answer: whether they may trace. Default true.
+    /// `traceOn`: returned to clients in every response; whether they may trace. Default true.
     pub trace_on: bool,
-    /// `traceTopicEnable`: whether the trace topic is made at start. Default false.
+    /// `traceTopicEnable`: whether the trace topic is created at startup. Default false.
     pub trace_topic: bool,
     /// `msgTraceTopicName`. Default `RMQ_SYS_TRACE_TOPIC`.
     pub trace_topic_name: String,
 }
 
-/// Known, checked and shown, and nothing here goes by them: offsets are in the log within a tenth of a second, sends
-/// are turned away by the bytes that wait, and the rest belongs to what is not built yet.
+/// Validated and listed, but unused: offsets reach the log within 100 ms, and sends are throttled by queued
+/// bytes, not by time.
 const IGNORED: &[&str] = &["flushConsumerOffsetInterval", "waitTimeMillsInSendQueue"];
 
 /// A hundred years.

@@ -1,4 +1,4 @@
-//! Where a node listens, and what it tells others to connect to.
+//! Listen addresses, advertised addresses and name server registration.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -9,49 +9,48 @@ use tls::TrustedProxies;
 
 use super::{Failover, Machine, Quorum};
 
-/// Old clients send to this many ports below `listenPort` (RocketMQ's VIP channel).
+/// RocketMQ's VIP channel, which old clients use, is this far below `listenPort`.
 const VIP_PORT_OFFSET: u16 = 2;
-/// Our HTTP port is this many above `listenPort` unless set; 1 above is RocketMQ's HA port.
+/// The HTTP port defaults to this far above `listenPort`. One above is RocketMQ's HA port.
 const HTTP_PORT_OFFSET: u16 = 2;
 
-/// The name of the property.
+/// The property that sets the group's stable address.
 pub(crate) const GROUP_ADDRESS: &str = "groupAddress";
 
-/// Addresses and the rhythm of talking to name servers.
+/// Network settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Network {
-    /// `namesrvAddr`, `host:port` each, `;`-separated: every one of them is registered with. Default
-    /// `$NAMESRV_ADDR`; none at all is allowed, and then clients cannot find this broker.
+    /// `namesrvAddr`: the name servers to register with, as `host:port` separated by `;`. Default
+    /// `$NAMESRV_ADDR`. It may be empty, but then clients cannot discover this broker.
     pub namesrv_addrs: Vec<String>,
-    /// `bindAddress` with `listenPort`: where clients come in. Default `0.0.0.0:10911`.
+    /// `bindAddress` and `listenPort`: the client port. Default `0.0.0.0:10911`.
     pub listen: SocketAddr,
-    /// The same address two ports below, for clients with the VIP channel on.
+    /// The VIP channel's port, two below `listen`.
     pub vip_listen: SocketAddr,
-    /// One port above `listen`, and the VIP channel's port below that, for clients that mean the group's second name;
-    /// `None` without one.
+    /// The client port and VIP port of the group's second name, if enabled: one above and one below `listen`.
     pub second_listen: Option<[SocketAddr; 2]>,
-    /// `httpAddress` with `httpPort`, both our own names: status, health, metrics. Default `bindAddress` and
-    /// `listenPort` + 2. `None` for port 0: no HTTP.
+    /// `httpAddress` and `httpPort` (extensions): status, health and metrics. Default `bindAddress` and
+    /// `listenPort` + 2. `None` if the port is 0.
     pub http_listen: Option<SocketAddr>,
-    /// `brokerIP1`: the host that clients are told. Default the first local address that is not the loopback.
+    /// `brokerIP1`: the host advertised to clients. Default the first non-loopback local address.
     pub advertised_host: String,
     /// `groupAddress`, live: the `host:port` that topic routes show instead of the nodes. Default none.
     pub group_address: Option<String>,
     /// `trustedProxies`: the addresses from which the client ports accept a PROXY header. Default none.
     pub trusted_proxies: TrustedProxies,
-    /// What stored messages and offset message ids name as their store: `brokerIP1` if it is an address, else the
-    /// local address; with `listenPort`.
+    /// The store host in stored messages and offset message ids: `brokerIP1` if it is an IP address, or else
+    /// the local address, with `listenPort`.
     pub store_host: SocketAddr,
-    /// `brokerIP2` with `haListenPort`: registered because name servers demand it; nothing listens there.
+    /// `brokerIP2` and `haListenPort`: registered because name servers require it. Nothing listens there.
     pub ha_addr: String,
     /// `registerNameServerPeriod`: milliseconds between full registrations, 10,000 to 60,000. Default 30,000.
     pub register_period_ms: u64,
-    /// `registerSecret`, or the first line of the file `registerSecretFile`, our own names: proves to name servers that have
-    /// the same that this broker may say who leads. Default none.
+    /// `registerSecret`, or the first line of `registerSecretFile` (extensions): authenticates registrations
+    /// to name servers that share it. Default none.
     pub register_secret: Option<RegisterSecret>,
-    /// `brokerHeartbeatInterval`: milliseconds between light heartbeats to name servers. Default 1,000.
+    /// `brokerHeartbeatInterval`: accepted but unused. Default 1,000.
     pub heartbeat_interval_ms: u64,
-    /// `serverChannelMaxIdleTimeSeconds`: a connection silent for so many seconds is closed. Default 120.
+    /// `serverChannelMaxIdleTimeSeconds`: idle connections are closed after this long. Default 120.
     pub idle_close_s: u64,
 }
 
@@ -100,19 +99,20 @@ impl Network {
         network
     }
 
-    /// What clients connect to: `brokerIP1:listenPort`.
+    /// Returns the address advertised to clients, `brokerIP1:listenPort`.
     pub fn advertised_addr(&self) -> String {
         Endpoint { host: self.advertised_host.clone(), port: self.listen.port() }.to_string()
     }
 
-    /// What clients connect to that mean the group's second name.
+    /// Returns the address advertised for the group's second name.
     pub fn advertised_second_addr(&self) -> String {
         Endpoint { host: self.advertised_host.clone(), port: self.listen.port().saturating_add(1) }
             .to_string()
     }
 
-    /// Replaces `brokerIP1` and `listenPort` in a live update by the `groupAddress` that they describe, and returns that address.
-    /// Test containers set them, one at a time, once they know their mapped port. The result still has to be validated.
+    /// Replaces `brokerIP1` and `listenPort` in a live update by the `groupAddress` that they describe, and
+    /// returns that address. Test containers set them, one at a time, once they know their mapped port. The
+    /// result still has to be validated.
     pub(crate) fn fold_into_group_address(&self, update: &mut BTreeMap<String, String>) -> Option<String> {
         let (host, port) = (update.remove("brokerIP1"), update.remove("listenPort"));
         if host.is_none() && port.is_none() {
@@ -159,7 +159,7 @@ fn read_namesrv_addrs(reader: &mut Reader) -> Vec<String> {
     addrs
 }
 
-/// RocketMQ takes any number and moves it into its range; so do we, and say so.
+/// Clamps the period as RocketMQ does, but with a warning.
 fn read_register_period(reader: &mut Reader) -> u64 {
     const MS: std::ops::RangeInclusive<u64> = 10_000..=60_000;
     let configured = reader.integer("registerNameServerPeriod", 30_000, 0..=u64::from(u32::MAX), "ms");
@@ -173,7 +173,7 @@ fn read_register_period(reader: &mut Reader) -> u64 {
     period
 }
 
-/// A node's own listeners must not take each other's port.
+/// Rejects configurations in which two of the node's listeners share a port.
 fn check_ports(reader: &mut Reader, network: &Network, quorum: &Quorum) {
     let second = network.second_listen.map_or([None; 2], |addrs| addrs.map(Some));
     let listeners = [

@@ -1,4 +1,4 @@
-//! The Raft group of a node, from RocketMQ's DLedger names.
+//! Raft group settings, read from RocketMQ's DLedger properties.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -6,48 +6,50 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use raft::PeerSecret;
 use settings::{Endpoint, HOST_AND_PORT, Reader};
 
-/// Longest time that may be asked for between two heartbeats or elections, in milliseconds.
+/// Upper limit for the heartbeat interval and the election timeouts.
 const TIMING_MS_MAX: u64 = 60_000;
 
-/// Who replicates with whom, and how patiently.
+/// The group's members, peer authentication and timing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a property of its own")]
 pub struct Quorum {
-    /// `enableDLegerCommitLog`: whether this node belongs to a configured group. If not it is a group of its own,
-    /// for development: nothing survives the loss of its disk. Default false.
+    /// `enableDLegerCommitLog`: whether this node belongs to a replicated group. Otherwise it runs
+    /// standalone, for development, and nothing survives the loss of its disk. Default false.
     pub is_group: bool,
-    /// `dLegerGroup`: the group's name between its nodes. Default `brokerName`.
+    /// `dLegerGroup`: the group name that peers use. Default `brokerName`.
     pub group: String,
-    /// `dLegerSelfId` n`<k>` is k + 1, also the broker id of this node as a follower; 1 without a group.
+    /// The Raft node id: k + 1 for `dLegerSelfId` n`<k>`, or 1 when standalone. It is also this node's broker
+    /// id as a follower.
     pub node_id: u64,
-    /// `dLegerSelfId` as written; `n0` without a group.
+    /// `dLegerSelfId` as written, or `n0` when standalone.
     pub self_id: String,
-    /// `dLegerPeers`: node id to `host:port` for peers, this node included.
+    /// `dLegerPeers`: node id -> peer `host:port`, including this node.
     pub members: BTreeMap<u64, String>,
-    /// Where this node listens for its peers: the port of its own entry, on the address of its entry; on all addresses
-    /// where that is a name, or where peers have to prove themselves. Without a group a free port of the loopback.
+    /// The peer listen address, from this node's entry in `dLegerPeers`. It is the wildcard address if that
+    /// entry is a host name or peers are authenticated. A standalone node uses a free loopback port.
     pub listen: SocketAddr,
-    /// `peerSecret`, or the first line of the file `peerSecretFile`, our own names: the members of a group prove to each
-    /// other that they know it, before anything is said. At least 16 characters, the same on all nodes. Default none.
+    /// `peerSecret`, or the first line of `peerSecretFile` (extensions): the shared secret with which peers
+    /// authenticate each connection. At least 16 characters, and the same on all nodes. Default none.
     pub peer_secret: Option<PeerSecret>,
-    /// `peerSecretOptional`, our own name: nodes without the secret are let in, while one after the other gets it. Default false.
+    /// `peerSecretOptional` (extension): accept peers without the secret, while it is being rolled out.
+    /// Default false.
     pub peer_secret_is_optional: bool,
-    /// `peerTls`, our own name: `secret`, or `certificates` for nodes that also want to see one that `tls.server.trustCertPath` has
-    /// signed. Default `secret`.
+    /// `peerTls` (extension): `secret`, or `certificates` to also require a certificate signed by
+    /// `tls.server.trustCertPath`. Default `secret`.
     pub checks_certificates: bool,
-    /// Whether anyone who reaches this node's port for peers is taken for a member.
+    /// Whether anyone who can reach the peer port is trusted as a member.
     pub is_open: bool,
     /// `preferredLeaderId`: the node that leads when it can. Default none.
     pub preferred_leader: Option<u64>,
-    /// `holdFeatureLevel`, our own name: while this node leads, the group goes on writing what its older builds read, so
-    /// that they can be gone back to. Default false.
+    /// `holdFeatureLevel` (extension): while this node leads, the group does not raise its feature level, so
+    /// a downgrade stays possible. Default false.
     pub hold_feature_level: bool,
-    /// `raftHeartbeatMs`, our own name: the leader shows itself this often. Default 50.
+    /// `raftHeartbeatMs` (extension): the leader's heartbeat interval. Default 50.
     pub heartbeat_ms: u64,
-    /// `raftElectionTimeoutMsMin`, our own name: lower end of a follower's random patience, at least two
+    /// `raftElectionTimeoutMsMin` (extension): lower bound of the randomized election timeout; at least two
     /// heartbeats. Default 140.
     pub election_timeout_ms_min: u64,
-    /// `raftElectionTimeoutMsMax`, our own name: its upper end, above the lower one. Default 260.
+    /// `raftElectionTimeoutMsMax` (extension): its upper bound. Default 260.
     pub election_timeout_ms_max: u64,
 }
 
@@ -96,7 +98,7 @@ impl Quorum {
         }
         let mut quorum = Self::new(true, group, &peers, &self_id, preferred.as_deref(), timing);
         match peer_secret {
-            // Whoever cannot prove himself is not heard, on whatever address.
+            // Peers must authenticate, so it is safe to listen on every address.
             Some(_) if !quorum.listen.ip().is_loopback() => {
                 quorum.listen = SocketAddr::new(wildcard(quorum.listen.ip()), quorum.listen.port());
             }
@@ -158,12 +160,12 @@ impl Quorum {
 struct Peer {
     id: String,
     node_id: u64,
-    /// `None` for a node that needs no peers.
+    /// `None` for a standalone node.
     endpoint: Option<Endpoint>,
 }
 
 impl Peer {
-    /// `n0-host:port`: the id ends at the first `-`, for the host may hold more of them.
+    /// Parses `n0-host:port`. The id ends at the first `-`, because the host may contain more.
     fn parse(text: &str) -> Option<Self> {
         let (id, endpoint) = text.split_once('-')?;
         let endpoint = Some(Endpoint::parse(endpoint)?);
@@ -180,7 +182,7 @@ impl Peer {
     }
 }
 
-/// One letter and a number, as RocketMQ reads it: `n0` is node 1.
+/// Parses one letter and a number, as RocketMQ does: `n0` is node 1.
 fn node_id(self_id: &str) -> Option<u64> {
     let number = self_id.strip_prefix(|c: char| c.is_ascii_alphabetic())?;
     if !number.bytes().all(|digit| digit.is_ascii_digit()) {
@@ -237,7 +239,7 @@ fn check_group(reader: &mut Reader, peers: &[Peer], self_id: &str, preferred: Op
         }
     }
     if peers.is_empty() {
-        return; // told above, or refused when it was read
+        return; // already reported, above or by the parser
     }
     let ids: Vec<_> = peers.iter().map(|peer| peer.id.as_str()).collect();
     let allowed = format!("an id of dLegerPeers: {}", ids.join(", "));
@@ -253,7 +255,7 @@ fn check_group(reader: &mut Reader, peers: &[Peer], self_id: &str, preferred: Op
     }
 }
 
-/// The address that a host is, if it is not a name.
+/// Returns the host as an IP address, unless it is a name other than `localhost`.
 fn literal_ip(endpoint: &Endpoint) -> Option<IpAddr> {
     if endpoint.host == "localhost" {
         Some(IpAddr::V4(Ipv4Addr::LOCALHOST))
@@ -269,7 +271,8 @@ fn wildcard(ip: IpAddr) -> IpAddr {
     }
 }
 
-/// On the address that the others know; a name may stand for any address of this machine.
+/// Returns the peer listen address. A host name could resolve to any local address, so it maps to the
+/// wildcard.
 fn listen_addr(local: Option<&Endpoint>) -> SocketAddr {
     match local {
         None => SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0),

@@ -1,4 +1,4 @@
-//! A node's files: where they are, how large, when they are flushed and when deleted.
+//! Storage settings: paths, file sizes, flushing and retention.
 
 use std::path::{Path, PathBuf};
 
@@ -7,54 +7,56 @@ use settings::Reader;
 
 use super::Machine;
 
-/// Bytes of one unit of a consume queue. Source: RocketMQ `ConsumeQueue.CQ_STORE_UNIT_SIZE`.
+/// Size of a consume queue record. From RocketMQ's `ConsumeQueue.CQ_STORE_UNIT_SIZE`.
 const UNIT_BYTES: u64 = 20;
 /// Segments are mapped, so their size is a whole number of pages.
 const PAGE_BYTES: u64 = 4096;
 
-/// When an appended entry counts as written.
+/// When an append counts as durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlushDiskType {
-    /// After fsync: an acknowledged message is on the disks of a majority.
+    /// After fsync, so an acknowledged message is on the disks of a majority.
     Sync,
-    /// Once in memory: a power cut on a majority at once loses what was acknowledged last.
+    /// Once in memory. A simultaneous power loss on a majority loses the most recently acknowledged messages.
     Async,
 }
 
 /// Paths, sizes and retention.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Storage {
-    /// `storePathRootDir`: everything of this node. Default `$HOME/store`.
+    /// `storePathRootDir`: the node's data directory. Default `$HOME/store`.
     pub root: PathBuf,
-    /// `storePathDLedgerCommitLog`, or else `storePathCommitLog`: the Raft log, votes and checkpoints. Default
-    /// `commitlog` below the root.
+    /// `storePathDLedgerCommitLog`, or else `storePathCommitLog`: the Raft log, votes and checkpoints.
+    /// Default `commitlog` below the root.
     pub commitlog: PathBuf,
     /// Consume queues: `consumequeue` below the root.
     pub consume_queues: PathBuf,
     /// The key index: `index` below the root.
     pub key_index: PathBuf,
-    /// `flushDiskType`. RocketMQ's default is `ASYNC_FLUSH`; ours is `SYNC_FLUSH`.
+    /// `flushDiskType`. Default `SYNC_FLUSH`, unlike RocketMQ's `ASYNC_FLUSH`.
     pub flush: FlushDiskType,
     /// `flushIntervalCommitLog`: milliseconds between flushes under `ASYNC_FLUSH`. Default 500.
     pub flush_interval_ms: u64,
-    /// `syncFlushTimeout`: milliseconds that a send may wait for its flush at a majority. Default 5,000.
+    /// `syncFlushTimeout`: how long a send may wait for a majority to flush it. Default 5,000.
     pub sync_flush_timeout_ms: u64,
-    /// `mappedFileSizeCommitLog`: bytes of one segment; the same on every node of a group. Default 1 GiB.
+    /// `mappedFileSizeCommitLog`: the segment size. Must be the same on every node of a group. Default 1 GiB.
     pub segment_bytes: u64,
-    /// `mappedFileSizeConsumeQueue` in units of 20 bytes: units a consume queue file. Default 300,000.
+    /// Records per consume queue file: `mappedFileSizeConsumeQueue` divided by 20 bytes. Default 300,000.
     pub units_per_file: u64,
-    /// `deleteWhen`: hours of the local day, 0 to 23, in which old segments go. Default 4.
+    /// `deleteWhen`: the local hours, 0 to 23, in which expired segments are deleted. Default 4.
     pub delete_when_hours: Vec<u8>,
     /// `fileReservedTime`: hours a segment is kept after its last write. Default 72.
     pub file_reserved_hours: u64,
-    /// `diskMaxUsedSpaceRatio`: percent of the disk above which old segments go at any hour, 10 to 95. Default 75.
+    /// `diskMaxUsedSpaceRatio`: the disk usage, 10 to 95 percent, above which expired segments are deleted at
+    /// any hour. Default 75.
     pub disk_used_percent_max: u64,
-    /// `cleanFileForciblyEnable`: whether segments go before their time when the disk is nearly full. Default true.
+    /// `cleanFileForciblyEnable`: whether unexpired segments are deleted when the disk is nearly full.
+    /// Default true.
     pub clean_forcibly: bool,
-    /// `scrubBytesPerSecond`: how much of the log is read a second to look for damage; 0: none. Ours. Default 8 MiB.
+    /// `scrubBytesPerSecond` (extension): how fast the scrubber reads the log; 0 disables it. Default 8 MiB.
     pub scrub_bytes_per_second: u64,
-    /// `busyBytesPerCore`: bytes a second and core by which the log has to grow for the scrub and consumers of old messages to
-    /// give way to sends; 0: they never do. Ours. Default 8 MiB.
+    /// `busyBytesPerCore` (extension): the write rate, per second and core, above which the scrubber and
+    /// lagging consumers yield to sends; 0 disables this. Default 8 MiB.
     pub busy_bytes_per_core: u64,
 }
 
@@ -110,7 +112,7 @@ fn read_path(reader: &mut Reader, name: &'static str, default: &Path) -> PathBuf
     path
 }
 
-/// RocketMQ spreads its commitlog over a comma-separated list of directories; ours has one directory.
+/// RocketMQ accepts a comma-separated list of commitlog directories; Trireme supports only one.
 fn check_single_directory(reader: &mut Reader, commitlog: &Path, root: &Path) {
     if !commitlog.strip_prefix(root).unwrap_or(commitlog).to_string_lossy().contains(',') {
         return;
@@ -136,7 +138,7 @@ fn read_segment_bytes(reader: &mut Reader) -> u64 {
     bytes
 }
 
-/// `04` or `04;16`. An hour that never comes is left out, as RocketMQ never deletes at it.
+/// Parses `04` or `04;16`. Hours above 23 are dropped, since they never match in RocketMQ either.
 fn read_hours(reader: &mut Reader) -> Vec<u8> {
     const ALLOWED: &str = "hours from 00 to 23, separated by ;";
     let render = |hours: &Vec<u8>| {
@@ -158,11 +160,12 @@ fn read_hours(reader: &mut Reader) -> Vec<u8> {
     reader.parsed("deleteWhen", vec![4], ALLOWED, parse, render)
 }
 
-/// Names about how Java's store is built inside. Ours is built differently, and checks every checksum anyway.
+/// Accepts properties that tune the internals of RocketMQ's store. They do not apply here, and checksums are
+/// always verified.
 fn read_ignored(reader: &mut Reader) {
     for (name, default) in [
         ("checkCRCOnRecover", true),
-        // Messages can always be found by key.
+        // The key index is always enabled.
         ("messageIndexEnable", true),
         ("transientStorePoolEnable", false),
         ("warmMapedFileEnable", false),

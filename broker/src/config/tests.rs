@@ -1,4 +1,4 @@
-//! RocketMQ's own files, our samples, and what must be refused.
+//! Configuration tests: RocketMQ's samples, the shipped samples, and invalid input.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ fn warnings(config: &BrokerConfig) -> Vec<String> {
 
 const SECRET: &str = "three banks of oars";
 
-/// A sound group node; the test's own lines follow and win.
+/// A valid configuration for a group member. Lines in `extra` override it.
 fn group(extra: &str) -> String {
     format!(
         "brokerName=g\nnamesrvAddr=h:9876\nenableDLegerCommitLog=true\n\
@@ -86,7 +86,7 @@ fn shipped_samples_warn_only_about_the_peer_secret() {
     {
         let properties = Properties::parse(file, "sample.conf").unwrap();
         let config = BrokerConfig::read(properties, &Machine::loopback("/root")).unwrap();
-        // A secret in a sample would be everybody's.
+        // The samples ship without a secret, since it would be public.
         let notices: Vec<_> = config.notices.iter().map(ToString::to_string).collect();
         assert!(notices.iter().all(|notice| notice.contains("peerSecret is not set")), "{notices:?}");
         assert_eq!(config.quorum.is_group, number < 3);
@@ -142,7 +142,7 @@ fn reports_every_invalid_value_with_its_location() {
     assert_eq!(errors.errors.len(), 8, "{errors}");
 }
 
-/// RocketMQ starts with all of these, and people's files have them.
+/// RocketMQ starts with all of these values, and real files contain them.
 #[test]
 fn clamps_harmless_values_with_a_warning() {
     let written = "diskMaxUsedSpaceRatio=100\ndeleteWhen=40\nbrokerRole=ASYNC_FLUSH\nmaxMessageSize=67108864\n\
@@ -233,7 +233,7 @@ fn warns_about_suspicious_values() {
         (group("brokerId=2"), "brokerId = 2 is ignored"),
         (group("registerNameServerPeriod=5000"), "counts as 10000 ms"),
         (group("dLegerPeers=n0-a:1;n1-b:1"), "a group of 2 nodes survives no more failures than one of 1"),
-        // S26: without any word it would run alone; with one it is a warning.
+        // An explicit `false` is only a warning; leaving the flag out is an error.
         (
             "namesrvAddr=h:1\nenableDLegerCommitLog=false\ndLegerPeers=n0-a:1".to_owned(),
             "NOTHING IS REPLICATED",
@@ -243,7 +243,7 @@ fn warns_about_suspicious_values() {
     ] {
         let config = read(&text).expect(&text);
         let warnings = warnings(&config);
-        // A line of the group that is set again is a warning of its own.
+        // Overriding a line of `group` produces its own warning.
         let other = warnings.iter().filter(|warning| !warning.contains("is set again")).collect::<Vec<_>>();
         assert!(
             other.len() == 1 && other[0].contains(expected),
@@ -283,7 +283,7 @@ fn accepts_the_dledger_spelling() {
 
 #[test]
 fn listing_round_trips() {
-    // All but the secret.
+    // The listing omits the secret.
     let text = group("storePathRootDir=/data/with\\\\backslash\nlistenPort=20911\nhttpPort=0");
     let config = read(&text.replace(&format!("peerSecret={SECRET}\n"), "")).unwrap();
     let listing = config.listing();
@@ -313,7 +313,6 @@ fn peer_certificates_require_a_secret_and_a_certificate() {
     assert!(error.contains("share a peerSecret"), "{error}");
 }
 
-/// S19: the secret is read, kept to itself, and wanted where strangers can come.
 #[test]
 fn peer_secret_is_never_printed_and_warns_when_missing() {
     let unset = group("").replace(&format!("peerSecret={SECRET}\n"), "");

@@ -1,10 +1,10 @@
-//! Names known without a field of their own.
+//! Property names that have no field of their own: aliases, ignored names and security-sensitive names.
 
 use settings::Vocabulary;
 
-/// Spellings we take for RocketMQ's, and names of RocketMQ's that change nothing here.
+/// Alternative spellings, and RocketMQ properties that have no effect here.
 ///
-/// RocketMQ writes `DLeger`, one `d` fewer than the product; half the world writes it right.
+/// RocketMQ's properties misspell DLedger as `DLeger`, and many users write it correctly.
 pub(super) const VOCABULARY: Vocabulary = Vocabulary {
     aliases: &[
         ("enableDLedgerCommitLog", "enableDLegerCommitLog"),
@@ -58,7 +58,7 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
     ],
 };
 
-/// What `mqbroker -m` prints.
+/// The properties that `mqbroker -m` prints.
 pub(super) const IMPORTANT: &[&str] = &[
     "brokerClusterName",
     "brokerName",

@@ -1,4 +1,4 @@
-//! How far consumer groups are: their offsets, locks on queues, lag, and who consumes which queue.
+//! Consumer offsets, consumer lag and consumption rates.
 
 pub mod offset;
 pub mod progress;

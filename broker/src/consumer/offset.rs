@@ -1,4 +1,4 @@
-//! Offsets of queues and of consumers.
+//! Queries, stores and resets consumer offsets, and looks up queue offsets by time.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::node::submit::SubmitError;
 use crate::pop::waiters::PopWaiters;
 use crate::state::{Change, OffsetRow, TopicConfig};
 
-/// A group has no offset on a queue, and the client is to decide itself where it begins.
+/// The group has no offset for the queue, so the client must decide where to start.
 #[derive(Debug, thiserror::Error)]
 pub enum OffsetNotFound {
     #[error("Not found, do not set to zero, maybe this group boot first")]
@@ -22,19 +22,20 @@ pub enum OffsetNotFound {
     FirstMessagePurged,
 }
 
-/// Where a group goes on in a queue, as applied: only a leader that is ready may say so.
+/// Returns the offset at which a group resumes a queue, from the applied state. Only a ready leader may
+/// report it.
 ///
 /// # Errors
-/// `OffsetNotFound`, where the group has none and does not begin at the first message.
+/// Fails if the group has no stored offset and does not start at the first message.
 pub fn query(node: &Node, header: &QueryConsumerOffset) -> Result<i64, OffsetNotFound> {
     let (group, topic, queue_id) = (&header.consumer_group, &header.topic, header.queue_id);
     let tables = node.group.tables();
     let stored = tables
         .pending_reset(group, topic, queue_id)
         .or_else(|| tables.consumer_offset(group, topic, queue_id));
-    // A group never seen before that reads a queue which still has its first message begins there. So it does
-    // where that message is still to come: told "none stored", it would ask for the end next, and skip what is
-    // sent in between. The queue of a topic that was deleted and made again has its first message where it began anew.
+    // A new group starts at the first message as long as that has not been purged. This includes an empty
+    // queue: given "not found", the client would query the end of the queue next and skip whatever was sent
+    // in between. If the topic was deleted and recreated, its first message is the first one after that.
     let min = node.group.queue_ends(topic, queue_id).0;
     let starts_at_min = tables.topic(topic).is_some() && min <= tables.queue_start(topic, queue_id);
     match stored {
@@ -45,13 +46,14 @@ pub fn query(node: &Node, header: &QueryConsumerOffset) -> Result<i64, OffsetNot
     }
 }
 
-/// Tells when the offset asked for is stored, if a newer one than the tables hold was taken in here.
+/// If this node has accepted a newer offset than the applied one, returns a receiver for the outcome of its
+/// commit.
 pub fn pending_commit(node: &Node, header: &QueryConsumerOffset) -> Option<oneshot::Receiver<StoreOutcome>> {
     let term = node.group.serving_term()?;
     node.group.offsets.wait_for_pending(term, &header.consumer_group, &header.topic, header.queue_id)
 }
 
-/// Why a consumer offset is not stored.
+/// The reason why a consumer offset was not stored.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreOffsetError {
     #[error("this node does not lead")]
@@ -64,10 +66,10 @@ pub enum StoreOffsetError {
     UnknownTopic(String),
     #[error("queueId {queue_id} is none of the {queues} queues of {topic}")]
     UnknownQueue { queue_id: i32, queues: i32, topic: String },
-    /// Whoever tells it lost the queue, and consumes in order.
+    /// The group consumes in order, and the sender has lost its lock on the queue.
     #[error("queue {queue_id} of {topic} is locked by client {holder}, who tells how far the group is")]
     Locked { queue_id: i32, topic: String, holder: String },
-    /// An operator set another one, which the consumer has not been moved to yet.
+    /// An operator has reset the offset, and the consumer has not picked that up yet.
     #[error("Offset has been previously reset")]
     ResetPending,
     #[error(transparent)]
@@ -76,20 +78,22 @@ pub enum StoreOffsetError {
     Unknown,
 }
 
-/// Gathers how far a consumer is, for which it does not wait. Taken in this node's term, or not at all.
+/// Buffers a consumer offset without waiting for it to commit. It commits in this node's current term or not
+/// at all.
 ///
 /// # Errors
-/// As [`StoreOffsetError`] says; never `Unknown`.
+/// See [`StoreOffsetError`]. Never returns `Unknown`.
 pub fn buffer(node: &Node, header: UpdateConsumerOffset) -> Result<(), StoreOffsetError> {
     let (term, row) = validate(node, header)?;
     node.group.offsets.store(term, row);
     Ok(())
 }
 
-/// Takes in how far a consumer is, in this node's term or not at all. What is returned is done when it is committed.
+/// Stores a consumer offset in this node's current term or not at all. The returned future resolves when it
+/// is committed.
 ///
 /// # Errors
-/// As [`StoreOffsetError`] says.
+/// See [`StoreOffsetError`].
 pub fn store(
     node: &Node,
     header: UpdateConsumerOffset,
@@ -105,7 +109,7 @@ pub fn store(
     })
 }
 
-/// What is to be stored, in which term.
+/// Validates an update, and returns the term and the row to store.
 fn validate(node: &Node, header: UpdateConsumerOffset) -> Result<(u64, OffsetRow), StoreOffsetError> {
     let UpdateConsumerOffset { consumer_group: group, topic, queue_id, commit_offset: queue_offset } = header;
     let term = node.group.serving_term().ok_or(StoreOffsetError::NotLeader)?;
@@ -130,17 +134,17 @@ fn validate(node: &Node, header: UpdateConsumerOffset) -> Result<(u64, OffsetRow
     Ok((term, row))
 }
 
-/// Whether a topic has that queue, or had it and still holds messages there.
+/// Whether the topic has this queue, or had it and still has messages in it.
 fn has_queue(node: &Node, topic: &TopicConfig, queue_id: i32) -> bool {
     queue_id >= 0
         && (queue_id < topic.read_queue_nums.max(topic.write_queue_nums)
             || node.group.queue_ends(&topic.name, queue_id).1 > 0)
 }
 
-/// The queue offset for a store time. Reads what may be cold.
+/// Returns the queue offset for a store time. May block on the disk.
 ///
 /// # Errors
-/// If queue or log cannot be read.
+/// Fails if the consume queue or the commitlog cannot be read.
 pub fn by_time(
     node: &Node,
     topic: &str,
@@ -153,12 +157,12 @@ pub fn by_time(
     Ok(offset.0 as i64)
 }
 
-/// When the first message that a queue still holds was stored, milliseconds; `None` if it holds none.
+/// Returns the store time of the oldest retained message in milliseconds, or `None` if the queue is empty.
 pub fn earliest_store_time(node: &Node, topic: &str, queue_id: i32) -> Option<i64> {
     store_time_at(node, topic, queue_id, node.group.queue_ends(topic, queue_id).0)
 }
 
-/// Why a group's offsets are not set.
+/// The reason why an offset reset was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum ResetError {
     #[error("Topic {0} does not exist")]
@@ -173,10 +177,10 @@ pub enum ResetError {
     Search(#[from] SearchError),
 }
 
-/// What an operator wants a group's offsets to be; [`reset`] sets them. Reads what may be cold.
+/// Computes the target offsets of a reset, to be passed to [`reset`]. May block on the disk.
 ///
 /// # Errors
-/// As [`ResetError`] says.
+/// See [`ResetError`].
 pub fn rows_to_reset(node: &Node, header: &ResetOffset) -> Result<Vec<OffsetRow>, ResetError> {
     let queue_nums = {
         let tables = node.group.tables();
@@ -216,10 +220,10 @@ pub fn rows_to_reset(node: &Node, header: &ResetOffset) -> Result<Vec<OffsetRow>
     Ok(rows)
 }
 
-/// Sets a group's offsets; its consumers are moved at their next pull or pop.
+/// Resets a group's offsets. Its consumers move on their next pull or pop.
 ///
 /// # Errors
-/// As [`SubmitError`] says.
+/// See [`SubmitError`].
 pub async fn reset(node: &Node, rows: Vec<OffsetRow>) -> Result<(), SubmitError> {
     let _resetting = node.group.resets.write().await;
     node.group.offsets.forget(&rows);

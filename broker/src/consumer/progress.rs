@@ -1,4 +1,4 @@
-//! How far groups have come.
+//! Consumer progress and lag, as reported to admin tools.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::node::submit::SubmitError;
 use crate::state::{Change, OffsetRow, PopQueueState, PoppedQueue};
 use crate::stats::name as stat;
 
-/// How far one group is. Reads what may be cold.
+/// Returns the progress of one group. May block on the disk.
 pub fn group_stats(node: &Node, header: &GetConsumeStats) -> ConsumeStats {
     let mut stats = ConsumeStats::default();
     for topic in requested_topics(node, header) {
@@ -35,18 +35,19 @@ fn requested_topics(node: &Node, header: &GetConsumeStats) -> BTreeSet<String> {
     }
 }
 
-/// Topics that a group has offsets on; while it is online, those of them that it subscribes to.
+/// Returns the topics for which a group has offsets. While the group is online, only the ones it subscribes
+/// to count.
 fn consumed_topics(node: &Node, group: &str) -> BTreeSet<String> {
     let topics = node.group.tables().topics_consumed_by(group).map(str::to_owned).collect();
     subscribed(node, group, topics)
 }
 
-/// Those of `topics` that a group subscribes to; all of them while it is offline.
+/// Keeps the `topics` that a group subscribes to, or all of them if the group is offline.
 fn subscribed(node: &Node, group: &str, mut topics: BTreeSet<String>) -> BTreeSet<String> {
     let view = node.clients().consumers.view(group);
     if let Some(view) = view {
         topics.retain(|topic| {
-            // What comes again of a topic belongs to it.
+            // A pop retry topic counts as its original topic.
             let subscribed = names::parts_of_pop_retry_topic(topic).map_or(&**topic, |(_, topic)| topic);
             view.subscriptions.contains_key(subscribed)
         });
@@ -54,7 +55,7 @@ fn subscribed(node: &Node, group: &str, mut topics: BTreeSet<String>) -> BTreeSe
     topics
 }
 
-/// Nothing for a topic that does not exist.
+/// Returns empty statistics if the topic does not exist.
 fn stats_of_topic(node: &Node, group: &str, topic: &str) -> ConsumeStats {
     let mut stats = ConsumeStats::default();
     let queues = node.group.tables().topic(topic).map(|topic| topic.read_queue_nums);
@@ -65,7 +66,8 @@ fn stats_of_topic(node: &Node, group: &str, topic: &str) -> ConsumeStats {
         let last_timestamp = store_time_at(node, topic, queue_id, consumer_offset - 1).unwrap_or(0);
         let pulled = node.clients().pull_offsets.get((group, topic, queue_id));
         let pull_offset = pulled.unwrap_or(0).max(consumer_offset);
-        // What consumers have popped and not acknowledged is behind the group's offset, and not done.
+        // The consumer offset has already moved past popped messages, but they count as lag until they are
+        // acknowledged.
         let consumer_offset = consumer_offset - unacked_count(node, group, topic, queue_id);
         let offsets = OffsetWrapper { broker_offset, consumer_offset, last_timestamp, pull_offset };
         stats.offset_table.insert(node.group.message_queue(topic, queue_id), offsets);
@@ -75,21 +77,21 @@ fn stats_of_topic(node: &Node, group: &str, topic: &str) -> ConsumeStats {
     stats
 }
 
-/// How many messages of a queue the group's consumers have popped and not acknowledged.
+/// The number of messages in a queue that the group has popped but not acknowledged.
 fn unacked_count(node: &Node, group: &str, topic: &str, queue_id: i32) -> i64 {
     let queue = PoppedQueue { group: group.to_owned(), topic: topic.to_owned(), queue_id };
     let tables = node.group.tables();
     tables.popped(&queue).map_or(0, PopQueueState::leases_below_offset)
 }
 
-/// The newest consumer offset that the group stored, in the tables or on its way there.
+/// The group's most recent offset, whether applied or still buffered.
 fn latest_offset(node: &Node, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
     let buffered = node.group.pending_offset(group, topic, queue_id);
     let stored = buffered.or_else(|| node.group.tables().consumer_offset(group, topic, queue_id));
     stored.filter(|offset| *offset >= 0)
 }
 
-/// How far all groups are, on all topics or on the ordered ones only. Reads what may be cold.
+/// Returns the progress of all groups, optionally on ordered topics only. May block on the disk.
 pub fn broker_stats(node: &Node, only_ordered: bool) -> BrokerConsumeStats {
     let groups: Vec<String> = node.group.tables().groups().map(|group| group.name.clone()).collect();
     let mut all = BrokerConsumeStats {
@@ -111,8 +113,8 @@ pub fn broker_stats(node: &Node, only_ordered: bool) -> BrokerConsumeStats {
     all
 }
 
-/// How old the first message, the last message and the last consumed message of each queue are; `None` for a topic
-/// that does not exist. Reads what may be cold.
+/// Returns the store times of each queue's first, last and last consumed message, or `None` if the topic does
+/// not exist. May block on the disk.
 pub fn time_spans(node: &Node, topic: &str, group: &str) -> Option<Vec<QueueTimeSpan>> {
     let queues = node.group.tables().topic(topic).map(|topic| topic.write_queue_nums)?;
     let now_ms = node.now_ms() as i64;
@@ -132,8 +134,8 @@ pub fn time_spans(node: &Node, topic: &str, group: &str) -> Option<Vec<QueueTime
     Some((0..queues).map(span).collect())
 }
 
-/// For each queue that a group has an offset on, the least offset of all other groups, or the greatest
-/// number there is where that is not behind the group's own.
+/// For each queue in which the compared group has an offset, returns the lowest offset among the groups that
+/// are not excluded, or `i64::MAX` if that is ahead of the compared group.
 pub fn corrections(node: &Node, header: &QueryCorrectionOffset) -> BTreeMap<i32, i64> {
     let excluded: BTreeSet<&str> =
         header.filter_groups.as_deref().unwrap_or_default().split(',').map(str::trim).collect();
@@ -155,7 +157,7 @@ pub fn corrections(node: &Node, header: &QueryCorrectionOffset) -> BTreeMap<i32,
     own.filter_map(correction).collect()
 }
 
-/// Why a group's offsets were not copied.
+/// The reason why a group's offsets could not be copied.
 #[derive(Debug, thiserror::Error)]
 pub enum CloneError {
     #[error(transparent)]
@@ -164,10 +166,10 @@ pub enum CloneError {
     Submit(#[from] SubmitError),
 }
 
-/// Another group gets the offsets of this one.
+/// Copies one group's offsets to another.
 ///
 /// # Errors
-/// As [`CloneError`] says.
+/// See [`CloneError`].
 pub async fn clone_offsets(node: &Node, header: &CloneGroupOffset) -> Result<(), CloneError> {
     names::validate_group(&header.dest_group)?;
     let rows = rows_to_clone(node, header);

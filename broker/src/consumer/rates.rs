@@ -1,4 +1,5 @@
-//! Group-wide rates. Each node counts only what it serves itself, while tools ask one node per broker group.
+//! Rates summed over all nodes. Each node counts only what it serves, but tools query just one node per
+//! broker group.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +14,14 @@ use crate::request::Request;
 use crate::request::forward::query_node;
 use crate::stats::name as stat;
 
-/// Time limit for all queries to one peer. What it has not reported by then is left out.
+/// Time limit for all queries to one peer. Anything that it has not reported by then is left out.
 const PEER_TIMEOUT: Duration = Duration::from_millis(500);
-/// A leader hears from its followers far more often. Dashboards send thousands of requests, which must not each wait for a hung node.
+/// Peers that have been silent for longer are skipped. Dashboards send thousands of requests, and each would
+/// otherwise wait for a hung node.
 const SILENCE_MS_MAX: u64 = 2_000;
 
-/// Adds to the `consume_tps` of each entry what the other nodes served to its consumer group from its topics.
+/// Adds to each entry's `consume_tps` the rate at which the other nodes serve its topics to its consumer
+/// group.
 pub async fn add_consume_tps(node: &Arc<Node>, request: &Request, entries: &mut [(&str, &mut ConsumeStats)]) {
     let (mut queries, mut owners) = (Vec::new(), Vec::new());
     for (index, (group, stats)) in entries.iter().enumerate() {
@@ -56,7 +59,7 @@ pub async fn add_peers(
     })
 }
 
-/// The values that reachable peers have for `queries`, each with the index of its query.
+/// Returns the values that reachable peers report for `queries`, each with the index of its query.
 async fn query_peers(
     node: &Arc<Node>,
     request: &Request,

@@ -1,5 +1,5 @@
-//! The requests about how far groups are: offsets (codes 14, 15,
-//! 29 to 32, 43, 45 and 222), progress (208, 317, 303, 343, 308 and 314).
+//! Handlers for offset requests (codes 14, 15, 29 to 32, 43, 45 and 222) and progress requests (208, 303,
+//! 308, 314, 317 and 343).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,15 +26,17 @@ use crate::request::execute::{LeaderQuery, query_leader};
 use crate::request::{HandlerResult, Request, RequestError, Response, success};
 use crate::state::{OffsetRow, data_version};
 
-/// How long a question for a consumer offset waits for somebody who may answer it: nearly as long as clients do,
-/// because some take any error for "none stored" and skip messages.
+/// How long an offset query waits for a leader. This is almost the clients' own timeout, because some clients
+/// treat any error as "no offset stored" and skip messages.
 const QUERY_OFFSET_TIMEOUT: Duration = Duration::from_millis(2_500);
 
-/// Code 14. Never answered with an error for want of a leader: see [`QUERY_OFFSET_TIMEOUT`].
+/// Handles `QUERY_CONSUMER_OFFSET` (14). Without a leader it closes the connection and never returns an
+/// error; see [`QUERY_OFFSET_TIMEOUT`].
 pub async fn query_offset(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = QueryConsumerOffset::read(&request)?;
     let deadline = node.monotonic() + QUERY_OFFSET_TIMEOUT;
-    // Once: what is taken in after the question is not asked for. Whatever came of it, the tables know more.
+    // Wait only once, since updates that arrive after the query need not be visible to it. Whatever the
+    // outcome, the tables have the answer.
     if let Some(settled) = offset::pending_commit(&node, &header) {
         let _ = tokio::time::timeout(QUERY_OFFSET_TIMEOUT, settled).await;
     }
@@ -52,7 +54,8 @@ pub async fn query_offset(node: Arc<Node>, request: Arc<Request>) -> HandlerResu
     Ok(success(&request).with("offset", offset).into())
 }
 
-/// Code 15. A one-way request is gathered; one that waits is answered when it is committed.
+/// Handles `UPDATE_CONSUMER_OFFSET` (15). A one-way request is buffered; any other gets its response once the
+/// offset is committed.
 pub async fn update_offset(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = UpdateConsumerOffset::read(&request);
     let header = header.map_err(|error| RequestError::rejected(code::INVALID_PARAMETER, error))?;
@@ -80,28 +83,28 @@ impl From<StoreOffsetError> for RequestError {
             StoreOffsetError::UnknownTopic(_) => code::TOPIC_NOT_EXIST,
             StoreOffsetError::Locked { .. } => code::SYSTEM_ERROR,
             StoreOffsetError::Negative(_) | StoreOffsetError::UnknownQueue { .. } => code::INVALID_PARAMETER,
-            // As on RocketMQ: nothing that the consumer could do about it.
+            // RocketMQ reports success too, since the consumer can do nothing about it.
             StoreOffsetError::ResetPending => code::SUCCESS,
         };
         Self::rejected(code, error)
     }
 }
 
-/// Code 30: the end of a queue, exclusive.
+/// Handles `GET_MAX_OFFSET` (30): the end of a queue, exclusive.
 pub fn max_offset(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = QueueOffsetRequest::read(request)?;
     let (_, max) = node.group.queue_ends(&header.topic, header.queue_id);
     Ok(success(request).with("offset", max).into())
 }
 
-/// Code 31: the first offset that a queue still holds.
+/// Handles `GET_MIN_OFFSET` (31): the oldest retained offset of a queue.
 pub fn min_offset(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = QueueOffsetRequest::read(request)?;
     let (min, _) = node.group.queue_ends(&header.topic, header.queue_id);
     Ok(success(request).with("offset", min).into())
 }
 
-/// Code 29: the queue offset for a store time.
+/// Handles `SEARCH_OFFSET_BY_TIMESTAMP` (29).
 pub fn search_by_time(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = SearchOffset::read(request)?;
     let boundary = match header.boundary() {
@@ -113,14 +116,14 @@ pub fn search_by_time(node: &Arc<Node>, request: &Request) -> HandlerResult {
     Ok(success(request).with("offset", offset).into())
 }
 
-/// Code 32: when the first message that a queue still holds was stored; -1 if it holds none.
+/// Handles `GET_EARLIEST_MSG_STORETIME` (32). Returns -1 for an empty queue.
 pub fn earliest_store_time(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = EarliestStoreTime::read(request)?;
     let timestamp = offset::earliest_store_time(node, &header.topic, header.queue_id).unwrap_or(-1);
     Ok(success(request).with("timestamp", timestamp).into())
 }
 
-/// Code 43: every stored consumer offset.
+/// Handles `GET_ALL_CONSUMER_OFFSET` (43).
 pub fn all_consumer_offsets(node: &Arc<Node>, request: &Request) -> Response {
     let tables = node.group.tables();
     let data_version = data_version(tables.offset_version(), 0);
@@ -128,7 +131,7 @@ pub fn all_consumer_offsets(node: &Arc<Node>, request: &Request) -> Response {
     success(request).with_body(table.to_bytes()).into()
 }
 
-/// Code 45: the next message to deliver of each delay level.
+/// Handles `GET_ALL_DELAY_OFFSET` (45): the next offset to deliver in each delay level.
 pub fn all_delay_offsets(node: &Arc<Node>, request: &Request) -> Response {
     let tables = node.group.tables();
     let levels = 1..=node.config.messages.delay_levels_ms.len() as i32;
@@ -137,7 +140,7 @@ pub fn all_delay_offsets(node: &Arc<Node>, request: &Request) -> Response {
     success(request).with_body(table.to_bytes()).into()
 }
 
-/// Code 222: an operator sets a group's offsets.
+/// Handles `INVOKE_BROKER_TO_RESET_OFFSET` (222).
 pub async fn reset_offsets(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let rows = offset::rows_to_reset(&node, &ResetOffset::read(&request)?)?;
     let before: Vec<_> = {
@@ -151,7 +154,7 @@ pub async fn reset_offsets(node: Arc<Node>, request: Arc<Request>) -> HandlerRes
     Ok(success(&request).with_body(ResetOffsetBody { offset_table: rows.collect() }.to_bytes()).into())
 }
 
-/// Keeps who moved a group, so that `queryMsgById` can say why a message was never consumed.
+/// Records who reset the offsets, so that `queryMsgById` can explain why a message was never consumed.
 fn record_reset(node: &Node, request: &Request, rows: &[OffsetRow], before: &[Option<i64>]) {
     let Some(OffsetRow { group, topic, .. }) = rows.first() else { return };
     let operator_ip = request.origin.client().ip();
@@ -177,7 +180,7 @@ impl From<ResetError> for RequestError {
     }
 }
 
-/// Code 208: how far one group is.
+/// Handles `GET_CONSUME_STATS` (208): the progress of one group.
 pub async fn group_stats(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = GetConsumeStats::read(&request)?;
     let mut stats = progress::group_stats(&node, &header);
@@ -185,7 +188,7 @@ pub async fn group_stats(node: Arc<Node>, request: Arc<Request>) -> HandlerResul
     Ok(success(&request).with_body(stats.to_bytes()).into())
 }
 
-/// Code 317: how far all groups of the broker are.
+/// Handles `GET_BROKER_CONSUME_STATS` (317): the progress of all groups.
 pub async fn broker_stats(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let mut stats = progress::broker_stats(&node, GetBrokerConsumeStats::read(&request)?.is_order);
     let mut entries = Vec::new();
@@ -196,7 +199,7 @@ pub async fn broker_stats(node: Arc<Node>, request: Arc<Request>) -> HandlerResu
     Ok(success(&request).with_body(stats.to_bytes()).into())
 }
 
-/// Code 303: how old what a group has consumed is.
+/// Handles `QUERY_CONSUME_TIME_SPAN` (303).
 pub fn time_span(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = TopicGroupRequest::read(request)?;
     let missing =
@@ -206,7 +209,7 @@ pub fn time_span(node: &Arc<Node>, request: &Request) -> HandlerResult {
     Ok(success(request).with_body(ConsumeTimeSpan { consume_time_span_set }.to_bytes()).into())
 }
 
-/// Code 343: the topics that a group has offsets on.
+/// Handles `QUERY_TOPICS_BY_CONSUMER` (343): the topics for which a group has offsets.
 pub fn topics(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let group = GroupRequest::read(request)?.group;
     let topic_list = node.group.tables().topics_consumed_by(&group).map(str::to_owned).collect();
@@ -214,13 +217,13 @@ pub fn topics(node: &Arc<Node>, request: &Request) -> HandlerResult {
     Ok(success(request).with_body(list.to_bytes()).into())
 }
 
-/// Code 308: what a group's offsets are to be, by those of all others.
+/// Handles `QUERY_CORRECTION_OFFSET` (308).
 pub fn corrections(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let correction_offsets = progress::corrections(node, &QueryCorrectionOffset::read(request)?);
     Ok(success(request).with_body(CorrectionOffsets { correction_offsets }.to_bytes()).into())
 }
 
-/// Code 314: another group gets the offsets of this one.
+/// Handles `CLONE_GROUP_OFFSET` (314).
 pub async fn clone_offsets(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     progress::clone_offsets(&node, &CloneGroupOffset::read(&request)?).await?;
     Ok(success(&request).into())

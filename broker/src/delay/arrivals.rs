@@ -1,66 +1,66 @@
-//! When the records of one delay level came to this node, by its own monotonic clock.
+//! Arrival times of the records in one delay level, on this node's monotonic clock.
 //!
-//! A store time is some leader's wall clock, and wall clocks jump and differ from node to node. What this node saw
-//! come in is timed by its monotonic clock instead: such a record is due when its delay has passed since then,
-//! neither earlier nor later, whatever happens to wall clocks. Of what was there before this node looked, or came
-//! while it was catching up, only the store time is known: its age counts, but never as more than the delay, and
-//! never as less than nothing, so that it is due at the latest when the delay has passed since this node saw it.
+//! A store time comes from some leader's wall clock, and wall clocks jump and differ between nodes. So a
+//! record that this node saw arrive is due exactly one delay later on the monotonic clock.
+//!
+//! For a record that was stored before this node started polling, or while it was catching up, only the store
+//! time is known. Its age is then taken from the wall clock and clamped between zero and the delay, so the
+//! record is due at most one delay after this node first saw it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::delay::freshness::FreshnessTracker;
 
-/// The delay divided by this is the time between two marks, where looks are closer: it bounds their number, and
-/// what it makes a record late by.
+/// Marks are at least the delay divided by this apart. That bounds both their number and the lateness that
+/// they add.
 const MARKS_PER_DELAY: u32 = 4_096;
 
-/// Both clocks at one moment.
+/// A simultaneous reading of both clocks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ClockReading {
-    /// Since the process started.
+    /// Time since the process started.
     pub monotonic: Duration,
-    /// Since the epoch.
+    /// Milliseconds since the Unix epoch.
     pub wall_ms: u64,
 }
 
-/// All records below `end` that no earlier mark covers were there at `at`.
+/// Covers the records from the previous mark up to `end`, all of which were present at `seen_at`.
 #[derive(Clone, Copy, Debug)]
 struct Mark {
     end: u64,
     seen_at: ClockReading,
-    /// They came just before it. Otherwise they may be older.
+    /// Whether they had only just arrived. If not, they may be older.
     is_fresh: bool,
 }
 
-/// The arrivals of one level.
+/// The arrival times of one delay level.
 #[derive(Debug)]
 pub struct Arrivals {
     delay: Duration,
-    /// By `end`, ascending.
+    /// Sorted by `end`.
     marks: VecDeque<Mark>,
     tracker: FreshnessTracker,
 }
 
 impl Arrivals {
-    /// Of a level with this delay.
+    /// Creates an empty tracker for a level with the given delay.
     pub fn new(delay: Duration) -> Self {
         Self { delay, marks: VecDeque::new(), tracker: FreshnessTracker::default() }
     }
 
-    /// Of the level.
+    /// The level's delay.
     pub fn delay(&self) -> Duration {
         self.delay
     }
 
-    /// The level's queue ends at `end` now, and everything below `next` is delivered. `is_caught_up`: this node has
-    /// applied what its group has committed.
+    /// Records that the level's queue now ends at `end` and that everything below `next` has been delivered.
     pub fn observe(&mut self, now: ClockReading, end: u64, next: u64, is_caught_up: bool) {
         let is_fresh = self.tracker.poll(now.monotonic, is_caught_up);
         while self.marks.front().is_some_and(|mark| mark.end <= next) {
             self.marks.pop_front();
         }
-        // What is due needs no times of its own.
+        // Records that are already due can share one mark.
         while self.marks.get(1).is_some_and(|mark| mark.seen_at.monotonic + self.delay <= now.monotonic) {
             self.marks.pop_front();
         }
@@ -74,8 +74,8 @@ impl Arrivals {
         }
     }
 
-    /// How long the record at `offset`, stored at `store_ms` by some leader's clock, still has to wait; zero if it is
-    /// due. `None` if [`Arrivals::look`] has not seen it yet.
+    /// Returns the time until the record at `offset` is due, or `None` if [`Arrivals::observe`] has not seen
+    /// it yet. `store_ms` is its store time.
     pub fn remaining(&self, offset: u64, store_ms: i64, now: Duration) -> Option<Duration> {
         let mark = self.marks.get(self.marks.partition_point(|mark| mark.end <= offset))?;
         let age_ms =
@@ -105,7 +105,7 @@ mod tests {
         Duration::from_secs(secs)
     }
 
-    /// A node that has looked once a second since 0 and was level with its group.
+    /// Arrivals of a node that has been caught up and has polled every second since time 0.
     fn caught_up_arrivals(wall_s: impl Fn(u64) -> u64) -> Arrivals {
         let mut arrivals = Arrivals::new(DELAY);
         for second in 0..=5 {
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn an_observed_record_is_due_after_its_delay_regardless_of_wall_clocks() {
-        // The clock is set back by 600 s, and store times are 60 s ahead, and 1,000 s behind.
+        // The local clock is set back by 600 s. The store times are correct, 60 s ahead, and 1,000 s behind.
         for store_s in [5_000, 5_060, 4_000] {
             let mut arrivals = caught_up_arrivals(|second| 5_000 + second);
             arrivals.observe(at(6, 4_406), 1, 0, true);

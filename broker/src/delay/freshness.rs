@@ -1,19 +1,19 @@
-//! Whether this node sees records as they are stored, so that its own clock tells when that was.
+//! Tracks whether this node sees records as they are stored, so that it can time them with its own clock.
 
 use std::time::Duration;
 
 use crate::node::Node;
 
-/// A node that has been level with its group for so long sees records as they are stored.
+/// How long a node must be caught up before it assumes that new records were only just stored.
 const CAUGHT_UP_MIN: Duration = Duration::from_secs(1);
-/// A node that did not look for so long may have missed when a record came.
+/// After a longer gap between two polls, the node may have missed when a record arrived.
 const POLL_GAP_MAX: Duration = Duration::from_secs(1);
-/// A node without a leader for so long may have missed what was stored meanwhile.
+/// After a longer time without a leader, the node may have missed records.
 const LEADERLESS_MAX: Duration = Duration::from_secs(10);
-/// A node that has more entries to apply than this is not level with its group.
+/// A node with more unapplied entries than this is not caught up.
 const APPLY_LAG_MAX: u64 = 256;
 
-/// How long it has been so.
+/// Tracks how long this node has been caught up without interruption.
 #[derive(Debug, Default)]
 pub struct FreshnessTracker {
     last_poll: Option<Duration>,
@@ -21,8 +21,8 @@ pub struct FreshnessTracker {
 }
 
 impl FreshnessTracker {
-    /// To be told at each look whether the node is level with its group. Returns whether what is new since the last look came
-    /// just now.
+    /// Records one poll. Returns whether the records that appeared since the previous poll were only just
+    /// stored.
     pub fn poll(&mut self, now: Duration, is_caught_up: bool) -> bool {
         let was_paused = self.last_poll.is_none_or(|last| now.saturating_sub(last) > POLL_GAP_MAX);
         self.last_poll = Some(now);
@@ -37,8 +37,8 @@ impl FreshnessTracker {
     }
 }
 
-/// Whether this node has applied what its group has committed. `leader_seen_at`: when it last had a leader; through an election it stays
-/// level with its group.
+/// Whether this node has applied nearly everything that its group has committed. `leader_seen_at` is the last
+/// time it had a leader, which lets it stay up to date through a short election.
 pub fn is_up_to_date(node: &Node, leader_seen_at: &mut Option<Duration>, now: Duration) -> bool {
     let view = node.group.views.borrow();
     if view.leader.is_some() {

@@ -1,14 +1,15 @@
-//! Delayed messages: 18 levels, one queue of the schedule topic each, delivered by the leader when they are due.
+//! Delayed messages. Each of the 18 delay levels is one queue of the schedule topic, and the leader delivers
+//! messages from it when they are due.
 //!
-//! Delivered messages and the effect that moves their level's progress in the replicated tables are one log entry: a new
-//! leader goes on exactly behind it, and a failover neither loses nor doubles a delayed message.
+//! The delivered messages and the effect that advances the level's progress share one log entry. A new leader
+//! resumes right after it, so a failover neither loses nor duplicates a delayed message.
 //!
-//! What is due is decided from applied state, in one term: a leader that is ready has applied everything earlier
-//! leaders delivered, delivers one batch of a level after the other, and proposes each in the term in which it was
-//! decided. So a delivery that does not follow the last one is a broken log, and stops applying.
+//! Each batch is chosen from the applied state and proposed in the same term. A ready leader has applied all
+//! deliveries of earlier leaders, and it has only one batch per level in flight. A delivery that does not
+//! follow the previous one therefore means that the log is corrupt, and it halts the node.
 //!
-//! When disk space is short, messages in a segment that retention wants to drop leave their level early, as timer messages
-//! (`to_timer.rs`). The same effect records that.
+//! When disk space is short, messages in a segment that retention needs to drop leave their level early and
+//! become timer messages (`to_timer.rs`). The same effect records that.
 
 mod arrivals;
 pub mod freshness;
@@ -35,27 +36,27 @@ use crate::state::{Change, LevelDelivered, Tables};
 use crate::stats::name as stat;
 use arrivals::{Arrivals, ClockReading};
 
-/// How often the levels are looked at. Source: RocketMQ `ScheduleMessageService.DELAY_FOR_A_WHILE`, halved, because
-/// a record may come just after one look and be due just after another.
+/// How often the levels are polled. This is half of RocketMQ's `ScheduleMessageService.DELAY_FOR_A_WHILE`,
+/// because a record can lose one interval on arrival and another when it becomes due.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Messages of one level delivered as one entry.
+/// Limit on the messages delivered in one entry.
 const BATCH_MESSAGES: usize = 64;
-/// More than a delivery's effect takes in an entry.
+/// An upper bound on the encoded size of a delivery effect.
 const EFFECT_BYTES: usize = 128;
-/// Levels in which messages are looked for that the configuration does not have: RocketMQ has 18.
+/// How many levels are checked for messages left over from an earlier configuration. RocketMQ has 18.
 const LEVELS_MAX: usize = 64;
-/// After a failure a level is tried again after this time.
+/// How long to wait before retrying a level after a failure.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// The delay level a message asks for; 0 for none.
+/// Returns the delay level that a message requests, or 0 for none.
 pub fn level(properties: &str) -> i32 {
     properties::get(properties, properties::DELAY_TIME_LEVEL)
         .and_then(|level| level.trim().parse().ok())
         .unwrap_or(0)
 }
 
-/// If the message asks for a delay, notes in its properties where it really goes, and returns the level: its
-/// queue in the schedule topic is one less. A level above the last one is the last one.
+/// If the message requests a delay, records its real topic and queue in its properties and returns the level.
+/// Level `n` is queue `n - 1` of the schedule topic. A level above the highest is clamped.
 pub fn delay(properties: &mut String, topic: &str, queue_id: i32, levels_ms: &[u64]) -> Option<i32> {
     let requested = level(properties);
     if requested <= 0 || levels_ms.is_empty() {
@@ -70,8 +71,8 @@ pub fn delay(properties: &mut String, topic: &str, queue_id: i32, levels_ms: &[u
     Some(level)
 }
 
-/// Delivers what is due while this node leads, until shutdown. Every node notes when records come, for it may lead
-/// when they are due.
+/// Runs until shutdown, and delivers due messages while this node is the leader. Followers track arrivals
+/// too, because they may be the leader by the time a record is due.
 pub async fn deliver(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let delays_ms = node.config.messages.delay_levels_ms.iter();
     let arrivals: Vec<_> =
@@ -107,9 +108,9 @@ pub async fn deliver(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     }
 }
 
-/// `leader_seen_at`: see [`freshness::is_level`].
+/// Records the new arrivals in every level.
 fn track_arrivals(node: &Node, leader_seen_at: &mut Option<Duration>, arrivals: &mut Vec<Arrivals>) {
-    // Messages may wait in levels that the configuration has no longer. They come after the time of its last one.
+    // Messages may be left in levels that are no longer configured. They get the delay of the highest level.
     let has_queue = |n: &usize| node.group.queues.get(names::SCHEDULE_TOPIC, *n as u32).is_some();
     if let Some(last) = (arrivals.len()..LEVELS_MAX).rev().find(has_queue) {
         let delay = arrivals.last().map_or(Duration::ZERO, Arrivals::delay);
@@ -124,34 +125,34 @@ fn track_arrivals(node: &Node, leader_seen_at: &mut Option<Duration>, arrivals: 
     }
 }
 
-/// One delay level, as this node delivers it.
+/// The delivery state of one delay level.
 struct DelayLevel {
     number: i32,
-    /// In this term a proposal's outcome is unknown, so that what is next is unknown too: the next leader knows,
-    /// which may be this node again.
+    /// The term in which a proposal's outcome was unknown. The level's position is then unknown too, so
+    /// delivery waits for the next term.
     unresolved_term: Option<u64>,
-    /// Tried again at this time.
+    /// The earliest time for the next attempt.
     retry_at: Duration,
-    /// The next batch is one record, because more were too large.
+    /// Set after a batch was too large, to limit the next one to a single record.
     is_single_record: bool,
 }
 
-/// What is to be proposed.
+/// The next thing to propose for a level.
 enum DueBatch {
-    /// Messages of a level.
+    /// Messages to deliver.
     Messages(Proposal),
     /// A record that can never be delivered.
     Undeliverable { offset: i64, reason: Undeliverable },
-    /// All up to this record are for topics that were deleted since.
+    /// The records up to and including `last` belong to deleted topics.
     TopicDeleted { last: i64 },
 }
 
-/// Why a record can never be delivered.
+/// The reason why a record can never be delivered.
 #[derive(Debug, thiserror::Error)]
 enum Undeliverable {
     #[error("it has no REAL_TOPIC")]
     NoRealTopic,
-    /// Too high for the form that older members of the group read.
+    /// The offset does not fit the legacy format that older members of the group read.
     #[error("its offset {0} is above {max}", max = legacy_delivery::OFFSET_MAX)]
     OffsetTooHigh(i64),
     #[error(transparent)]
@@ -162,7 +163,7 @@ enum Undeliverable {
     Lost(QueueReadError),
 }
 
-/// Why it is not known what is due.
+/// An error from reading a level's due records.
 #[derive(Debug, thiserror::Error)]
 enum ReadDueError {
     #[error(transparent)]
@@ -189,7 +190,7 @@ impl DelayLevel {
             if !has_more(node, self.number) {
                 return;
             }
-            // Everything is read after the term was: nothing older than it can be decided on.
+            // Read only after getting the term, so that the decision is never based on older state.
             let reading = {
                 let (node, arrivals, level) = (Arc::clone(node), Arc::clone(arrivals), self.number);
                 let count_max = if self.is_single_record { 1 } else { BATCH_MESSAGES };
@@ -253,7 +254,7 @@ impl DelayLevel {
     }
 }
 
-/// Whether the level has a record that is not delivered, due or not.
+/// Whether the level has an undelivered record, due or not.
 fn has_more(node: &Node, level: i32) -> bool {
     let queue = node.group.queues.get(names::SCHEDULE_TOPIC, (level - 1) as u32);
     queue.is_some_and(|queue| queue.max().0 as i64 > node.group.tables().delay_progress(level))
@@ -285,17 +286,17 @@ fn next_batch(
         let record = match verify::read_message(&node.group, &queue, queue_offset, unit, &mut last_verified) {
             Ok(record) => record,
             Err(error) if count == 0 && last_deleted.is_none() => {
-                // No record stands in the way of the others forever.
+                // A lost record must not block the level forever.
                 if verify::is_lost(&node.group, unit) {
                     let reason = Undeliverable::Lost(error);
                     return Ok(Some(DueBatch::Undeliverable { offset, reason }));
                 }
                 return Err(error.into());
             }
-            Err(_) => break, // told when it is the next one
+            Err(_) => break, // reported when it is first in a batch
         };
         let view = message::parse(&record)?;
-        // They may be passed over before they are due, but with nothing else in one entry.
+        // These can be skipped before they are due, but they need an entry of their own.
         if is_topic_deleted(&view, &node.group.tables(), level, offset) {
             if count > 0 {
                 break;
@@ -348,13 +349,15 @@ fn next_batch(
     Ok(Some(DueBatch::Messages(proposal)))
 }
 
-/// Whether the topic that a record waits for was deleted since, or the one that a message to be consumed again is from.
+/// Whether the record's destination topic, or the original topic of a retried message, has been deleted since
+/// it was stored.
 fn is_topic_deleted(view: &MessageView<'_>, tables: &Tables, level: i32, offset: i64) -> bool {
     let topics = [properties::REAL_TOPIC, properties::RETRY_TOPIC].map(|name| view.property(name));
     topics.into_iter().flatten().any(|topic| tables.is_delayed_cancelled(topic, level, offset))
 }
 
-/// S14: a topic may have fewer queues by now than when its message was sent; consumers read no others.
+/// Maps `queue_id` to a queue that consumers read. The topic may have fewer queues now than when the message
+/// was sent.
 pub fn readable_queue(tables: &Tables, topic: &str, queue_id: i32) -> i32 {
     let queues = tables.topic(topic).map_or(0, |topic| topic.read_queue_nums);
     if queues > 0 && !(0..queues).contains(&queue_id) { queue_id.rem_euclid(queues) } else { queue_id }
@@ -376,8 +379,8 @@ fn deliver_record(
         Some((level, offset)) => legacy_delivery::mark(level, offset),
         None => 0,
     };
-    // The properties are the record's own, so that what was accepted can be delivered. Level, topic and queue stay
-    // in them, as on RocketMQ: consumers read the level there.
+    // Keep the properties unchanged, so that any accepted message still fits. As in RocketMQ, they include
+    // the level, topic and queue; consumers read the level from them.
     let fields = UnitFields {
         topic,
         queue_id,
@@ -412,8 +415,8 @@ mod tests {
         }
     }
 
-    /// Every delayed message that a Java broker has stored, and what it delivered for it: what ours delivers for the same
-    /// record is the same, field by field and property by property. Their order in the text is the record's own in both.
+    /// For every delayed message recorded from a Java broker, our delivered copy equals the Java broker's in
+    /// every field and property, including the order of the properties.
     #[test]
     #[expect(clippy::disallowed_methods, reason = "a test reads recorded bytes")]
     fn delivered_messages_match_those_of_a_java_broker() {

@@ -1,6 +1,7 @@
 //! Moves a delayed message out of an old segment by turning it into a timer message with the same due time.
 //!
-//! A copy cannot go back into its level: a level is a FIFO queue, so the copy would wait behind younger messages.
+//! A copy cannot go back into its level: a level is a FIFO queue, so the copy would wait behind younger
+//! messages.
 
 use std::time::Duration;
 
@@ -16,8 +17,8 @@ const DUE_SOON: Duration = Duration::from_secs(1);
 /// Space for the properties that a timer message gains when it is moved again or delivered.
 const TIMER_PROPERTIES_BYTES: usize = 96;
 
-/// Appends a timer message for `record` that is due after `remaining`. Returns `false`, leaving `units` unchanged, if the
-/// record should stay in its level.
+/// Appends a timer message for `record` that is due after `remaining`. Returns `false`, leaving `units`
+/// unchanged, if the record should stay in its level.
 pub fn append(node: &Node, record: &MessageView<'_>, remaining: Duration, units: &mut BytesMut) -> bool {
     if remaining <= DUE_SOON || node.group.views.borrow().group_feature_level < MESSAGING_SINCE {
         return false;

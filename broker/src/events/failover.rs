@@ -1,4 +1,4 @@
-//! How long the group was without a leader, told by the one that took over, split into its parts.
+//! Failover timing: the new leader measures how long each phase of a takeover took, and reports it.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -12,39 +12,39 @@ use crate::node::events::failover::FailoverTimings;
 use crate::stats::name as stat;
 use raft::node_name;
 
-/// A part that takes longer is not waited for.
+/// A phase that takes longer is not waited for.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often is looked for the first acknowledgement.
+/// How often to check for the first acknowledged send.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// What was seen on the way to the lead; times are monotonic.
+/// The milestones of an election as this node saw them. Times are monotonic.
 #[derive(Debug, Default)]
 pub(crate) struct FailoverTimer {
-    /// Who led last, and when it was last heard.
+    /// The previous leader, and when it was last heard from.
     last_contact: Option<(NodeId, Duration)>,
-    /// Since when nobody leads.
+    /// When this node stopped knowing of a leader.
     leader_lost: Option<Duration>,
     elected: Option<Duration>,
 }
 
-/// The parts of a change of leader that Raft decides.
+/// The Raft phases of a failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Takeover {
-    /// Who led before; `None` where this process has not seen anybody lead.
+    /// The previous leader, or `None` if this process has not seen one.
     pub from: Option<NodeId>,
-    /// From the last word of the old leader until it was missed.
+    /// From the old leader's last message until its loss was detected.
     pub detect: Duration,
-    /// Until this node was elected.
+    /// From then until this node was elected.
     pub elect: Duration,
-    /// Until it could serve.
+    /// From then until it was ready to serve.
     pub ready: Duration,
-    /// When that was.
+    /// When it became ready.
     pub ready_at: Duration,
 }
 
 impl FailoverTimer {
-    /// One look at a view, with whether it was ready at the look before and is now; the parts, when this node has just
-    /// become ready in a term that it was elected in since it was ready last.
+    /// Feeds in the next view. Returns the phases when this node first becomes ready after winning an
+    /// election.
     pub(crate) fn observe(
         &mut self,
         local_id: NodeId,
@@ -88,7 +88,7 @@ impl FailoverTimer {
     }
 }
 
-/// Waits for the parts that follow, and tells all of them.
+/// Waits for the registration and the first acknowledged send, then reports all phases.
 pub(crate) async fn report(node: Arc<Node>, term: u64, takeover: Takeover) {
     let puts = node.stats.total(stat::BROKER_PUT_NUMS);
     let registered = async {
@@ -167,7 +167,7 @@ mod tests {
         let expected =
             Takeover { from: Some(2), detect: at(310), elect: at(40), ready: at(5), ready_at: at(1_345) };
         assert_eq!(takeovers, [expected]);
-        // The same leader, without a lease for a moment, takes nothing over.
+        // A leader that briefly loses its lease has not failed over.
         assert_eq!(timer.observe(1, &before, &before, [true, false], at(1_900)), None);
         assert_eq!(timer.observe(1, &before, &before, [false, true], at(1_950)), None);
     }

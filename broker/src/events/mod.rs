@@ -1,4 +1,4 @@
-//! Looks at the node as it changes, and notes what happened: see [`Events`](crate::node::events::Events).
+//! The tasks that observe the node and record events in [`Events`](crate::node::events::Events).
 
 pub(crate) mod failover;
 pub(crate) mod observer;

@@ -1,4 +1,5 @@
-//! Looks at the node as it changes, and tells each change once, with its cause.
+//! Turns changes of the node's state into events, each reported once with its cause, and computes the current
+//! alarms.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -17,15 +18,15 @@ use crate::node::events::peers::{self, Outage};
 use crate::node::leader::role_name;
 use raft::node_name;
 
-/// How often is looked where nothing tells of a change.
+/// How often to check conditions that have no change notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A leader whose majority is silent for so long, in milliseconds, has lost it.
+/// A leader has lost its quorum after this long without a response from a majority.
 const QUORUM_SILENT_MS: u64 = 1_000;
 
-/// What is told: its kind, the sentence, the facts.
+/// An event's kind, message and structured fields.
 type EventDraft = (&'static str, String, Value);
 
-/// Follows the node until `shutdown`.
+/// Observes the node until shutdown.
 pub(crate) async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let mut views = node.group.raft.views();
     let mut period = tokio::time::interval(POLL_INTERVAL);
@@ -87,7 +88,7 @@ fn report_catch_up(node: &Node, view: &View, was_caught_up: bool) -> bool {
     behind.is_none()
 }
 
-/// What the second view has that the first had not.
+/// Returns an event for each difference between two views.
 fn changes(before: &View, after: &View) -> Vec<EventDraft> {
     let mut events: Vec<EventDraft> = Vec::new();
     let mut emit = |kind, text: String, fields| events.push((kind, text, fields));
@@ -143,7 +144,7 @@ fn changes(before: &View, after: &View) -> Vec<EventDraft> {
     events
 }
 
-/// That nobody leads, and how this node knows that the last leader is gone, if it does.
+/// Describes the absence of a leader, with the evidence that the last one is gone if there is any.
 fn no_leader(view: &View) -> String {
     let reason = view
         .leader_gone
@@ -152,11 +153,11 @@ fn no_leader(view: &View) -> String {
     format!("no leader is known in term {}{reason}", view.term)
 }
 
-/// Peers that fell silent are looked at from another task: that takes a second.
+/// Reports peers that have stopped or resumed responding.
 fn check_peers(node: &Arc<Node>, view: &View) {
     let troubles = &node.events.peers;
     if !view.is_leader() {
-        // The leader knows now.
+        // Only the leader tracks peers.
         for peer in troubles.all().into_keys() {
             troubles.remove(peer);
         }
@@ -181,13 +182,14 @@ fn check_peers(node: &Arc<Node>, view: &View) {
 fn report_unresponsive(node: &Arc<Node>, view: &View, peer: NodeId) {
     let Some(peer_view) = view.peers.iter().find(|peer_view| peer_view.id == peer) else { return };
     let since_ms = node.now_ms().saturating_sub(peer_view.last_contact_ms.unwrap_or(0));
-    // At once, so that it is looked at once.
+    // Record it now so that only one probe is started. Finding the cause takes a second, so that runs in its
+    // own task.
     node.events.peers.put(peer, Outage { since_ms, cause: "does not answer".to_owned() });
     let (node, peer_view) = (Arc::clone(node), peer_view.clone());
     platform::spawn(async move {
         let cause = peers::diagnose(&*node.platform.net, &peer_view).await;
         if node.events.peers.get(peer).is_none() {
-            return; // it is back already
+            return; // it has already recovered
         }
         node.events.peers.put(peer, Outage { since_ms, cause: cause.clone() });
         let name = node_name(peer);
@@ -200,7 +202,7 @@ fn report_unresponsive(node: &Arc<Node>, view: &View, peer: NodeId) {
     });
 }
 
-/// What is or is not so for a while, each told when it begins and when it ends.
+/// Lasting conditions, each reported when it starts and when it ends.
 #[derive(Default)]
 struct Conditions {
     disk_full: bool,
@@ -248,7 +250,7 @@ impl Conditions {
     }
 }
 
-/// Where `dLegerPeers` of this node names other nodes than the group has.
+/// Describes the mismatch if this node's `dLegerPeers` differs from the group's membership.
 fn members_mismatch(node: &Node, view: &View) -> Option<String> {
     let names = |ids: &BTreeSet<NodeId>| ids.iter().copied().map(node_name).collect::<Vec<_>>().join(", ");
     let configured: BTreeSet<_> = node.config.quorum.members.keys().copied().collect();
@@ -262,7 +264,7 @@ fn members_mismatch(node: &Node, view: &View) -> Option<String> {
     })
 }
 
-/// The alarms that Raft knows of.
+/// Returns the alarms that follow from the Raft view.
 fn raft_alarms(view: &View) -> Vec<String> {
     let mut alarms: Vec<String> = view.fatal.iter().cloned().collect();
     alarms.extend(view.alarms.iter().cloned());
@@ -286,7 +288,8 @@ fn raft_alarms(view: &View) -> Vec<String> {
     alarms
 }
 
-/// What is wrong with the node or its group just now, a sentence each; for `/status`, `/readyz` and the metrics.
+/// Returns the current problems of the node and its group, one sentence each, for `/status`, `/readyz` and
+/// the metrics.
 pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
     let mut alarms = raft_alarms(view);
     for (peer, trouble) in node.events.peers.all() {
@@ -348,7 +351,7 @@ mod tests {
     use super::*;
     use raft::Role;
 
-    /// Raft's own alarms were overwritten by the broker's, and nobody was told of them.
+    /// The broker's alarms once overwrote Raft's, which hid them.
     #[test]
     fn includes_raft_alarms_and_the_halt_reason() {
         let mut view = View::default();

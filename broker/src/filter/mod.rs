@@ -1,8 +1,9 @@
-//! SQL92 filters: compiled when a client says what it wants, kept for the time when it cannot be asked.
+//! Validation and compilation of tag and SQL92 filters.
 //!
-//! What a group subscribes to comes with its clients' heartbeats, and a node that has just started knows none of them. Tags are
-//! few and the client looks once more; an expression is evaluated here only. So the group's expressions are replicated, and
-//! a pull that finds no heartbeat at its node goes by them. Where there are none either, it gets nothing.
+//! Subscriptions arrive in heartbeats, so a node that has just started knows none of them. Clients check tags
+//! again themselves, but only the broker evaluates an SQL92 expression. Expressions are therefore replicated,
+//! and a pull uses the replicated one until a heartbeat arrives. If there is neither, the pull is rejected;
+//! it never gets unfiltered messages.
 
 pub mod replicated;
 
@@ -13,10 +14,11 @@ use sql92::{Expression, SqlError};
 
 use crate::node::Node;
 
-/// Limit on the tags of one subscription. Every message that a pull scans, or that arrives for a held one, is compared with each.
+/// Limit on the tags of one subscription. Every message that a pull scans, or that arrives for a held one, is
+/// compared with each.
 const TAGS_MAX: usize = 16_384;
 
-/// Why a tag subscription is refused.
+/// The reason why a tag subscription was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum TagsError {
     #[error("a subscription with {0} tags exceeds the limit of {TAGS_MAX} tags")]
@@ -47,24 +49,24 @@ fn check_tag_count(count: usize) -> Result<(), TagsError> {
     if count > TAGS_MAX { Err(TagsError::TooMany(count)) } else { Ok(()) }
 }
 
-/// Why a node does not filter by an expression.
+/// The reason why an expression could not be compiled.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FilterError {
-    /// `enablePropertyFilter` is off. The words are RocketMQ's.
+    /// `enablePropertyFilter` is off. The text is RocketMQ's.
     #[error("The broker does not support consumer to filter message by SQL92")]
     Disabled,
-    /// Neither tags nor SQL.
+    /// The expression type is neither `TAG` nor `SQL92`.
     #[error("there is no expression type {0}, only TAG and SQL92")]
     UnknownType(String),
-    /// The expression is none.
+    /// The expression is not valid SQL92.
     #[error(transparent)]
     Syntax(#[from] SqlError),
 }
 
-/// The filter that an expression of that type, which is not tags, stands for.
+/// Compiles an expression whose type `kind` is not `TAG`.
 ///
 /// # Errors
-/// As [`FilterError`] says.
+/// See [`FilterError`].
 pub fn compile(node: &Node, kind: &str, expression: &str) -> Result<Arc<Expression>, FilterError> {
     if !node.live().messages.property_filter {
         return Err(FilterError::Disabled);
@@ -75,7 +77,7 @@ pub fn compile(node: &Node, kind: &str, expression: &str) -> Result<Arc<Expressi
     Ok(node.expressions.get(expression)?)
 }
 
-/// An absent or empty expression type is a tag expression.
+/// Whether the type is anything but `TAG`. An absent or empty type means `TAG`.
 pub fn is_sql(expression_type: Option<&str>) -> bool {
     expression_type.is_some_and(|kind| !kind.is_empty() && !kind.eq_ignore_ascii_case("TAG"))
 }

@@ -1,4 +1,5 @@
-//! The replicated filters of groups: told by the leader's clients, used by any node that has not heard them itself.
+//! Replicated SQL92 filters. The leader records them from heartbeats, and any node that has not yet received
+//! a group's heartbeat falls back on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::node::Node;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::state::{SetFilters, Tables, TopicFilter};
 
-/// Whether a heartbeat is of a group that filters by SQL, or did.
+/// Whether a heartbeat names a group that has an SQL92 filter, or used to have one.
 pub fn involves_sql(node: &Node, heartbeat: &HeartbeatData) -> bool {
     let tables = node.group.tables();
     heartbeat.consumer_data_set.iter().any(|group| {
@@ -25,13 +26,13 @@ pub fn involves_sql(node: &Node, heartbeat: &HeartbeatData) -> bool {
     })
 }
 
-/// Sees to it that the filters of groups whose client has just been heard outlive this node. Returns when they do, or when it
-/// is clear that they will not before the next heartbeat. Only the leader does anything: a client that consumes tells every
-/// node.
+/// Replicates the filters of the groups in a heartbeat. Returns once they are committed or the attempt has
+/// failed, in which case the next heartbeat tries again. Does nothing on a follower, because consumers send
+/// heartbeats to every node.
 pub async fn replicate(node: &Node, heartbeat: &HeartbeatData) {
     let Some(term) = node.group.serving_term() else { return };
     if node.group.views.borrow().group_feature_level < MESSAGING_SINCE {
-        return; // a member could not read them; they are told again every half minute
+        return; // an old member could not decode them; heartbeats repeat every 30 s
     }
     let groups: BTreeSet<&str> =
         heartbeat.consumer_data_set.iter().map(|data| data.group_name.as_str()).collect();
@@ -55,7 +56,7 @@ pub async fn replicate(node: &Node, heartbeat: &HeartbeatData) {
     }
 }
 
-/// The filters of a group as its clients say, if the replicated ones are others.
+/// Returns the filters that a group's clients have registered, if they differ from the replicated ones.
 fn pending_update(node: &Node, group: &str) -> Option<SetFilters> {
     let filters: BTreeMap<String, TopicFilter> = {
         let clients = node.clients();
@@ -75,9 +76,11 @@ fn pending_update(node: &Node, group: &str) -> Option<SetFilters> {
     node.group.tables().would_change_filters(&update).then_some(update)
 }
 
-/// The filter of a pull by a group that this node has not heard of, or not lately. Only one that is as new as the pull says
-/// serves: an older one could leave out what the consumer wants by now. Clients that do not number their subscriptions
-/// wait for their next heartbeat.
+/// Returns the replicated filter for a pull whose group has no current registration on this node.
+///
+/// The filter must be at least as new as the pull's subscription version, because an older one could skip
+/// messages that the consumer now wants. Clients that do not version their subscriptions have to wait for
+/// their next heartbeat.
 pub fn get(node: &Node, tables: &Tables, header: &PullRequest) -> Option<Arc<Expression>> {
     let stored = tables.filter(&header.consumer_group, &header.topic)?;
     let is_current = header.sub_version > 0 && header.sub_version <= stored.version;

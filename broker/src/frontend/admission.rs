@@ -1,8 +1,9 @@
-//! Admission: a node that is not caught up serves no client.
+//! Admission control: a node serves clients only while it is caught up.
 //!
-//! Users, permissions, the feature level and consumer offsets are replicated state, so such a node can neither authorize a request nor
-//! forward it safely. It holds requests briefly and in order, since it usually catches up within milliseconds. Then it sends consumers
-//! to another node and refuses everything else with the reason.
+//! Users, permissions, the feature level and consumer offsets are all replicated state, so a lagging node can
+//! neither authorize a request nor forward it safely. It usually catches up within milliseconds, so it first
+//! holds requests briefly, in order. If it is still behind after that, it redirects pulls to another node and
+//! rejects everything else.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,14 +22,15 @@ use crate::node::routes::Routes;
 use crate::request::forward::FORWARD_TIMEOUT;
 use crate::request::{HandlerTable, ResponseSink, RetryPolicy, error_response};
 
-/// A node that has just opened its ports still has to meet its peers. During this time it holds requests for [`STARTUP_HOLD`].
+/// A node that has just opened its ports has yet to connect to its peers. For this long, it holds requests
+/// for [`STARTUP_HOLD`].
 const STARTUP_PERIOD: Duration = Duration::from_secs(5);
-/// Leaves a client with the default timeout of 3 s time for another attempt.
+/// Short enough that a client with the default 3 s timeout can still retry.
 const STARTUP_HOLD: Duration = Duration::from_millis(1_500);
 /// How often the deadlines of held requests are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Passes requests on to another handler while the node is caught up.
+/// Middleware that passes requests to an inner handler while the node is caught up.
 #[derive(Clone)]
 pub struct Admission(Arc<Inner>);
 
@@ -40,11 +42,12 @@ struct Inner {
     opened_at: Duration,
     /// Bounded by the in-flight limits of the connections, which each responder counts against.
     held: Mutex<VecDeque<HeldBatch>>,
-    /// Set until the last held request has been passed on, so that no later one overtakes it. Written with `held` locked.
+    /// Set until the last held request has been passed on, so that no later one overtakes it. Written with
+    /// `held` locked.
     is_holding: AtomicBool,
 }
 
-/// The requests of one read from a socket.
+/// The requests from one socket read.
 struct HeldBatch {
     connection: Arc<Connection>,
     requests: Vec<(Command, Responder)>,
@@ -98,7 +101,8 @@ impl Inner {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Requests that their senders do not repeat soon are held for nearly the whole client timeout.
+    /// How long to hold `request`. Requests that clients do not retry promptly are held for almost the whole
+    /// client timeout.
     fn hold_time(&self, request: &Command, now: Duration) -> Duration {
         let is_change =
             (self.table)(request.code).is_some_and(|spec| matches!(spec.retry, RetryPolicy::BySequence(..)));
@@ -111,7 +115,7 @@ impl Inner {
         }
     }
 
-    /// Passes on or rejects held requests, until none is left.
+    /// Dispatches or rejects held requests until the queue is empty.
     async fn release(self: Arc<Self>) {
         let mut views = self.node.group.raft.views();
         loop {
@@ -145,7 +149,7 @@ impl Inner {
     }
 
     fn reject(&self, request: &Command, responder: Responder, reason: &str) {
-        // Some clients take any error for "no offset stored", and skip messages.
+        // Some clients treat any error as "no offset stored" and skip messages.
         if request.code == RequestCode::QUERY_CONSUMER_OFFSET {
             return responder.connection().displace();
         }
@@ -161,9 +165,12 @@ impl Inner {
         ResponseSink::to_client(responder, timer).send(response.with("outcome", "none"));
     }
 
-    /// Where to repeat a pull. Clients heed a suggested broker only in a regular pull response, which here reveals nothing of the queue.
+    /// Builds a response header that redirects a pull to another node. Clients only follow a suggested broker
+    /// in a regular pull response, so this one echoes the requested offset and reveals nothing about the
+    /// queue.
     fn redirect(&self, request: &Command) -> Option<PullResponse> {
-        // Behind a `groupAddress` the route has no other node. An error makes the client back off while its connection is closed.
+        // Behind a `groupAddress` the route has no other node. An error makes the client back off while its
+        // connection is closed.
         if !matches!(request.code, RequestCode::PULL_MESSAGE | RequestCode::LITE_PULL_MESSAGE)
             || self.node.is_behind_group_address()
         {

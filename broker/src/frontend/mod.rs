@@ -1,4 +1,4 @@
-//! Where requests come in: each door translates, has a slice do what is asked, and translates what came of it.
+//! The network frontends. They decode requests, dispatch them to the feature modules and encode the results.
 
 pub mod admission;
 pub mod http;

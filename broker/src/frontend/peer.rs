@@ -1,4 +1,4 @@
-//! Answers calls from the brokers on the group's other nodes.
+//! The frontend for calls from the other nodes in the group.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, Weak};
@@ -27,25 +27,26 @@ use crate::send::forwarded::ForwardedSends;
 use crate::send::wire::FrameHeader;
 use crate::state::{Change, Outcome, PendingChange};
 
-/// The door for peers. It exists before the broker does, because the Raft node wants it at its start.
+/// Handles calls from peers. It is created before the [`Node`], because Raft needs it at startup.
 pub struct PeerService {
     node: OnceLock<(Weak<Node>, HandlerTable)>,
-    /// Takes what other nodes bring for the log.
+    /// Receives the sends that peers forward.
     sends: ForwardedSends,
-    /// The broker's own runtime: calls come in on the Raft node's thread, which all but sends leave at once.
+    /// The broker's runtime. Calls arrive on the Raft thread, and everything except sends moves here
+    /// immediately.
     spawner: Spawner,
 }
 
 impl PeerService {
-    /// A door that answers "not yet" until [`PeerService::attach`].
+    /// Creates a service that responds with `NotLeader` until [`PeerService::attach`] is called.
     pub fn new(spawner: Spawner) -> Self {
         Self { node: OnceLock::new(), sends: ForwardedSends::default(), spawner }
     }
 
-    /// From now on calls are answered by `node`, requests as the table says.
+    /// Starts serving calls with `node` and `table`.
     ///
     /// # Panics
-    /// If it was opened before.
+    /// Panics if called twice.
     pub fn attach(&self, node: &Arc<Node>, table: HandlerTable) {
         assert!(self.node.set((Arc::downgrade(node), table)).is_ok(), "the door for peers is opened once");
     }
@@ -73,7 +74,8 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
         Ok(PeerRequest::Forward { client, frame }) => {
             execute_forwarded(&node, table, client, Ticket::default(), &frame).await
         }
-        // It may have lain in a socket while this node stood still, and has been given to another leader since.
+        // The request may have sat in a socket buffer while this node was paused, and been retried at another
+        // leader since.
         Ok(PeerRequest::ForwardInTerm { term, .. } | PeerRequest::ForwardSequenced { term, .. })
             if node.group.serving_term() != Some(term) =>
         {
@@ -120,7 +122,8 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
     }
 }
 
-/// A node that is about to be stopped takes it no more: then it is given to another one.
+/// Accepts the second name unless this node is draining or lagging, in which case the leader picks another
+/// node.
 fn take_second_name(node: &Node, version: i64) -> PeerResponse {
     if !node.config.failover.second_name || node.own::<Routes>().is_draining() || !node.group.is_caught_up() {
         return PeerResponse::Refused("this node does not take the second name".into());
@@ -180,7 +183,7 @@ async fn execute_forwarded(
 }
 
 async fn propose(node: &Node, change: Change) -> PeerResponse {
-    // Who does not lead says so, whatever room there is.
+    // A follower must respond with `NotLeader`, even if the change would exceed a size limit.
     if node.group.is_ready()
         && let Err(error) = node.group.reserve_space(&change)
     {
@@ -189,7 +192,8 @@ async fn propose(node: &Node, change: Change) -> PeerResponse {
     to_peer_response(submit::submit_local(&node.group.raft, &change, SUBMIT_TIMEOUT).await)
 }
 
-/// What the calling node is told, which tells its client the same as this node would.
+/// Encodes a proposal's result so that the calling node gives its client the same response as this node
+/// would.
 fn to_peer_response(submitted: Result<Outcome, LocalSubmitError>) -> PeerResponse {
     match submitted {
         Ok(outcome) => PeerResponse::Outcome(outcome),
@@ -205,7 +209,7 @@ fn to_peer_response(submitted: Result<Outcome, LocalSubmitError>) -> PeerRespons
 mod tests {
     use super::*;
 
-    /// What a leader refuses for want of room was told as "outcome unknown" at every other node.
+    /// Regression test: followers reported the leader's size limit rejection as "outcome unknown".
     #[test]
     fn a_leaders_error_reaches_a_followers_client_unchanged() {
         let room = || SubmitError::Refused("no room: 9 bytes".into());

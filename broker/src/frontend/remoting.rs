@@ -1,4 +1,5 @@
-//! The door for clients: connections come and go here, and every request is taken to its row in the table of requests.
+//! The frontend for RocketMQ clients. It tracks connections and dispatches each request through the handler
+//! table.
 
 use std::sync::Arc;
 
@@ -17,21 +18,22 @@ use crate::send::submit;
 use crate::send::unsequenced;
 use crate::send::{PendingSend, is_send};
 
-/// Sends of one read go together up to so many bytes, which leaves others a part of the entry.
+/// Size limit for a bundle of sends. It leaves room in the log entry for other connections.
 pub(super) const BUNDLE_BYTES_MAX: usize = 128 << 10;
-/// And up to so many.
+/// Maximum number of sends in a bundle.
 pub(super) const BUNDLE_SENDS_MAX: usize = 1_024;
 
-/// Takes requests from a remoting server into the node.
+/// Dispatches the requests of a remoting server.
 pub struct RemotingService {
     pub node: Arc<Node>,
     pub table: HandlerTable,
 }
 
 impl RemotingService {
-    /// Whether nobody waits any more for what `connection` brings: it has ended, or ends now because this process stood still.
+    /// Closes `connection` if its requests are stale, because it is already closing or the process has just
+    /// resumed from a long pause. Returns whether it did.
     pub fn close_if_stale(&self, connection: &Connection) -> bool {
-        // In this order: the standstill is over for others once its connections are closed.
+        // The order matters: the pause is cleared only after the connections have been closed.
         let is_stale =
             self.node.own::<PauseDetector>().was_paused(self.node.monotonic()) || connection.is_closed();
         if is_stale {
@@ -70,7 +72,7 @@ impl Handler for RemotingService {
             let sink = ResponseSink::to_client(responder, timer);
             let request = Request::new(command, Origin::Client(Arc::clone(connection)), received_at);
             if !is_send(request.code) {
-                // It may rely on what was sent before it.
+                // The request may depend on the sends before it.
                 sends.flush();
                 dispatch(node, self.table, request, sink);
                 continue;
@@ -125,7 +127,7 @@ impl Bundle<'_> {
     }
 }
 
-/// Takes one request to its row. Returns whether it was permitted.
+/// Authorizes and executes one request. Returns whether it was authorized.
 pub fn dispatch(node: &Arc<Node>, table: HandlerTable, request: Request, sink: ResponseSink) -> bool {
     let Some(spec) = table(request.code) else {
         debug!(code = request.code, client = %request.origin.client(), "request code not supported");

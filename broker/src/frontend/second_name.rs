@@ -1,8 +1,10 @@
-//! The door behind the group's second name.
+//! The frontend for the group's second name.
 //!
-//! Requests are handled as at the first name, with three exceptions. Tools add up the statistics of all names, so this one reports none.
-//! Consumers that subscribe to its queues get no messages and store no offsets, because the same queues exist under the first name.
-//! And its write-only permission cannot be written back to a topic.
+//! It behaves like the primary name, with three exceptions:
+//!
+//! - It reports no statistics, because admin tools sum them over all broker names.
+//! - Consumers get no messages and store no offsets, because the same queues exist under the primary name.
+//! - Its write-only permission cannot be written back to a topic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,12 +25,12 @@ use crate::frontend::remoting::RemotingService;
 use crate::node::Node;
 use crate::request::{error_response, success};
 
-/// Whoever pulls here waits for as long as a pull without messages does.
+/// How long a pull is held here. It matches a regular long poll that finds no messages.
 const LONG_POLL_DELAY: Duration = Duration::from_secs(15);
-/// Figures of a node that tools add up.
+/// Suffixes of the runtime statistics that admin tools sum over brokers.
 const SUMMED_SUFFIXES: [&str; 4] = ["Tps", "Total", "TodayNow", "Morning"];
 
-/// Takes requests for the second name.
+/// Handles requests addressed to the second name.
 pub struct SecondNameService(pub RemotingService);
 
 impl Handler for SecondNameService {
@@ -75,14 +77,15 @@ enum Intercepted {
     Delayed(Command),
 }
 
-/// The answer to a request that is not done here as behind the first name; `None` for all others.
+/// Returns the response to a request that the second name treats specially, or `None` to handle it as usual.
 fn intercept(node: &Arc<Node>, request: &Command) -> Option<Intercepted> {
     use RequestCode as asked;
     let with_body = |body: Bytes| Some(Intercepted::Immediate(success(request).with_body(body)));
     match request.code {
         asked::PULL_MESSAGE | asked::LITE_PULL_MESSAGE => {
             let header = PullRequest::read(request).ok()?;
-            // A single lookup, such as of the queue and offset in a send result. Consumers use long polling or commit offsets.
+            // Allow one-off lookups, such as of the queue and offset in a send result. Consumers always
+            // long-poll or commit offsets.
             if request.code == asked::PULL_MESSAGE
                 && header.sys_flag & (sys_flag::SUSPEND | sys_flag::COMMIT_OFFSET) == 0
             {
@@ -98,9 +101,11 @@ fn intercept(node: &Arc<Node>, request: &Command) -> Option<Intercepted> {
         asked::POP_MESSAGE | asked::NOTIFICATION | asked::PEEK_MESSAGE => Some(Intercepted::Delayed(
             error_response(request, code::POLLING_TIMEOUT, "nothing is read from the second name"),
         )),
-        // The queues are idle here, so their offsets would overwrite the progress made under the first name.
+        // Consumers make no progress here, so their offsets would overwrite those stored under the primary
+        // name.
         asked::UPDATE_CONSUMER_OFFSET => Some(Intercepted::Immediate(success(request))),
-        // Tools send each change to both names. One without the read permission may be this name's own route entry, written back.
+        // Tools send each change to both names. A change without read permission may be this name's own route
+        // entry being written back.
         asked::UPDATE_AND_CREATE_TOPIC => {
             let topic = CreateTopic::read(request).ok()?;
             (!perm::is_readable(topic.perm)).then(|| Intercepted::Immediate(success(request)))

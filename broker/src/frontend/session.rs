@@ -1,4 +1,5 @@
-//! The frontend for `trireme proxy`: session requests, and everything that arrives within a session. Other connections pass through.
+//! The frontend for `trireme proxy`. It handles session control requests and all traffic within a session;
+//! other connections pass through.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,10 +21,11 @@ use crate::session::resolve::{resolve, sequence_of};
 use crate::session::{self, Session, Sessions};
 use crate::state::{ChangeId, PendingChange};
 
-/// The handler of a client port.
+/// The outermost handler on a client port.
 pub struct SessionService {
     pub remoting: RemotingService,
-    /// Takes the requests of connections that are not sessions. A session needs no admission, since it lives at the leader.
+    /// Handles connections that are not sessions. Sessions skip admission control, because they only exist on
+    /// the leader.
     pub direct: Admission,
 }
 
@@ -60,7 +62,7 @@ impl Handler for SessionService {
 
     fn on_close(&self, connection: &Arc<Connection>) {
         if let Some(session) = Session::of(connection) {
-            // Unless the proxy said otherwise, its client is still there and about to reappear on another connection.
+            // Unless the proxy reported a disconnect, its client is about to reappear on another connection.
             if !session.has_client_left.load(Ordering::Acquire) {
                 connection.displace();
             }
@@ -87,7 +89,7 @@ impl SessionService {
             let sequence = sequence_of(&command);
             let mut request = Request::new(command, Origin::Client(Arc::clone(connection)), now);
             if !is_send(request.code) {
-                // It may rely on what was sent before it.
+                // The request may depend on the sends before it.
                 bundler.flush();
             }
             if request.code == CLOSE_SESSION {

@@ -1,4 +1,4 @@
-//! What a node does when users or permissions change.
+//! Background tasks that react to changes of users and permissions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +13,11 @@ use crate::pop::waiters::PopWaiters;
 use crate::pull;
 use crate::pull::types::HeldPulls;
 
-/// How soon waits are ended again: a tool may change users one by one.
+/// Minimum time between two rounds, since a tool may update many users one by one.
 const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Ends waiting pulls and pops when users or permissions change: clients ask again at once, and are checked again. Consumers that
-/// have lost their right leave their groups.
+/// Completes held pulls and pops whenever users or permissions change, so that clients retry and are
+/// authorized again. Consumers that lost their permission are evicted from their groups.
 pub async fn reauthorize_clients(node: Arc<Node>, mut access: watch::Receiver<u64>) {
     while access.changed().await.is_ok() {
         if node.live().access.mode == AccessMode::Enforce {
@@ -31,7 +31,7 @@ pub async fn reauthorize_clients(node: Arc<Node>, mut access: watch::Receiver<u6
     }
 }
 
-/// Closes the directory of the log and its checkpoints to the machine's other users, once it holds passwords.
+/// Makes the log directory private to this OS user once the log contains passwords.
 pub async fn protect_log_directory(node: Arc<Node>, mut access: watch::Receiver<u64>) {
     while node.group.tables().users().next().is_none() {
         if access.changed().await.is_err() {

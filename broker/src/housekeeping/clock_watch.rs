@@ -1,32 +1,32 @@
-//! Whether the wall clock may be asked how old something is.
+//! Detection of wall clock jumps.
 //!
-//! A clock that is set forward makes every message look old, and retention would delete what was acknowledged a minute
-//! ago. It is held against the monotonic clock: one that jumped is not believed for a day, so that whoever set it can see
-//! it and put it right.
+//! If the clock is set forward, every message looks old, and retention would delete data that was
+//! acknowledged a minute ago. So the wall clock is compared with the monotonic clock. After a jump it is
+//! distrusted for a day, which gives an operator time to notice and correct it.
 
 use std::time::Duration;
 
-/// A clock that moves by more than this against the monotonic one has jumped. Corrections of a running clock are far smaller.
+/// A larger step relative to the monotonic clock counts as a jump. NTP corrections are far smaller.
 const JUMP_THRESHOLD_MS: u64 = 600_000;
-/// After this time a clock that stays where it jumped to is believed.
+/// The new time is trusted once the clock has kept it for this long.
 const TRUST_DELAY: Duration = Duration::from_secs(24 * 3_600);
 
-/// What was seen of the wall clock.
+/// Tracks the offset between the wall clock and the monotonic clock.
 #[derive(Debug)]
 pub struct ClockWatch {
-    /// Wall time less monotonic time, in milliseconds, while it is believed.
+    /// The last trusted offset, in milliseconds.
     trusted: i64,
-    /// Where it jumped to, and when that was seen.
+    /// The offset after a jump, and when the jump was first seen.
     jumped: Option<(i64, Duration)>,
 }
 
 impl ClockWatch {
-    /// Believes the clock as it is.
+    /// Starts by trusting the current time.
     pub fn new(wall_ms: u64, monotonic: Duration) -> Self {
         Self { trusted: offset(wall_ms, monotonic), jumped: None }
     }
 
-    /// Looks at the clock. Returns by how many milliseconds it has jumped, if it is not to be believed.
+    /// Checks the wall clock. Returns the size of the jump in milliseconds while the clock is distrusted.
     pub fn check(&mut self, wall_ms: u64, monotonic: Duration) -> Option<i64> {
         let now = offset(wall_ms, monotonic);
         if now.abs_diff(self.trusted) <= JUMP_THRESHOLD_MS {

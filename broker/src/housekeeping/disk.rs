@@ -1,4 +1,5 @@
-//! Disk space: sends are refused while there is still a reserve for Raft's own writes and for releasing retention pins.
+//! Disk space monitoring. Sends are rejected while there is still a reserve for Raft's own writes and for
+//! releasing retention pins.
 
 use std::io;
 use std::sync::Arc;
@@ -17,25 +18,26 @@ use crate::node::Node;
 use crate::node::reserve::DiskCheck;
 use crate::node::ticks::Ticks;
 
-/// How often the room on the disk is looked at.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a leader whose log is growing asks its followers whether their disks are full.
 const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const FOLLOWER_TIMEOUT: Duration = Duration::from_millis(500);
-/// Above this use of the disk, in percent, sends may be refused. Source: RocketMQ `diskSpaceWarningLevelRatio`.
+/// Disk usage above which sends may be rejected. From RocketMQ's `diskSpaceWarningLevelRatio`.
 const FULL_PERCENT: u64 = 90;
-/// Above this use of the disk, in percent, space is short even if `diskMaxUsedSpaceRatio` is higher.
+/// Disk usage above which space counts as short, even if `diskMaxUsedSpaceRatio` is higher.
 const SHORT_PERCENT: u64 = 85;
-/// Segments that must have room: the one prepared ahead, and one for everything beside the log.
+/// Segments' worth of space to keep free: one to preallocate, and one for the files outside the log.
 const SEGMENTS_AHEAD: u64 = 2;
-/// More than a log grows between two checks.
+/// More than the log can grow between two checks.
 const FAR_BYTES: u64 = 4 << 30;
-/// The proposals in flight can fill more than one segment of this size or less. The next such segment is always allocated already.
+/// The proposals in flight can fill more than one segment of this size or less. The next such segment is
+/// always allocated already.
 const SMALL_SEGMENT_BYTES: u64 = 128 << 20;
-/// About how much larger a waiting message gets when it is moved forward or delivered.
+/// Roughly how much a pending message grows when it is relocated or delivered.
 const GROWTH_BYTES: u64 = 192;
 
-/// Watches the disks and relocates messages that pin old segments, until shutdown. A fast producer fills a disk in seconds.
+/// Watches the disks and relocates messages that pin old segments, until shutdown. A fast producer fills a
+/// disk in seconds.
 pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let own_disk = async {
         let mut ticks = Ticks::new(CHECK_INTERVAL, shutdown.clone());
@@ -50,8 +52,8 @@ pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     tokio::join!(own_disk, followers, relocate::run(Arc::clone(&node), shutdown.clone()));
 }
 
-/// The reason that a node with a full disk gives for not leading. The leader recognizes such followers by it, also those
-/// that run older builds, so the text must not change.
+/// The reason that a node with a full disk gives for not leading. The leader recognizes such followers by it,
+/// also those that run older builds, so the text must not change.
 pub fn full_reason(node: NodeId) -> String {
     format!("the disk of {} is full", node_name(node))
 }
@@ -85,8 +87,9 @@ async fn check_disk(node: &Arc<Node>) -> io::Result<()> {
     Ok(())
 }
 
-/// The space needed to release every pin, one segment at a time: the pinned part of one segment, plus the growth of all
-/// waiting messages. Assumes a whole segment where that is affordable, or where the sizes cannot be read.
+/// The space needed to release every pin, one segment at a time: the pinned part of one segment, plus the
+/// growth of all waiting messages. Assumes a whole segment where that is affordable, or where the sizes
+/// cannot be read.
 async fn release_bytes(node: &Arc<Node>, available_bytes: u64) -> u64 {
     let backlogs = backlogs(node);
     if backlogs.is_empty() {
@@ -133,24 +136,24 @@ async fn watch_followers(node: &Node, shutdown: watch::Receiver<bool>) {
     }
 }
 
-/// Sends stop when the space that is left is needed to release pins. They also stop above the warning level if the next
-/// segments do not fit. Neither of those two is enough alone: a large disk at 91 % has days left, and a small one in a
-/// test has no gigabyte to begin with.
+/// Sends stop when the space that is left is needed to release pins. They also stop above the warning level
+/// if the next segments do not fit. Neither of those two is enough alone: a large disk at 91 % has days left,
+/// and a small one in a test has no gigabyte to begin with.
 fn is_full(space: Space, segment_bytes: u64, release_bytes: u64) -> bool {
     space.available_bytes < release_bytes
         || (used_percent(space) > FULL_PERCENT && space.available_bytes < segment_bytes * SEGMENTS_AHEAD)
 }
 
-/// The end of the last segment that fits on the disk, for a log that ends at `appended`. `None` if that is far away, or if segments are
-/// so large that an allocation fails in time.
+/// The end of the last segment that fits on the disk, for a log that ends at `appended`. `None` if that is
+/// far away, or if segments are so large that an allocation fails in time.
 fn capacity_end(appended: u64, available_bytes: u64, segment_bytes: u64) -> Option<CommitlogOffset> {
     let segments = appended / segment_bytes + 2 + available_bytes / segment_bytes;
     (segment_bytes <= SMALL_SEGMENT_BYTES && available_bytes < FAR_BYTES)
         .then(|| CommitlogOffset(segments * segment_bytes))
 }
 
-/// The end of the log at which [`is_full`] will hold, given that it ends at `appended` now. Entering a segment allocates the next one.
-/// `None` if that is too far away to be reached before the next check.
+/// The end of the log at which [`is_full`] will hold, given that it ends at `appended` now. Entering a
+/// segment allocates the next one. `None` if that is too far away to be reached before the next check.
 fn reserve_reached_at(appended: u64, space: Space, segment_bytes: u64, release_bytes: u64) -> Option<u64> {
     let warning_bytes = space.total_bytes / 100 * (100 - FULL_PERCENT);
     let reserve_bytes = release_bytes.max(warning_bytes.min(segment_bytes * SEGMENTS_AHEAD));
@@ -159,7 +162,7 @@ fn reserve_reached_at(appended: u64, space: Space, segment_bytes: u64, release_b
         .then(|| (appended / segment_bytes + spare_bytes / segment_bytes + 1) * segment_bytes)
 }
 
-/// How much of a disk is used, in percent, rounded up.
+/// Returns the disk usage in percent, rounded up.
 pub fn used_percent(space: Space) -> u64 {
     let used = space.total_bytes.saturating_sub(space.available_bytes);
     (used * 100).div_ceil(space.total_bytes.max(1))

@@ -1,6 +1,8 @@
-//! Closes the client connections of a node that is cut off or behind, so that a load balancer can connect them to another node.
+//! Closes the client connections of a node that is cut off or behind, so that a load balancer can connect
+//! them to another node.
 //!
-//! This happens only behind a `groupAddress`. Clients whose routes show the nodes would reconnect to the same one.
+//! This happens only behind a `groupAddress`. Clients whose routes show the nodes would reconnect to the same
+//! one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,8 +14,9 @@ use crate::node::clients::ConnectionId;
 use crate::node::leader::LEADER_TIMEOUT;
 use crate::node::routes::Routes;
 
-/// How long a connection stays open on such a node. Admission rejects its pulls and sends first, which matters because several clients
-/// wait out an unanswered request even if the connection closes. It also paces clients that are sent back to this node.
+/// How long a connection stays open on such a node. Admission rejects its pulls and sends first, which
+/// matters because several clients wait out an unanswered request even if the connection closes. It also
+/// paces clients that are sent back to this node.
 const GRACE: Duration = LEADER_TIMEOUT.saturating_add(Duration::from_millis(300));
 /// A node that has just started is about to catch up, and holds requests until then.
 const STARTUP: Duration = Duration::from_secs(5);

@@ -1,5 +1,7 @@
-//! A stop that no client notices: this node gives the lead away, goes on forwarding for those that still take it for the leader,
-//! and ends when every client has looked at the route. Behind a `groupAddress` it waits only for the load balancer.
+//! Draining: a shutdown that clients do not notice.
+//!
+//! The node transfers leadership, keeps forwarding for clients that still think it leads, and exits once
+//! every client has refreshed its route. Behind a `groupAddress` it waits only for the load balancer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,22 +16,23 @@ use crate::node::Node;
 use crate::node::routes::Routes;
 use crate::pull;
 
-/// How often it is looked whether anybody still needs this node.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Without another node for so long there is none: one that is busy falls silent for a moment, and a handover may fail once.
+/// The drain ends early after this long without an available peer. A busy peer can go quiet for a moment, and
+/// a transfer can fail once.
 const NO_PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// This node is about to be stopped, or is no longer. It gives the lead away at the next look at its fitness.
+/// Starts or cancels draining. A leader steps down at the next check in `step_down.rs`.
 pub fn set_draining(node: &Arc<Node>, is_draining: bool) {
     node.own::<Routes>().set_draining(is_draining, node.monotonic());
-    // At once: a drain of another node may be about to ask.
+    // Publish immediately, because another node that wants to drain may be about to ask.
     step_down::publish(node);
     if is_draining && node.pulls_from_followers() {
         pull::finish_all(node);
     }
 }
 
-/// Why the group would have no quorum without this node; `None` if it would have one, or if this node is its only member.
+/// Explains why the group would lose its quorum without this node. Returns `None` if it would not, or if this
+/// node is the only member.
 pub async fn quorum_risk(node: &Node) -> Option<String> {
     let (local_id, view) = (node.group.node_id(), node.group.raft.view());
     let peers: Vec<_> = view
@@ -60,12 +63,12 @@ pub async fn quorum_risk(node: &Node) -> Option<String> {
     })
 }
 
-/// How long some client may still need this node; `None` if it is not about to be stopped.
+/// Returns how long clients may still need this node, or `None` if it is not draining.
 pub fn time_remaining(node: &Node) -> Option<Duration> {
     node.own::<Routes>().remaining_drain_time(node.config.failover.pull_from_followers, node.monotonic())
 }
 
-/// Drains, and returns when no client needs this node any more, or none of the others is there to serve it.
+/// Drains, and returns once no client needs this node or no peer is available to take over.
 pub async fn drain(node: &Arc<Node>) {
     set_draining(node, true);
     info!(node = node_name(node.group.node_id()), "draining: stops when every client knows who leads now");

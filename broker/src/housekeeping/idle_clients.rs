@@ -1,4 +1,4 @@
-//! Clients that went without a word.
+//! Expiry of clients that have stopped sending heartbeats.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use tracing::info;
 
 use crate::node::Node;
 
-/// A client not heard of for so long is disconnected. Source: RocketMQ `channelExpiredTimeout`.
+/// From RocketMQ's `channelExpiredTimeout`.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Disconnects clients whose heartbeats do not come any more.
+/// Disconnects clients that have sent no heartbeat for [`HEARTBEAT_TIMEOUT`].
 pub fn disconnect_idle_clients(node: &Node) {
     let Some(cutoff) = node.monotonic().checked_sub(HEARTBEAT_TIMEOUT) else { return };
     let silent = {

@@ -1,5 +1,5 @@
-//! Keeps this node in step with the replicated log start: trims the consume queues and the key index to it, and purges the segments
-//! below it. `retention.rs` decides where the start goes.
+//! Keeps this node in step with the replicated log start: trims the consume queues and the key index to it,
+//! and purges the segments below it. `retention.rs` decides where the start goes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,8 @@ use crate::state::AdvanceLogStart;
 
 /// How soon a failed or incomplete step is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a leader that lacks retained messages has to transfer leadership, before the group gives those messages up.
+/// How long a leader that lacks retained messages has to transfer leadership, before the group gives those
+/// messages up.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Serializes trims and purges, which both this file's task and retention start.
@@ -77,7 +78,8 @@ fn first_served(node: &Node) -> CommitlogOffset {
     node.group.log_start().max(node.group.log.ends().min)
 }
 
-/// Moves the min offset of every queue to the first served message, and reports the unread messages that this removes.
+/// Moves the min offset of every queue to the first served message, and reports the unread messages that this
+/// removes.
 async fn trim(node: &Node) {
     let mut trimmed = node.own::<Deletion>().trimmed.lock().await;
     let start = first_served(node);
@@ -130,8 +132,9 @@ async fn keep_purged(node: &Node) {
     }
 }
 
-/// Raises the log start to this node's first entry, if it lacks retained messages and still leads after [`TRANSFER_TIMEOUT`]: no node
-/// that has them is able to take over, and consumers must not wait for them forever.
+/// Raises the log start to this node's first entry, if it lacks retained messages and still leads after
+/// [`TRANSFER_TIMEOUT`]: no node that has them is able to take over, and consumers must not wait for them
+/// forever.
 async fn keep_start_servable(node: &Node) {
     let mut since = None;
     loop {

@@ -1,25 +1,29 @@
-//! What a node does by itself, besides the tasks of single features.
+//! Background tasks that do not belong to a single feature.
 //!
-//! | file | keeps |
+//! | file | task |
 //! |---|---|
-//! | `access_changes.rs` | waiting requests to the users and permissions of now |
-//! | `peer_clocks.rs` | the monotonic clock right after a standstill |
-//! | `clock_watch.rs` | an eye on a wall clock that jumps |
-//! | `disk.rs` | a reserve on the disk for Raft's own writes and for releasing pins |
-//! | `displace.rs` | clients off a node that is behind, if a load balancer can move them |
-//! | `step_down.rs` | the lead with a node that can serve |
-//! | `log_start.rs` | queues, index and segments in step with the replicated log start |
-//! | `prefer_leader.rs` | the lead with the node that the operator prefers |
-//! | `registration.rs` | the name servers informed |
-//! | `relocate.rs` | half messages and popped messages out of segments that must go |
-//! | `repair.rs` | the log intact |
-//! | `retention.rs` | no segment longer than asked for |
-//! | `periodic.rs` | what is done every ten seconds, in order |
-//! | `idle_clients.rs` | no client that went without a word |
-//! | `pause_detector.rs` | old requests out, after a standstill |
-//! | `system_topics.rs` | the topics that every broker has |
-//! | `watchdog.rs` | the lead from a node whose runtime stands still |
-//! | `queue_flush.rs` | consume queues and key index on their way to the disk |
+//! | `access_changes.rs` | reauthorizes clients when users or permissions change |
+//! | `clock_watch.rs` | detects wall clock jumps |
+//! | `disk.rs` | keeps a disk reserve for Raft's own writes and for releasing pins |
+//! | `displace.rs` | moves clients off a lagging node, if a load balancer can reroute them |
+//! | `drain.rs` | shuts down without disturbing clients |
+//! | `idle_clients.rs` | disconnects clients that stopped sending heartbeats |
+//! | `log_start.rs` | trims queues, index and segments to the replicated log start |
+//! | `pause_detector.rs` | discards stale requests after the process was paused |
+//! | `peer_clocks.rs` | corrects the monotonic clock after a suspension |
+//! | `periodic.rs` | runs the ten-second tasks, in order |
+//! | `prefer_leader.rs` | transfers leadership to the preferred node |
+//! | `queue_flush.rs` | writes the consume queues and the key index to disk |
+//! | `registration.rs` | registers with the name servers |
+//! | `relocate.rs` | copies half messages and popped messages out of expiring segments |
+//! | `repair.rs` | repairs damaged log entries from peers |
+//! | `retention.rs` | decides when segments are deleted |
+//! | `retention_pins.rs` | finds the messages that keep old segments alive |
+//! | `scrub.rs` | reads the whole log in the background to find damage |
+//! | `second_name.rs` | assigns and registers the group's second name |
+//! | `step_down.rs` | transfers leadership away from a node that cannot serve |
+//! | `system_topics.rs` | creates RocketMQ's built-in topics and groups |
+//! | `watchdog.rs` | transfers leadership when the broker runtime hangs |
 
 pub mod access_changes;
 pub mod clock_watch;

@@ -1,6 +1,8 @@
-//! Requests that are older than they look. When a process goes on that was stopped, or a machine, its sockets hold what clients asked long
-//! ago. They have given that up, and may have asked another node for something newer. So their connections end before anything is
-//! read from them.
+//! Detection of process pauses, so that stale requests are not executed.
+//!
+//! When a stopped process or machine resumes, its sockets still hold requests that clients gave up on long
+//! ago, and those clients may since have sent newer requests to another node. So their connections are closed
+//! before anything is read from them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,12 +17,12 @@ use crate::request::forward::FORWARD_TIMEOUT;
 
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// When this process was last seen to move, in milliseconds of monotonic time; 0 before that.
+/// The monotonic time of the last tick in milliseconds, or 0 before the first one.
 #[derive(Default)]
 pub struct PauseDetector(AtomicU64);
 
 impl PauseDetector {
-    /// Whether nothing moved for so long before `now` that nobody waits for an answer any more.
+    /// Returns whether the last tick is so long ago that clients have stopped waiting for responses.
     pub fn was_paused(&self, now: Duration) -> bool {
         let last_ms = self.0.load(Ordering::Relaxed);
         last_ms > 0 && now.saturating_sub(Duration::from_millis(last_ms)) > FORWARD_TIMEOUT + TICK_INTERVAL
@@ -31,7 +33,7 @@ impl PauseDetector {
     }
 }
 
-/// Looks, as long as the node lives, and ends the connections after a standstill.
+/// Ticks until shutdown, and closes all client connections after a pause.
 pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let detector = node.own::<PauseDetector>();
     let mut ticks = Ticks::new(TICK_INTERVAL, shutdown);
@@ -45,7 +47,7 @@ pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
             }
             node.clients().reset();
         }
-        // Only now: a task that reads meanwhile still sees the standstill.
+        // Tick last, so that tasks that read from a socket in the meantime still see the pause.
         detector.tick(now);
     }
 }

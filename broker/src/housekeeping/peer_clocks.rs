@@ -1,5 +1,6 @@
-//! Asks the other nodes how long they have run, and sets this node's monotonic clock right if it stood
-//! still: a machine that is stopped by its hypervisor, or sleeps, does not notice.
+//! Peer clock comparison, which corrects this node's monotonic clock after the machine was suspended.
+//!
+//! A machine that sleeps, or is paused by its hypervisor, cannot detect the lost time by itself.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,13 +14,14 @@ use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::peer_status::PeerStatus;
 
-/// An answer that takes longer than this does not tell well enough what a clock says.
+/// A slower response says too little about the peer's clock.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// A node whose build does not know the question is asked again after this time: it logs each as a fault.
+/// How long to leave alone a peer whose build does not support the request, since it logs each one as an
+/// error.
 const UNSUPPORTED_BACKOFF: Duration = Duration::from_secs(600);
 
-/// Asks all of them once.
+/// Queries every peer once and corrects the local clock if it has fallen behind.
 pub async fn sync_with_peers(node: &Node) {
     let view = node.group.raft.view();
     let mut skews_ms: BTreeMap<NodeId, i64> = BTreeMap::new();
@@ -40,7 +42,7 @@ fn skew_ms(other_ms: u64, own: Duration) -> i64 {
     (other_ms as i64).saturating_sub(own.as_millis() as i64)
 }
 
-/// Asks one node, and returns how far its monotonic clock is ahead of this node's.
+/// Returns how far one peer's monotonic clock is ahead of this node's.
 async fn query_peer(node: &Node, peer: NodeId) -> Option<(NodeId, i64)> {
     let request = Bytes::from(codec::encode(&PeerRequest::Status).ok()?);
     let (peers, started) = (node.own::<PeerStatus>(), node.monotonic());

@@ -1,5 +1,5 @@
-//! What is done every ten seconds, in order: other nodes, clock, preferred leader, rates, silent
-//! clients, retention.
+//! The tasks that run every ten seconds, in order: clock checks, preferred leader, statistics, idle clients
+//! and retention.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,16 +18,16 @@ use crate::node::local_time;
 use crate::node::ticks::Ticks;
 use crate::stats::SAMPLE_SECS;
 
-/// How often clients and retention are looked at. Source: RocketMQ `cleanResourceInterval`.
+/// From RocketMQ's `cleanResourceInterval`.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Counters, silent clients, retention.
+/// Runs the periodic tasks until shutdown.
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     debug_assert_eq!(INTERVAL.as_secs(), SAMPLE_SECS);
     let mut ticks = Ticks::new(INTERVAL, shutdown);
     let mut clock = ClockWatch::new(node.now_ms(), node.monotonic());
     while ticks.next().await {
-        // First: after a standstill of the machine it would look as if the wall clock had jumped.
+        // This goes first: after a suspension, the wall clock would otherwise appear to have jumped.
         sync_with_peers(&node).await;
         watch_clock(&node, &mut clock);
         prefer_leader(&node).await;
@@ -39,7 +39,7 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     }
 }
 
-/// Nothing is old by a clock that jumped.
+/// Suspends age-based retention while the wall clock is distrusted.
 fn watch_clock(node: &Node, clock: &mut ClockWatch) {
     let jumped_ms = clock.check(node.now_ms(), node.monotonic()).unwrap_or(0);
     let before_ms = node.clock_jumped_ms.swap(jumped_ms, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! The lead goes back to the node that the operator prefers.
+//! Preferred leader: returns leadership to the node named by `preferredLeaderId`.
 
 use std::time::Duration;
 
@@ -7,10 +7,9 @@ use tracing::warn;
 
 use crate::node::Node;
 
-/// How long a handover to the preferred node may take.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Hands the lead to the node that the operator prefers, once it has all that this one has.
+/// Transfers leadership to the preferred node once it has every committed entry.
 pub async fn prefer_leader(node: &Node) {
     let view = node.group.raft.view();
     let Some(preferred) = node.config.quorum.preferred_leader.filter(|id| *id != node.group.node_id()) else {

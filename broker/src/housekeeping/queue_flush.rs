@@ -1,4 +1,4 @@
-//! Consume queues and key index on their way to the disk, off the path of every message.
+//! Background writing and syncing of the consume queues and the key index, off the send path.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,18 +9,19 @@ use tracing::{error, info, warn};
 use crate::node::Node;
 use crate::node::ticks::Ticks;
 
-/// How often gathered consume queue units and index entries are written to their files.
+/// How often buffered queue records and index entries are written to their files.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
-/// Files of queues that are written in that time, on average. More queues gather their units for longer.
+/// Average number of queue files written per tick. With more queues, each buffers its records for longer.
 const FILES_PER_TICK: usize = 256;
-/// How often they are flushed, if that is quick.
+/// How often the files are synced, as long as syncing is quick.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
-/// The pause after a flush, as a multiple of the time it took: each sync of a queue's file delays a sync of the log.
+/// The pause after a flush, as a multiple of its duration. Each sync of a queue file delays a sync of the
+/// log.
 const FLUSH_PAUSE_FACTOR: u32 = 30;
 const FLUSH_PAUSE_MAX: Duration = Duration::from_secs(240);
 
-/// Writes consume queues and key index out in the background. What the disk does not take stays in memory, and is tried
-/// again.
+/// Writes buffered records to their files until shutdown. After a failure they stay in memory and are
+/// retried.
 pub async fn write_out(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(WRITE_INTERVAL, shutdown);
     let (mut is_failing, mut files_max) = (false, 0);
@@ -49,7 +50,7 @@ pub async fn write_out(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     }
 }
 
-/// Consume queues and key index to the disk: bounds what a restart after a loss of power reads of the log.
+/// Syncs the files periodically, which bounds how much of the log a restart replays after a power loss.
 pub async fn flush(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let (mut ticks, mut due) = (Ticks::new(FLUSH_INTERVAL, shutdown), node.monotonic() + FLUSH_INTERVAL / 2);
     while ticks.next().await {

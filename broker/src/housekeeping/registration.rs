@@ -1,10 +1,11 @@
-//! Keeps every name server informed: who leads, where the nodes are, which topics exist.
+//! Registration with the name servers: the leader, the nodes' addresses and the topics.
 //!
-//! One task a name server. It registers at once when the node's standing in its group or a topic changes, and
-//! every period otherwise; a name server that is away is tried again twice a second. The registration carries the
-//! term, so that a deposed leader's late word never takes the route back. The connection stays open: when this
-//! process dies, name servers see it close and drop the node at once; when it closes from the other side, the node
-//! registers again.
+//! Each name server has its own task. It registers immediately when the node's role or a topic changes, and
+//! periodically otherwise; an unreachable name server is retried twice a second. A registration carries the
+//! Raft term, so a late one from a deposed leader cannot take the route back.
+//!
+//! The connection stays open. If this process dies, the name server sees it close and drops the node
+//! immediately. If the name server closes it, the node registers again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,18 +23,16 @@ use tracing::{debug, info, warn};
 use crate::node::Node;
 use crate::state::data_version;
 
-/// How long a name server may take to answer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// What a slice of a registration may have, well below what fits a frame.
+/// Target size of one slice of a registration, well below the frame limit.
 const SLICE_BYTES: usize = 4 << 20;
-/// What a topic takes in a registration beside its name, which stands there twice, and its attributes.
+/// Size of a topic in a registration, excluding its name (which appears twice) and its attributes.
 const TOPIC_BYTES: usize = 200;
-/// How soon a name server that did not answer is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// How often the connection of a registration is looked at.
+/// How often to check that a registration's connection is still open.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Runs until `shutdown`, then takes the node out of the routes.
+/// Keeps the node registered until shutdown, then unregisters it.
 pub async fn run(node: Arc<Node>, client: Arc<Client>, shutdown: watch::Receiver<bool>) {
     let mut tasks = JoinSet::new();
     for (index, addr) in node.config.network.namesrv_addrs.iter().enumerate() {
@@ -50,7 +49,7 @@ pub async fn run(node: Arc<Node>, client: Arc<Client>, shutdown: watch::Receiver
     while tasks.join_next().await.is_some() {}
 }
 
-/// A change of role, readiness or term is a reason to register.
+/// Triggers a registration whenever the leader, readiness or term changes.
 async fn follow_views(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let mut views = node.group.raft.views();
     let mut last = None;
@@ -119,8 +118,8 @@ async fn keep_registered(
     }
 }
 
-/// Until a registration has to be repeated: its period is over, or the name server is gone. One that starts anew
-/// knows nothing, and every client that asks it is without a route until then.
+/// Waits until a registration must be renewed, because its period is over or its connection has closed. A
+/// restarted name server has no routes until brokers register again.
 pub async fn wait_until_stale(connection: Option<&Connection>, period: Duration) {
     let Some(connection) = connection else { return tokio::time::sleep(RETRY_INTERVAL).await };
     let deadline = tokio::time::Instant::now() + period;
@@ -129,18 +128,19 @@ pub async fn wait_until_stale(connection: Option<&Connection>, period: Duration)
     }
 }
 
-/// This node's broker id and the term: the leader is 0; a follower's is its node number, n0 being 1.
+/// Returns this node's broker id and the term. The leader's id is 0, and a follower's is its node id (1 for
+/// n0).
 pub fn broker_id(node: &Node) -> (i64, u64) {
     let view = node.group.views.borrow();
     (if view.is_ready() { 0 } else { node.group.node_id() as i64 }, view.term)
 }
 
-/// Under which name a node registers.
+/// The name, address and broker id that a node registers under.
 pub struct Registration {
     group: String,
     addr: String,
     id: i64,
-    /// Newer registrations have a higher one.
+    /// Higher in newer registrations.
     state_version: i64,
     is_second: bool,
 }
@@ -152,7 +152,7 @@ impl Registration {
         Self { group: node.group.name().to_owned(), addr, id, state_version: term as i64, is_second: false }
     }
 
-    /// The group's second name, under which nothing is read.
+    /// The registration of the group's second name, which is write-only.
     pub fn second(node: &Node, version: i64) -> Self {
         let addr = node.config.network.advertised_second_addr();
         Self {
@@ -164,16 +164,17 @@ impl Registration {
         }
     }
 
-    /// The permission of a topic under this name, of what the broker grants. A read-only topic is registered under the second name
-    /// with no permission: if it were left out, name servers would keep its last, writable entry.
+    /// Returns a topic's permission under this name, masked by the broker's. A read-only topic is registered
+    /// under the second name with no permission: if it were left out, name servers would keep its last,
+    /// writable entry.
     fn permission(&self, topic: i32, broker: i32) -> i32 {
-        // The inherit bit is not the broker's to take away.
+        // The broker permission does not mask the inherit bit.
         let granted = topic & (broker | !perm::READ_WRITE);
         if self.is_second { granted & perm::WRITE } else { granted }
     }
 }
 
-/// Why a name server does not know this node.
+/// Why a registration failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RegisterError {
     #[error(transparent)]
@@ -182,10 +183,10 @@ pub enum RegisterError {
     Rejected { code: i32, remark: String },
 }
 
-/// Tells a name server of the group's topics and of this node, and returns the connection that carries it.
+/// Registers this node and the group's topics with one name server, and returns the connection used.
 ///
 /// # Errors
-/// As [`RegisterError`] says.
+/// Fails if the name server is unreachable or rejects the registration.
 pub async fn register(
     node: &Node,
     client: &Client,
@@ -209,11 +210,11 @@ pub async fn register(
     let group_address = group_address.as_deref().unwrap_or(RegisterBroker::NO_GROUP_ADDRESS);
     let connection = client.connection(addr).await?;
     let slices = slices(topics, SLICE_BYTES);
-    // A part tells nothing of what is not in it.
+    // A slice implies nothing about the topics that it omits.
     let is_complete = slices.len() == 1;
     for (index, slice) in slices.into_iter().enumerate() {
         let wrapper = TopicConfigWrapper {
-            // A name server takes each version once: RocketMQ gives every slice its own too.
+            // A name server applies each version only once, so every slice needs its own, as in RocketMQ.
             data_version: DataVersion { timestamp: data_version.timestamp + index as i64, ..data_version },
             topic_config_table: slice.into_iter().collect(),
             ..TopicConfigWrapper::default()
@@ -256,8 +257,8 @@ pub async fn register(
     Ok(connection)
 }
 
-/// Asks a name server, with the proof it wants if this broker can give it. The challenge is asked for by the first request of
-/// a connection, so that a new leader, whose connection is there, loses no time.
+/// Sends a request to a name server, authenticated if a secret is configured. The first request on a
+/// connection fetches the challenge, so a new leader that is already connected needs no extra round trip.
 async fn call(node: &Node, connection: &Connection, request: Command) -> Result<Command, CallError> {
     let send = async |request| connection.call(request, RESPONSE_TIMEOUT).await;
     let Some(secret) = &node.config.network.register_secret else { return send(request).await };
@@ -274,8 +275,9 @@ async fn call(node: &Node, connection: &Connection, request: Command) -> Result<
     }
 }
 
-/// Cuts the topics into registrations of about `bytes_max` each: all of 100,000 do not fit into one frame. None but
-/// the only one has a single topic, which name servers take for an increment to what they know.
+/// Splits the topics into slices of about `bytes_max`, since 100,000 topics do not fit in one frame. A slice
+/// has a single topic only if there are no others, because name servers treat such a registration as
+/// incremental.
 fn slices(topics: Vec<(String, TopicConfig)>, bytes_max: usize) -> Vec<Vec<(String, TopicConfig)>> {
     let mut slices = vec![Vec::new()];
     let mut bytes = 0;
@@ -327,7 +329,7 @@ mod tests {
         (0..count).map(|n| (format!("topic-of-an-ordinary-length-{n:07}"), TopicConfig::default())).collect()
     }
 
-    /// S21: with 137,000 topics the registration exceeded a frame, and a new leader had no route.
+    /// With 137,000 topics, a single registration exceeded the frame limit and a new leader got no route.
     #[test]
     fn a_registration_of_any_size_fits_frames() {
         let slices = slices(topics(140_000), SLICE_BYTES);

@@ -63,7 +63,8 @@ async fn relocate_below(node: &Arc<Node>, term: u64, bound: CommitlogOffset) -> 
     Ok(())
 }
 
-/// Copies the next messages after the first `skip`. Returns the proposal and how many offsets it used up, at least one.
+/// Copies the next messages after the first `skip`. Returns the proposal and how many offsets it used up, at
+/// least one.
 ///
 /// A message that cannot be copied is skipped and keeps its segment pinned, which the alarms report.
 fn build_batch(node: &Node, pinned: &PinnedQueue, skip: usize) -> io::Result<(Proposal, usize)> {

@@ -1,7 +1,8 @@
-//! Damage in this node's log: told, and mended with what the other nodes have.
+//! Repair of damaged log entries, using the copies on other nodes.
 //!
-//! Whoever reads damaged bytes tells the log of it; this takes it from there. As long as something is damaged the lead
-//! is given to another node. What is damaged on every node is served by none: its messages are refused with a sentence.
+//! Readers report the damage that they find to the log, and this task picks it up from there. While a range
+//! stays damaged, the node transfers leadership if it has it. Messages that are damaged on every node cannot
+//! be served, and requests for them fail with an explanation.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,29 +22,27 @@ use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use raft::node_name;
 
-/// How often new damage is looked for.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long another node may take to give a stretch.
+/// How long a peer has to return the requested entries.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a handover may take.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
-/// A stretch that could not be mended is tried again after so long.
+/// How long to wait before retrying a failed repair.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// And told again after so long.
+/// How often a range that stays damaged is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// A peer not heard of for so long, in milliseconds, is not asked to lead.
+/// A peer that has been silent for this long is not a candidate for leadership.
 const PEER_SILENT_MS: u64 = 500;
 
-/// A stretch that is still damaged.
+/// Retry state of a range that is still damaged.
 #[derive(Default)]
 struct RepairState {
     attempted_at: Option<Duration>,
     logged_at: Option<Duration>,
-    /// It is in the events that every node's bytes are damaged.
+    /// Whether an event has already reported that every node's copy is damaged.
     is_everywhere: bool,
 }
 
-/// Mends what is damaged until shutdown.
+/// Repairs damage until shutdown.
 pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let mut pending: BTreeMap<LogRange, RepairState> = BTreeMap::new();
     loop {
@@ -97,29 +96,29 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     }
 }
 
-/// Takes note of damage, in the events.
+/// Records a repair event.
 fn record_event(node: &Node, range: LogRange, state: &str, description: &str) {
     let (from, to) = (range.start.0, range.end.0);
     let text = format!("bytes {from} to {to} of the log are {description}");
     node.events.record("repair", text, json!({"state": state, "from": from, "to": to}));
 }
 
-/// Why a stretch is still damaged.
+/// Why a range could not be repaired.
 struct RepairFailure {
-    /// What is missing.
+    /// The entries that are still missing.
     entries: String,
     reasons: String,
-    /// Every other node has answered that it does not have that either.
+    /// Every peer responded, and none has an intact copy.
     is_everywhere: bool,
 }
 
-/// Takes each entry that is missing from the first node that has it intact.
+/// Fetches each missing entry from the first peer that has it intact.
 async fn repair_range(node: &Arc<Node>, range: LogRange) -> Result<(), RepairFailure> {
     let view = node.group.raft.view();
     let peers: Vec<NodeId> = view.peers.iter().map(|peer| peer.id).collect();
     let mut reasons = Vec::new();
     let mut responses = 0;
-    // What is missing may be there by now, or never have been damaged.
+    // Check first: the range may have been repaired already, or never have been damaged.
     let mut missing = match write(node, range, Vec::new()).await {
         Ok(missing) if missing.is_empty() => return Ok(()),
         Ok(missing) => missing,
@@ -158,7 +157,7 @@ async fn repair_range(node: &Arc<Node>, range: LogRange) -> Result<(), RepairFai
     Err(RepairFailure { entries: describe_entries(&missing), reasons: reasons.join("; "), is_everywhere })
 }
 
-/// Entries in words.
+/// Formats half-open ranges of log indexes for a message.
 fn describe_entries(ranges: &[(u64, u64)]) -> String {
     let parts = ranges.iter().map(|(from, to)| match to - from {
         1 => format!("entry {from}"),
@@ -167,37 +166,37 @@ fn describe_entries(ranges: &[(u64, u64)]) -> String {
     parts.collect::<Vec<_>>().join(", ")
 }
 
-/// Why what was fetched is not written.
+/// Why fetched entries could not be written.
 #[derive(Debug, thiserror::Error)]
 enum WriteError {
     #[error(transparent)]
     Log(#[from] RepairError),
-    /// It was not tried.
+    /// The blocking task could not be run.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
 impl WriteError {
-    /// The log has no such stretch any more.
+    /// Returns whether the range is no longer part of the log.
     fn is_gone(&self) -> bool {
         matches!(self, Self::Log(RepairError::Gone { .. }))
     }
 }
 
-/// Writes what was fetched over what is damaged; returns what is missing still.
+/// Overwrites the damaged range with `entries`, and returns the index ranges that are still missing.
 async fn write(node: &Node, range: LogRange, entries: Vec<Bytes>) -> Result<Vec<(u64, u64)>, WriteError> {
     let log = node.group.log.clone();
     Ok(node.platform.tasks.spawn_blocking(move || Ok(log.repair(&range, &entries))).await??)
 }
 
-/// Why another node gives nothing.
+/// Why entries could not be fetched from a peer.
 #[derive(Debug, thiserror::Error)]
 enum FetchError {
     #[error(transparent)]
     Encode(CodecError),
     #[error(transparent)]
     Call(#[from] CallError),
-    /// In its own words.
+    /// The peer reported this error.
     #[error("{0}")]
     Failed(String),
     #[error("unexpected answer {0:?}")]
@@ -206,12 +205,12 @@ enum FetchError {
     Decode(CodecError),
 }
 
-/// What a node has of these entries.
+/// Fetches a peer's intact copies of the missing entries.
 async fn fetch(node: &Node, from: NodeId, missing: &[(u64, u64)]) -> Result<Vec<Bytes>, FetchError> {
     let mut fetched = Vec::new();
     let end = missing.last().map_or(0, |(_, to)| *to);
     let mut next = missing.first().map_or(0, |(from, _)| *from);
-    // An answer has a limit; the rest is asked for again.
+    // Responses are limited in size, so keep requesting the rest.
     while next < end {
         let request = PeerRequest::Entries { first_index: next, next_index: end };
         let request = Bytes::from(codec::encode(&request).map_err(FetchError::Encode)?);
@@ -230,7 +229,7 @@ async fn fetch(node: &Node, from: NodeId, missing: &[(u64, u64)]) -> Result<Vec<
     Ok(fetched)
 }
 
-/// Gives another node what is intact here of these entries.
+/// Answers a peer's request with the intact entries in this range.
 pub async fn serve_entries(node: &Node, first_index: u64, next_index: u64) -> PeerResponse {
     let log = node.group.log.clone();
     let intact = node.platform.tasks.spawn_blocking(move || Ok(log.read_intact(first_index, next_index)));

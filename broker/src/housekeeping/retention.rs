@@ -1,10 +1,11 @@
 //! Retention: decides when old segments are deleted, by age or because a disk fills up.
 //!
-//! The group has one log start, which only the leader advances, through the log. Any node may ask it to, so the fullest disk bounds
-//! what the whole group retains. `log_start.rs` deletes what lies below the start.
+//! The group has one log start, which only the leader advances, through the log. Any node may ask it to, so
+//! the fullest disk bounds what the whole group retains. `log_start.rs` deletes what lies below the start.
 //!
-//! A node deletes above the start in one case only: it has no room to append, and the leader reports that it cannot commit. The new
-//! start could then be stuck behind entries that a majority has no room for. A node that is cut off deletes nothing.
+//! A node deletes above the start in one case only: it has no room to append, and the leader reports that it
+//! cannot commit. The new start could then be stuck behind entries that a majority has no room for. A node
+//! that is cut off deletes nothing.
 
 use std::io;
 use std::sync::PoisonError;
@@ -26,29 +27,29 @@ use crate::node::local_time;
 use crate::node::peer_call::{DeletionCause, DeletionRequest, DeletionResponse, PeerRequest, PeerResponse};
 use crate::timer;
 
-/// Above this use of the disk, in percent, segments go whatever their age. Source: RocketMQ
+/// Disk usage above which segments are deleted regardless of age. From RocketMQ's
 /// `diskSpaceCleanForciblyRatio`.
 const FORCED_PERCENT: u64 = 85;
-/// Segments that stay whatever happens: the one being written and the one before it.
+/// Segments that are always kept: the active one and the one before it.
 const SEGMENTS_MIN: usize = 2;
 /// How long a node waits for the leader's decision. Longer than the leader waits for its commit.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Which segments go, and why.
+/// Which segments to delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Expiry {
     /// None.
     Nothing,
-    /// Those older than they have to be kept.
+    /// Those older than the retention time.
     Old,
-    /// The oldest one, whatever its age: the disk is nearly full.
+    /// The oldest one regardless of age, because the disk is nearly full.
     Forced,
 }
 
-/// Why old segments stay.
+/// Why a round of retention failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ExpireError {
-    /// The disk does not tell how full it is, or nobody looked how old what lies there is.
+    /// Reading the disk usage or a segment's age failed.
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
@@ -62,7 +63,7 @@ pub enum ExpireError {
 /// Runs one round of retention for this node's disk. `by_operator` ignores the hour of the day.
 ///
 /// # Errors
-/// As [`ExpireError`] says.
+/// See [`ExpireError`].
 pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
     let storage = node.live().storage.clone();
     let space = node.platform.disk.space(&storage.root)?;
@@ -209,7 +210,7 @@ fn unpinned_bound(node: &Node, wanted: CommitlogOffset) -> io::Result<(Commitlog
     Ok((CommitlogOffset(bound.0 - bound.0 % node.group.log.segment_bytes()), pins))
 }
 
-/// Logs what old segments are kept for, where that has changed, and keeps it for the alarms.
+/// Records the pins for the alarms, and logs when pinning starts or ends.
 fn report_pins(node: &Node, pins: Vec<RetentionPin>) {
     let current: Vec<String> = pins.into_iter().map(|pin| pin.description).collect();
     let mut before = node.group.retention_pins.lock().unwrap_or_else(PoisonError::into_inner);
@@ -231,19 +232,19 @@ fn expiry(used_percent: u64, is_hour: bool, used_percent_max: u64, clean_forcibl
     }
 }
 
-/// How old a segment is.
+/// A segment's age relative to the retention time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Age {
-    /// Its last message, and so each of them, has been kept for long enough, by the clock of whoever led and by this node's.
+    /// Its last message has expired, by both the store time and this node's file time.
     Old,
-    /// It is not known to be old: a message is fresh, or it cannot be read.
+    /// It has a recent message, or its age cannot be read.
     Young,
-    /// It has no message of its own: as old as what lies behind it.
+    /// It has no messages, and counts as being as old as the next segment.
     Empty,
 }
 
-/// Everything below the returned offset may go; the last [`SEGMENTS_MIN`] segments never do. A segment without
-/// messages goes with an old one behind it.
+/// Returns the offset below which segments may be deleted. The last [`SEGMENTS_MIN`] are always kept, and an
+/// empty segment is deleted only along with an expired one after it.
 fn purge_bound(
     expiry: Expiry,
     segments: &[SegmentInfo],
@@ -262,7 +263,7 @@ fn purge_bound(
 }
 
 fn age(log: &LogReader, segment: &SegmentInfo, old_before_ms: u64, now_ms: u64) -> Age {
-    // A leader whose clock is behind stores messages that are old at once.
+    // Check the file time too: a leader whose clock is behind stores messages that look old immediately.
     let is_recently_written = log.modified_ms(segment).is_none_or(|ms| ms >= old_before_ms || ms > now_ms);
     match log.last_stored_ms(segment) {
         Ok(Some(_)) if is_recently_written => Age::Young,
@@ -289,7 +290,6 @@ mod tests {
         assert_eq!(expiry(86, false, 75, false), Expiry::Old);
     }
 
-    /// S2: what cannot be told is never old.
     #[test]
     fn segment_expires_only_if_known_to_be_old() {
         use Age::{Empty, Old, Young};

@@ -15,12 +15,12 @@ use crate::state::{COPY_QUEUE, Tables};
 /// Messages sampled per queue to estimate the size of a backlog.
 const SAMPLE_MESSAGES: usize = 64;
 
-/// Messages that are read again.
+/// A set of messages that keeps old segments from being deleted.
 #[derive(Debug, PartialEq, Eq)]
 pub struct RetentionPin {
-    /// The first of them.
+    /// Commitlog offset of the first message.
     pub from: CommitlogOffset,
-    /// What they are, for a person.
+    /// What the messages are, for logs and alarms.
     pub description: String,
 }
 
@@ -32,7 +32,8 @@ pub struct PinnedQueue {
     pub offsets: Vec<u64>,
 }
 
-/// Returns the pins below `bound`, where retention wants the log to start, and asks the leader to move them forward.
+/// Returns the pins below `bound`, where retention wants the log to start, and asks the leader to move them
+/// forward.
 ///
 /// # Errors
 /// If a queue cannot be read, so that it is unknown what may be dropped.
@@ -58,7 +59,7 @@ pub fn relocatable_below(node: &Node, bound: CommitlogOffset) -> io::Result<Vec<
     Ok(pinned)
 }
 
-/// Consecutive or scattered messages of one queue that are waiting for something.
+/// The pending messages of one queue, which need not be consecutive.
 pub struct Backlog {
     topic: String,
     queue_id: u32,
@@ -66,7 +67,7 @@ pub struct Backlog {
     pub count: u64,
 }
 
-/// Everything that is waiting, wherever it is in the log, including timer messages. Does not read the disk.
+/// Returns every backlog, wherever it is in the log, including timer messages. Does not read the disk.
 pub fn backlogs(node: &Node) -> Vec<Backlog> {
     let tables = node.group.tables().clone();
     let backlog =
@@ -137,8 +138,8 @@ fn level_backlogs(node: &Node, tables: &Tables) -> Vec<Backlog> {
 
 /// Messages that are redelivered unless their consumer acknowledges them.
 fn popped_messages(node: &Node, tables: &Tables, bound: CommitlogOffset) -> io::Result<Option<RetentionPin>> {
-    // A message popped in order is redelivered from its own queue, so it cannot be relocated. When space is short it
-    // expires like the unconsumed messages that are blocked behind it.
+    // A message popped in order is redelivered from its own queue, so it cannot be relocated. When space is
+    // short it expires like the unconsumed messages that are blocked behind it.
     let keeps_ordered = !node.group.is_disk_full() && !node.group.reserve.is_short(node.group.log.ends().min);
     let from = first_offset(node, tables, &pinned_pops(node, tables, bound, keeps_ordered)?)?;
     let description =

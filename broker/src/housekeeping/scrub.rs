@@ -1,4 +1,4 @@
-//! Reads the whole log again and again, slowly, for damage that nobody has met yet.
+//! The scrubber, which slowly and continuously reads the whole log to find latent damage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use tracing::warn;
 
 use crate::node::Node;
 
-/// Steps a second. The syncs of the log wait behind the reads of a step: a whole second's share held sends up for 20 ms.
+/// Log syncs queue behind a step's reads, so steps are small. One step per second delayed sends by 20 ms.
 const STEPS_PER_SECOND: u64 = 16;
-/// The scrub is slower by this factor while sends keep the node busy.
+/// The scrubber slows down by this factor while the node is busy with sends.
 const BUSY_FACTOR: u32 = 4;
-/// Between the end of one scrub and the beginning of the next; also the longest pause between two steps.
+/// The pause between two passes, and the longest pause between two steps.
 const PAUSE: Duration = Duration::from_secs(10);
 
 /// Scrubs until shutdown.
@@ -46,19 +46,20 @@ pub async fn scrub(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     }
 }
 
-/// By the bytes that a step has read: it ends with an entry, however large that is.
+/// Returns the pause that matches the bytes actually read. A step ends at an entry boundary, so it can exceed
+/// its budget.
 fn pause_after(bytes: u64, bytes_per_second: u64, is_busy: bool) -> Duration {
     let pause = Duration::from_micros(bytes.saturating_mul(1_000_000) / bytes_per_second);
     pause.saturating_mul(if is_busy { BUSY_FACTOR } else { 1 }).min(PAUSE)
 }
 
-/// Holds the queues against the stretch of log that was just read.
+/// Validates the consume queues against the log range that was just read.
 fn check_queues(queues: &Queues, log: &LogReader, from: CommitlogOffset, to: Option<CommitlogOffset>) {
     let from = from.max(log.ends().min);
     match store::check_queues(queues, log, from, to.unwrap_or(log.sealed_end())) {
         Ok(0) => {}
         Ok(repaired) => warn!(from = from.0, repaired, "damaged consume queues are mended from the log"),
-        // The log's own damage is told by whoever mends it.
+        // Damage in the log itself is reported by the repair task.
         Err(error) => tracing::debug!(from = from.0, %error, "consume queues not compared with the log"),
     }
 }

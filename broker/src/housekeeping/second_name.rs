@@ -1,7 +1,7 @@
-//! The group's second name: the leader gives it to a follower, and that one registers it.
+//! The group's second name: the leader leases it to a follower, which registers it with the name servers.
 //!
-//! Both names stand for the same queues, under the same numbers, and every node takes sends for both. So a producer that gets no answer from
-//! a leader that died finds the next one at its next try, without a look at the route.
+//! Both names refer to the same queues, and every node accepts sends for both. A producer whose send to a
+//! dead leader fails therefore reaches a live node on its next attempt, without refreshing its route.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,34 +22,32 @@ use crate::node::routes::Routes;
 use crate::node::second_name::SecondName;
 use crate::node::ticks::Ticks;
 
-/// How often it is looked whether anybody has the name.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How often the leader says who has it.
+/// How often the leader renews the holder's lease.
 const RENEW_INTERVAL: Duration = Duration::from_millis(500);
-/// Without a word from the leader a node lets the name go after this time.
+/// A holder releases the name after this long without a renewal.
 pub const LEASE_DURATION: Duration = Duration::from_secs(3);
-/// How long a node may take to answer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(400);
-/// One that did not take the name is asked again after this time.
+/// How long to skip a node that declined the name.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
-/// So many moves in one term have a version of their own.
+/// Number of moves per term that get a distinct version.
 const MOVES_MAX: i64 = 8;
 
-/// Who has the name, as the leader of a term gives it.
+/// The leader's record of who holds the name in its term. Times are monotonic.
 #[derive(Default)]
 struct Assignment {
     term: u64,
     holder: Option<NodeId>,
     moves: i64,
-    /// When that was said last (monotonic).
+    /// When the name was last offered or renewed.
     offered_at: Duration,
-    /// When the holder said last that it has it (monotonic).
+    /// When the holder last confirmed it.
     accepted_at: Duration,
-    /// Nodes that did not take it, and when they are asked again (monotonic).
+    /// Nodes that declined, and when they may be offered the name again.
     not_before: BTreeMap<NodeId, Duration>,
 }
 
-/// Gives the name away while this node leads, and lets it go when the leader has given it to another one.
+/// Assigns the name while this node leads, and releases this node's own lease when it expires.
 pub async fn assign(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(POLL_INTERVAL, shutdown);
     let mut assignment = Assignment::default();
@@ -67,7 +65,7 @@ pub async fn assign(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
 }
 
 impl Assignment {
-    /// Tells the node that has the name that it keeps it, or gives it to one that has all messages.
+    /// Renews the holder's lease, or moves the name to a node that is caught up.
     async fn renew(&mut self, node: &Node, term: u64) {
         if term != self.term {
             *self = Self { term, ..Self::default() };
@@ -76,7 +74,7 @@ impl Assignment {
         self.offered_at = now;
         let mut candidates = node.own::<Routes>().available();
         candidates.retain(|id| self.not_before.get(id).is_none_or(|at| *at <= now));
-        candidates.sort_by_key(|id| Some(*id) != self.holder); // the others stay in their order
+        candidates.sort_by_key(|id| Some(*id) != self.holder); // holder first; the sort is stable
         for id in candidates {
             let moves = self.moves + i64::from(self.holder != Some(id));
             let version = (term as i64).saturating_mul(MOVES_MAX).saturating_add(moves.min(MOVES_MAX - 1));
@@ -89,7 +87,7 @@ impl Assignment {
                     self.accepted_at = now;
                     return;
                 }
-                // It has the name still, and is only slow to answer.
+                // The holder is slow to respond, but its lease is still valid.
                 None if self.holder == Some(id) && now.saturating_sub(self.accepted_at) < LEASE_DURATION => {
                     return;
                 }
@@ -99,15 +97,15 @@ impl Assignment {
     }
 }
 
-/// Whether a node takes the name; `None` if it does not answer.
+/// Offers the name to a node. Returns whether it accepted, or `None` if it did not respond.
 async fn offer(node: &Node, to: NodeId, version: i64) -> Option<bool> {
     let request = Bytes::from(codec::encode(&PeerRequest::TakeSecondName { version }).ok()?);
     let response = node.group.raft.call_peer(to, request, RESPONSE_TIMEOUT).await.ok()?;
     Some(matches!(codec::decode(&response), Ok(PeerResponse::Accepted)))
 }
 
-/// Keeps the name servers informed while this node has the name. Over connections of its own: when one closes, a name server drops what it
-/// carried.
+/// Keeps the name registered while this node holds it. It uses separate connections, because a name server
+/// drops a registration when its connection closes.
 pub async fn register(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let client = Arc::new(Client::new(node.platform.clone(), ClientConfig::default(), None));
     let mut tasks = JoinSet::new();
@@ -140,8 +138,8 @@ async fn register_at(node: &Node, client: &Client, addr: &str, mut shutdown: wat
             was_registered = registered.is_ok();
             connection = registered.ok();
         } else if let Some(connection) = connection.take() {
-            // If no other node has taken the name, it must leave the route before this one stops. Unregistering would
-            // remove a successor at RocketMQ 4.9's name server.
+            // If no other node has taken the name, it must leave the route before this one stops.
+            // Unregistering would remove a successor at RocketMQ 4.9's name server.
             connection.close();
         }
         tokio::select! {

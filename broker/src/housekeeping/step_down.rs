@@ -1,7 +1,9 @@
-//! Keeps the lead with a node that can serve: one whose disk is full, or that is draining, gives it up, and takes it from nobody.
+//! Voluntary step-down: a node that is draining or has a full disk transfers leadership and declines to take
+//! it.
 //!
-//! The group needs room on a majority of its disks. While the leader's own has none, it would refuse every send
-//! although two others could store it. What has no room on any node keeps its leader, which refuses sends and says why.
+//! The group only needs space on a majority of its disks, so a leader with a full disk would reject sends
+//! that the other two nodes could store. If every disk is full, the leader stays and rejects sends with an
+//! explanation.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,16 +21,14 @@ use crate::node::routes::Routes;
 use crate::pull;
 use raft::node_name;
 
-/// How often this node looks whether it is fit to lead.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Nobody could take the lead: they are asked again after this time.
+/// How long to wait before trying again when no peer could take over.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a node may take to say whether it would lead.
+/// How long a peer has to report whether it can lead.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long a handover may take.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Set while this node leads although it is unfit, because no other node takes over.
+/// Set while this node remains leader despite being unfit, because no peer can take over.
 #[derive(Debug, Default)]
 pub struct KeepsLeadership(AtomicBool);
 
@@ -38,7 +38,7 @@ impl KeepsLeadership {
     }
 }
 
-/// Tells the Raft node whether it is fit to lead, and gives the lead up while it is not, until shutdown.
+/// Publishes whether this node is fit to lead, and steps down while it is not, until shutdown.
 pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let mut last_attempt: Option<Duration> = None;
     let mut displacer = Displacer::new(node.monotonic());
@@ -69,7 +69,7 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     }
 }
 
-/// Lets the peers see whether this node should lead, and returns why not.
+/// Publishes this node's fitness to its peers. Returns the reason if it should not lead.
 pub fn publish(node: &Node) -> Option<String> {
     let reason = unfit_reason(node);
     node.group.raft.set_unfit(reason.clone());
@@ -79,7 +79,7 @@ pub fn publish(node: &Node) -> Option<String> {
     reason.or(missing)
 }
 
-/// Why the group cannot count on this node just now.
+/// Returns why the group cannot rely on this node at the moment.
 fn unfit_reason(node: &Node) -> Option<String> {
     if node.group.is_own_disk_full() {
         return Some(disk::full_reason(node.group.node_id()));
@@ -89,7 +89,7 @@ fn unfit_reason(node: &Node) -> Option<String> {
         .then(|| format!("{} is about to be stopped", node_name(node.group.node_id())))
 }
 
-/// Hands the lead to the node that lacks the least of those that would take it.
+/// Transfers leadership to the most up-to-date peer that accepts it.
 async fn transfer_leadership(node: &Node, reason: &str, is_first: bool) {
     let view = node.group.raft.view();
     let mut peers: Vec<_> = view.peers.iter().filter(|peer| is_available(&view, peer)).collect();

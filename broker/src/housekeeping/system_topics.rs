@@ -1,4 +1,4 @@
-//! The topics and groups that every RocketMQ broker has.
+//! RocketMQ's built-in topics and groups.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use tracing::warn;
 use crate::node::Node;
 use crate::state::{Change, GroupConfig, TopicConfig};
 
-/// Creates the topics and groups that every RocketMQ broker has, when this node comes to lead and they are missing.
+/// Creates the missing built-in topics and groups each time this node becomes leader.
 pub async fn create(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let mut views = node.group.raft.views();
     loop {
@@ -57,7 +57,7 @@ fn missing_system_tables(node: &Node) -> (Vec<TopicConfig>, Vec<GroupConfig>) {
         TopicConfig::new(names::OP_HALF_TOPIC, 1, perm::READ_WRITE),
     ];
     if node.config.failover.second_name {
-        // As each broker has a topic with its own name.
+        // Every RocketMQ broker has a topic named after itself.
         topics.push(TopicConfig::new(names::second_name(node.group.name()), 1, perm::ALL));
     }
     if messages.auto_create_topic {

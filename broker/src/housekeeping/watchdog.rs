@@ -1,9 +1,9 @@
-//! Gives the lead up when the broker's runtime stands still while Raft, on a thread of its own, keeps the lead.
+//! The watchdog, which transfers leadership when the broker runtime hangs.
 //!
-//! Heartbeats then go on, so no follower would ever ask for votes, and no client would be answered: the group would
-//! be out of service for as long as it lasts. The broker's runtime moves a counter; a thread of its own looks at it. It
-//! counts its own looks and not the time, so that a process that was paused as a whole, or a machine, is not
-//! mistaken for one that hangs.
+//! Raft runs on its own thread and keeps sending heartbeats, so no follower would start an election, and the
+//! group would be unavailable for as long as the hang lasts. The broker runtime increments a counter, and a
+//! dedicated thread checks it. That thread counts its own checks instead of measuring time, so a pause of the
+//! whole process or machine is not mistaken for a hang.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,26 +16,24 @@ use tracing::{error, info, warn};
 use crate::node::Node;
 use raft::node_name;
 
-/// How often the runtime moves the counter, and how often it is looked at.
+/// How often the counter is incremented and checked.
 const TICK_INTERVAL: Duration = Duration::from_millis(100);
-/// So many looks in a row without a move are a hang: one second.
+/// Consecutive checks without progress that count as a hang: one second.
 const MISSED_MAX: u32 = 10;
-/// How long one attempt to hand the lead over may take.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
-/// A peer not heard of for so long, in milliseconds, is not asked to lead.
+/// A peer that has been silent for this long is not a candidate for leadership.
 const PEER_SILENT_MS: u64 = 500;
 
-/// The thread that looks; dropped, it ends.
+/// Handle to the watchdog thread, which stops when this is dropped.
 pub(crate) struct Watchdog {
-    /// Its end ends the thread.
     _stop: mpsc::Sender<()>,
 }
 
 impl Watchdog {
-    /// Watches the runtime it is called from, for `node`.
+    /// Starts watching the current runtime on behalf of `node`.
     ///
     /// # Errors
-    /// If the system gives no thread.
+    /// Fails if the thread cannot be spawned.
     pub(crate) fn start(node: &Node) -> std::io::Result<Self> {
         let (raft, group) = (node.group.raft.clone(), node.group.name().to_owned());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
@@ -44,7 +42,7 @@ impl Watchdog {
         })
     }
 
-    /// Calls `hangs` whenever `runtime` has not moved for a second, and again after each further one.
+    /// Calls `on_stall` for each second in which `runtime` makes no progress.
     fn watch(
         runtime: &tokio::runtime::Handle,
         mut on_stall: impl FnMut(Duration) + Send + 'static,
@@ -74,7 +72,7 @@ async fn beat(beats: Arc<AtomicU64>) {
     }
 }
 
-/// What was seen of the counter.
+/// The last counter value, and how many checks in a row have seen it.
 #[derive(Default)]
 struct StallDetector {
     beats: u64,
@@ -82,7 +80,7 @@ struct StallDetector {
 }
 
 impl StallDetector {
-    /// One look. Since when there was no beat, once a second, while there is none.
+    /// Records one check. While the counter is stuck, returns the length of the stall once per second.
     fn check(&mut self, beats: u64) -> Option<Duration> {
         if beats != self.beats {
             *self = Self { beats, missed: 0 };
@@ -93,7 +91,7 @@ impl StallDetector {
     }
 }
 
-/// Hands the lead to whoever can take it, from this thread: the broker's runtime is of no use now.
+/// Transfers leadership from the watchdog thread, since the broker runtime cannot.
 fn step_down(runtime: &tokio::runtime::Runtime, raft: &raft::Node, group: &str, stalled: Duration) {
     let view = raft.view();
     let (me, silent_ms) = (node_name(raft.id()), stalled.as_millis() as u64);
@@ -115,13 +113,13 @@ fn step_down(runtime: &tokio::runtime::Runtime, raft: &raft::Node, group: &str, 
     }
 }
 
-/// The peer that lacks the least of those that may lead next.
+/// Returns the most up-to-date peer that could take over.
 pub(crate) fn successor(view: &View) -> Option<NodeId> {
     let available = view.peers.iter().filter(|peer| is_available(view, peer));
     available.max_by_key(|peer| peer.matched_index).map(|peer| peer.id)
 }
 
-/// Whether this peer may lead next: it votes, and was heard of just now.
+/// Returns whether a peer could take over: it is a voter and has responded recently.
 pub(crate) fn is_available(view: &View, peer: &PeerView) -> bool {
     view.voters.contains(&peer.id) && peer.last_contact_ms.is_some_and(|ms| ms < PEER_SILENT_MS)
 }
@@ -141,7 +139,6 @@ mod tests {
         assert!(detector.check(7).is_some());
     }
 
-    /// S23: a runtime whose threads all wait for something is told of, one that works is not.
     #[test]
     fn reports_only_the_runtime_that_hangs() {
         let runtime = || tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();

@@ -1,4 +1,4 @@
-//! Queue locks for ordered consumption. Replicated, see `state/lock.rs`.
+//! Queue locks for ordered consumption. The lock table is replicated, so locks survive a failover.
 
 pub mod requests;
 
@@ -12,17 +12,18 @@ use crate::request::Request;
 use crate::request::execute::client_id_of;
 use crate::state::{Change, LockedQueue, Outcome};
 
-/// Of a group, a client, a topic and a broker group.
+/// Limit on the name of a consumer group, client, topic or broker.
 const NAME_BYTES_MAX: usize = 1_024;
-/// Limit on the names in the locks of one request. The lock table has a copy of the client id for each queue.
+/// Limit on the total size of the names in one request. The lock table stores a copy of the client id for
+/// each queue.
 const LOCKS_BYTES_MAX: usize = 8 << 20;
-/// Limit on the queues of one request: as many as a topic may have.
+/// Limit on the queues in one request, equal to the most that a topic can have.
 const QUEUES_MAX: usize = 65_536;
 
-/// Why no lock was taken.
+/// The reason why a lock request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// Longer than any real one, which would stay in the tables as long as the lock.
+    /// No real name is this long, and it would stay in the tables for as long as the lock does.
     #[error("a name of {bytes} bytes exceeds the limit of {NAME_BYTES_MAX} bytes")]
     NameTooLong { bytes: usize },
     #[error(
@@ -35,10 +36,10 @@ pub enum LockError {
     Unexpected(Outcome),
 }
 
-/// Takes or renews locks, and tells which of the queues asked for the client holds now.
+/// Acquires or renews locks. Returns the requested queues that the client now holds.
 ///
 /// # Errors
-/// As [`LockError`] says.
+/// See [`LockError`].
 pub async fn lock(node: &Node, batch: LockBatch) -> Result<Vec<MessageQueue>, LockError> {
     let bytes = longest_name(&batch);
     if bytes > NAME_BYTES_MAX {
@@ -68,10 +69,10 @@ fn longest_name(batch: &LockBatch) -> usize {
     queues.chain([&batch.consumer_group, &batch.client_id]).map(String::len).max().unwrap_or(0)
 }
 
-/// Gives locks back; those of other clients stay.
+/// Releases the client's locks. Locks held by other clients are unaffected.
 ///
 /// # Errors
-/// As [`SubmitError`] says.
+/// See [`SubmitError`].
 pub async fn unlock(node: &Node, batch: LockBatch) -> Result<(), SubmitError> {
     let change = Change::Unlock {
         group: batch.consumer_group,
@@ -81,10 +82,12 @@ pub async fn unlock(node: &Node, batch: LockBatch) -> Result<(), SubmitError> {
     node.group.submit(change).await.map(drop)
 }
 
-/// The client that holds a queue of which another one, with this request, tells how far its group is.
+/// Returns the holder of a queue's lock if `request` comes from a different client, whose offset must then be
+/// ignored.
 ///
-/// Who lost his lock may not know it yet, and an offset that he tells then would lead the holder past messages, or back
-/// (promise G9). `None` where he is heard: nobody else has the lock, its holder is gone, or nobody knows who speaks.
+/// A client may not know yet that it has lost its lock, and an offset from it could make the new holder skip
+/// or repeat messages. Returns `None` if no other client holds the lock, the holder has disconnected, or the
+/// sender cannot be identified.
 pub fn conflicting_holder(
     node: &Node,
     request: &Request,

@@ -1,4 +1,4 @@
-//! The requests about queue locks: codes 41 and 42.
+//! Handlers for the queue lock requests: codes 41 and 42.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::locks::{self, LockError};
 use crate::node::Node;
 use crate::request::{HandlerResult, Request, RequestError, success};
 
-/// Code 41: takes or renews locks.
+/// Handles `LOCK_BATCH_MQ` (41), which acquires or renews locks.
 pub async fn lock(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let lock_ok_mq_set = locks::lock(&node, LockBatch::read(&request.body)?).await?;
     Ok(success(&request).with_body(LockedQueues { lock_ok_mq_set }.to_bytes()).into())
@@ -26,7 +26,7 @@ impl From<LockError> for RequestError {
     }
 }
 
-/// Code 42: gives locks back.
+/// Handles `UNLOCK_BATCH_MQ` (42).
 pub async fn unlock(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     locks::unlock(&node, LockBatch::read(&request.body)?).await?;
     Ok(success(&request).into())

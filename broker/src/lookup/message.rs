@@ -1,5 +1,5 @@
-//! Looking messages up by offset id, by key and by queue offset. Any node answers from what it holds committed, and may have
-//! to read what is cold.
+//! Message lookup by offset id, key and queue offset. Any node can serve these from its committed data, and
+//! they may block on the disk.
 
 use std::io;
 
@@ -10,30 +10,32 @@ use store::{CommitlogOffset, QueueOffset};
 
 use crate::node::Node;
 
-/// Most messages of one query. Source: RocketMQ `maxMsgsNumBatch`.
+/// Limit on the messages returned by one query. This is RocketMQ's `maxMsgsNumBatch`.
 const MESSAGES_MAX: usize = 64;
-/// Most messages of a query by unique key. Source: RocketMQ `defaultQueryMaxNum`.
+/// Limit for a query by unique key. This is RocketMQ's `defaultQueryMaxNum`.
 const UNIQUE_MESSAGES_MAX: usize = 32;
-/// Most units of a look into a consume queue.
+/// Limit on the units returned when inspecting a consume queue.
 const UNITS_MAX: usize = 4_096;
-/// Bytes that every unit begins with: its size and its magic.
+/// The size and magic fields at the start of every unit.
 const PREFIX_BYTES: u32 = 8;
 
-/// The message that begins at a commitlog offset; `None` if none begins there, or it is damaged.
+/// Returns the message that starts at a commitlog offset, or `None` if there is none or it is damaged.
 pub fn unit_at(node: &Node, offset: i64) -> Option<Bytes> {
     let offset = CommitlogOffset(u64::try_from(offset).ok()?);
     let prefix = node.group.log.slice(offset, PREFIX_BYTES).ok()?;
     let bytes = u32::try_from(message::unit_size(&prefix).ok()?).ok()?;
     let unit = node.group.log.slice(offset, bytes).ok()?;
     let view = message::parse(&unit).ok()?;
-    // What only looks like a message does not know its own place.
+    // A real message records its own offset. Bytes that merely resemble one are unlikely to.
     let offset_matches = view.physical_offset == offset.0 as i64;
     offset_matches.then(|| node.group.log.verify(offset, offset.plus(u64::from(bytes))).ok())??;
     Some(unit)
 }
 
-/// The same for an offset that a client names. A body can hold bytes that look like a message, know their own place, and reach
-/// over what others stored behind them. So the message has to be one that its queue or its entry lists.
+/// Like [`unit_at`], but safe for an offset supplied by a client.
+///
+/// A crafted body can contain a fake message that records its own offset and extends over other users' data.
+/// So this also requires the message to be listed in its consume queue or its log entry.
 pub fn named_unit(node: &Node, offset: i64) -> Option<Bytes> {
     let unit = unit_at(node, offset)?;
     let (view, offset) = (message::parse(&unit).ok()?, CommitlogOffset(offset as u64));
@@ -42,13 +44,13 @@ pub fn named_unit(node: &Node, offset: i64) -> Option<Bytes> {
     if queued.is_some_and(|queued| queued.offset == offset) {
         return Some(unit);
     }
-    // Its topic may be deleted.
+    // The topic may have been deleted, so fall back on the entry.
     let units = node.group.log.entry_at_offset(offset).ok()??.units().ok()?;
     let is_listed = message::walk(&units).map_while(Result::ok).any(|listed| *listed == *unit);
     is_listed.then_some(unit)
 }
 
-/// When the message at a queue offset was stored, milliseconds; `None` if there is none.
+/// Returns the store time in milliseconds of the message at a queue offset, if there is one.
 pub fn store_time_at(node: &Node, topic: &str, queue_id: i32, offset: i64) -> Option<i64> {
     let queue = node.group.queues.get(topic, queue_id as u32)?;
     let unit = queue.unit(QueueOffset(u64::try_from(offset).ok()?)).ok()??;
@@ -56,18 +58,18 @@ pub fn store_time_at(node: &Node, topic: &str, queue_id: i32, offset: i64) -> Op
     Some(protocol::message::parse(&bytes).ok()?.store_timestamp_ms)
 }
 
-/// The messages that have a key, in the order of the log.
+/// Returns the messages with a key, in log order.
 ///
 /// # Errors
-/// If the key index cannot be read.
+/// Fails if the key index cannot be read.
 pub fn by_key(node: &Node, query: &QueryMessage) -> io::Result<Vec<Bytes>> {
     Ok(search_by_key(node, query)?.0)
 }
 
-/// The same, and whether any that may have the key could not be read, though the log still has it.
+/// Like [`by_key`], but also returns whether any candidate that is still in the log was unreadable.
 ///
 /// # Errors
-/// As [`by_key`].
+/// See [`by_key`].
 pub fn search_by_key(node: &Node, query: &QueryMessage) -> io::Result<(Vec<Bytes>, bool)> {
     let limit = if query.is_unique_key {
         UNIQUE_MESSAGES_MAX
@@ -76,7 +78,7 @@ pub fn search_by_key(node: &Node, query: &QueryMessage) -> io::Result<(Vec<Bytes
     };
     let start_ms = query.begin_timestamp_ms.max(0) as u64;
     let end_ms = query.end_timestamp_ms.max(0) as u64;
-    // First, for what moves on from old segments is in the index before they go.
+    // Read this before the index. A relocated message is indexed before its old segment is purged.
     let log_start = node.group.log.ends().min;
     let mut offsets = node.group.index.query(&query.topic, &query.key, limit, start_ms, end_ms)?;
     offsets.sort_unstable();
@@ -85,14 +87,14 @@ pub fn search_by_key(node: &Node, query: &QueryMessage) -> io::Result<(Vec<Bytes
         match unit_at(node, offset.0 as i64) {
             Some(unit) if has_key(&unit, query) => units.push(unit),
             Some(_) => {}
-            // The index knows messages for a while that are gone.
+            // The index keeps entries for purged messages for a while.
             None => any_unreadable |= offset >= log_start,
         }
     }
     Ok((units, any_unreadable))
 }
 
-/// The index holds hashes: what only collides is sorted out here.
+/// The index stores only hashes, so this filters out collisions.
 fn has_key(unit: &[u8], query: &QueryMessage) -> bool {
     use message::properties::{KEYS, UNIQ_KEY};
     let Ok(view) = message::parse(unit) else { return false };
@@ -103,24 +105,25 @@ fn has_key(unit: &[u8], query: &QueryMessage) -> bool {
     is_unique || view.property(KEYS).is_some_and(|keys| keys.split(' ').any(|key| key == query.key))
 }
 
-/// Why units of a consume queue are not shown.
+/// The reason why a consume queue could not be inspected.
 #[derive(Debug, thiserror::Error)]
 pub enum InspectQueueError {
     #[error("{queue_id}@{topic} is not exist!")]
     UnknownQueue { queue_id: i32, topic: String },
     #[error("Index {index} of {queue_id}@{topic} is not exist! It is empty.")]
     Empty { index: i64, queue_id: i32, topic: String },
-    /// The tool numbers what it gets from the index it asked for: what lies elsewhere would be misnamed.
+    /// The tool numbers the results from the index it requested, so units from any other position would be
+    /// mislabeled.
     #[error("Index {index} of {queue_id}@{topic} is not exist! It begins at {min} and ends before {max}.")]
     OutOfRange { index: i64, queue_id: i32, topic: String, min: i64, max: i64 },
     #[error(transparent)]
     Read(#[from] io::Error),
 }
 
-/// A look at the units of a consume queue, for people.
+/// Returns raw units of a consume queue for an operator to inspect.
 ///
 /// # Errors
-/// As [`InspectQueueError`] says.
+/// See [`InspectQueueError`].
 pub fn consume_queue(
     node: &Node,
     query: &QueryConsumeQueue,

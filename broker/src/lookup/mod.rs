@@ -1,4 +1,4 @@
-//! Looking up single messages: by place, by key, by queue offset.
+//! Lookup of individual messages by commitlog offset, key or queue offset.
 
 mod message;
 pub mod requests;

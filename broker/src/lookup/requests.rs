@@ -1,4 +1,4 @@
-//! The requests that look up messages: codes 33, 12 and 321. What they read may be cold.
+//! Handlers for message lookups: codes 12, 33 and 321. They may block on the disk.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use crate::node::Node;
 use crate::request::{HandlerResult, Request, RequestError, error_response, success};
 use crate::state::Action;
 
-/// A frame, less room for the response header.
+/// The frame size limit, minus space for the response header.
 const RESPONSE_BODY_BYTES_MAX: usize = protocol::FRAME_BYTES_MAX - 4_096;
 
-/// Code 33.
+/// Handles `VIEW_MESSAGE_BY_ID` (33).
 pub fn message_by_id(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let offset = ViewMessage::read(request)?.offset;
     let missing = || {
@@ -27,7 +27,7 @@ pub fn message_by_id(node: &Arc<Node>, request: &Request) -> HandlerResult {
     Ok(Reply { head: success(request), chunks: vec![unit] }.into())
 }
 
-/// Code 12.
+/// Handles `QUERY_MESSAGE` (12).
 pub fn messages_by_key(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let chunks = lookup::by_key(node, &QueryMessage::read(request)?);
     let mut chunks = chunks.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
@@ -50,7 +50,7 @@ pub fn messages_by_key(node: &Arc<Node>, request: &Request) -> HandlerResult {
     Ok(Reply { head: head.with_header(&response), chunks }.into())
 }
 
-/// Code 321: a look at the units of a consume queue.
+/// Handles `QUERY_CONSUME_QUEUE` (321).
 pub fn consume_queue(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let body = lookup::consume_queue(node, &QueryConsumeQueue::read(request)?);
     let body = body.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;

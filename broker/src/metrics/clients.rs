@@ -1,4 +1,4 @@
-//! Who is connected to this node, and how long requests take.
+//! Metrics of client connections and request latency.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::node::Node;
 use crate::pull::throttle::Throttle;
 use crate::pull::types::HeldPulls;
 
-/// All clients speak this protocol.
+/// The only client protocol that the broker supports.
 const PROTOCOL: (&str, &str) = ("protocol_type", "remoting");
 
 pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
@@ -32,7 +32,7 @@ fn connections(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     let mut consumers: BTreeMap<_, u64> = BTreeMap::new();
     {
         let clients = node.clients();
-        // Only this node's own, so that the nodes' values can be added up.
+        // Count only this node's clients, so that the values can be summed across nodes.
         let all_producers = clients.producers.names().flat_map(|group| clients.producers.clients(group));
         for client in all_producers.filter(|client| client.endpoint.local().is_some()) {
             *producers.entry(client.metric_labels()).or_default() += 1;
@@ -66,7 +66,8 @@ fn connections(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     out.gauges("rocketmq_consumer_connections", "Consumers connected.", rows)
 }
 
-/// RocketMQ's word; what a client does not say is taken for a push consumer, as most are.
+/// Returns RocketMQ's label value. A client that does not report its type counts as a push consumer, the most
+/// common kind.
 fn consume_mode(consume_type: Option<ConsumeType>) -> &'static str {
     match consume_type {
         Some(ConsumeType::ConsumeActively) => "pull",

@@ -1,7 +1,8 @@
-//! How much consumer groups have not consumed yet, and how old the first of it is.
+//! Consumer lag: how many messages each group has not consumed, and the age of the oldest.
 //!
-//! The age of a message stands in the log, so telling it costs a read. At most [`READS_MAX`] are made for one scrape; what
-//! was read is known as long as the group stands still, so that the groups which are left out at first have their turn.
+//! Finding a message's age takes a read from the log, so one scrape makes at most [`READS_MAX`] of them. A
+//! result is cached while the group's offset stays put, which lets later scrapes reach the groups that were
+//! left out.
 
 use std::collections::HashMap;
 use std::sync::PoisonError;
@@ -10,23 +11,23 @@ use crate::lookup::store_time_at;
 use crate::metrics::lag_cache::{LagCache, LagKey, LagKind};
 use crate::node::Node;
 
-/// Reads of the log for one scrape.
+/// Log reads allowed per scrape.
 const READS_MAX: usize = 500;
 
-/// What one group has not consumed of one topic.
+/// One group's lag on one topic.
 pub(super) struct Lag {
     pub topic: String,
     pub group: String,
     pub messages: i64,
-    /// Age of the first of them, milliseconds; 0 without any, `None` where there were too many to look at.
+    /// Age of the oldest unconsumed message: 0 if there is none, `None` if the read budget ran out.
     pub age_ms: Option<i64>,
-    /// Those that no consumer has been given.
+    /// Messages that have not been pulled yet.
     pub ready: i64,
-    /// Age of the first of these, as above.
+    /// Age of the oldest of those, like `age_ms`.
     pub ready_age_ms: Option<i64>,
 }
 
-/// Looks up times, at most this many new ones.
+/// Looks up store times, with a cache from the previous scrape and a budget of reads.
 struct TimeLookup<'a> {
     cached: &'a HashMap<LagKey, (i64, i64)>,
     current: HashMap<LagKey, (i64, i64)>,
@@ -34,7 +35,7 @@ struct TimeLookup<'a> {
 }
 
 impl TimeLookup<'_> {
-    /// The store time of the message at `offset`: known from the last time, or read.
+    /// Returns the store time of the message at `offset`, from the cache or by calling `read`.
     fn time(&mut self, key: LagKey, offset: i64, read: impl FnOnce() -> Option<i64>) -> Option<i64> {
         let cached = self
             .cached
@@ -54,7 +55,7 @@ impl TimeLookup<'_> {
     }
 }
 
-/// Every group's lag on every topic it has offsets on, by topic and group.
+/// Returns the lag of every group on every topic where it has offsets, sorted by topic and group.
 pub(super) fn compute_all(node: &Node) -> Vec<Lag> {
     let queues = node.group.queues.list().into_iter();
     let ends: HashMap<(String, i32), (i64, i64)> = queues

@@ -1,20 +1,20 @@
-//! When the first messages that groups have not consumed, or not even been given, were stored, as far as it was looked up.
+//! The cache of store times behind the consumer lag metrics.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
 
-/// Whose first message it is.
+/// Which backlog a cached time belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum LagKind {
-    /// Of those that are not consumed.
+    /// Messages that have not been consumed.
     Unconsumed,
-    /// Of those that no consumer has been given.
+    /// Messages that have not been pulled.
     Ready,
 }
 
-/// Topic and group joined by `@`, a queue, and which of its messages.
+/// `topic@group`, queue id and kind of backlog.
 pub(super) type LagKey = (String, i32, LagKind);
 
-/// When they were stored: queue offset and time.
+/// The queue offset and store time of each backlog's oldest message.
 #[derive(Default)]
 pub struct LagCache(pub(super) Mutex<HashMap<LagKey, (i64, i64)>>);

@@ -1,7 +1,7 @@
-//! The node's numbers for Prometheus, under the names that RocketMQ 5.3 emits and a few of our own.
+//! Prometheus metrics, with RocketMQ 5.3's names and a few Trireme extensions.
 //!
-//! All are read from where they live at the moment of asking: nothing is kept here. What is measured on the way of a
-//! message is counted in atomics that were looked up before (`stats`, `rpc_times`).
+//! Values are read from their owners at scrape time; there is no registry. Measurements on the send path go
+//! into atomics in `stats`.
 
 mod clients;
 mod lag;
@@ -21,7 +21,7 @@ use crate::events::observer;
 use crate::node::Node;
 use ::raft::node_name;
 
-/// Everything, at this moment. Reads the log where the age of messages is asked for, so it may have to wait for the disk.
+/// Renders all metrics. It reads the log to find message ages, so it may block on the disk.
 pub fn render(node: &Arc<Node>, format: Format) -> String {
     let common = vec![
         ("cluster", node.config.identity.cluster.clone()),

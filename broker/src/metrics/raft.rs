@@ -1,4 +1,4 @@
-//! How the node stands in its group.
+//! Raft metrics: role, log progress, peers and the last failover.
 
 use std::fmt;
 use std::sync::PoisonError;

@@ -1,4 +1,4 @@
-//! What the log holds, and how it lies on the disk.
+//! Metrics of the commitlog and its disk.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Messages with a time of delivery.
+//! Metrics of timer messages.
 
 use std::fmt;
 

@@ -1,5 +1,7 @@
-//! What came in by topic, and what consumer groups got and lack. Counters are this node's; what is waiting is the leader's to
-//! say, so that a sum over the nodes counts nothing twice.
+//! Metrics of message traffic per topic and consumer group.
+//!
+//! Counters cover this node only, and backlogs are reported only by the leader, so summing across nodes
+//! counts nothing twice.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -135,7 +137,7 @@ fn backlogs(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     out.counters("rocketmq_send_to_dlq_messages", help, rows)
 }
 
-/// Commands that make topics and groups, and how long they took.
+/// Durations of the commands that create topics and groups.
 fn creates(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     for (resource, times) in
         [("topic", &node.stats.topic_creates), ("consumer_group", &node.stats.group_creates)]

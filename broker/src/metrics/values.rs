@@ -1,11 +1,11 @@
-//! Yes and no, as metrics have them.
+//! Booleans as metric values and label values.
 
-/// A yes or no as a number.
+/// Converts a boolean to a gauge value.
 pub(super) fn flag(value: bool) -> u32 {
     u32::from(value)
 }
 
-/// A yes or no as a label.
+/// Converts a boolean to a label value.
 pub(super) fn bool_label(value: bool) -> &'static str {
     if value { "true" } else { "false" }
 }

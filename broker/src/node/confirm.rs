@@ -1,4 +1,4 @@
-//! Who leads, confirmed by a majority after it was asked.
+//! Linearizable leader queries, which confirm the leader with a quorum after the query arrives.
 
 use std::time::Duration;
 
@@ -10,17 +10,17 @@ use web::views::Leader;
 use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 
-/// How long a majority may take: longer than a heartbeat round, shorter than anybody's patience.
+/// Time limit for the quorum check. It comfortably covers a round of heartbeats.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why no majority says who leads.
+/// The reason the leader could not be confirmed.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfirmError {
     #[error(transparent)]
     NotConfirmed(#[from] ReadIndexError),
     #[error(transparent)]
     Call(#[from] CallError),
-    /// The leader that was asked could not say, in its own words.
+    /// The error that the remote leader reported.
     #[error("{0}")]
     Failed(String),
     #[error("unexpected answer {0:?}")]
@@ -31,10 +31,10 @@ pub enum ConfirmError {
     Json(#[from] serde_json::Error),
 }
 
-/// Asks a majority, then says what it confirmed.
+/// Confirms this node's leadership with a quorum.
 ///
 /// # Errors
-/// `NotConfirmed`.
+/// Returns `NotConfirmed` if this node is not the leader or no quorum responds in time.
 pub async fn confirm_local(node: &Node) -> Result<Leader, ConfirmError> {
     let confirmed = node.group.raft.read_index(CONFIRM_TIMEOUT).await?;
     Ok(Leader {
@@ -47,10 +47,10 @@ pub async fn confirm_local(node: &Node) -> Result<Leader, ConfirmError> {
     })
 }
 
-/// Has `leader` ask a majority.
+/// Asks `leader` to confirm its leadership with a quorum.
 ///
 /// # Errors
-/// As [`ConfirmError`] says.
+/// See [`ConfirmError`].
 pub async fn confirm_remote(node: &Node, leader: raft::NodeId) -> Result<Leader, ConfirmError> {
     let request = codec::encode(&PeerRequest::ConfirmLeader)?;
     let response = node.group.raft.call_peer(leader, Bytes::from(request), CONFIRM_TIMEOUT).await?;

@@ -1,7 +1,8 @@
-//! Messages that retention deleted before a consumer group had read them: counted for the event, the metric and the alarm.
+//! Tracks messages that retention deleted before a consumer group had read them, for the event log, the
+//! metric and the alarm.
 //!
-//! Every node counts for itself when it trims its consume queues, from the replicated consumer offsets. The counts start at zero
-//! with each process.
+//! Each node counts them from the replicated consumer offsets when it trims its consume queues. The counts
+//! reset on restart.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,9 +15,11 @@ use tracing::warn;
 use crate::node::Node;
 use crate::state::Tables;
 
-/// An alarm lasts at least this long. A running consumer skips the gap within seconds, before anybody has seen it.
+/// Minimum duration of an alarm. A running consumer skips the gap within seconds, which would clear it before
+/// anyone noticed.
 const ALARM_DURATION_MIN: Duration = Duration::from_secs(300);
-/// The most subscriptions that get an alarm, or an event per deletion, of their own. The others are summed up in one more.
+/// Maximum number of subscriptions that get their own alarm or event. The rest are summarized in a single
+/// one.
 const LISTED_MAX: usize = 20;
 
 /// A consumer group on a topic.
@@ -60,7 +63,8 @@ impl DeletedUnread {
     }
 }
 
-/// Counts the unread messages that a trim removed. `tables` and `before` date from before the trim, `after` from after it.
+/// Counts the unread messages that a trim removed. `tables` and `before` date from before the trim, `after`
+/// from after it.
 pub fn count(tables: &Tables, before: &[QueueInfo], after: &[QueueInfo]) -> BTreeMap<Subscription, u64> {
     let old_mins: BTreeMap<_, _> =
         before.iter().map(|queue| ((&queue.topic, queue.queue_id), queue.min)).collect();
@@ -107,7 +111,8 @@ pub fn record(node: &Node, lost: &BTreeMap<Subscription, u64>) {
     }
 }
 
-/// Clears the alarms of groups that have moved past their gap, and forgets groups and topics that were deleted.
+/// Clears the alarms of groups that have moved past their gap, and forgets groups and topics that were
+/// deleted.
 pub fn clear_resolved(node: &Node, now: Duration) {
     let tables = node.group.tables().clone();
     node.own::<DeletedUnread>().lock().retain(|Subscription { group, topic }, loss| {

@@ -1,4 +1,4 @@
-//! One Raft group as this node has it: the log, what is built from it, and what waits for it.
+//! This node's replica of the broker group: the Raft node, the log, and the state derived from it.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
@@ -22,55 +22,56 @@ use crate::state::{
     BYTES_MAX, Change, LOG_START_SINCE, OffsetRow, Outcome, Pop, SetFilters, SetUser, Tables,
 };
 
-/// How long a change of the tables may take before whoever asked for it is told that the outcome is unknown.
+/// How long to wait for a change to be applied before reporting its outcome as unknown.
 pub const SUBMIT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// So many entries are looked at for the first message of the log.
+/// Maximum number of entries to scan for the first message in the log.
 const EARLIEST_ENTRIES_MAX: u64 = 1 << 16;
 
-/// The most bytes of waiting messages that one entry delivers or moves forward.
+/// Size limit for the pending messages that one entry delivers or moves forward.
 const RELEASE_BATCH_BYTES: usize = 256 << 10;
-/// More than the effect of such an entry takes.
+/// Upper bound on the size of such an entry's effect.
 const RELEASE_EFFECT_BYTES: usize = 4 << 10;
 
-/// One Raft group, as this node has it.
+/// This node's replica of the broker group.
 pub struct Group {
     pub(crate) name: String,
     pub(crate) clock: Arc<dyn Clock>,
     /// The Raft node.
     pub raft: raft::Node,
-    /// Its newest view, to be looked at without a copy.
+    /// The latest Raft view, which can be borrowed without copying.
     pub(crate) views: watch::Receiver<View>,
     /// Reads the commitlog.
     pub log: LogReader,
-    /// What consumers have just read of it.
+    /// Recently verified parts of the commitlog.
     pub(crate) verified: VerifiedCache,
     /// Consume queues, as applied.
     pub queues: Arc<Queues>,
     /// Key index, as applied.
     pub index: Arc<KeyIndex>,
     pub(crate) tables: Arc<RwLock<Tables>>,
-    /// Consumer offsets on their way into the log.
+    /// Consumer offsets that have not been applied yet.
     pub offsets: OffsetBuffer,
-    /// What is known of the tables' size.
+    /// Tracks the size of the tables against their limit.
     pub(crate) budget: Mutex<TableBudget>,
-    /// Whether sends are refused for lack of space, and what the remaining space may be used for.
+    /// Whether sends are rejected for lack of disk space, and what the remaining space may be used for.
     pub(crate) reserve: Reserve,
-    /// Old segments stay, because a half message in them waits for its end.
+    /// The reasons why expired segments are being kept, such as an open half message.
     pub(crate) retention_pins: Mutex<Vec<String>>,
-    /// Held while something is deleted.
+    /// Held while a topic or group is being deleted.
     pub(crate) deletion: tokio::sync::Mutex<()>,
-    /// Write-locked while offsets are reset, and read-locked while a consumer takes a reset, which must not clear a newer one.
+    /// Write-locked while offsets are reset, and read-locked while a consumer takes a reset, which must not
+    /// clear a newer one.
     pub(crate) resets: tokio::sync::RwLock<()>,
 }
 
 impl Group {
-    /// The replicated tables, for reading. Never held over an await.
+    /// Read access to the replicated tables. Never hold the guard across an await.
     pub fn tables(&self) -> RwLockReadGuard<'_, Tables> {
         self.tables.read().expect("nothing panics while it holds this lock")
     }
 
-    /// This node's number in the group.
+    /// This node's id within the group.
     pub fn node_id(&self) -> NodeId {
         self.raft.id()
     }
@@ -80,12 +81,12 @@ impl Group {
         &self.name
     }
 
-    /// A queue of this group as clients name it.
+    /// One of this group's queues, in the form that clients use.
     pub fn message_queue(&self, topic: impl Into<String>, queue_id: i32) -> MessageQueue {
         MessageQueue { topic: topic.into(), broker_name: self.name.clone(), queue_id }
     }
 
-    /// First offset of a queue, and its end, exclusive; zeros if nothing was ever written to it.
+    /// The half-open range of offsets in a queue, or `(0, 0)` if it has never been written to.
     pub fn queue_ends(&self, topic: &str, queue_id: i32) -> (i64, i64) {
         let queue = self.queues.get(topic, queue_id as u32);
         queue.map_or((0, 0), |queue| (queue.min().0 as i64, queue.max().0 as i64))
@@ -101,13 +102,16 @@ impl Group {
         self.tables().log_start()
     }
 
-    /// Whether this node's log begins above the log start, so that other nodes may hold messages that it lacks. It must not move
-    /// consumers past them. Retention avoids this state, except in an emergency and below the feature level of the log start.
+    /// Whether this node's log starts above the replicated log start, so that other nodes may have messages
+    /// that it lacks. It must not move consumers past them.
+    ///
+    /// Retention avoids this state, except in an emergency or when the feature level predates the replicated
+    /// log start.
     pub fn lacks_retained_messages(&self) -> bool {
         self.has_log_start() && self.log.ends().min > self.log_start()
     }
 
-    /// Whether this node leads and may answer for the group.
+    /// Whether this node is the leader and may serve requests for the group.
     pub fn is_ready(&self) -> bool {
         self.views.borrow().is_ready()
     }
@@ -130,22 +134,23 @@ impl Group {
             .any(|peer| peer.id == node && !peer.health.as_ref().is_some_and(PeerHealth::is_available))
     }
 
-    /// The term in which this node leads and may answer for the group, if it may.
+    /// The current term, if this node is the leader and may serve requests.
     pub fn serving_term(&self) -> Option<u64> {
         self.views.borrow().serving_term()
     }
 
-    /// The newest offset that a consumer stored at this leader and that is not in the tables yet.
+    /// The latest offset that a consumer stored at this leader, if it has not been applied yet.
     pub fn pending_offset(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         self.offsets.get(self.serving_term()?, group, topic, queue_id)
     }
 
-    /// Whether sends are refused for lack of space: on this node's disk or, if it leads, on too many followers' disks.
+    /// Whether sends are rejected for lack of space, either on this node's disk or, on the leader, on too
+    /// many followers' disks.
     pub fn is_disk_full(&self) -> bool {
         self.is_own_disk_full() || self.reserve.is_reached_by_quorum.load(Ordering::Relaxed)
     }
 
-    /// Which waiting messages may be delivered or moved forward now.
+    /// Which pending messages may be delivered or moved forward now.
     pub(crate) fn release_limits(&self) -> ReleaseLimits {
         let is_full = self.is_disk_full();
         if is_full && is_active("no-disk-reserve") {
@@ -155,13 +160,13 @@ impl Group {
         self.reserve.limits(self.log.ends().min, self.log.segment_bytes(), is_full)
     }
 
-    /// The size at which a batch of such messages is closed. It shrinks with the room in the last segment.
+    /// The size limit for a batch of released messages. It shrinks as the last segment fills up.
     pub(crate) fn release_batch_bytes(&self) -> usize {
         let room = self.log.remaining_capacity().map_or(usize::MAX, |left| left as usize / 4);
         RELEASE_BATCH_BYTES.min(self.raft.entry_bytes_max() / 2).min(room)
     }
 
-    /// Whether a batch of such messages fits into one entry together with its effect.
+    /// Whether a batch of released messages fits into one entry together with its effect.
     pub(crate) fn fits_entry(&self, unit_bytes: usize) -> bool {
         unit_bytes + RELEASE_EFFECT_BYTES <= self.raft.entry_bytes_max()
     }
@@ -175,13 +180,13 @@ impl Group {
             || self.index.is_backlog_full()
     }
 
-    /// When the first message that the log still holds was stored; `None` if it holds none, or that cannot be read.
+    /// The store time of the first message in the log. `None` if there is none or it cannot be read.
     pub fn earliest_store_time(&self) -> Option<i64> {
-        // Blank entries and commands may come first; so many of them that it takes long to look are not an answer either.
+        // Blank entries and commands may come first. Give up if there are too many to scan quickly.
         self.log.first_stored_ms(EARLIEST_ENTRIES_MAX).ok().flatten().map(|ms| ms as i64)
     }
 
-    /// Where the last applied entry ends.
+    /// The commitlog offset at which the last applied entry ends.
     pub fn applied_end(&self) -> CommitlogOffset {
         let applied = self.views.borrow().applied_index;
         match self.log.position(applied) {
@@ -190,52 +195,52 @@ impl Group {
         }
     }
 
-    /// What of consume queues and key index waits in memory for a file.
+    /// The consume queue and key index data that has not been written to disk yet.
     pub fn backlog(&self) -> Backlog {
         let (queues, index) = (self.queues.backlog(), self.index.backlog());
         Backlog { bytes: queues.bytes + index.bytes, error: queues.error.or(index.error) }
     }
 
-    /// Whether the tables have room for what `change` would add to them; counts it in if so.
+    /// Reserves space in the tables for what `change` would add.
     ///
     /// # Errors
-    /// `Refused`, with both numbers.
+    /// Returns `Refused` if the tables would exceed their size limit.
     pub fn reserve_space(&self, change: &Change) -> Result<(), SubmitError> {
         let wanted = self.tables().growth(change);
         self.reserve_bytes(wanted)
     }
 
-    /// Whether the tables have room for an offset of a queue that they have none of; counts it in if so.
+    /// Reserves space in the tables for a consumer offset, if it is the first for its queue.
     ///
     /// # Errors
-    /// `Refused`, with both numbers.
+    /// Returns `Refused` if the tables would exceed their size limit.
     pub fn reserve_space_for_offset(&self, row: &OffsetRow) -> Result<(), SubmitError> {
         let wanted = self.tables().offset_growth(row);
         self.reserve_bytes(wanted)
     }
 
-    /// Whether the tables have room for what a pop hands out; counts it in if so.
+    /// Reserves space in the tables for the messages that a pop hands out.
     ///
     /// # Errors
-    /// `Refused`, with both numbers.
+    /// Returns `Refused` if the tables would exceed their size limit.
     pub fn reserve_space_for_pop(&self, pop: &Pop) -> Result<(), SubmitError> {
         let wanted = self.tables().pop_growth(pop);
         self.reserve_bytes(wanted)
     }
 
-    /// Whether the tables have room for what a group filters by; counts it in if so.
+    /// Reserves space in the tables for a group's filters.
     ///
     /// # Errors
-    /// `Refused`, with both numbers.
+    /// Returns `Refused` if the tables would exceed their size limit.
     pub fn reserve_space_for_filters(&self, effect: &SetFilters) -> Result<(), SubmitError> {
         let wanted = self.tables().filter_growth(effect);
         self.reserve_bytes(wanted)
     }
 
-    /// Whether the tables have room for a user; counts it in if so.
+    /// Reserves space in the tables for a user.
     ///
     /// # Errors
-    /// `Refused`, with both numbers.
+    /// Returns `Refused` if the tables would exceed their size limit.
     pub fn reserve_space_for_user(&self, effect: &SetUser) -> Result<(), SubmitError> {
         let wanted = self.tables().user_growth(effect);
         self.reserve_bytes(wanted)
@@ -243,7 +248,7 @@ impl Group {
 
     fn reserve_bytes(&self, wanted: u64) -> Result<(), SubmitError> {
         let mut budget = self.budget.lock().unwrap_or_else(PoisonError::into_inner);
-        // Measured on a copy: who applies entries must not wait for it.
+        // Measure a copy, so that applying entries does not have to wait.
         let measure = || {
             let tables = self.tables().clone();
             tables.bytes()
@@ -256,10 +261,10 @@ impl Group {
         })
     }
 
-    /// Gets a change of the tables committed, here or at the leader.
+    /// Commits a change to the tables, locally or through the leader.
     ///
     /// # Errors
-    /// As [`SubmitError`] says.
+    /// See [`SubmitError`].
     pub async fn submit(&self, change: Change) -> Result<Outcome, SubmitError> {
         let _guard = self.lock_if_deleting(std::slice::from_ref(&change)).await;
         if self.is_ready() {
@@ -268,18 +273,18 @@ impl Group {
         submit::submit(&self.raft, change, SUBMIT_TIMEOUT).await
     }
 
-    /// To delete a topic or a group all tables are looked through. One log entry takes in one deletion, so that other entries are
-    /// applied in between.
+    /// Serializes deletions. Deleting a topic or group scans all tables, so each log entry gets at most one
+    /// deletion and other entries can be applied in between.
     async fn lock_if_deleting(&self, changes: &[Change]) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         let deletes =
             |change: &Change| matches!(change, Change::DeleteTopic { .. } | Change::DeleteGroup { .. });
         if changes.iter().any(deletes) { Some(self.deletion.lock().await) } else { None }
     }
 
-    /// Gets changes that a client wants committed, all of them or none if the ticket has a number.
+    /// Commits a client's changes. They are atomic if the ticket has a sequence number.
     ///
     /// # Errors
-    /// As [`SubmitError`] says.
+    /// See [`SubmitError`].
     pub async fn submit_with(&self, ticket: Ticket, changes: Vec<Change>) -> Result<(), SubmitError> {
         let _guard = if ticket.sequence.is_some() { self.lock_if_deleting(&changes).await } else { None };
         if ticket.sequence.is_none() {
@@ -292,15 +297,15 @@ impl Group {
         submit::submit_with(&self.raft, ticket, &changes, SUBMIT_TIMEOUT).await.map(drop)
     }
 
-    /// Whether the log may have numbers by which a node finds what it took from its clients.
+    /// Whether the group's feature level allows sequence numbers in the log.
     pub fn supports_sequences(&self) -> bool {
         self.views.borrow().group_feature_level >= NUMBERED_SINCE
     }
 
-    /// Hands the lead to `target`. Sends that come meanwhile wait and then go to the new leader.
+    /// Transfers leadership to `target`. Sends that arrive in the meantime wait for the new leader.
     ///
     /// # Errors
-    /// As [`ChangeError`] says.
+    /// See [`ChangeError`].
     pub async fn transfer_leadership(&self, target: NodeId, timeout: Duration) -> Result<(), ChangeError> {
         let (from, to) = (node_name(self.node_id()), node_name(target));
         info!(group = self.name(), from, to, "handing the lead over");

@@ -1,4 +1,4 @@
-//! Who answers what only the leader may answer: this node, another one, or nobody now.
+//! Locates the leader that serves leader-only requests.
 
 use std::time::Duration;
 
@@ -6,29 +6,29 @@ use raft::{NodeId, Role};
 
 use crate::node::group::Group;
 
-/// How long a node without a leader looks for one before it says so: a planned handover takes a few
-/// milliseconds, and a client's retry costs more than this.
+/// How long a request waits for a leader. A planned transfer takes a few milliseconds, and a client's retry
+/// would cost more than this wait.
 pub const LEADER_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// Another node that leads.
+/// A remote leader and its term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leader {
     pub node: NodeId,
     pub term: u64,
 }
 
-/// Who answers.
+/// Where the leader is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderLocation {
-    /// This node: it leads and is ready.
+    /// This node is the leader and is ready to serve.
     Local,
-    /// Another node leads.
+    /// Another node is the leader.
     Remote(Leader),
     /// No leader is known.
     Unknown,
 }
 
-/// Who answers now; waits up to `timeout` for a leader where there is none.
+/// Locates the leader, waiting up to `timeout` if there is none.
 pub async fn locate_leader(group: &Group, timeout: Duration) -> LeaderLocation {
     let mut views = group.raft.views();
     let has_leader =
@@ -40,12 +40,12 @@ pub async fn locate_leader(group: &Group, timeout: Duration) -> LeaderLocation {
             let remote = |node| LeaderLocation::Remote(Leader { node, term: view.term });
             view.leader.map_or(LeaderLocation::Unknown, remote)
         }
-        // No leader in time, or the node is stopped.
+        // Timed out, or the node is shutting down.
         Ok(Err(_)) | Err(_) => LeaderLocation::Unknown,
     }
 }
 
-/// Raft's role in lower case.
+/// The lowercase name of a Raft role.
 pub fn role_name(role: Role) -> &'static str {
     match role {
         Role::Leader => "leader",

@@ -1,13 +1,13 @@
-//! Hours, days and times as the machine's time zone has them: `deleteWhen`, the figures of today and yesterday, events.
+//! Local time in the machine's time zone, used for `deleteWhen`, daily statistics and event timestamps.
 
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 
-/// Finds the machine's time zone (`TZ`, `/etc/localtime`).
+/// Checks that the machine's time zone (`TZ` or `/etc/localtime`) can be loaded.
 ///
 /// # Errors
-/// If there is none of that name: all times are in UTC then.
+/// Returns an error if it cannot, in which case all times are in UTC.
 pub fn time_zone() -> Result<(), jiff::Error> {
     TimeZone::try_system().map(drop)
 }
@@ -21,12 +21,12 @@ pub fn date(wall_ms: u64) -> Date {
     zoned(wall_ms, TimeZone::system()).date()
 }
 
-/// The time with its distance from UTC: `2026-11-30T23:41:05.123+08:00`.
+/// Formats a time with its UTC offset, as in `2026-11-30T23:41:05.123+08:00`.
 pub fn formatted(wall_ms: u64) -> String {
     zoned(wall_ms, TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S%.3f%:z").to_string()
 }
 
-/// A clock beyond the year 9999 stands at its end.
+/// Times beyond the year 9999 are clamped.
 fn zoned(wall_ms: u64, zone: TimeZone) -> Zoned {
     let time = i64::try_from(wall_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     time.unwrap_or(Timestamp::MAX).to_zoned(zone)

@@ -1,4 +1,4 @@
-//! This process: what it was told at its start, who is connected to it, and the group that it is a member of.
+//! The state of one broker process: its configuration, its clients, and its replica of the group.
 
 pub mod clients;
 pub mod confirm;
@@ -48,50 +48,50 @@ use crate::state::lock_clock::LockClock;
 use crate::stats::Stats;
 use crate::stats::rpc_times::RpcTimes;
 
-/// One process: everything that requests are answered from.
+/// One broker process. Every handler receives a reference to it.
 pub struct Node {
-    /// The Raft group that it is a member of, with its log and all that is built from it.
+    /// This node's replica of the broker group.
     pub group: Group,
-    /// What the operator set at the start: what cannot change while the node runs is read from here.
+    /// The configuration at startup. Use it only for properties that cannot change at runtime.
     pub config: BrokerConfig,
-    /// What is in force now; see [`Node::live`].
+    /// The current configuration; see [`Node::live`].
     pub(crate) live: Arc<LiveConfig>,
-    /// Asks name servers.
+    /// The client for calls to name servers.
     pub client: Arc<Client>,
-    /// Disk, clock, network, randomness.
+    /// Access to the disk, clock, network and randomness.
     pub platform: Platform,
-    /// Counters.
+    /// Message and request counters.
     pub stats: Stats,
-    /// How long clients' requests take.
+    /// Latency histograms for client requests.
     pub(crate) rpc_times: Arc<RpcTimes>,
-    /// What happened to this node.
+    /// The event log.
     pub(crate) events: Events,
-    /// Keeps the name servers informed.
+    /// Triggers and tracks registrations with the name servers.
     pub registrar: Registrar,
-    /// Makes unique keys for messages that come without.
+    /// Generates unique keys for messages that have none.
     pub unique_keys: UniqueKeys,
-    /// For choices that need not be the same twice.
+    /// For random choices, such as picking a queue.
     pub rng: Mutex<StdRng>,
-    /// Wall time of the start, milliseconds.
+    /// Wall-clock time at which the process started.
     pub started_ms: u64,
-    /// Bytes of memory of this machine: decides what counts as "in memory".
+    /// The machine's physical memory, used to estimate which messages are still in the page cache.
     pub memory_bytes: u64,
-    /// By how many milliseconds the wall clock has jumped; 0 while it is believed.
+    /// How far the wall clock has jumped, or 0 while it is trusted.
     pub(crate) clock_jumped_ms: AtomicI64,
-    /// Turns of pulls that may have to wait for a disk.
+    /// The reader pool for pulls of cold data.
     pub readers: ReaderPool,
-    /// Turns of all other requests that may have to.
+    /// The reader pool for all other cold reads.
     pub lookups: ReaderPool,
     /// What single features keep.
     pub(crate) own: Own,
-    /// SQL92 filters that were compiled.
+    /// Cache of compiled SQL92 filters.
     pub(crate) expressions: Cache,
     pub(crate) clients: Mutex<Clients>,
     pub(crate) connections: Mutex<BTreeMap<ConnectionId, Arc<Connection>>>,
 }
 
 impl Node {
-    /// By how many bytes a second the log grows, if sends keep this node busy (`busyBytesPerCore`).
+    /// The log's write rate in bytes per second, if it exceeds the `busyBytesPerCore` threshold.
     pub fn busy_rate(&self) -> Option<std::num::NonZero<u64>> {
         self.own::<write_rate::WriteRate>().if_busy(self.live().storage.busy_bytes_per_core)
     }
@@ -101,22 +101,22 @@ impl Node {
         self.own.get()
     }
 
-    /// The client registry. Never held over an await.
+    /// Locks the client registry. Never hold the guard across an await.
     pub fn clients(&self) -> MutexGuard<'_, Clients> {
         self.clients.lock().expect("nothing panics while it holds this lock")
     }
 
-    /// The configuration in force now: for what may be set while the node runs.
+    /// The current configuration, including changes made at runtime.
     pub fn live(&self) -> arc_swap::Guard<Arc<BrokerConfig>> {
         self.live.current()
     }
 
-    /// Wall time in milliseconds.
+    /// Wall-clock time in milliseconds.
     pub fn now_ms(&self) -> u64 {
         self.platform.clock.wall_ms()
     }
 
-    /// What time it is for queue locks, in milliseconds.
+    /// The time by which queue locks expire, in milliseconds.
     pub fn lock_ms(&self) -> u64 {
         self.own::<Arc<LockClock>>().now_ms()
     }
@@ -126,7 +126,7 @@ impl Node {
         self.platform.clock.monotonic()
     }
 
-    /// Where clients reach a node of the group, as far as this node knows.
+    /// The client-facing address of a node in the group, if known.
     pub fn remoting_addr_of(&self, id: NodeId) -> Option<String> {
         if id == self.group.node_id() {
             return Some(self.config.network.advertised_addr());
@@ -135,27 +135,28 @@ impl Node {
         Some(about.remoting)
     }
 
-    /// Whether topic routes show `groupAddress` instead of the nodes, at every name server that has answered.
+    /// Whether every name server that has responded advertises `groupAddress` instead of the individual
+    /// nodes.
     pub fn is_behind_group_address(&self) -> bool {
         self.live().network.group_address.is_some() && self.registrar.ignoring_address().is_empty()
     }
 
-    /// Whether consumers are sent to followers, which they can only find if routes show the nodes.
+    /// Whether consumers are redirected to followers. That requires routes that list the individual nodes.
     pub fn pulls_from_followers(&self) -> bool {
         self.config.failover.pull_from_followers && !self.is_behind_group_address()
     }
 
-    /// Requests that read what may not be in memory, or wait for their turn.
+    /// The number of cold reads that are running or queued.
     pub fn cold_reads(&self) -> usize {
         self.readers.pending() + self.lookups.pending()
     }
 
-    /// How many clients are connected to this node.
+    /// The number of open client connections.
     pub fn connection_count(&self) -> usize {
         self.lock_connections().len()
     }
 
-    /// The connection of that number, while it is open.
+    /// Looks up an open connection.
     pub fn connection(&self, id: ConnectionId) -> Option<Arc<Connection>> {
         self.lock_connections().get(&id).map(Arc::clone)
     }

@@ -1,12 +1,12 @@
-//! Consumer offsets on their way into the log.
+//! Batches consumer offsets before they are proposed.
 //!
-//! Clients store offsets often and mostly without waiting. They are gathered here, the newest one a queue, and
-//! proposed together: at once when somebody waits for the answer, otherwise about every 100 ms. Whoever asks for one
-//! that is on its way waits until it is applied, so that a consumer reads back what it wrote, and nobody is told of an
-//! offset that may still come to nothing.
+//! Clients store offsets frequently, and usually one-way. The buffer keeps the latest offset per queue and
+//! proposes them together: immediately if a client is waiting for a response, and otherwise about every 100
+//! ms. A query for a buffered offset waits until it has been applied. That way a consumer reads its own
+//! writes, and never sees an offset that could still be lost.
 //!
-//! An offset is taken in by the leader of a term and proposed in that term or not at all: afterwards consumers may
-//! have stored newer ones at another leader.
+//! An offset is proposed in the term that accepted it or not at all, because consumers may since have stored
+//! newer ones at another leader.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -19,24 +19,24 @@ use tracing::debug;
 use crate::node::submit::SubmitError;
 use crate::state::{Change, OffsetRow, Outcome};
 
-/// How long one-way offsets are gathered.
+/// How long one-way offsets are buffered.
 pub const BATCH_DELAY: Duration = Duration::from_millis(100);
 
 type Key = (String, String, i32);
 type Waiter = oneshot::Sender<StoreOutcome>;
 
-/// What came of an offset that somebody waits for.
+/// The outcome of storing an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreOutcome {
-    /// It is committed and applied.
+    /// The offset is committed and applied.
     Applied,
-    /// It certainly is not and will not be.
+    /// The offset was not stored and never will be.
     NotApplied,
-    /// Nobody knows.
+    /// The offset may or may not have been stored.
     Unknown,
 }
 
-/// Offsets taken in during one term.
+/// Offsets accepted during one term.
 #[derive(Default)]
 struct Batch {
     term: u64,
@@ -45,8 +45,8 @@ struct Batch {
 }
 
 impl Batch {
-    /// Makes it one of `term`: what was taken in before is dropped, and whoever waits for it is told. False if it is of a
-    /// later term.
+    /// Moves the batch to `term`, dropping any offsets from an earlier term and notifying their waiters.
+    /// Returns false if the batch belongs to a later term.
     fn advance_to(&mut self, term: u64) -> bool {
         if self.term < term {
             notify_all(std::mem::take(&mut self.waiters), StoreOutcome::NotApplied);
@@ -64,11 +64,11 @@ impl Batch {
 #[derive(Default)]
 struct State {
     pending: Batch,
-    /// Proposed and not applied yet.
+    /// Proposed, but not yet applied.
     proposed: Batch,
 }
 
-/// Offsets that are not in the tables yet. Clones share them.
+/// Consumer offsets that have not been applied yet. Clones share the same buffer.
 #[derive(Clone, Default)]
 pub struct OffsetBuffer {
     state: Arc<Mutex<State>>,
@@ -77,12 +77,12 @@ pub struct OffsetBuffer {
 }
 
 impl OffsetBuffer {
-    /// Takes in an offset nobody waits for, while this node leads `term`.
+    /// Buffers an offset that this node accepted as the leader of `term`.
     pub fn store(&self, term: u64, row: OffsetRow) {
         self.insert(term, row, None);
     }
 
-    /// Takes in an offset, and tells what came of it.
+    /// Buffers an offset, flushes immediately, and returns a receiver for the outcome.
     pub fn store_and_wait(&self, term: u64, row: OffsetRow) -> oneshot::Receiver<StoreOutcome> {
         let (sender, receiver) = oneshot::channel();
         self.insert(term, row, Some(sender));
@@ -102,7 +102,7 @@ impl OffsetBuffer {
         self.non_empty.notify_one();
     }
 
-    /// The newest offset taken in for a queue in `term` that is not in the tables yet.
+    /// The latest offset accepted for a queue in `term`, if it has not been applied yet.
     pub fn get(&self, term: u64, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         let state = self.lock();
         if state.pending.rows.is_empty() && state.proposed.rows.is_empty() {
@@ -112,8 +112,8 @@ impl OffsetBuffer {
         state.pending.get(term, &key).or_else(|| state.proposed.get(term, &key))
     }
 
-    /// Tells what comes of an offset taken in for a queue in `term` that is not in the tables yet, and hurries it;
-    /// `None` if there is none.
+    /// If a queue has an unapplied offset from `term`, flushes it immediately and returns a receiver for the
+    /// outcome.
     pub fn wait_for_pending(
         &self,
         term: u64,
@@ -139,7 +139,7 @@ impl OffsetBuffer {
         Some(receiver)
     }
 
-    /// Forgets what was taken in for these queues: an operator has set them anew.
+    /// Drops the buffered offsets of queues that an operator has reset.
     pub fn forget(&self, rows: &[OffsetRow]) {
         let mut state = self.lock();
         for row in rows {
@@ -147,9 +147,10 @@ impl OffsetBuffer {
         }
     }
 
-    /// Proposes what is gathered, batch after batch, until the task is dropped. `submit` gets a change
-    /// committed in a term; a batch that it certainly refused is lost to the clients that did not wait, as on any
-    /// broker that dies before its next flush: their messages come again.
+    /// Proposes batches until the task is dropped. `submit` commits a change in the given term.
+    ///
+    /// If a batch is rejected, its one-way offsets are lost and the messages are redelivered, as on any
+    /// broker that crashes before its next flush.
     pub async fn run<F, S>(self, now_ms: impl Fn() -> u64, submit: S)
     where
         S: Fn(u64, Change) -> F,
@@ -199,7 +200,7 @@ impl OffsetBuffer {
                 queue_offset: *queue_offset,
             })
             .collect();
-        // The log does not depend on a hash map's order.
+        // Sort, so that the log's contents do not depend on hash order.
         batch.sort_by(|a, b| (&a.group, &a.topic, a.queue_id).cmp(&(&b.group, &b.topic, b.queue_id)));
         state.proposed = Batch { term, rows, waiters };
         Some((term, batch))
@@ -212,7 +213,7 @@ impl OffsetBuffer {
 
 fn notify_all(waiters: Vec<Waiter>, outcome: StoreOutcome) {
     for waiter in waiters {
-        // A client that hung up does not wait any more.
+        // The client may have disconnected.
         let _ = waiter.send(outcome);
     }
 }
@@ -247,7 +248,7 @@ mod tests {
         task.abort();
     }
 
-    /// A reader that is told of an offset before it is committed sees it vanish when the lead changes hands.
+    /// Otherwise a reader could see an uncommitted offset that vanishes after a leader change.
     #[tokio::test]
     async fn a_reader_of_a_pending_offset_waits_until_it_is_applied() {
         let buffer = OffsetBuffer::default();
@@ -291,7 +292,7 @@ mod tests {
         task.abort();
     }
 
-    /// S10: an offset of an earlier term never comes behind a newer one that another leader acknowledged.
+    /// An offset from an earlier term must never overwrite a newer one that another leader acknowledged.
     #[tokio::test]
     async fn offsets_from_an_earlier_term_are_neither_read_nor_proposed() {
         let buffer = OffsetBuffer::default();

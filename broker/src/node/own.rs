@@ -1,4 +1,5 @@
-//! What single features keep on a node. This folder knows none of their types: each feature finds its own by type.
+//! What single features keep on a node. This folder knows none of their types: each feature finds its own by
+//! type.
 
 use std::any::{Any, TypeId};
 

@@ -1,4 +1,5 @@
-//! What our nodes ask each other besides Raft: forward a client's request, take a change to the leader.
+//! The calls that brokers make to each other outside of Raft, such as forwarding a request or proposing a
+//! change.
 
 use std::net::SocketAddr;
 
@@ -13,27 +14,27 @@ use crate::state::{Change, ChangeId, Outcome};
 /// A call from one node's broker to another's.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub enum PeerRequest {
-    /// A client's request that only the leader may answer.
+    /// A forwarded client request.
     Forward {
         /// The client's address as the forwarding node sees it.
         client: SocketAddr,
         /// The whole request frame.
         frame: Vec<u8>,
     },
-    /// A change to propose, on behalf of the calling node.
+    /// A change to propose on behalf of the calling node.
     Propose(Change),
-    /// Whether the called node leads, as a majority confirms after the call.
+    /// Asks the called node to confirm its leadership with a quorum.
     ConfirmLeader,
-    /// The bytes of a stretch of the log, as a build of November 2026 asks for them; nobody else does.
+    /// Requests a byte range of the log. Only builds from November 2026 send this.
     LogRange(LogRange),
-    /// What is intact of some entries of the log, for the calling node's own are damaged.
+    /// Requests log entries that are damaged on the calling node.
     Entries {
-        /// Log index of the first one.
+        /// The log index of the first entry.
         first_index: u64,
-        /// Behind the last one.
+        /// One past the log index of the last entry.
         next_index: u64,
     },
-    /// A client's request for the leader of one term only: when that term is over, nothing comes of it.
+    /// A forwarded client request that may only take effect in `term`.
     ForwardInTerm {
         term: u64,
         /// The client's address as the forwarding node sees it.
@@ -41,7 +42,7 @@ pub enum PeerRequest {
         /// The whole request frame.
         frame: Vec<u8>,
     },
-    /// The same of one that asks for a change, which the calling node finds in the log by its number.
+    /// Like `ForwardInTerm`, for a change that the calling node can find in the log by its sequence number.
     ForwardSequenced {
         term: u64,
         sequence: ChangeId,
@@ -50,9 +51,10 @@ pub enum PeerRequest {
         /// The whole request frame.
         frame: Vec<u8>,
     },
-    /// What the called node says of itself, see [`PeerResponse::Status`]. Builds of December 2026 do not know it.
+    /// Requests a [`PeerResponse::Status`]. Builds from December 2026 do not support this.
     Status,
-    /// The called node has the group's second name for some seconds, and registers it with this version.
+    /// Leases the group's second name to the called node for a few seconds, to be registered with this
+    /// version.
     TakeSecondName { version: i64 },
     /// Asks the leader to advance the log start. From feature level 9.
     DeleteSegments(DeletionRequest),
@@ -70,14 +72,14 @@ pub struct DeletionRequest {
     pub cause: DeletionCause,
 }
 
-/// Why a node wants segments deleted.
+/// The reason a node wants segments deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeletionCause {
     /// They have expired.
     Age,
     /// An operator wants the expired ones deleted now.
     Operator,
-    /// Its disk is nearly full: their age does not matter.
+    /// The node's disk is nearly full, so their age does not matter.
     DiskPressure,
 }
 
@@ -96,32 +98,32 @@ impl Record for PeerRequest {
     const BYTES_MAX: usize = 32 << 20;
 }
 
-/// The answer to a [`PeerRequest`].
+/// The response to a [`PeerRequest`].
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub enum PeerResponse {
     /// The reply frame to a forwarded request.
     Frame(Vec<u8>),
-    /// A forwarded one-way request has been taken in.
+    /// A one-way request was accepted.
     Accepted,
-    /// What came of a proposed change.
+    /// The outcome of a proposed change.
     Outcome(Outcome),
-    /// The called node does not lead either; nothing was proposed.
+    /// The called node is not the leader. Nothing was proposed.
     NotLeader,
-    /// The called node leads; the JSON of `GET /leader`.
+    /// The called node is the leader. Holds the JSON body of `GET /leader`.
     Confirmed(String),
-    /// Whether it happened is unknown, or it failed; the text says why.
+    /// The call failed, or its outcome is unknown.
     Failed(String),
-    /// The bytes of a stretch of the log, as builds of November 2026 asked for; nobody asks any more.
+    /// A byte range of the log. No longer sent, but kept so that the later variants keep their numbers.
     LogRange(Vec<u8>),
-    /// The called node leads and refuses the change, in these words; nothing was proposed. A build that does not know this
-    /// answer takes the outcome for unknown, as it took every refusal before.
+    /// The leader rejected the change, and nothing was proposed. Builds that predate this variant treat it as
+    /// an unknown outcome.
     Refused(String),
-    /// Stored entries of the log, as many as there are intact.
+    /// The requested log entries, as far as they are intact.
     Entries(Vec<Bytes>),
     Status {
-        /// How long it has run, in milliseconds, by its monotonic clock as the machine has it.
+        /// The node's uptime by its uncorrected monotonic clock.
         uptime_ms: u64,
-        /// Where its log begins. Only builds below feature level 9 read it.
+        /// The start of its log. Only builds below feature level 9 read this.
         log_min: u64,
     },
     /// The response to [`PeerRequest::DeleteSegments`].
@@ -139,21 +141,21 @@ impl Record for PeerResponse {
 }
 
 impl PeerResponse {
-    /// For the node that called. A reply that is too large for it is one that nobody got.
+    /// Encodes the response. One that is too large is replaced by `Failed`.
     pub fn to_bytes(&self) -> Bytes {
         let encoded = codec::encode(self).or_else(|error| codec::encode(&Self::Failed(error.to_string())));
         Bytes::from(encoded.expect("an error of the codec is a short text"))
     }
 }
 
-/// What a node tells its peers about itself when they connect.
+/// The details that a node sends to its peers in the handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerInfo {
-    /// `n0` and so on.
+    /// The node's name, such as `n0`.
     pub name: String,
-    /// Where clients reach it.
+    /// Its client-facing address.
     pub remoting: String,
-    /// Where its HTTP views are.
+    /// The address of its HTTP API.
     pub http: String,
 }
 
@@ -164,7 +166,7 @@ impl Record for PeerInfo {
 }
 
 impl PeerInfo {
-    /// For the handshake. Addresses that are longer than one can be told without are left out.
+    /// Encodes this for the handshake. The result is empty if the addresses exceed the size limit.
     pub fn to_bytes(&self) -> Bytes {
         Bytes::from(codec::encode(self).unwrap_or_default())
     }
@@ -182,7 +184,8 @@ mod tests {
         body
     }
 
-    /// Bytes from words: `'text` is a string with its length, `#7` a `u64`, `v7` a `u32` or a variant, and the rest is hexadecimal.
+    /// Bytes from words: `'text` is a string with its length, `#7` a `u64`, `v7` a `u32` or a variant, and
+    /// the rest is hexadecimal.
     fn bytes(words: &str) -> Vec<u8> {
         let word = |word: &str| match word.split_at(1) {
             ("'", text) => [&(text.len() as u64).to_be_bytes(), text.as_bytes()].concat(),

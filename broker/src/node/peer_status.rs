@@ -1,4 +1,5 @@
-//! Compares the clocks of the other nodes with this one's, to detect that its monotonic clock has stalled.
+//! Peer status: compares the uptime that other nodes report with this node's, to detect that its monotonic
+//! clock has stalled.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -6,22 +7,22 @@ use std::time::Duration;
 
 use raft::NodeId;
 
-/// Clocks that moved on by less than this against this node's monotonic one have drifted, or were corrected.
+/// Smaller differences are treated as drift or clock corrections.
 const STALL_MS_MIN: i64 = 1_000;
-/// Two clocks that moved on by amounts closer than this saw the same.
+/// Two clocks agree if their measurements differ by no more than this.
 const TOLERANCE_MS: u64 = 500;
 
 #[derive(Debug, Default)]
 struct State {
-    /// How far the clocks of [`PeerStatus::compare_clocks`] are ahead of this node's monotonic one.
+    /// The latest offsets passed to [`PeerStatus::compare_clocks`].
     ahead_ms: BTreeMap<NodeId, i64>,
-    /// For how long that clock has stood still in all.
+    /// The total time for which this node's monotonic clock has stalled.
     stalled: Duration,
-    /// Those that do not understand the question, and when they are asked again.
+    /// When to query each peer again that did not understand the last query.
     not_before: BTreeMap<NodeId, Duration>,
 }
 
-/// What is known of the others.
+/// The clock readings of the other nodes.
 #[derive(Debug, Default)]
 pub struct PeerStatus(Mutex<State>);
 
@@ -30,7 +31,7 @@ impl PeerStatus {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether `node` is asked now.
+    /// Whether `node` may be queried now.
     pub fn may_query(&self, node: NodeId, now: Duration) -> bool {
         self.lock().not_before.get(&node).is_none_or(|time| *time <= now)
     }
@@ -39,14 +40,18 @@ impl PeerStatus {
         self.lock().not_before.insert(node, time);
     }
 
-    /// What this node's monotonic clock would say had it never been corrected: only such clocks can be compared.
+    /// This node's monotonic time without the corrections for stalls. Only uncorrected clocks can be
+    /// compared.
     pub fn uncorrected(&self, now: Duration) -> Duration {
         now.saturating_sub(self.lock().stalled)
     }
 
-    /// Takes in how far the monotonic clocks of the others, and this node's wall clock, are ahead of its own monotonic one, in
-    /// milliseconds and uncorrected; those not asked in time are left out. Returns for how long that one stood still since
-    /// they were told last, if as many clocks as make a majority of `members` have seen it: a wall clock alone may have been set.
+    /// Records how far the reference clocks are ahead of this node's uncorrected monotonic clock. They are
+    /// the peers' monotonic clocks and this node's wall clock; peers that did not respond in time are
+    /// omitted.
+    ///
+    /// Returns how long the monotonic clock has stalled since the previous call, if a majority of `members`
+    /// clocks agree. The wall clock alone is not enough, because it may have been set.
     pub fn compare_clocks(&self, ahead_ms: &BTreeMap<NodeId, i64>, members: usize) -> Option<Duration> {
         let mut state = self.lock();
         let previous = std::mem::take(&mut state.ahead_ms);

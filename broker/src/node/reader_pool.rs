@@ -1,7 +1,7 @@
-//! Reads that may have to wait for a disk: so many at once, however many consumers want old messages.
+//! A bounded pool for reads that may block on the disk.
 //!
-//! A consumer that reads what was stored long ago must not hold up connections, sends, or consumers of what is new. So the
-//! threads of the runtime read only what is in memory for sure, and everything else has its turn here, in order.
+//! A consumer of old messages must not delay connections, sends or consumers of new messages. The runtime's
+//! threads therefore only read data that is known to be in memory, and all other reads queue here in order.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use platform::Tasks;
 use tokio::sync::{Semaphore, oneshot};
 
-/// Reads at once. More would not make one disk faster, and take the processors from who sends.
+/// Number of concurrent reads. More would not make a single disk faster, and would take CPU time from sends.
 const CONCURRENCY: usize = 2;
-/// Reads that may wait for their turn.
+/// Maximum number of reads that are running or queued.
 const PENDING_MAX: usize = 100_000;
 
-/// The turns. Clones share them.
+/// A pool of blocking readers. Clones share the same pool.
 #[derive(Clone)]
 pub struct ReaderPool {
     permits: Arc<Semaphore>,
@@ -24,7 +24,7 @@ pub struct ReaderPool {
 }
 
 impl ReaderPool {
-    /// Turns of which each is taken by one of `tasks`.
+    /// Creates a pool that runs its reads on `tasks`.
     pub fn new(tasks: &Tasks) -> Self {
         Self::with_limits(tasks, CONCURRENCY, PENDING_MAX)
     }
@@ -34,12 +34,12 @@ impl ReaderPool {
         Self { permits, pending: Arc::default(), pending_max, tasks }
     }
 
-    /// How many reads are under way or wait for their turn.
+    /// The number of reads that are running or queued.
     pub fn pending(&self) -> usize {
         self.pending.load(Ordering::Relaxed)
     }
 
-    /// A place in the queue; `None` if too many wait.
+    /// Reserves a slot in the queue, or returns `None` if it is full.
     pub fn reserve(&self) -> Option<ReadSlot> {
         let guard = PendingGuard(Arc::clone(&self.pending));
         let slot = ReadSlot { permits: Arc::clone(&self.permits), guard, tasks: self.tasks.clone() };
@@ -47,7 +47,7 @@ impl ReaderPool {
         (before < self.pending_max).then_some(slot)
     }
 
-    /// Reads when its turn has come, and returns what was read; `None` if too many wait.
+    /// Runs `read` on the pool and returns its result, or `None` if the queue is full.
     pub async fn run<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let (sender, outcome) = oneshot::channel();
         self.reserve()?.read(move || drop(sender.send(read())));
@@ -55,7 +55,7 @@ impl ReaderPool {
     }
 }
 
-/// A place in the queue of reads.
+/// A reserved slot in the queue.
 pub struct ReadSlot {
     permits: Arc<Semaphore>,
     guard: PendingGuard,
@@ -63,16 +63,16 @@ pub struct ReadSlot {
 }
 
 impl ReadSlot {
-    /// Does `read` when its turn has come, on a thread that may wait. To be called on the runtime.
+    /// Queues `read` to run on a blocking thread. Must be called from within the runtime.
     pub fn read(self, read: impl FnOnce() + Send + 'static) {
         let Self { permits, guard, tasks } = self;
         platform::spawn(async move {
             let Ok(permit) = permits.acquire_owned().await else { return };
             let read = move || {
-                let _held = (permit, guard); // to the end, whatever becomes of the read
+                let _held = (permit, guard); // released when the read ends, even by a panic
                 read();
             };
-            // Only the end of the runtime cuts it short.
+            // This only fails when the runtime shuts down.
             let read = move || {
                 read();
                 Ok(())
@@ -82,7 +82,7 @@ impl ReadSlot {
     }
 }
 
-/// One of those that wait.
+/// Decrements the pending count when dropped.
 struct PendingGuard(Arc<AtomicUsize>);
 
 impl Drop for PendingGuard {
@@ -108,7 +108,7 @@ mod tests {
         let first = sender.clone();
         readers.reserve().unwrap().read(move || {
             first.send(0).unwrap();
-            let _ = stuck.recv(); // returns when the test lets go
+            let _ = stuck.recv(); // blocks until the test releases it
         });
         for number in 1..3 {
             let sender = sender.clone();

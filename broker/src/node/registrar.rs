@@ -1,4 +1,4 @@
-//! Asks for registrations, and tells when name servers know.
+//! Triggers name server registrations and tracks their results. `housekeeping/registration.rs` performs them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
@@ -9,37 +9,37 @@ use tracing::debug;
 
 use crate::node::local_time;
 
-/// After this time without a registration a person is told.
+/// How long registration may fail before an alarm is raised.
 const ALARM_DELAY: Duration = Duration::from_secs(10);
-/// So many challenges are remembered: far more than there are name servers.
+/// Maximum number of challenges to remember, far more than there are name servers.
 const CHALLENGES_MAX: usize = 64;
 
-/// Asks for registrations and follows them.
+/// The state of this node's registrations.
 pub struct Registrar {
-    /// Counts up with every reason to register.
+    /// Incremented whenever a new registration is needed.
     pub requested: watch::Sender<u64>,
-    /// For each name server, the count that its last answered registration included; `u64::MAX` while it does
-    /// not answer, so that nobody waits for it.
+    /// For each name server, the value of `requested` that its last successful registration covered. It is
+    /// `u64::MAX` while the server is down, so that nothing waits for it.
     pub completed: Vec<watch::Sender<u64>>,
-    /// What name servers ask to be proved, by connection.
+    /// The authentication challenges from name servers, by connection.
     challenges: Mutex<HashMap<u64, String>>,
-    /// Name servers that do not know this node.
+    /// The name servers at which registration is failing.
     unregistered: Mutex<BTreeMap<String, Unregistered>>,
     /// Name servers that do not support `groupAddress`.
     ignoring_address: Mutex<BTreeSet<String>>,
 }
 
-/// Since when a name server does not know this node.
+/// A name server at which registration is failing.
 struct Unregistered {
-    /// Monotonic time.
+    /// Monotonic time of the first failure.
     since: Duration,
-    /// In milliseconds since 1970.
+    /// Wall-clock time of the first failure.
     since_ms: u64,
     reason: String,
 }
 
 impl Registrar {
-    /// For `name_servers` of them.
+    /// Creates a registrar for the given number of name servers.
     pub fn new(name_servers: usize) -> Self {
         Self {
             requested: watch::Sender::new(1),
@@ -50,21 +50,22 @@ impl Registrar {
         }
     }
 
-    /// What the name server at the other end of a connection asks to be proved.
+    /// The authentication challenge of the name server on `connection`.
     pub fn challenge_of(&self, connection: u64) -> Option<String> {
         self.challenges.lock().unwrap_or_else(PoisonError::into_inner).get(&connection).cloned()
     }
 
-    /// Remembers it.
+    /// Stores a name server's authentication challenge.
     pub fn set_challenge(&self, connection: u64, challenge: &str) {
         let mut challenges = self.challenges.lock().unwrap_or_else(PoisonError::into_inner);
         if challenges.len() > CHALLENGES_MAX {
-            challenges.clear(); // of connections long closed; what is still wanted is asked for again
+            challenges.clear(); // mostly from closed connections; the others will be requested again
         }
         challenges.insert(connection, challenge.to_owned());
     }
 
-    /// Notes whether a name server knows this node, or else why not. `now`: monotonic time and milliseconds since 1970.
+    /// Records the result of a registration. `now` is the monotonic time and the wall-clock time in
+    /// milliseconds.
     pub fn record_result(&self, addr: &str, failure: Option<String>, now: (Duration, u64)) {
         let mut all = self.unregistered.lock().unwrap_or_else(PoisonError::into_inner);
         match failure {
@@ -77,7 +78,8 @@ impl Registrar {
         }
     }
 
-    /// A sentence for each name server that has not known this node for longer than a restart of it takes.
+    /// Returns an alarm for each name server at which registration has failed for longer than a restart would
+    /// take.
     pub fn alarms(&self, now: Duration) -> Vec<String> {
         let all = self.unregistered.lock().unwrap_or_else(PoisonError::into_inner);
         let overdue = all.iter().filter(|(_, missing)| now.saturating_sub(missing.since) >= ALARM_DELAY);
@@ -103,7 +105,7 @@ impl Registrar {
         self.ignoring_address.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
     }
 
-    /// Registers everywhere now.
+    /// Triggers a registration with all name servers, and returns its number.
     pub fn trigger(&self) -> u64 {
         let mut count = 0;
         self.requested.send_modify(|requested| {
@@ -113,12 +115,12 @@ impl Registrar {
         count
     }
 
-    /// Registers everywhere now, and waits up to `timeout` until the name servers that answer know.
+    /// Triggers a registration, and waits up to `timeout` for the reachable name servers to accept it.
     pub async fn refresh(&self, timeout: Duration) {
         let count = self.trigger();
         let all_done = async {
             for completed in &self.completed {
-                // An error says that the task is gone: nothing to wait for.
+                // An error means that the registration task has stopped.
                 let _ = completed.subscribe().wait_for(|completed| *completed >= count).await;
             }
         };

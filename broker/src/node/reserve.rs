@@ -1,8 +1,9 @@
-//! Disk reserve: whether sends are refused, and which waiting messages may be copied forward to unpin old segments.
+//! The disk reserve, which decides whether sends are rejected and which pending messages may be copied
+//! forward to unpin old segments.
 //!
-//! Releasing a pin takes about as much space as the message that holds it. Once sends are refused, the remaining space is
-//! therefore spent on the oldest segment only: dropping that segment pays the space back, and the next one follows.
-//! `housekeeping/disk.rs` keeps this state up to date.
+//! Releasing a pin takes about as much space as the message that holds it. Once sends are rejected, the
+//! remaining space is therefore spent on the oldest segment only: dropping that segment pays the space back,
+//! and the next one follows. `housekeeping/disk.rs` keeps this state up to date.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -12,7 +13,7 @@ use store::CommitlogOffset;
 /// The result of the latest disk check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskCheck {
-    /// Space is short, so all kinds of waiting messages are moved forward, not just timers.
+    /// Space is short, so all kinds of pending messages are moved forward, not just timers.
     pub is_short: bool,
     /// How many segments after the oldest one may be copied forward without touching the reserve.
     pub spare_segments: u64,
@@ -27,7 +28,8 @@ pub struct Reserve {
     pub is_reached_by_quorum: AtomicBool,
     /// This node leads, and the disk of at least one follower is full.
     pub is_reached_by_follower: AtomicBool,
-    /// The end of the log at which only the reserve will be left; 0 if that is far away. A burst can get there between two checks.
+    /// The end of the log at which only the reserve will be left; 0 if that is far away. A burst can get
+    /// there between two checks.
     pub reached_at: AtomicU64,
     check: Mutex<DiskCheck>,
     /// Where retention would start the log if nothing pinned it.
@@ -66,7 +68,7 @@ impl Reserve {
         self.check().is_short || self.urgent_start.load(Ordering::Relaxed) > log_start.0
     }
 
-    /// The limits for a log that starts at `log_start`. `is_full`: sends are refused.
+    /// The limits for a log that starts at `log_start`. `is_full` means that sends are being rejected.
     pub fn limits(&self, log_start: CommitlogOffset, segment_bytes: u64, is_full: bool) -> ReleaseLimits {
         let segments = 1 + if is_full { 0 } else { self.check().spare_segments };
         let affordable = (log_start.0 / segment_bytes).saturating_add(segments).saturating_mul(segment_bytes);
@@ -79,7 +81,7 @@ impl Reserve {
     }
 }
 
-/// Which waiting messages the leader may write to the log again, by their commitlog offset.
+/// Which pending messages the leader may write to the log again, by commitlog offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_field_names, reason = "each is an exclusive upper bound")]
 pub struct ReleaseLimits {

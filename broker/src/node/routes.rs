@@ -1,8 +1,8 @@
-//! What clients may still believe of who leads, and the node that each consumer pulls from next.
+//! Tracks which routes clients may still have cached, and picks the node that each consumer pulls from next.
 //!
-//! Clients look at the route every 30 s. Until then one that knew the old leader takes broker id 0 for it, dead or not. A
-//! follower's id is its node number, so that a node is found under it with the old route; with the new one, which has no such id for
-//! the leader, clients take any node.
+//! Clients refresh their routes every 30 s. Until then, broker id 0 still means the old leader to them, even
+//! if it is dead. A follower's broker id is its node id, so a client with the old route finds a newly elected
+//! leader under that id. The new route has no such id, and clients that look for it fall back to any node.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,38 +10,40 @@ use std::time::Duration;
 
 use raft::{NodeId, PeerHealth, PeerView, View};
 
-/// By then every client has looked at the route.
+/// Every client has refreshed its route within this time.
 pub const ROUTE_REFRESH_TIMEOUT: Duration = Duration::from_secs(35);
-/// A node that drains is named to consumers for no longer than this: by then the leader has asked it whether it serves.
+/// The leader stops suggesting a draining node to consumers within this time, because it polls the node's
+/// health.
 pub const DRAIN_NOTICE_TIMEOUT: Duration = Duration::from_secs(12);
 /// Behind a `groupAddress`: time for the load balancer to stop sending new connections to a former leader.
 const BALANCER_DELAY: Duration = Duration::from_secs(2);
-/// A follower that serves a queue in another one's place sends its consumer to the leader at this interval, which spreads them anew.
+/// How often a follower that is standing in for another sends its consumers back to the leader to be
+/// redistributed.
 const RESPREAD_INTERVAL_S: u64 = 60;
 /// The broker id of the leader in every route.
 const LEADER_BROKER_ID: i64 = 0;
 
-/// What is known of routes at clients.
+/// This node's estimate of the routes that clients have cached.
 #[derive(Debug, Default)]
 pub struct Routes(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// Who leads, and since when this node has known it.
+    /// The leader, and when this node learned of it.
     leader: Option<(NodeId, Duration)>,
     /// The voters other than that leader, in ascending order.
     followers: Vec<NodeId>,
-    /// When this node last led, or had the group's second name.
+    /// When this node was last the leader or held the group's second name.
     last_led_at: Option<Duration>,
     /// When topic routes last showed the nodes rather than a `groupAddress`.
     listed_at: Option<Duration>,
-    /// Whether they show a `groupAddress` now.
+    /// Whether routes currently show a `groupAddress`.
     is_behind_address: bool,
-    /// Since when this node prepares to be stopped.
+    /// When this node started draining.
     draining_since: Option<Duration>,
     /// Peers that clients can be sent to, in ascending order.
     available: Vec<NodeId>,
-    /// Peers that answer, whether they serve or not.
+    /// Peers that respond, whether or not they are serving.
     reachable: Vec<NodeId>,
 }
 
@@ -50,7 +52,7 @@ impl Routes {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes in how node `self_id` and its group stand at `now`.
+    /// Updates the state from this node's Raft view.
     pub fn update(&self, self_id: NodeId, view: &View, now: Duration) {
         let mut state = self.lock();
         if let Some(leader) = view.leader {
@@ -81,13 +83,15 @@ impl Routes {
         self.lock().available.clone()
     }
 
-    /// The broker id to which this node, `self_id`, sends consumers while it is not caught up. `None` if no other node would do better.
+    /// The broker id to redirect consumers to while this node is not caught up. `None` if no other node would
+    /// do better.
     pub fn fallback(&self, self_id: NodeId, now: Duration) -> Option<i64> {
         let state = self.lock();
         let (leader, since) = state.leader.unzip();
         let follower = state.available.iter().find(|id| Some(**id) != leader).map(|id| *id as i64);
         if state.available.is_empty() && !state.reachable.is_empty() {
-            // An election. Broker id 0 is probably the dead leader, and would keep the consumer until it refreshes its route.
+            // An election is in progress. Broker id 0 is probably the dead leader, and the consumer would be
+            // stuck there until it refreshes its route.
             None
         } else if leader == Some(self_id) {
             // Clients still find this node under broker id 0.
@@ -99,23 +103,23 @@ impl Routes {
         }
     }
 
-    /// Clients find this node under the group's second name.
+    /// Records that clients currently find this node under the group's second name.
     pub fn record_second_name(&self, now: Duration) {
         self.lock().last_led_at = Some(now);
     }
 
-    /// This node is about to be stopped, or is no longer.
+    /// Starts or cancels a drain.
     pub fn set_draining(&self, is_draining: bool, now: Duration) {
         let mut state = self.lock();
         state.draining_since = is_draining.then(|| state.draining_since.unwrap_or(now));
     }
 
-    /// Whether this node is about to be stopped.
+    /// Whether this node is draining.
     pub fn is_draining(&self) -> bool {
         self.lock().draining_since.is_some()
     }
 
-    /// How long some client may still need this node, which is about to be stopped; `None` if it is not.
+    /// How much longer clients may depend on this node, or `None` if it is not draining.
     pub fn remaining_drain_time(&self, has_readers: bool, now: Duration) -> Option<Duration> {
         let state = self.lock();
         let drain_start = state.draining_since?;
@@ -135,7 +139,7 @@ impl Routes {
         Some(direct.min(by_old_route).max(by_balancer))
     }
 
-    /// The broker id under which a consumer finds the node to pull from next. `self_id` is this node, which is caught up.
+    /// The broker id that a consumer should pull a queue from next. This node must be caught up.
     pub fn suggest_broker(&self, self_id: NodeId, (group, queue_id): (&str, i32), now: Duration) -> i64 {
         let state = self.lock();
         let Some((leader, since)) = state.leader else { return self_id as i64 };
@@ -146,12 +150,14 @@ impl Routes {
         if leader == self_id {
             return pick(&state.available).map_or(leader_id, |reader| reader as i64);
         }
-        // A pull that waits at the leader would stall with the leader's death, so no queue goes there without a reason.
+        // A long poll at the leader would stall if the leader died, so only send a queue there when
+        // necessary.
         let is_respread_due = is_route_fresh
             && pick(&state.followers) != Some(self_id)
             && now.as_secs().wrapping_add(slot).is_multiple_of(RESPREAD_INTERVAL_S);
         if state.draining_since.is_some() {
-            // A client with the new route does not find the leader by its number, and may take this node instead.
+            // A client with the new route cannot find the leader by its node id, and might fall back to this
+            // node.
             let other = state.available.iter().find(|id| **id != leader && !is_route_fresh);
             return other.map_or(leader_id, |id| *id as i64);
         }
@@ -200,7 +206,7 @@ mod tests {
         assert_eq!(next(&routes, 1, 99 * SECOND), [0; 4], "nobody but the leader");
     }
 
-    /// With the old route 0 is the dead leader.
+    /// In the old route, broker id 0 is the dead leader.
     #[test]
     fn broker_id_0_is_not_suggested_until_routes_have_refreshed() {
         let routes = Routes::default();
@@ -257,7 +263,8 @@ mod tests {
         }
     }
 
-    /// The last leader is probably dead, and a consumer that goes there waits for its next look at the route.
+    /// The last leader is probably dead, and a consumer sent there would be stuck until its next route
+    /// refresh.
     #[test]
     fn a_follower_keeps_its_consumers_during_an_election() {
         let routes = Routes::default();

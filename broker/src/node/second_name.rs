@@ -1,15 +1,17 @@
-//! The group's second name, which a follower has: producers whose send fails at the first one try the other.
+//! The lease on the group's second name. A follower holds it, so that producers have another broker to retry
+//! at when a send fails.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use platform::watch;
 
-/// Whether this node has the name.
+/// This node's lease on the second name.
 pub struct SecondName {
-    /// The version to register it with, while this node has it. Rises each time it moves.
+    /// The version to register the name with, while this node holds it. It increases each time the name
+    /// moves.
     version: watch::Sender<Option<i64>>,
-    /// Monotonic milliseconds until which the leader has given it.
+    /// Monotonic time at which the lease expires.
     until_ms: AtomicU64,
 }
 
@@ -20,25 +22,25 @@ impl Default for SecondName {
 }
 
 impl SecondName {
-    /// The leader gives it to this node until `until`, by the monotonic clock.
+    /// Records that the leader has leased the name to this node until the given monotonic time.
     pub fn grant(&self, version: i64, until: Duration) {
         self.until_ms.store(until.as_millis() as u64, Ordering::Relaxed);
         self.version.send_if_modified(|current| current.replace(version) != Some(version));
     }
 
-    /// Lets it go, if the leader has not given it anew in time.
+    /// Releases the name if the lease has expired.
     pub fn expire(&self, now: Duration) {
         if self.until_ms.load(Ordering::Relaxed) <= now.as_millis() as u64 {
             self.version.send_if_modified(|current| current.take().is_some());
         }
     }
 
-    /// Follows who has it: the version while it is this node.
+    /// Subscribes to the version, which is `Some` while this node holds the name.
     pub fn versions(&self) -> watch::Receiver<Option<i64>> {
         self.version.subscribe()
     }
 
-    /// Whether this node has it.
+    /// Whether this node holds the name.
     pub fn is_held(&self) -> bool {
         self.version.borrow().is_some()
     }

@@ -1,4 +1,4 @@
-//! Getting a change of the tables committed, from whichever node wants it.
+//! Commits changes to the replicated tables, from any node.
 
 use std::time::Duration;
 
@@ -9,43 +9,44 @@ use store::codec::{self, CodecError, MESSAGING_SINCE};
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::state::{CancelDelayed, Change, ChangeId, NumberedChange, Outcome};
 
-/// A change was not acknowledged.
+/// The reason a change was not acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub enum SubmitError {
-    /// Nothing was proposed: no leader is known, or it cannot be reached.
+    /// Nothing was proposed, because there is no reachable leader. Forwarding nodes match on this message, so
+    /// it must not change.
     #[error("no leader serves now")]
     NoLeader,
-    /// Nothing was proposed: the node is too busy or stopped.
+    /// Nothing was proposed, for example because the node is overloaded or stopped.
     #[error("refused: {0}")]
     Refused(String),
-    /// It may be committed or lost.
+    /// The change may or may not have been committed.
     #[error("outcome unknown: {0}")]
     Unknown(String),
 }
 
 impl SubmitError {
-    /// Whether the change certainly did not and will not happen.
+    /// Whether the change definitely did not take effect and never will.
     pub fn is_definite(&self) -> bool {
         !matches!(self, Self::Unknown(_))
     }
 }
 
-/// How a client's change may go into the log.
+/// The conditions under which a change is proposed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Ticket {
-    /// In this term or not at all.
+    /// The only term in which it may be proposed.
     pub term: Option<u64>,
-    /// With this number, by which the node that took it finds it there.
+    /// The sequence number by which the accepting node can find it in the log.
     pub sequence: Option<ChangeId>,
 }
 
 impl Ticket {
-    /// For what no client asked for, decided while this node led `term`.
+    /// A ticket for a change that the leader of `term` decided on by itself.
     pub fn in_term(term: u64) -> Self {
         Self { term: Some(term), sequence: None }
     }
 
-    /// The proposal with its number. What applying gives for that is empty, and comes last.
+    /// Adds the sequence number to `proposal` as its last effect, whose result is empty.
     #[must_use]
     pub fn stamp(self, proposal: Proposal) -> Proposal {
         let Some(of) = self.sequence else { return proposal };
@@ -54,14 +55,14 @@ impl Ticket {
     }
 }
 
-/// Proposes `change` here, or at the leader, and waits until it is applied there.
+/// Proposes `change`, locally or through the leader, and waits until it is applied there.
 ///
-/// A node that led when it was asked and no longer leads refuses: what it decided may be old by now (it may have been
-/// stopped in between), and whoever asked may have asked the new leader for something newer. Only a change that makes
-/// what is missing, or that nobody minds to come late, goes to the new leader then.
+/// If this node was the leader when it was called and has since lost leadership, the change is not forwarded.
+/// It may be based on stale state, and the client may already have asked the new leader for something newer.
+/// The exceptions are changes that are harmless when late, such as creating something that is missing.
 ///
 /// # Errors
-/// As [`SubmitError`] says, at the latest after `timeout`.
+/// See [`SubmitError`]. Returns within `timeout`.
 pub async fn submit(raft: &raft::Node, change: Change, timeout: Duration) -> Result<Outcome, SubmitError> {
     let was_leader = raft.view().is_leader();
     match submit_local(raft, &change, timeout).await {
@@ -76,21 +77,21 @@ pub async fn submit(raft: &raft::Node, change: Change, timeout: Duration) -> Res
     }
 }
 
-/// A change was not acknowledged by this node.
+/// The reason a local proposal was not acknowledged.
 pub enum LocalSubmitError {
-    /// Nothing was proposed: this node does not lead.
+    /// Nothing was proposed, because this node is not the leader.
     NotLeader {
-        /// Who does, as far as it knows.
+        /// The current leader, if known.
         leader: Option<raft::NodeId>,
     },
-    /// Anything else.
+    /// Any other failure.
     Other(SubmitError),
 }
 
-/// Proposes `change` on this node only.
+/// Proposes `change` on this node, without forwarding it.
 ///
 /// # Errors
-/// As [`LocalSubmitError`] says.
+/// See [`LocalSubmitError`].
 pub async fn submit_local(
     raft: &raft::Node,
     change: &Change,
@@ -102,10 +103,10 @@ pub async fn submit_local(
     await_outcome(raft.propose(proposal), timeout).await
 }
 
-/// Proposes changes together, as the ticket says. Returns the outcome of the first one.
+/// Proposes `changes` atomically under `ticket`, and returns the outcome of the first.
 ///
 /// # Errors
-/// As [`SubmitError`] says.
+/// See [`SubmitError`].
 pub async fn submit_with(
     raft: &raft::Node,
     ticket: Ticket,
@@ -119,10 +120,10 @@ pub async fn submit_with(
     submit_effect(raft, ticket, proposal, timeout).await
 }
 
-/// Proposes effects together, as the ticket says. Returns the outcome of the first one.
+/// Submits a proposal of effects under `ticket`, and returns the outcome of the first.
 ///
 /// # Errors
-/// As [`SubmitError`] says.
+/// See [`SubmitError`].
 pub async fn submit_effect(
     raft: &raft::Node,
     ticket: Ticket,
@@ -136,7 +137,7 @@ pub async fn submit_effect(
     }
 }
 
-/// The proposal with one more change, as the log of a group with this feature level has it.
+/// Adds a change to the proposal, encoded for the given feature level.
 fn with_change(proposal: Proposal, change: &Change, level: u16) -> Result<Proposal, CodecError> {
     let proposal = proposal.with_effect(codec::encode(change)?);
     match change {
@@ -193,10 +194,10 @@ async fn submit_remote(
     decode_outcome(codec::decode(&response))
 }
 
-/// What came of a change that the leader was asked for.
+/// Converts the leader's response to a forwarded change.
 ///
 /// # Errors
-/// As the leader says.
+/// Returns the error that the leader reported, or `Unknown` if the response is malformed.
 pub fn decode_outcome(response: Result<PeerResponse, CodecError>) -> Result<Outcome, SubmitError> {
     match response {
         Ok(PeerResponse::Outcome(outcome)) => Ok(outcome),

@@ -1,7 +1,7 @@
-//! Copies of the pieces of the log that were verified a moment ago.
+//! A short-lived cache of log data whose checksum has just been verified.
 //!
-//! A checksum covers a whole entry, which has hundreds of messages of many queues. Without these copies each message that a
-//! consumer gets would cost the checksum of all its neighbours.
+//! A checksum covers a whole entry, which can hold hundreds of messages from many queues. Without the cache,
+//! reading any one of them would mean checksumming them all.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,18 +9,18 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use store::{CommitlogOffset, LogReader};
 
-/// Bytes of one generation of copies; there are two.
+/// Size limit for each of the two generations.
 const GENERATION_BYTES: usize = 8 << 20;
-/// A larger piece is not copied.
+/// Larger pieces of the log are not cached.
 const PIECE_BYTES_MAX: u32 = 1 << 20;
-/// A larger read is a good part of its piece, and goes from the map to the socket.
+/// Larger reads cover much of their piece anyway, and go straight from the mapped segment to the socket.
 const READ_BYTES_MAX: u32 = 64 << 10;
 
-/// The copies of one log.
+/// Verified copies of recently read pieces of the log.
 #[derive(Default)]
 pub struct VerifiedCache(Mutex<Generations>);
 
-/// Copies by the offset at which they begin.
+/// The cached pieces, keyed by their start offset.
 #[derive(Default)]
 struct Generations {
     young: BTreeMap<CommitlogOffset, Bytes>,
@@ -33,7 +33,7 @@ impl VerifiedCache {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Committed bytes that are as they were stored. `None` if the caller has to read and verify them itself.
+    /// Reads verified, committed bytes. Returns `None` if the caller has to read and verify them itself.
     pub fn read(&self, log: &LogReader, offset: CommitlogOffset, bytes: u32) -> Option<Bytes> {
         if bytes > READ_BYTES_MAX {
             return None;
@@ -47,12 +47,12 @@ impl VerifiedCache {
                 (start, piece)
             }
         };
-        // Copied, or the answer to a slow consumer would hold all of the piece.
+        // Copy the range, so that a response to a slow consumer does not keep the whole piece alive.
         let from = offset.0.checked_sub(start.0)? as usize;
         piece.get(from..from + bytes as usize).map(Bytes::copy_from_slice)
     }
 
-    /// Drops the copies that were made before the last call.
+    /// Evicts the pieces that were cached before the previous call.
     pub fn age(&self) {
         self.lock().age();
     }

@@ -1,4 +1,4 @@
-//! How fast this node's log grows. Work that can wait gives way to sends while it grows fast.
+//! The commitlog's write rate. While it is high, background work yields to sends.
 
 use std::num::NonZero;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use store::CommitlogOffset;
 
-/// The rate is the mean over about this time.
+/// The rate is averaged over roughly this window.
 const WINDOW: Duration = Duration::from_millis(500);
 
-/// The rate of one log.
+/// A moving average of how fast the log grows.
 pub struct WriteRate {
     cores: u64,
     state: Mutex<State>,
@@ -33,7 +33,7 @@ impl WriteRate {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The log ends at `end` at the monotonic time `now`.
+    /// Records that the log ends at `end` at monotonic time `now`.
     pub fn record(&self, now: Duration, end: CommitlogOffset) {
         let mut state = self.lock();
         let Some((then, before)) = state.last.replace((now, end)) else { return };
@@ -43,7 +43,8 @@ impl WriteRate {
             (earlier + end.0.saturating_sub(before.0) as f64) / WINDOW.max(elapsed).as_secs_f64();
     }
 
-    /// Bytes a second, if they exceed `busy_bytes_per_core` for each core. With 0 no rate counts as busy.
+    /// The rate in bytes per second, if it exceeds `busy_bytes_per_core` times the number of cores. A
+    /// threshold of 0 disables the check.
     pub fn if_busy(&self, busy_bytes_per_core: u64) -> Option<NonZero<u64>> {
         let limit = NonZero::new(busy_bytes_per_core.saturating_mul(self.cores))?;
         NonZero::new(self.lock().bytes_per_second as u64).filter(|rate| *rate > limit)

@@ -1,7 +1,7 @@
-//! Detects directories that hold RocketMQ's files or another program's, before anything is written to them.
+//! Detects directories that hold files from RocketMQ or another program, before anything is written to them.
 //!
-//! A node deletes and rebuilds its consume queues and its key index, and RocketMQ keeps its own under the same names.
-//! Stores have no marker file: a store is recognised by the files that every release has written.
+//! A node deletes and rebuilds its consume queues and key index, and RocketMQ keeps its own under the same
+//! names. Stores have no marker file, so a store is recognized by the files that every release has written.
 
 use std::io;
 use std::path::{Component, Path, PathBuf};
@@ -26,7 +26,7 @@ const LOG_FILES: [&str; 3] = ["raft/identity", "raft/vote", "commitlog/run"];
 const QUEUE_MARKS: [&str; 3] = ["boot.mark", "flushed.mark", "writing.mark"];
 const EVENT_FILES: [&str; 2] = ["events.jsonl", "events.1.jsonl"];
 
-/// Why a directory must not be used as a store.
+/// The reason a directory must not be used as a store.
 #[derive(Debug, thiserror::Error)]
 pub enum ForeignStore {
     /// RocketMQ keeps its data there.
@@ -73,7 +73,8 @@ pub fn check_store(disk: &dyn Disk, root: &Path, log: &Path) -> Result<(), Forei
     let owns_root = events.as_ref().is_some_and(|events| is_event_log(disk, events))
         || first_existing(disk, &queues, &QUEUE_MARKS).is_some()
         || (owns_log && (log.starts_with(root) || events.is_some()));
-    // A node that already runs among the remains of a RocketMQ store keeps running, unless RocketMQ has used the store since.
+    // A node that already runs among the remains of a RocketMQ store keeps running, unless RocketMQ has used
+    // the store since.
     let modified_ms =
         |dir: &Path, names: &[&str]| names.iter().filter_map(|name| disk.modified_ms(&dir.join(name))).max();
     let last_used_ms = modified_ms(log, &LOG_FILES).max(modified_ms(root, &EVENT_FILES));
@@ -96,7 +97,8 @@ pub fn check_store(disk: &dyn Disk, root: &Path, log: &Path) -> Result<(), Forei
     Ok(())
 }
 
-/// The directory that `path` names once its missing directories are created: `missing/../store` does not exist now, but will be `store`.
+/// The directory that `path` names once its missing directories are created: `missing/../store` does not
+/// exist now, but will be `store`.
 pub fn resolve(disk: &dyn Disk, path: &Path) -> PathBuf {
     let mut resolved = PathBuf::new();
     for part in path.components() {
@@ -166,7 +168,7 @@ fn first_existing(disk: &dyn Disk, dir: &Path, names: &[&str]) -> Option<PathBuf
     names.iter().map(|name| dir.join(name)).find(|path| disk.exists(path))
 }
 
-/// Whether the file is empty or begins as a node's event log does.
+/// Whether the file is empty or starts like a node's event log.
 fn is_event_log(disk: &dyn Disk, path: &Path) -> bool {
     const START: &[u8] = br#"{"n":"#;
     let Ok(file) = disk.open(path, OpenMode::Read) else { return false };

@@ -1,4 +1,4 @@
-//! What consumers say of messages that they have popped: done, or still at it.
+//! Acknowledgements of popped messages, and changes to their invisible time.
 
 use std::sync::Arc;
 
@@ -18,31 +18,32 @@ use crate::pop::waiters::ANY_QUEUE;
 use crate::pop::waiters::PopWaiters;
 use crate::state::{Ack, AckResult, ChangeLease, GiveBack, LeaseHandle, PopOutcome, PoppedQueue};
 
-/// The queue that a popped message lies in. Old clients name the topic that it was sent to, and only the handle tells that
-/// it lies in the retry topic.
+/// Returns the queue that stores a popped message. Old clients send the original topic even for a redelivered
+/// message, so only the handle shows that it is in the retry topic.
 pub fn queue_of(group: &str, topic: &str, queue_id: i32, handle: &Handle) -> PoppedQueue {
     let topic = match handle.origin {
         Origin::Topic => topic.to_owned(),
-        // This broker writes no others.
+        // This broker writes only the new form of retry topic.
         Origin::OldRetry | Origin::Retry => Origin::Retry.real_topic(group, topic),
     };
     PoppedQueue { group: group.to_owned(), topic, queue_id }
 }
 
-/// The message that an acknowledgement names, by its handle.
+/// Returns the queue and the lease that an acknowledgement refers to.
 ///
 /// # Errors
-/// If the handle is none.
+/// Fails if the handle is malformed.
 pub fn parse_receipt(header: &AckRequest) -> Result<(PoppedQueue, LeaseHandle), <Handle as FromStr>::Err> {
     let handle: Handle = header.handle.parse()?;
     let queue = queue_of(&header.consumer_group, &header.topic, header.queue_id, &handle);
     Ok((queue, LeaseHandle { offset: header.offset, pop_ms: handle.pop_ms }))
 }
 
-/// Consumers are done with these messages. Returns what became of each, in order; committed when this returns.
+/// Acknowledges messages and returns the outcome for each, in order. The acknowledgements are committed when
+/// this returns.
 ///
 /// # Errors
-/// As [`PopError`] says.
+/// See [`PopError`].
 pub async fn ack(
     node: &Node,
     ticket: Ticket,
@@ -53,7 +54,7 @@ pub async fn ack(
     let (mut proposal, mut proposed) = (Proposal::default(), Vec::new());
     for (queue, held) in acks {
         match final_states(node, &queue, &held) {
-            // Nothing for the log.
+            // Nothing to write to the log.
             Some(states) => results.push(states),
             None => {
                 let ack = Ack { queue, handles: held, now_ms: node.now_ms() as i64 };
@@ -77,7 +78,7 @@ pub async fn ack(
     Ok(results)
 }
 
-/// The ticket with the term in which this node may take something in.
+/// Restricts the ticket to the term in which this node is serving as leader.
 fn pin_to_serving_term(node: &Node, ticket: Ticket) -> Result<Ticket, PopError> {
     let serving_term = node.group.serving_term();
     let serving_term =
@@ -85,8 +86,9 @@ fn pin_to_serving_term(node: &Node, ticket: Ticket) -> Result<Ticket, PopError> 
     Ok(Ticket { term: Some(serving_term.ok_or(PopError::NotLeader)?), ..ticket })
 }
 
-/// What became of these messages, if no consumer has any of them. What a leader answered for is in its tables, and what is
-/// no longer there never comes back under the same handle.
+/// Returns the final state of these messages, unless one of them is still leased. The tables are enough to
+/// decide this: they reflect every response that a leader has sent, and a lease that has ended never returns
+/// with the same handle.
 fn final_states(node: &Node, queue: &PoppedQueue, held: &[LeaseHandle]) -> Option<Vec<AckResult>> {
     let tables = node.group.tables();
     let Some(popped) = tables.popped(queue) else { return Some(vec![AckResult::NotHeld; held.len()]) };
@@ -94,12 +96,12 @@ fn final_states(node: &Node, queue: &PoppedQueue, held: &[LeaseHandle]) -> Optio
     is_known.then(|| held.iter().map(|held| popped.classify_stale(*held)).collect())
 }
 
-/// A consumer wants another time for a message, counted from now; without `counts_as_attempt` it has not got to it, and the next one gets it as if it
-/// had not been handed out. Returns what takes the place of the old one in its handle,
-/// or what became of the message.
+/// Sets a new invisible time for a message, counted from now. If `counts_as_attempt` is false, the consumer
+/// has not started on the message, and its delivery count does not go up. Returns the pop time for the new
+/// handle, or the message's final state if the lease has ended.
 ///
 /// # Errors
-/// As [`PopError`] says.
+/// See [`PopError`].
 pub async fn change_invisible_time(
     node: &Node,
     ticket: Ticket,
@@ -125,7 +127,7 @@ pub async fn change_invisible_time(
     }
 }
 
-/// Messages of a queue are done, and others may come in their stead: who waits for them looks again.
+/// Wakes a waiting pop if the leases that just ended were blocking further messages in the queue.
 pub fn wake_if_unblocked(node: &Node, queue: &PoppedQueue) {
     let waiters = &node.own::<Arc<PopWaiters>>();
     let topic = names::parts_of_pop_retry_topic(&queue.topic).map_or(&*queue.topic, |(_, topic)| topic);

@@ -1,4 +1,4 @@
-//! What a pop must fulfil before anything is looked at, in RocketMQ's order and with its codes.
+//! Pop validation. The checks run in the same order as RocketMQ's and return the same codes.
 
 use protocol::{ResponseCode as code, perm, pop};
 
@@ -10,23 +10,23 @@ use crate::pull::types::Filter;
 use crate::request::Rejection;
 use crate::topics::group;
 
-/// Messages wanted by one consumer.
+/// The parameters of one pop.
 #[derive(Clone, Debug)]
 pub struct PopParams {
     pub group: String,
     pub topic: String,
-    /// The queue; below 0 for all of them.
+    /// The queue to pop from, or a negative value for all queues.
     pub queue_id: i32,
-    /// At most this many.
+    /// The maximum number of messages.
     pub count: i32,
-    /// For how long.
+    /// How long the messages stay invisible to other consumers.
     pub invisible_ms: i64,
-    /// Whether a group that is new begins at the first message that is kept.
+    /// Whether a new group starts at the oldest retained message.
     pub from_first: bool,
     pub filter: Filter,
-    /// The next messages of a queue come when the last are done.
+    /// Whether the pop is ordered: a queue delivers nothing more until its earlier messages are acknowledged.
     pub is_order: bool,
-    /// With `is_order`: who has the same one gets the same messages.
+    /// The attempt id of an ordered pop. A retry with the same id gets the same messages.
     pub attempt: Option<String>,
 }
 
@@ -34,10 +34,10 @@ fn rejected<T>(code: i32, remark: String) -> Result<T, PopError> {
     Err(Rejection::new(code, remark).into())
 }
 
-/// Which messages an expression lets through.
+/// Parses the filter expression of a pop.
 ///
 /// # Errors
-/// If it cannot be read.
+/// Fails if the expression is invalid, or uses SQL92 while that is disabled.
 pub fn parse_filter(
     node: &Node,
     topic: &str,
@@ -64,10 +64,10 @@ pub fn parse_filter(
     }
 }
 
-/// Whether `params` may be popped; makes its group where that does not exist.
+/// Validates a pop, and creates its consumer group if necessary.
 ///
 /// # Errors
-/// The first thing wrong with it.
+/// Returns the first check that fails.
 pub async fn check(node: &Node, params: &PopParams) -> Result<(), PopError> {
     check_topic(node, params)?;
     if node.group.tables().group(&params.group).is_none()
@@ -87,7 +87,7 @@ pub async fn check(node: &Node, params: &PopParams) -> Result<(), PopError> {
     Ok(())
 }
 
-/// Bytes of an attempt id, which stays in a table until the next one. Clients have 36.
+/// Limit on an attempt id, which stays in a replicated table until the next attempt. Clients send 36 bytes.
 const ATTEMPT_BYTES_MAX: usize = 255;
 
 fn check_topic(node: &Node, params: &PopParams) -> Result<(), PopError> {

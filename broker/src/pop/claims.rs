@@ -1,5 +1,5 @@
-//! One pop at a time looks through a queue for a group: two would find the same messages, and only the first to be committed
-//! gets them.
+//! Queue claims, which let only one pop per group read a queue at a time. Two concurrent pops would find the
+//! same messages, and only the first to commit would get them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -7,33 +7,32 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use crate::pop::waiters::{ANY_QUEUE, PopWaiters};
 use crate::state::PoppedQueue;
 
-/// Queues that a pop is at, each with whether another one was turned away.
+/// The claimed queues. The flag records whether another pop has tried to claim the queue.
 type ClaimTable = Arc<Mutex<BTreeMap<PoppedQueue, bool>>>;
 
-/// All claims of one node.
+/// The queue claims of one node.
 #[derive(Clone, Default)]
 pub struct QueueClaims {
     claimed: ClaimTable,
     waiters: Arc<PopWaiters>,
 }
 
-/// A queue that no other pop of its group looks through while this is held. Whoever was turned away meanwhile looks again
-/// when it is dropped.
+/// Exclusive access to a queue within a consumer group. Dropping the claim wakes a waiter if another pop was
+/// turned away in the meantime.
 pub struct QueueClaim {
     claims: QueueClaims,
-    /// The queue that is claimed.
     pub queue: PoppedQueue,
-    /// The topic as consumers know it.
+    /// The topic that consumers subscribe to, even if `queue` belongs to its retry topic.
     topic: String,
 }
 
 impl QueueClaims {
-    /// Claims that wake those who wait here.
+    /// Creates an empty table whose claims wake `waiters` on release.
     pub fn new(waiters: Arc<PopWaiters>) -> Self {
         Self { claimed: ClaimTable::default(), waiters }
     }
 
-    /// Claims a queue, in which messages of `topic` lie; `None` while another pop is at it.
+    /// Claims a queue that holds messages of `topic`. Returns `None` if another pop has claimed it.
     pub fn try_claim(&self, queue: PoppedQueue, topic: &str) -> Option<QueueClaim> {
         let mut claimed = self.lock();
         if let Some(is_contended) = claimed.get_mut(&queue) {
@@ -44,7 +43,7 @@ impl QueueClaims {
         Some(QueueClaim { claims: self.clone(), queue, topic: topic.to_owned() })
     }
 
-    /// Whether a pop is at that queue; it is to tell when it is done.
+    /// Whether the queue is claimed. If so, marks it as contended, so that releasing it wakes a waiter.
     pub fn is_claimed(&self, queue: &PoppedQueue) -> bool {
         self.lock().get_mut(queue).is_some_and(|is_contended| {
             *is_contended = true;

@@ -1,4 +1,4 @@
-//! Why a pop, or what follows it, is not answered as asked.
+//! The error type of the pop path.
 
 use raft::ProposeError;
 use store::codec::CodecError;
@@ -8,45 +8,45 @@ use crate::pop::waiters::WaiterLimitError;
 use crate::request::Rejection;
 use crate::topics::group::GroupError;
 
-/// A pop, an acknowledgement or a new time for a message was not taken.
+/// The reason why a pop, an acknowledgement or a change of invisible time failed.
 #[derive(Debug, thiserror::Error)]
 pub enum PopError {
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// The group that it makes by its first pop is not there.
+    /// Creating the consumer group on its first pop failed.
     #[error(transparent)]
     Group(#[from] GroupError),
     #[error("the group is being created")]
     GroupNotApplied,
-    /// Nothing came in time.
+    /// No message arrived before the deadline.
     #[error("NO_MESSAGE_IN_QUEUE")]
     Timeout,
     #[error("the consumer is gone")]
     ConsumerGone,
     #[error(transparent)]
     TooManyWaiters(#[from] WaiterLimitError),
-    /// Its consumers have to acknowledge some first.
+    /// The group must acknowledge some messages before it can pop more.
     #[error(
         "consumer group {group} has {held} messages of {topic} that are not acknowledged, and at most {limit} a queue may be"
     )]
     TooManyLeases { group: String, topic: String, held: usize, limit: usize },
-    /// All consumers of all groups have to acknowledge some first.
+    /// The lease table, which all groups share, is full.
     #[error(transparent)]
     TableFull(SubmitError),
     #[error("too many pops of old messages wait for the disk")]
     TooManyReads,
     #[error("cannot read: {0}")]
     Read(String),
-    /// Certainly nothing happened.
+    /// The request had no effect.
     #[error("this node does not lead")]
     NotLeader,
-    /// Certainly nothing happened.
+    /// The request had no effect.
     #[error("refused: {0}")]
     NotProposed(String),
-    /// It may have happened.
+    /// The request may have taken effect.
     #[error("{0}")]
     Unknown(String),
-    /// A member of the group cannot read what popping writes into the log.
+    /// A member of the group cannot decode the log records that pops write.
     #[error("not before every member of the group is upgraded: {0}")]
     FeatureLevel(CodecError),
 }

@@ -1,8 +1,9 @@
-//! When the time of popped messages is over, by this node's own monotonic clock.
+//! Lease expiry for popped messages, measured on this node's monotonic clock.
 //!
-//! A handle has the wall clock of whoever led, and wall clocks jump and differ. A node that is level with its group times a
-//! message from the moment it sees that it was popped. Of what it was not there for only the handle is known: its age counts,
-//! but never as more than the whole time, and never as less than nothing.
+//! A handle carries the wall-clock time of the leader that issued it, but wall clocks jump and differ between
+//! nodes. So a node that is caught up times a lease from the moment it applies the pop. For a pop that it did
+//! not see live, it has only the handle, and it uses the handle's age, clamped between zero and the invisible
+//! time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,46 +11,46 @@ use std::time::Duration;
 
 use crate::state::{LeaseRange, PoppedQueue, Tables};
 
-/// This many are kept at least; beyond, not more than twice as many as there are leases. Most messages are acknowledged long
-/// before their time.
+/// The queue is pruned once it has more entries than this and more than twice as many as there are leases.
+/// Most messages are acknowledged long before they expire.
 const PRUNE_THRESHOLD: usize = 1_024;
-/// No time is longer than this.
+/// Longer invisible times are clamped to this.
 const INVISIBLE_TIME_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
 
-/// Messages of one queue that were popped at once.
+/// Messages from one queue that were popped together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpiringRange {
     pub queue: Arc<PoppedQueue>,
-    /// Queue offset of the first.
+    /// The queue offset of the first message.
     pub first: i64,
-    /// Queue offset of the last.
+    /// The queue offset of the last message.
     pub last: i64,
-    /// As their handles say.
+    /// The pop time in their handles.
     pub pop_ms: i64,
 }
 
-/// Both clocks, and whether this node sees what its group commits as it does.
+/// A reading of both clocks, and whether this node is applying entries as they commit.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockReading {
-    /// Since the process started.
+    /// Time since the process started.
     pub monotonic: Duration,
-    /// Since the epoch.
+    /// Milliseconds since the Unix epoch.
     pub wall_ms: i64,
     pub is_caught_up: bool,
 }
 
-/// Popped messages by the end of their time.
+/// Leases, ordered by expiry time.
 #[derive(Default)]
 pub struct ExpiryQueue {
-    /// With a number, for several may end at once.
+    /// The id in the key separates ranges that expire at the same time.
     by_time: BTreeMap<(Duration, u64), ExpiringRange>,
     last_id: u64,
-    /// One copy of each name.
+    /// Interned queue names.
     queues: BTreeSet<Arc<PoppedQueue>>,
 }
 
 impl ExpiryQueue {
-    /// Messages were handed out, and this node hears of it now.
+    /// Adds a lease that this node has just learned of.
     pub fn add(&mut self, leased: LeaseRange, now: ClockReading) {
         let LeaseRange { queue, first, last, pop_ms, invisible_ms } = leased;
         let invisible_time = Duration::from_millis(invisible_ms.max(0) as u64).min(INVISIBLE_TIME_MAX);
@@ -66,19 +67,19 @@ impl ExpiryQueue {
         );
     }
 
-    /// These are due at `deadline`.
+    /// Schedules a range to expire at `deadline`.
     pub fn schedule(&mut self, range: ExpiringRange, deadline: Duration) {
         self.last_id += 1;
         self.by_time.insert((deadline, self.last_id), range);
     }
 
-    /// Takes out messages whose time is over.
+    /// Removes and returns the earliest range that has expired.
     pub fn pop_expired(&mut self, now: Duration) -> Option<ExpiringRange> {
         let first = self.by_time.first_entry().filter(|entry| entry.key().0 <= now)?;
         Some(first.remove())
     }
 
-    /// Forgets what consumers are done with, once that is most of it.
+    /// Removes fully acknowledged ranges once they make up most of the queue.
     pub fn prune(&mut self, tables: &Tables) {
         if self.by_time.len() <= PRUNE_THRESHOLD || self.by_time.len() <= 2 * tables.lease_count() {
             return;
@@ -106,7 +107,7 @@ mod tests {
         ClockReading { monotonic: Duration::from_secs(monotonic_s), wall_ms, is_caught_up }
     }
 
-    /// When messages come back that were popped at 50,000 for 10 s, and seen at 100 s.
+    /// Returns the second at which a 10 s lease with pop time 50,000 expires.
     fn expiry_s(observed: ClockReading) -> u64 {
         let mut queue = ExpiryQueue::default();
         queue.add(leased(50_000, 10_000), observed);

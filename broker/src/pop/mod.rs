@@ -1,9 +1,10 @@
-//! Popping: the leader hands out messages one by one, each to one consumer of a group for a time. Who acknowledges one is done
-//! with it; any other comes again, through a retry topic of the group and topic.
+//! Pop consumption. The leader leases each message to one consumer in the group for a limited time. A message
+//! that is not acknowledged by then is redelivered through the retry topic for that group and topic.
 //!
-//! What is handed out is committed before it is answered, and so is every acknowledgement: a new leader knows who has what.
-//! What the leader decides is held against the tables once more when it is applied (`state/pop_effect.rs`), so no race, no
-//! repeated request and no unknown outcome loses a message or has one handed out twice at a time.
+//! Leases and acknowledgements are committed before the response is sent, so a new leader knows who holds
+//! which message. Each of the leader's decisions is validated against the tables again when it is applied. As
+//! a result, races, retried requests and unknown outcomes can neither lose a message nor lease it to two
+//! consumers at once.
 
 pub mod ack;
 pub mod check;
@@ -38,25 +39,26 @@ use response::PopResult;
 use scan::{PoppedMessage, QueueScan};
 use waiters::ANY_QUEUE;
 
-/// So many of a hundred pops look for messages that come again before new ones. Source: RocketMQ `popFromRetryProbability`.
+/// The percentage of pops that scan the retry topic first. This is RocketMQ's `popFromRetryProbability`.
 const RETRY_FIRST_PERCENT: u32 = 20;
-/// A pop that found others at its queues waits for them this long, whatever its client says: they take as long as a commit.
+/// How long a pop waits for queues that other pops have claimed, even if the client asked not to wait. A
+/// claim lasts about as long as one commit.
 const CONTENTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What came of one round through the queues.
+/// The result of one pass over the queues.
 enum RoundResult {
     Popped(PopResult),
-    /// Nothing for this group now.
+    /// There is nothing for this group right now.
     Empty,
-    /// Others are at it, or were first.
+    /// Other pops have claimed the queues, or committed first.
     Contended,
 }
 
-/// Hands out messages: now if there are any, else when some come, until `deadline` of this node's monotonic clock. Nobody gets
-/// any who `is_connected` says is not: they would come again only when their time is over.
+/// Leases messages to a consumer, waiting until the monotonic `deadline` if there are none. Nothing is leased
+/// once `is_connected` returns false, because those messages would stay invisible until the lease expired.
 ///
 /// # Errors
-/// As [`PopError`] says; `Timeout` if there is nothing.
+/// Returns [`PopError::Timeout`] if there are no messages. See [`PopError`] for the rest.
 pub async fn pop(
     node: &Arc<Node>,
     term: Option<u64>,
@@ -68,7 +70,7 @@ pub async fn pop(
     let generation = node.own::<Arc<PopWaiters>>().generation();
     let mut was_held = false;
     loop {
-        // Each time, for topic and group may go while it waits.
+        // Validate on every pass, because the topic or the group may be deleted during the wait.
         check::check(node, params).await?;
         let serving_term = node.group.serving_term();
         let Some(serving_term) =
@@ -92,11 +94,11 @@ pub async fn pop(
     }
 }
 
-/// Returns when there may be something to pop, at the latest after `timeout`, and when waits that have `generation` at this number are ended.
-/// Says whether that was not at once.
+/// Waits until there may be something to pop, `timeout` passes, or the waiters of `generation` are canceled.
+/// Returns whether it actually waited.
 ///
 /// # Errors
-/// If too many wait.
+/// Fails if too many pops are waiting.
 async fn wait(node: &Node, params: &PopParams, timeout: Duration, generation: u64) -> Result<bool, PopError> {
     let PopParams { topic, group, queue_id, filter, .. } = params;
     let waiters = node.own::<Arc<PopWaiters>>();
@@ -109,10 +111,10 @@ async fn wait(node: &Node, params: &PopParams, timeout: Duration, generation: u6
     Ok(true)
 }
 
-/// Waits until there is something to pop, at most until `deadline`; says whether there is.
+/// Waits until there is something to pop or `deadline` passes. Returns whether there is.
 ///
 /// # Errors
-/// As [`PopError`] says; never `Timeout`.
+/// See [`PopError`]. Reaching the deadline is not an error.
 pub async fn wait_for_messages(
     node: &Node,
     params: &PopParams,
@@ -135,10 +137,10 @@ pub async fn wait_for_messages(
     }
 }
 
-/// What a pop would give, without taking it, and how many more there are.
+/// Returns the messages that a pop would return, without leasing them, and the number that remain.
 ///
 /// # Errors
-/// As [`PopError`] says.
+/// See [`PopError`].
 pub async fn peek(node: &Arc<Node>, params: &PopParams) -> Result<(Vec<Bytes>, i64), PopError> {
     check::check(node, params).await?;
     let (mut messages, mut rest) = (Vec::new(), 0);
@@ -155,7 +157,8 @@ pub async fn peek(node: &Arc<Node>, params: &PopParams) -> Result<(Vec<Bytes>, i
     Ok((messages, rest))
 }
 
-/// Whether a pop goes by priority: the largest first, and what comes again last. Source: RocketMQ 5.4 `PopMessageProcessor`.
+/// Decides whether this pop goes by priority: highest priority first, and retries last. Follows
+/// `PopMessageProcessor` in RocketMQ 5.4.
 fn is_by_priority(node: &Node, params: &PopParams) -> bool {
     let factor = {
         let tables = node.group.tables();
@@ -169,8 +172,8 @@ fn is_by_priority(node: &Node, params: &PopParams) -> bool {
         })
 }
 
-/// The queues that a pop looks through: those of the topic, the last one first or from any one on, and that of messages which come
-/// again.
+/// Returns the topic's queues in scan order, and the retry queue if there is one. The order is descending for
+/// a priority pop, and otherwise starts at a random queue.
 fn queues_to_scan(
     node: &Node,
     params: &PopParams,
@@ -197,7 +200,7 @@ fn queues_to_scan(
     (queues, has_retry.then_some(retry))
 }
 
-/// Whether a queue has anything to look at for this group, and nobody is at it.
+/// Whether any unclaimed queue has messages that this group has not scanned yet.
 pub fn has_messages(node: &Node, params: &PopParams) -> bool {
     let (queues, retry) = queues_to_scan(node, params, false);
     queues.iter().chain(&retry).any(|queue| {
@@ -208,10 +211,10 @@ pub fn has_messages(node: &Node, params: &PopParams) -> bool {
     })
 }
 
-/// Whether a group may have more of a queue.
+/// Checks whether the group may lease more messages from a queue.
 ///
 /// # Errors
-/// With how many messages its consumers have, if it is because of them.
+/// Returns the number of leases if the queue is at its limit, or 0 if an ordered pop is blocked.
 fn check_open(node: &Node, params: &PopParams, queue: &PoppedQueue) -> Result<(), usize> {
     let tables = node.group.tables();
     let Some(popped) = tables.popped(queue) else { return Ok(()) };
@@ -227,10 +230,11 @@ fn stored_offset(tables: &Tables, queue: &PoppedQueue) -> Option<i64> {
     tables.consumer_offset(&queue.group, &queue.topic, queue.queue_id)
 }
 
-/// Ends what consumers have in order of a queue in which the group was moved since: it would hold up what is to come.
+/// Ends the ordered leases on a queue whose consumer offset has since been moved. They would otherwise block
+/// the queue.
 ///
 /// # Errors
-/// As [`propose::one`].
+/// See [`propose::one`].
 async fn release_stale_leases(node: &Node, term: u64, queue: &PoppedQueue) -> Result<(), PopError> {
     let stale = {
         let tables = node.group.tables();
@@ -246,17 +250,17 @@ async fn release_stale_leases(node: &Node, term: u64, queue: &PoppedQueue) -> Re
         .map(drop)
 }
 
-/// What was found in all queues.
+/// The messages collected so far in one pass over the queues.
 #[derive(Default)]
 struct Candidates {
     scans: Vec<QueueScan>,
-    /// Held until it is known whether they are handed out.
+    /// Held until the proposal's outcome is known.
     claims: Vec<QueueClaim>,
     count: i32,
     bytes: u64,
     rest: i64,
     is_contended: bool,
-    /// The most messages of a queue that consumers hold, where no more may be handed out for that.
+    /// The highest lease count among the queues that are closed to further pops.
     held: Option<usize>,
 }
 
@@ -268,7 +272,8 @@ async fn try_pop(node: &Arc<Node>, term: u64, params: &PopParams) -> Result<Roun
         rng.random_range(0..100) < RETRY_FIRST_PERCENT
     };
     let retry = Vec::from_iter(retry);
-    // One answer has messages of one kind: old clients take a retry topic's queue 0 for the topic's own.
+    // Never mix retries and new messages in one response. Old clients confuse queue 0 of the retry topic with
+    // queue 0 of the topic itself.
     let scan_order = if is_retry_first { [retry, queues] } else { [queues, retry] };
     let mut candidates = Candidates::default();
     for queues in scan_order {
@@ -322,7 +327,7 @@ async fn try_pop(node: &Arc<Node>, term: u64, params: &PopParams) -> Result<Roun
     Ok(RoundResult::Popped(popped))
 }
 
-/// Looks through one queue, if there is room for more messages and nobody else is at it.
+/// Scans one queue, unless the response is already full or another pop has claimed the queue.
 async fn collect_candidates(
     node: &Arc<Node>,
     term: u64,

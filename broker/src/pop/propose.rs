@@ -1,4 +1,4 @@
-//! Getting the effects of popping committed, and what came of them.
+//! Proposes pop effects and decodes their outcomes.
 
 use std::time::Duration;
 
@@ -10,19 +10,20 @@ use crate::node::submit::Ticket;
 use crate::pop::error::PopError;
 use crate::state::PopOutcome;
 
-/// `effect` as the log has it.
+/// Encodes `effect` for the log.
 ///
 /// # Errors
-/// `Level`, while a member of the group could not read it.
+/// Returns [`PopError::FeatureLevel`] if a member of the group could not decode it.
 pub fn encode<R: Record>(node: &Node, effect: &R) -> Result<Vec<u8>, PopError> {
     let level = node.group.views.borrow().group_feature_level;
     Ok(codec::encode_at(effect, level)?)
 }
 
-/// Proposes effects here and now, as the ticket says. The future returns what came of each, once they are committed and applied here.
+/// Proposes effects immediately under `ticket`. The future resolves to their outcomes once they are committed
+/// and applied on this node.
 ///
 /// # Errors
-/// `Unknown` where it may still be committed, and else as [`PopError`] says.
+/// Returns [`PopError::Unknown`] if the proposal may still commit. See [`PopError`] for the rest.
 pub fn outcomes(
     node: &Node,
     ticket: Ticket,
@@ -42,10 +43,10 @@ pub fn outcomes(
     }
 }
 
-/// Proposes one effect as the ticket says.
+/// Proposes a single effect under `ticket`.
 ///
 /// # Errors
-/// As [`outcomes`].
+/// See [`outcomes`].
 pub async fn one<R: Record>(node: &Node, ticket: Ticket, effect: &R) -> Result<PopOutcome, PopError> {
     let proposal = Proposal::command(encode(node, effect)?);
     let mut outcomes = outcomes(node, ticket, proposal).await?;

@@ -1,4 +1,4 @@
-//! The requests that pop: codes 200050 to 200055 and 200151.
+//! Handlers for the pop requests: codes 200050 to 200055, and 200151.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,13 +27,13 @@ use crate::request::{
 use crate::state::{AckResult, LeaseHandle, PopOutcome, PoppedQueue};
 use crate::topics::group::GroupError;
 
-/// Nobody waits for longer: below the idle time-out of connections.
+/// The longest time that a pop waits. It must stay below the idle timeout of connections.
 const POLL_MAX: Duration = Duration::from_secs(60);
-/// A request of another node's client is held for less: that node does not wait for longer.
+/// The longest time that a forwarded pop waits. The node that forwarded it would time out otherwise.
 const FORWARDED_POLL_MAX: Duration = Duration::from_secs(1);
 /// Limit on the messages that one request acknowledges. Each is a bit in the request and 16 bytes in the log.
 const BATCH_ACK_MESSAGES_MAX: usize = 65_536;
-/// `initMode` of a group that wants all messages.
+/// The `initMode` that starts a new group at the oldest message.
 const INIT_MODE_MIN: i32 = 0;
 
 fn deadline(node: &Node, origin: &Origin, poll_ms: i64) -> Duration {
@@ -41,7 +41,7 @@ fn deadline(node: &Node, origin: &Origin, poll_ms: i64) -> Duration {
     node.monotonic() + Duration::from_millis(poll_ms.max(0) as u64).min(max_wait)
 }
 
-/// Code 200050.
+/// Handles `POP_MESSAGE` (200050).
 pub async fn pop(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = PopRequest::read(&request)?;
     let filter =
@@ -81,7 +81,8 @@ pub async fn pop(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     }
 }
 
-/// Java reads the header whatever the code is, and fails where it is not whole.
+/// Builds the response to a failed pop. It needs a complete header, because the Java client decodes the
+/// header whatever the code is.
 fn pop_error_response(
     node: &Node,
     request: &Command,
@@ -104,8 +105,8 @@ fn pop_error_response(
     };
     let response = match RequestError::from(error) {
         RequestError::Rejected(rejection) => error_response(request, rejection.code, rejection.remark),
-        // It lost the lead: the client asks again at once, and is taken to the next leader. What it may have been given
-        // comes again.
+        // This node lost leadership. The client retries immediately and reaches the new leader, and anything
+        // that was leased to it is redelivered.
         _ => error_response(request, code::POLLING_TIMEOUT, "another node leads now"),
     };
     Response { reply: response.with_header(&header).into(), was_held }
@@ -133,7 +134,7 @@ impl From<PopError> for RequestError {
     }
 }
 
-/// Code 200051.
+/// Handles `ACK_MESSAGE` (200051).
 pub async fn ack(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let held = ack::parse_receipt(&AckRequest::read(&request)?);
     let (queue, held) = held.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
@@ -142,7 +143,7 @@ pub async fn ack(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     Ok(ack_response(&request, &states.concat()).into())
 }
 
-/// What a consumer is told of an acknowledgement that is in the log.
+/// Builds the response to an acknowledgement from its outcome in the log.
 pub fn acked(request: &Request, values: &[Bytes]) -> Option<Command> {
     match codec::decode(values.first()?) {
         Ok(PopOutcome::Acked(states)) => Some(ack_response(request, &states)),
@@ -154,14 +155,14 @@ fn ack_response(request: &Command, states: &[AckResult]) -> Command {
     if states.contains(&AckResult::NotHeld) { lease_ended_response(request) } else { success(request) }
 }
 
-/// What a consumer is told that comes too late, or with an old handle.
+/// The response to a consumer whose lease has expired or whose handle is out of date.
 fn lease_ended_response(request: &Command) -> Command {
     let remark =
         "the consumer does not have this message any more: its time was over, or it has a newer handle";
     error_response(request, code::NO_MESSAGE, remark)
 }
 
-/// Whether there is such a queue, or a consumer has something of it.
+/// Checks that the queue exists, or that it still has leases.
 fn check_queue(node: &Node, queue: &PoppedQueue) -> Result<(), Rejection> {
     let tables = node.group.tables();
     let Some(topic) = tables.topic(&queue.topic) else {
@@ -178,7 +179,8 @@ fn check_queue(node: &Node, queue: &PoppedQueue) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Code 200151. What its consumer has no longer is left out, as on RocketMQ.
+/// Handles `BATCH_ACK_MESSAGE` (200151). Like RocketMQ, it ignores messages that the consumer no longer
+/// holds.
 pub async fn batch_ack(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     if request.body.is_empty() {
         return Err(RequestError::rejected(code::NO_MESSAGE, "a batch without a body"));
@@ -198,7 +200,7 @@ pub async fn batch_ack(node: Arc<Node>, request: Arc<Request>) -> HandlerResult 
     Ok(success(&request).into())
 }
 
-/// `None` for a retry flag that is none.
+/// Returns `None` if the retry flag is invalid.
 fn messages_of(ack: &BatchAck) -> Option<(PoppedQueue, Vec<LeaseHandle>)> {
     let topic = match PopOrigin::from_word(&ack.retry)? {
         PopOrigin::Topic => ack.topic.clone(),
@@ -210,10 +212,10 @@ fn messages_of(ack: &BatchAck) -> Option<(PoppedQueue, Vec<LeaseHandle>)> {
     Some((queue, ack.offsets().map(|offset| LeaseHandle { offset, pop_ms: ack.pop_ms }).collect()))
 }
 
-/// Code 200053.
+/// Handles `CHANGE_MESSAGE_INVISIBLETIME` (200053).
 pub async fn change_invisible(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = ChangeInvisibleRequest::read(&request)?;
-    // Clients read the header whatever the code is.
+    // Clients decode the header whatever the code is.
     let reject = |reject: Command| Ok(reject.with_header(&ChangeInvisibleResponse::default()).into());
     let handle: Handle = match header.handle.parse() {
         Ok(handle) => handle,
@@ -244,7 +246,7 @@ pub async fn change_invisible(node: Arc<Node>, request: Arc<Request>) -> Handler
     }
 }
 
-/// What a consumer is told of another time for a message that is in the log.
+/// Builds the response to a change of invisible time from its outcome in the log.
 pub fn invisible_changed(request: &Request, values: &[Bytes]) -> Option<Command> {
     let header = ChangeInvisibleRequest::read(request).ok()?;
     let handle = header.handle.parse().ok()?;
@@ -254,7 +256,7 @@ pub fn invisible_changed(request: &Request, values: &[Bytes]) -> Option<Command>
     }
 }
 
-/// `pop_ms`: what takes the place of the old one in the handle; `None` if the consumer has the message no longer.
+/// `pop_ms` is the pop time for the new handle, or `None` if the lease has ended.
 fn change_response(
     request: &Command,
     header: &ChangeInvisibleRequest,
@@ -268,13 +270,13 @@ fn change_response(
     success(request).with_header(&ChangeInvisibleResponse { pop_ms, invisible_ms, revive_queue_id })
 }
 
-/// Whatever there is of a topic, for requests that take nothing.
+/// Parameters for requests that inspect a topic without leasing anything.
 fn unfiltered_params(group: String, topic: String, queue_id: i32, count: i32) -> PopParams {
     let (from_first, filter, is_order) = (false, Filter::All, false);
     PopParams { group, topic, queue_id, count, invisible_ms: 0, from_first, filter, is_order, attempt: None }
 }
 
-/// Code 200054: whether there is something to pop.
+/// Handles `NOTIFICATION` (200054), which waits until there is something to pop.
 pub async fn notification(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = NotificationRequest::read(&request)?;
     let (is_order, attempt) = (header.order, header.attempt_id.filter(|_| header.order));
@@ -295,7 +297,7 @@ pub async fn notification(node: Arc<Node>, request: Arc<Request>) -> HandlerResu
     Ok(success(&request).with_header(&response_header).into())
 }
 
-/// Code 200052: what a pop would give.
+/// Handles `PEEK_MESSAGE` (200052), which returns messages without leasing them.
 pub async fn peek(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = PeekRequest::read(&request)?;
     let params = unfiltered_params(header.consumer_group, header.topic, header.queue_id, header.max_msg_nums);
@@ -315,7 +317,7 @@ pub async fn peek(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     Ok(Reply { head, chunks }.into())
 }
 
-/// Code 200055: how many pops wait.
+/// Handles `POLLING_INFO` (200055), which returns the number of waiting pops.
 pub fn polling_info(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = PollingInfoRequest::read(request)?;
     let count = node.own::<Arc<PopWaiters>>().count(&header.topic, &header.consumer_group, header.queue_id);

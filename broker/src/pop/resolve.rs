@@ -1,5 +1,7 @@
-//! What came of an acknowledgement whose leader did not answer. Asked again, the next leader may say that the consumer's time was
-//! over where it was the first question that ended it, and then the message does not come again.
+//! Resolves an acknowledgement whose leader failed before responding.
+//!
+//! Resending it is not safe. If the first attempt committed, the next leader may report that the lease has
+//! expired, and the consumer would expect a redelivery that never comes.
 
 use std::sync::Arc;
 
@@ -13,7 +15,7 @@ use crate::request::execute::wait_for_later_term;
 use crate::request::{Attempt, Request, Resolution, success};
 use crate::state::AckResult;
 
-/// Finds out what came of an acknowledgement.
+/// Determines from the applied state whether an acknowledgement took effect.
 pub fn resolve(node: Arc<Node>, request: Arc<Request>, attempt: Attempt) -> BoxFuture<'static, Resolution> {
     Box::pin(async move {
         let header = AckRequest::read(&request).map_err(|error| error.to_string());

@@ -1,4 +1,4 @@
-//! What a consumer is told of the messages that it pops.
+//! Builds the response to a pop, including the receipt handles.
 
 use bytes::{Bytes, BytesMut};
 use protocol::message::{self, UnitError, UnitFields, properties};
@@ -9,26 +9,28 @@ use crate::pop::check::PopParams;
 use crate::pop::scan::PoppedMessage;
 use crate::state::QueuePop;
 
-/// Messages that were handed out.
+/// The messages leased by one pop.
 #[derive(Debug)]
 pub struct PopResult {
-    /// When, as their handles say.
+    /// The pop time in their handles.
     pub pop_ms: i64,
-    /// About how many more there are.
+    /// An estimate of the number of messages left.
     pub rest: i64,
     pub parts: Parts,
-    /// Stored messages, those that come again with the topic that they were sent to.
+    /// The stored messages. Redelivered ones carry their original topic.
     pub messages: Vec<Bytes>,
-    /// Whether the pop waited for them.
+    /// Whether the pop had to wait.
     pub was_held: bool,
 }
 
-/// What stands in handles for a queue that other brokers have.
+/// The revive queue id to put in handles. The handle format requires one, although this broker has no revive
+/// queues.
 pub fn revive_queue_id(is_order: bool) -> i32 {
     if is_order { ORDER_REVIVE_QUEUE } else { 0 }
 }
 
-/// The answer to a pop. `leased`: of each queue its messages, and how often each was popped before.
+/// Builds the result of a pop. `leased` yields each queue's messages, with the number of times each was
+/// popped before.
 pub fn build(
     node: &Node,
     params: &PopParams,
@@ -54,7 +56,7 @@ pub fn build(
             };
             messages.push(match origin {
                 Origin::Topic => message.unit,
-                // As it lies there a client knows it by the parts alone.
+                // If the rewrite fails, the client can still derive the handle from the header's parts.
                 _ => with_original_topic(&message.unit, &params.topic, &handle).unwrap_or(message.unit),
             });
         }
@@ -64,8 +66,8 @@ pub fn build(
     PopResult { pop_ms, rest, parts, messages, was_held: false }
 }
 
-/// A message that comes again, with the topic that it was sent to, and its handle: clients cannot make it without the topic
-/// that it lies in.
+/// Rewrites a redelivered message with its original topic. The handle goes into a property, because the
+/// client cannot derive it without the name of the retry topic.
 fn with_original_topic(unit: &Bytes, topic: &str, handle: &Handle) -> Result<Bytes, UnitError> {
     let view = message::parse(unit)?;
     let mut properties = view.properties.clone().into_owned();

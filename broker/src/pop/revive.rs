@@ -1,8 +1,11 @@
-//! Popped messages whose time is over come again. Every node notes when messages are popped, for it may lead when they are due;
-//! the leader writes a copy of each into the retry topic of its group and topic, and the end of its lease, as one entry.
+//! Redelivery of popped messages whose lease has expired.
 //!
-//! A message may be acknowledged while its copy is on its way. Which came first the log decides, and the copy of one that was
-//! done is never handed out.
+//! Every node tracks leases, because it may be the leader by the time they expire. The leader writes a copy
+//! of each expired message to the retry topic for its group and topic, and ends the lease in the same log
+//! entry.
+//!
+//! An acknowledgement can race with the copy. Log order decides: if the acknowledgement comes first, the copy
+//! is void and is never delivered.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -26,22 +29,22 @@ use crate::pull::relocated::locate;
 use crate::pull::verify::{self, QueueReadError, VerifiedEntry};
 use crate::state::{LeaseHandle, LeaseRange, Revive, retry_topic_of};
 
-/// How often it is looked what is due.
+/// How often to check for expired leases.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// After a failure messages are tried again after this time.
+/// How long to wait before retrying after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Queues and pops whose messages are on their way at once.
+/// The number of lease ranges that are revived concurrently.
 const IN_FLIGHT_MAX: usize = 64;
-/// Bytes after which an entry takes no further copy.
+/// The size at which an entry accepts no more copies.
 const BATCH_BYTES: usize = 256 << 10;
-/// A node that has been level with its group for so long sees messages popped as they are.
+/// How long a node must be caught up before it assumes that it sees pops as they happen.
 const CAUGHT_UP_MIN: Duration = Duration::from_secs(1);
-/// A node without a leader, or that did not look, for so long may have missed what happened meanwhile.
+/// After a longer gap between two polls, the node may have missed when a pop happened.
 const POLL_GAP_MAX: Duration = Duration::from_secs(1);
-/// A node that has more entries to apply than this is not level with its group.
+/// A node with more unapplied entries than this is not caught up.
 const APPLY_LAG_MAX: u64 = 256;
 
-/// Since when this node has been level with its group.
+/// Tracks how long this node has been caught up with its group.
 #[derive(Default)]
 struct CatchUpTracker {
     since: Option<Duration>,
@@ -69,7 +72,7 @@ fn lock(expiries: &SharedExpiryQueue) -> MutexGuard<'_, ExpiryQueue> {
     expiries.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Has messages come again that are due, while this node leads, until shutdown.
+/// Runs until shutdown. Tracks leases, and redelivers the expired ones while this node is the leader.
 pub async fn revive(
     node: Arc<Node>,
     mut leased: mpsc::UnboundedReceiver<Vec<LeaseRange>>,
@@ -90,7 +93,7 @@ pub async fn revive(
                 expiries.prune(&node.group.tables());
             }
             if node.group.serving_term().is_none() {
-                node.own::<Arc<PopWaiters>>().wake_all(); // whoever leads next has what they wait for
+                node.own::<Arc<PopWaiters>>().wake_all(); // they must retry at the new leader
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -153,7 +156,7 @@ async fn revive_expired(node: &Arc<Node>, expiries: &SharedExpiryQueue) {
         }
         to_retry.sort_unstable();
         to_retry.dedup();
-        // What has come again meanwhile is found to be done then.
+        // The retry skips any message that has been redelivered by then.
         let (mut expiries, retry_at) = (lock(expiries), node.monotonic() + RETRY_DELAY);
         for index in to_retry {
             expiries.schedule(expired[index].clone(), retry_at);
@@ -161,18 +164,18 @@ async fn revive_expired(node: &Arc<Node>, expiries: &SharedExpiryQueue) {
     }
 }
 
-/// What is to be proposed of messages that are due.
+/// The proposals that redeliver one expired range.
 #[derive(Default)]
 struct RetryCopies {
     proposals: Vec<Proposal>,
-    /// Some could not be read now.
+    /// Whether some messages could not be read this time.
     needs_retry: bool,
 }
 
-/// Why there is no copy of a message.
+/// The reason why a message could not be copied.
 #[derive(Debug, thiserror::Error)]
 enum CopyError {
-    /// It was deleted with its topic, or is too old.
+    /// The message was purged, or deleted with its topic.
     #[error("it is no longer in the log")]
     Purged,
     #[error("{0}, and on every other node")]
@@ -185,7 +188,7 @@ enum CopyError {
     Malformed(#[from] UnitError),
 }
 
-/// An entry in the making.
+/// A log entry under construction.
 struct Batch {
     units: BytesMut,
     revive: Revive,
@@ -206,7 +209,7 @@ impl Batch {
     }
 }
 
-/// Copies of all that consumers still have of `due`.
+/// Copies the messages in `expired` that are still unacknowledged.
 fn copy_expired(node: &Node, expired: &ExpiringRange) -> RetryCopies {
     let held: Vec<(LeaseHandle, bool)> = {
         let tables = node.group.tables();
@@ -252,7 +255,8 @@ fn copy_expired(node: &Node, expired: &ExpiringRange) -> RetryCopies {
     RetryCopies { proposals, needs_retry }
 }
 
-/// The message as it comes again: everything as it was, and one round more unless its consumer did not get to it.
+/// Appends the retry copy of a message. Its `reconsume_times` goes up by one, unless the consumer gave the
+/// message back without attempting it.
 fn append_copy(
     node: &Node,
     expired: &ExpiringRange,
@@ -283,7 +287,7 @@ fn append_copy(
         ..UnitFields::copy_of(&view, &stored)
     };
     match message::encode_unit(&fields, units) {
-        // A message may have so many properties that there is no room for another one.
+        // The properties may already be too long to add another one.
         Err(UnitError::TooLong { .. }) => {
             let fields = UnitFields { properties: &view.properties, ..fields };
             Ok(message::encode_unit(&fields, units)?)

@@ -1,4 +1,4 @@
-//! Looking through one queue for messages that a group can have.
+//! Scans one queue for messages that a group can pop.
 
 use std::sync::Arc;
 
@@ -13,31 +13,30 @@ use crate::pull::read_result::{ReadResult, ReadStatus};
 use crate::pull::types::Filter;
 use crate::state::{PoppedQueue, QueuePop};
 
-/// A stored message, and its queue offset.
+/// A stored message and its queue offset.
 pub struct PoppedMessage {
     pub offset: i64,
     pub unit: Bytes,
 }
 
-/// What there is for a group in a queue.
+/// The result of scanning one queue.
 pub struct QueueScan {
-    /// What is to be handed out, and where the group goes on.
+    /// The offsets to lease, and the group's next position.
     pub pop: QueuePop,
-    /// The messages themselves.
     pub messages: Vec<PoppedMessage>,
-    /// How many more there are, wanted or not.
+    /// The number of messages left in the queue, whether or not they match the filter.
     pub rest: i64,
 }
 
 impl QueueScan {
-    /// Whether the log has to know of it.
+    /// Whether the scan changes the consumer offset, and so has to be written to the log.
     pub fn moves_offset(&self) -> bool {
         self.pop.expected_offset != Some(self.pop.next)
     }
 }
 
-/// Where a group goes on in a queue: at its consumer offset. One that is new begins at the first message if the queue still
-/// has it, or if it wants that, else at the last.
+/// Returns the group's stored consumer offset and the offset to scan from. A new group starts at the oldest
+/// message if it requested that or if nothing has been purged yet, and otherwise at the newest message.
 pub fn position(node: &Node, params: &PopParams, queue: &PoppedQueue) -> (Option<i64>, i64) {
     let PoppedQueue { group, topic, queue_id } = queue;
     let (min, max) = node.group.queue_ends(topic, *queue_id);
@@ -49,10 +48,10 @@ pub fn position(node: &Node, params: &PopParams, queue: &PoppedQueue) -> (Option
     (known, known.filter(|offset| *offset >= 0).unwrap_or(start))
 }
 
-/// Looks for at most `count` messages. What is to be read may be on the disk only.
+/// Scans for up to `count` messages, which may have to be read from disk.
 ///
 /// # Errors
-/// If queue or log cannot be read, or too many wait for the disk.
+/// Fails if the consume queue or the commitlog cannot be read, or if the queue of cold reads is full.
 pub async fn scan_queue(
     node: &Arc<Node>,
     params: &PopParams,
@@ -60,7 +59,7 @@ pub async fn scan_queue(
     count: i32,
 ) -> Result<QueueScan, PopError> {
     let (known, from) = position(node, params, queue);
-    // A message that comes again was wanted once.
+    // Messages in the retry topic have already matched the filter once.
     let filter = if queue.topic == params.topic { params.filter.clone() } else { Filter::All };
     let mut result = read_from(node, &filter, queue, from, count).await?;
     if result.status == ReadStatus::OffsetTooSmall && node.group.lacks_retained_messages() {
@@ -101,7 +100,7 @@ async fn read_from(
     result.map_err(|error| PopError::Read(error.to_string()))
 }
 
-/// Each message by itself, without a copy.
+/// Splits the result into single messages without copying.
 fn split_messages(result: &ReadResult) -> Result<Vec<PoppedMessage>, message::UnitError> {
     let chunks = result.messages.chunks.iter();
     let units = chunks.flat_map(|chunk| message::walk(chunk).map(move |unit| (chunk, unit)));
@@ -112,7 +111,8 @@ fn split_messages(result: &ReadResult) -> Result<Vec<PoppedMessage>, message::Un
     units.map(message).collect()
 }
 
-/// Without those that the group is done with already. In order, what lies behind an open message comes again with it, done or not.
+/// Drops void retry copies, whose originals the group has already acknowledged. An ordered pop still
+/// redelivers everything after an unacknowledged message, acknowledged or not.
 fn without_void(node: &Node, queue: &PoppedQueue, mut messages: Vec<PoppedMessage>) -> Vec<PoppedMessage> {
     if let Some(popped) = node.group.tables().popped(queue) {
         messages.retain(|message| !popped.is_void(message.offset));

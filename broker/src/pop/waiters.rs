@@ -1,6 +1,7 @@
-//! Pops that wait for a message. A message wakes one of them for each group, and whoever leaves messages behind wakes the next.
+//! Long polling for pops. A new message wakes one waiter per group, and a pop that leaves messages behind
+//! wakes the next.
 //!
-//! Whoever waits looks once more after it has its place here, so that a message in between does not go unseen.
+//! To avoid a lost wakeup, a pop must check its queues again after it has registered here.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -11,14 +12,14 @@ use tokio::sync::oneshot;
 
 use crate::pull::types::Filter;
 
-/// Any queue. Whatever is below 0 means it on the wire.
+/// Matches any queue. On the wire, any negative id means this.
 pub const ANY_QUEUE: i32 = -1;
-/// Pops that may wait for one group and queue, or for any queue of one group. Source: RocketMQ `popPollingSize`.
+/// Limit on the waiters for one group, topic and queue id. This is RocketMQ's `popPollingSize`.
 const WAITERS_PER_KEY_MAX: usize = 1_024;
-/// Pops that may wait in all. Source: RocketMQ `maxPopPollingSize`, of which this is half.
+/// Limit on all waiters: half of RocketMQ's `maxPopPollingSize`.
 const WAITERS_MAX: usize = 50_000;
 
-/// Too many wait already.
+/// Too many pops are waiting already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{waiting} pops wait, and at most {limit} may")]
 pub struct WaiterLimitError {
@@ -39,7 +40,7 @@ impl Waiter {
     }
 }
 
-/// topic -> group -> who waits, the longest first.
+/// Waiters by topic and group, oldest first.
 type ByTopic = BTreeMap<String, BTreeMap<String, Vec<Waiter>>>;
 
 #[derive(Default)]
@@ -48,16 +49,16 @@ struct Inner {
     last_id: u64,
 }
 
-/// All pops that wait on one node.
+/// The waiting pops of one node.
 #[derive(Default)]
 pub struct PopWaiters {
     inner: Mutex<Inner>,
-    /// Lets the apply path skip the lock when nobody waits.
+    /// The number of waiters. It lets the apply path skip the lock when there are none.
     count: AtomicUsize,
     generation: AtomicU64,
 }
 
-/// A place among those who wait; gives it back when it is dropped.
+/// A waiter's registration. Dropping it unregisters the waiter.
 pub struct WaitHandle {
     waiters: Arc<PopWaiters>,
     topic: String,
@@ -67,10 +68,10 @@ pub struct WaitHandle {
 }
 
 impl PopWaiters {
-    /// Takes a place: from now on a message of the topic that `filter` passes wakes whoever waits.
+    /// Registers a waiter for messages of `topic` that match `filter`.
     ///
     /// # Errors
-    /// If too many wait.
+    /// Fails if too many pops are waiting.
     pub fn register(
         self: &Arc<Self>,
         topic: &str,
@@ -93,7 +94,7 @@ impl PopWaiters {
         let (wake, woken) = oneshot::channel();
         inner.last_id += 1;
         let id = inner.last_id;
-        // Counted before it can be seen: the apply path may only skip the lock when there is nothing to find.
+        // Increment before inserting, so that a count of zero always means that there are no waiters.
         self.count.fetch_add(1, Ordering::SeqCst);
         let groups = inner.by_topic.entry(topic.to_owned()).or_default();
         groups.entry(group.to_owned()).or_default().push(Waiter { id, queue_id, filter, wake });
@@ -101,12 +102,12 @@ impl PopWaiters {
         Ok(WaitHandle { waiters: Arc::clone(self), topic, group, id, woken })
     }
 
-    /// Whether nobody waits.
+    /// Whether there are no waiters.
     pub fn is_empty(&self) -> bool {
         self.count.load(Ordering::SeqCst) == 0
     }
 
-    /// A message has come: wakes one of each group that it is for.
+    /// Wakes one matching waiter per group for a new message.
     pub fn notify(&self, topic: &str, queue_id: i32, tag_hash: i64) {
         if let Some((group, topic)) = names::parts_of_pop_retry_topic(topic) {
             return self.wake_one(topic, group, ANY_QUEUE);
@@ -118,7 +119,7 @@ impl PopWaiters {
         }
     }
 
-    /// Wakes one pop of a group, because there is something for it.
+    /// Wakes one of the group's waiters.
     pub fn wake_one(&self, topic: &str, group: &str, queue_id: i32) {
         let mut inner = self.lock();
         let waiting = inner.by_topic.get_mut(topic).and_then(|groups| groups.get_mut(group));
@@ -130,21 +131,21 @@ impl PopWaiters {
     fn wake(&self, waiting: &mut Vec<Waiter>, matches: impl Fn(&Waiter) -> bool) {
         while let Some(index) = waiting.iter().position(&matches) {
             self.count.fetch_sub(1, Ordering::SeqCst);
-            // One that has just given up does not hear of it: the next one does.
+            // If this waiter has just given up, wake the next one.
             if waiting.remove(index).wake.send(()).is_ok() {
                 return;
             }
         }
     }
 
-    /// Whether a pop of that group waits.
+    /// Whether the group has a waiter on the topic.
     pub fn has_waiter(&self, topic: &str, group: &str) -> bool {
         let inner = self.lock();
         let waiting = inner.by_topic.get(topic).and_then(|groups| groups.get(group));
         waiting.is_some_and(|waiting| !waiting.is_empty())
     }
 
-    /// How many pops wait for that queue, or for any queue if it is none.
+    /// The number of waiters registered with exactly this queue id, which may be [`ANY_QUEUE`].
     pub fn count(&self, topic: &str, group: &str, queue_id: i32) -> usize {
         let inner = self.lock();
         let waiting = inner.by_topic.get(topic).and_then(|groups| groups.get(group));
@@ -152,7 +153,7 @@ impl PopWaiters {
         waiting.map_or(0, |waiting| waiting.iter().filter(|waiter| waiter.queue_id == queue_id).count())
     }
 
-    /// Wakes all: they wait at the wrong node.
+    /// Wakes all waiters, so that they notice that this node is no longer the leader.
     pub fn wake_all(&self) {
         let all = std::mem::take(&mut self.lock().by_topic);
         for waiter in all.into_values().flat_map(BTreeMap::into_values).flatten() {
@@ -161,13 +162,13 @@ impl PopWaiters {
         }
     }
 
-    /// Ends all waits before their time: their clients ask again.
+    /// Ends all waits early. The clients will pop again.
     pub fn cancel_all(&self) {
         self.generation.fetch_add(1, Ordering::SeqCst);
         self.wake_all();
     }
 
-    /// How often all waits were ended. One that began at another number is over.
+    /// The number of calls to `cancel_all` so far. A wait that started in an earlier generation is canceled.
     pub fn generation(&self) -> u64 {
         self.generation.load(Ordering::SeqCst)
     }
@@ -178,9 +179,9 @@ impl PopWaiters {
 }
 
 impl WaitHandle {
-    /// Returns when there may be something.
+    /// Waits until there may be something to pop.
     pub async fn woken(&mut self) {
-        // Whoever takes it out tells it; there is no other end.
+        // The sender is never dropped without sending while this handle exists.
         let _ = (&mut self.woken).await;
     }
 }

@@ -1,4 +1,4 @@
-//! What a pull must fulfil before anything is read, in RocketMQ's order and with its codes.
+//! Pull validation. The checks run in the same order as RocketMQ's and return the same codes.
 
 use protocol::command::heartbeat::MessageModel;
 use protocol::command::pull::{PullRequest, sys_flag};
@@ -18,10 +18,10 @@ fn rejected<T>(code: i32, remark: String) -> Result<T, Invalid> {
     Err(Invalid::Rejected(Rejection::new(code, remark)))
 }
 
-/// Which messages a pull wants, if it may have any.
+/// Validates a pull and returns its filter.
 ///
 /// # Errors
-/// The first thing wrong with it.
+/// Returns the first check that fails.
 pub fn check(node: &Node, header: &PullRequest) -> Result<Filter, Invalid> {
     if !perm::is_readable(node.live().identity.permission as i32) {
         let remark = format!("the broker[{}] pulling message is forbidden", node.group.name());
@@ -66,7 +66,7 @@ pub fn check(node: &Node, header: &PullRequest) -> Result<Filter, Invalid> {
     registered
 }
 
-/// What the group's clients told this node.
+/// Returns the filter that the group's clients registered in their heartbeats.
 fn registered_filter(node: &Node, tables: &Tables, header: &PullRequest) -> Result<Filter, Invalid> {
     let group_name = &header.consumer_group;
     let clients = node.clients();
@@ -102,7 +102,7 @@ fn registered_filter(node: &Node, tables: &Tables, header: &PullRequest) -> Resu
     sql_filter(node, &subscription.expression_type, subscription.expression(), code::FILTER_DATA_NOT_EXIST)
 }
 
-/// The subscription that the pull itself carries.
+/// Returns the filter that the request itself carries.
 fn inline_filter(node: &Node, header: &PullRequest) -> Result<Filter, Invalid> {
     let expression = header.subscription.as_deref().unwrap_or_default();
     if let Some(kind) = header.expression_type.as_deref().filter(|kind| is_sql(Some(kind))) {
@@ -117,7 +117,7 @@ fn inline_filter(node: &Node, header: &PullRequest) -> Result<Filter, Invalid> {
     }
 }
 
-/// `parse_error_code`: the code for an expression that is none.
+/// Compiles an SQL92 filter. An invalid expression is rejected with `parse_error_code`.
 fn sql_filter(node: &Node, kind: &str, expression: &str, parse_error_code: i32) -> Result<Filter, Invalid> {
     match filter::compile(node, kind, expression) {
         Ok(expression) => Ok(Filter::Sql(expression)),

@@ -1,48 +1,52 @@
-//! Pulls that wait for a message: which queue each waits on, when to look again, when to give up.
+//! Long polling: the table of held pulls, indexed by queue.
 //!
-//! Pure bookkeeping over a payload `P` (the held request); time is passed in. Whoever takes a pull out answers
-//! it. A pull is woken after its message is visible to readers, never before; a pull that parks looks at the
-//! queue once more afterwards, so that a message between its look and its parking does not go unseen.
+//! This is pure bookkeeping over a payload `P`, and the caller passes in the time. Whoever removes a pull
+//! from the table must respond to it.
+//!
+//! Two rules prevent lost wakeups. A pull is woken only after its message is visible to readers, and the
+//! caller checks the queue again after parking a pull, in case a message arrived between the read and the
+//! parking.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Which pulls a message is for.
+/// Decides whether a new message should wake a held pull.
 pub trait TagMatcher {
-    /// Whether a message with this tag hash could be for it.
+    /// Whether a message with this tag hash can match the pull's filter.
     fn matches_tag(&self, tag_hash: i64) -> bool;
 }
 
 struct Waiter<P> {
     deadline: Duration,
-    /// The queue offset it waits for: a queue whose end is above holds something new.
+    /// The queue offset that the pull is waiting for.
     queue_offset: i64,
     pull: P,
 }
 
 type ByQueue<P> = BTreeMap<String, BTreeMap<i32, Vec<Waiter<P>>>>;
 
-/// All held pulls of one node.
+/// The held pulls of one node.
 pub struct LongPolls<P> {
     held: Mutex<ByQueue<P>>,
-    /// How many are held: lets the apply path skip the lock when nobody waits.
+    /// The number of held pulls. It lets the apply path skip the lock when there are none.
     count: AtomicUsize,
-    /// At most this many are held at once.
+    /// The limit on `count`.
     held_max: usize,
 }
 
 impl<P: TagMatcher> LongPolls<P> {
-    /// Holds at most `held_max` pulls.
+    /// Creates a table that holds at most `held_max` pulls.
     pub fn new(held_max: usize) -> Self {
         Self { held: Mutex::new(BTreeMap::new()), count: AtomicUsize::new(0), held_max }
     }
 
-    /// Holds a pull until a message above `queue_offset` is for it, or until `deadline` (monotonic time).
+    /// Holds a pull until a matching message arrives at or above `queue_offset`, or until the monotonic
+    /// `deadline`.
     ///
     /// # Errors
-    /// Gives the pull back when as many as allowed are held already.
+    /// Returns the pull if the table is full.
     pub fn park(
         &self,
         topic: &str,
@@ -55,7 +59,7 @@ impl<P: TagMatcher> LongPolls<P> {
         if self.count.load(Ordering::Relaxed) >= self.held_max {
             return Err(pull);
         }
-        // Counted before it can be seen: the apply path may only skip the lock when there is nothing to find.
+        // Increment before inserting, so that a count of zero always means that the table is empty.
         self.count.fetch_add(1, Ordering::SeqCst);
         if !held.contains_key(topic) {
             held.insert(topic.to_owned(), BTreeMap::new());
@@ -65,7 +69,7 @@ impl<P: TagMatcher> LongPolls<P> {
         Ok(())
     }
 
-    /// Takes out the pulls that a message at `queue_offset` with `tag_hash` is for.
+    /// Removes the pulls that a new message at `queue_offset` with `tag_hash` should wake.
     pub fn take_matching(&self, topic: &str, queue_id: i32, queue_offset: i64, tag_hash: i64) -> Vec<P> {
         if self.count.load(Ordering::SeqCst) == 0 {
             return Vec::new();
@@ -77,7 +81,7 @@ impl<P: TagMatcher> LongPolls<P> {
         self.take_if(waiters, |held| queue_offset >= held.queue_offset && held.pull.matches_tag(tag_hash))
     }
 
-    /// Takes out every pull of a queue whose end (exclusive) lies above what the pull waits for.
+    /// Removes the pulls of a queue that are waiting for an offset below `queue_end`.
     pub fn take_behind(&self, topic: &str, queue_id: i32, queue_end: i64) -> Vec<P> {
         let mut held = self.lock();
         let Some(waiters) = held.get_mut(topic).and_then(|queues| queues.get_mut(&queue_id)) else {
@@ -86,7 +90,7 @@ impl<P: TagMatcher> LongPolls<P> {
         self.take_if(waiters, |held| queue_end > held.queue_offset)
     }
 
-    /// Takes out the pulls whose deadline has come.
+    /// Removes the pulls whose deadline has passed.
     pub fn take_expired(&self, now: Duration) -> Vec<P> {
         if self.count.load(Ordering::SeqCst) == 0 {
             return Vec::new();
@@ -103,7 +107,7 @@ impl<P: TagMatcher> LongPolls<P> {
         expired
     }
 
-    /// Takes out all pulls: the node stops leading, or stops.
+    /// Removes all pulls. Called when the node loses leadership or shuts down.
     pub fn drain(&self) -> Vec<P> {
         let drained: Vec<P> = std::mem::take(&mut *self.lock())
             .into_values()
@@ -115,12 +119,13 @@ impl<P: TagMatcher> LongPolls<P> {
         drained
     }
 
-    /// How many pulls are held.
+    /// The number of held pulls.
     pub fn len(&self) -> usize {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Whether none is held: if so, none that parks later can have missed a message visible before this call.
+    /// Whether no pull is held. If so, a pull that parks later will see every message that was visible before
+    /// this call.
     pub fn is_empty(&self) -> bool {
         self.count.load(Ordering::SeqCst) == 0
     }

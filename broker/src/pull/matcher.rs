@@ -1,4 +1,5 @@
-//! Which messages of a queue a pull wants, by what the queue says of each, or by its properties.
+//! Applies a pull's filter to each message, using the tag hash in the consume queue or the message's
+//! properties.
 
 use std::ops::Range;
 
@@ -9,16 +10,16 @@ use store::{CommitlogOffset, QueueUnit};
 use crate::node::group::Group;
 use crate::pull::types::Filter;
 
-/// After so much work (see [`Expression::work`]) a pull goes on with what it has found, and the client pulls again. Everyday
-/// expressions look through all that one pull may look at with a tenth of it.
+/// The evaluation budget of one read (see [`Expression::work`]). When it runs out, the pull returns what it
+/// has and the client pulls again. A typical expression scans a full batch with a tenth of this budget.
 const WORK_MAX: u64 = 64 << 20;
 
-/// Looks through messages for one pull.
+/// The filter state of one read.
 pub struct Matcher<'a> {
     group: &'a Group,
     filter: &'a Filter,
     work: u64,
-    /// The entry whose checksum was tested last.
+    /// The range of the most recently verified entry.
     verified: Range<CommitlogOffset>,
 }
 
@@ -27,13 +28,13 @@ impl<'a> Matcher<'a> {
         Self { group, filter, work: 0, verified: CommitlogOffset(0)..CommitlogOffset(0) }
     }
 
-    /// Whether the pull has looked at enough.
+    /// Whether the evaluation budget is used up.
     pub fn is_exhausted(&self) -> bool {
         self.work > WORK_MAX
     }
 
-    /// Whether the pull wants this message. What cannot be read it wants too: nobody passes a damaged or lost message by
-    /// unawares.
+    /// Whether the pull should return this message. Unreadable messages are accepted, so that a consumer
+    /// never skips a damaged or lost message silently.
     pub fn accepts(&mut self, unit: &QueueUnit) -> bool {
         match self.filter {
             _ if unit.is_lost() => true,
@@ -49,7 +50,8 @@ impl<'a> Matcher<'a> {
         expression.matches(properties::parse(&message.properties)) || !self.is_intact(unit)
     }
 
-    /// A message that is passed by must be what was stored. Neighbours mostly share an entry.
+    /// Verifies a message before it is skipped. Adjacent messages usually share an entry, which is verified
+    /// only once.
     fn is_intact(&mut self, unit: &QueueUnit) -> bool {
         if !self.verified.contains(&unit.offset) {
             let Ok(Some(entry)) = self.group.log.entry_at_offset(unit.offset) else { return false };

@@ -1,10 +1,11 @@
-//! Pulling: what lies in a queue, handed out now or when it comes.
+//! The pull path: reads messages from a queue, or holds the request until some arrive.
 //!
-//! Any node serves pulls of what it has applied. Only a ready leader may say that an offset is wrong, because
-//! that moves the consumer: where another node would have to say so, the leader is asked instead.
+//! Any node can serve pulls from the entries that it has applied. Only a ready leader may report that an
+//! offset is out of range, because that response moves the consumer. Other nodes forward such pulls to the
+//! leader.
 //!
-//! A pull reads in two looks: what there is to read is decided from memory. What was written lately is read at once, and
-//! everything else has its turn among few [`readers`], so that a consumer of old messages holds up nobody else.
+//! Each read is first planned from memory. Recent messages are read inline. Older ones may have to come from
+//! disk, so they queue for a small pool of readers, and a consumer with a backlog cannot delay the others.
 
 pub mod check;
 pub mod long_poll;
@@ -42,11 +43,11 @@ use read_result::{MessageBatch, ReadResult, ReadStatus};
 use types::{Filter, HeldPull, Invalid, PullCallback, PullError, PullResult};
 use verify::QueueReadError;
 
-/// A client that asks to wait longer is answered at this time all the same: below the idle time-out of
+/// The longest time that a pull is held, whatever the client requests. It must stay below the idle timeout of
 /// connections.
 const SUSPEND_MAX: Duration = Duration::from_secs(60);
 
-/// Takes one pull, and tells `on_done` what came of it: now, when there is a message, or when its time is over.
+/// Serves one pull. Calls `on_done` immediately, when a message arrives, or when the long poll expires.
 pub fn pull(node: &Arc<Node>, header: PullRequest, on_done: PullCallback) {
     match check(node, &header) {
         Ok(filter) => start(node, HeldPull::new(header, filter, on_done)),
@@ -67,7 +68,7 @@ pub fn pull(node: &Arc<Node>, header: PullRequest, on_done: PullCallback) {
     }
 }
 
-/// The group is made at its first use.
+/// Creates a consumer group on its first pull.
 async fn create_group(node: &Node, name: &str) -> Result<(), PullError> {
     let group = defaults::new_group(name, &node.live());
     let group = group.map_err(|rejection| PullError::Invalid(Invalid::Rejected(rejection)))?;
@@ -75,11 +76,11 @@ async fn create_group(node: &Node, name: &str) -> Result<(), PullError> {
     node.group.submit(change).await.map(drop).map_err(PullError::CreateGroup)
 }
 
-/// Takes in what the consumer says of itself, then looks for messages.
+/// Records the offsets that the request carries, then makes the first read.
 fn start(node: &Arc<Node>, pull: HeldPull) {
     let header = &pull.header;
     if pending_reset(node, header).is_some() {
-        // On a follower it may have been taken or replaced already.
+        // A follower's state may be stale: the reset may already have been delivered or replaced.
         let Some(term) = node.group.serving_term() else {
             return (pull.on_done)(Err(PullError::NeedsLeader));
         };
@@ -92,28 +93,28 @@ fn start(node: &Arc<Node>, pull: HeldPull) {
     try_read(node, pull, Attempt::First);
 }
 
-/// Why a pull looks at its queue.
+/// The reason for a read, which determines whether the pull may be held afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Attempt {
-    /// It has just come.
+    /// The pull has just arrived.
     First,
-    /// A message has come that may be for it.
+    /// A message that may match has arrived.
     Woken,
-    /// It is not held any longer: whatever there is now is its answer.
+    /// The long poll is over. Whatever this read returns is the response.
     Last,
 }
 
-/// A message has come that may be for the pull. If it is not, the pull waits on.
+/// Reads again after a new message has arrived. If nothing matches, the pull is held again.
 pub fn wake(node: &Arc<Node>, pull: HeldPull) {
     try_read(node, pull, Attempt::Woken);
 }
 
-/// Answers a pull with whatever there is now.
+/// Ends a long poll and responds with whatever the queue has now.
 pub fn finish(node: &Arc<Node>, pull: HeldPull) {
     try_read(node, pull, Attempt::Last);
 }
 
-/// Answers all held pulls. Each response names the node to pull from next.
+/// Ends all long polls. Each response names the node to pull from next.
 pub fn finish_all(node: &Arc<Node>) {
     for pull in node.own::<Arc<HeldPulls>>().drain() {
         finish(node, pull);
@@ -122,7 +123,7 @@ pub fn finish_all(node: &Arc<Node>) {
 
 fn try_read(node: &Arc<Node>, pull: HeldPull, attempt: Attempt) {
     let header = &pull.header;
-    // Asked before the look: what is read afterwards is at least as new.
+    // Get the term before reading, so that the data is at least as new as the term.
     let term = node.group.serving_term();
     match plan(&node.group, &header.topic, header.queue_id, pull.next) {
         ReadPlan::Empty(result) => {
@@ -159,7 +160,7 @@ fn fail(pull: HeldPull, error: &QueueReadError) {
     on_done(Err(PullError::Read(error.to_string())));
 }
 
-/// Answers with what was seen, or holds the pull.
+/// Responds with the result of a read, or holds the pull.
 fn settle(node: &Arc<Node>, mut pull: HeldPull, mut result: ReadResult, term: Option<u64>, attempt: Attempt) {
     let may_correct = term.is_some()
         && !(result.status == ReadStatus::OffsetTooSmall && node.group.lacks_retained_messages());
@@ -175,7 +176,7 @@ fn settle(node: &Arc<Node>, mut pull: HeldPull, mut result: ReadResult, term: Op
                 && pull.header.sys_flag & sys_flag::SUSPEND != 0
                 && !is_redirecting(node)
         }
-        // What has come is for others. It is passed by for good: nobody looks at it again for this pull.
+        // The new messages did not match. `pull.next` moves past them, so they are not scanned again.
         Attempt::Woken => {
             [code::PULL_NOT_FOUND, code::PULL_RETRY_IMMEDIATELY].contains(&result.code())
                 && pull.deadline.is_some_and(|deadline| node.monotonic() < deadline)
@@ -187,13 +188,13 @@ fn settle(node: &Arc<Node>, mut pull: HeldPull, mut result: ReadResult, term: Op
         return hold(node, pull);
     }
     if result.status == ReadStatus::OffsetOverflowOne && result.next > pull.header.queue_offset {
-        result.status = ReadStatus::NoMatchedMessage; // there were some, before this look
+        result.status = ReadStatus::NoMatchedMessage; // earlier attempts skipped messages
     }
     respond(node, pull, result, term);
 }
 
-/// Looks again once all that is committed is applied. A follower may have handed out a message before the leader has applied it:
-/// that consumer's offset is right.
+/// Reads again once every committed entry is applied here. A follower can deliver a message before the leader
+/// has applied it, so an offset past the end of the leader's queue may still be valid.
 fn catch_up(node: &Arc<Node>, pull: HeldPull, attempt: Attempt) {
     let node = Arc::clone(node);
     platform::spawn(async move {
@@ -204,7 +205,7 @@ fn catch_up(node: &Arc<Node>, pull: HeldPull, attempt: Attempt) {
     });
 }
 
-/// Whether consumers are to pull elsewhere from now on, since this node is about to be stopped.
+/// Whether this node is draining and sends its consumers to other nodes.
 fn is_redirecting(node: &Node) -> bool {
     node.pulls_from_followers() && node.own::<Routes>().is_draining()
 }
@@ -214,15 +215,15 @@ fn hold(node: &Arc<Node>, mut pull: HeldPull) {
     pull.deadline = Some(deadline);
     let (topic, queue_id, offset) = (pull.header.topic.clone(), pull.header.queue_id, pull.next);
     if let Err(pull) = node.own::<Arc<HeldPulls>>().park(&topic, queue_id, offset, deadline, pull) {
-        return finish(node, pull); // too many wait: the client asks again
+        return finish(node, pull); // the table is full; the client will pull again
     }
-    // A message may have come between the look and the parking.
+    // A message may have arrived between the read and the parking.
     let Some(end) = node.group.queues.get(&topic, queue_id as u32).map(|queue| queue.max().0 as i64) else {
         return;
     };
     if end > offset {
         for pull in node.own::<Arc<HeldPulls>>().take_behind(&topic, queue_id, end) {
-            // Not from here: it may come back here, as often as there are messages that it does not want.
+            // Wake it from a new task. A direct call would recurse once for each message that does not match.
             let node = Arc::clone(node);
             platform::spawn(async move { wake(&node, pull) });
         }
@@ -242,7 +243,8 @@ fn pending_reset(node: &Node, header: &PullRequest) -> Option<i64> {
     node.group.tables().pending_reset(&header.consumer_group, &header.topic, header.queue_id)
 }
 
-/// The operator set an offset: the leader of `term` moves the consumer to it, once.
+/// Moves the consumer to the offset that an operator has set. The leader of `term` commits the pickup first,
+/// so that the reset takes effect only once.
 async fn deliver_reset(node: Arc<Node>, pull: HeldPull, term: u64) {
     let header = &pull.header;
     let _no_newer_reset = node.group.resets.read().await;
@@ -263,7 +265,8 @@ async fn deliver_reset(node: Arc<Node>, pull: HeldPull, term: u64) {
     respond(&node, pull, result, node.group.serving_term());
 }
 
-/// The consumer told how far it is: only the leader takes that in. Others leave it to the consumer's next word.
+/// Stores the consumer offset that a pull carries. Followers ignore it, since the consumer will report it
+/// again.
 fn store_offset(node: &Node, header: &PullRequest) {
     if header.sys_flag & sys_flag::COMMIT_OFFSET == 0 || header.commit_offset < 0 {
         return;
@@ -275,7 +278,7 @@ fn store_offset(node: &Node, header: &PullRequest) {
         .get(term, &header.consumer_group, &header.topic, header.queue_id)
         .or_else(|| group.tables().consumer_offset(&header.consumer_group, &header.topic, header.queue_id));
     if stored == Some(header.commit_offset) {
-        return; // most pulls repeat what is stored: nothing for the log
+        return; // most pulls repeat the stored offset
     }
     let row = OffsetRow {
         group: header.consumer_group.clone(),
@@ -288,8 +291,11 @@ fn store_offset(node: &Node, header: &PullRequest) {
     }
 }
 
-/// The broker id to pull from next: what an operator set for the group counts. Java clients send no SQL expression to a node before their
-/// next heartbeat to it, half a minute later: they stay with the leader.
+/// Returns the broker id that the consumer should pull from next. An id that an operator has configured for
+/// the group takes precedence.
+///
+/// SQL92 consumers stay with the leader, because a Java client sends its expression to another node only with
+/// its next heartbeat, up to 30 s later.
 fn suggested_broker_id(node: &Node, header: &PullRequest, filter: &Filter, configured_id: i64) -> i64 {
     let (routes, node_id) = (node.own::<Routes>(), node.group.node_id());
     if !node.group.is_caught_up() {

@@ -1,5 +1,5 @@
-//! Reading a consume queue for a pull, in two looks: what there is to read, decided from memory ([`plan`]), and the
-//! reading ([`QueueRead::read`]), which may have to wait for a disk.
+//! Reads a consume queue in two steps. [`plan`] decides from memory whether there is anything to read, and
+//! [`QueueRead::read`] does the reading, which may block on the disk.
 
 use std::io;
 use std::sync::Arc;
@@ -14,14 +14,14 @@ use crate::pull::read_result::{MessageBatch, ReadResult, ReadStatus};
 use crate::pull::types::Filter;
 use crate::pull::verify::{FRESH_BYTES, QueueReadError, SelectedUnit, append_run, repair_or_report};
 
-/// A filter looks at this many units at least, however few messages are wanted. Source: RocketMQ
-/// `maxFilterMessageSize` 16,000 bytes of 20-byte units.
+/// The minimum number of units that a filtered read scans, however few messages were requested. This is
+/// RocketMQ's `maxFilterMessageSize`: 16,000 bytes of 20-byte units.
 const SCAN_UNITS_MIN: i64 = 800;
-/// Data this close to the end of the log, in percent of memory, counts as "in memory". Source: RocketMQ
-/// `accessMessageInMemoryMaxRatio`.
+/// Data within this percentage of physical memory from the end of the log is assumed to be in the page cache.
+/// This is RocketMQ's `accessMessageInMemoryMaxRatio`.
 const IN_MEMORY_PERCENT: u64 = 40;
 
-/// How much one pull may carry.
+/// Limits on the size of one pull response.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadLimits {
     requested_count: u64,
@@ -34,7 +34,7 @@ pub struct ReadLimits {
 }
 
 impl ReadLimits {
-    /// From the configuration, for a pull that wants `max_msg_nums` messages.
+    /// Returns the configured limits for a pull that requests `max_msg_nums` messages.
     pub fn new(node: &Node, max_msg_nums: i32) -> Self {
         let config = node.live();
         let messages = &config.messages;
@@ -49,7 +49,7 @@ impl ReadLimits {
         }
     }
 
-    /// Without a filter a pull needs no more units than it may carry.
+    /// An unfiltered pull never needs more units than it can return.
     fn units_to_read(&self, filter: &Filter) -> usize {
         let max_count = self.requested_count.min(self.memory_count.max(self.disk_count)).max(1);
         if filter.matches_all() { max_count as usize } else { self.scan_units }
@@ -66,25 +66,25 @@ impl ReadLimits {
     }
 }
 
-/// What the first look at a queue shows.
+/// The result of [`plan`].
 pub enum ReadPlan {
-    /// There is nothing to read, and this is the answer.
+    /// There is nothing to read, so this is already the final result.
     Empty(ReadResult),
-    /// There is.
+    /// The queue has messages at the requested offset.
     Read(QueueRead),
 }
 
-/// Part of a queue that is to be read.
+/// A planned read of part of a queue.
 pub struct QueueRead {
     queue: Arc<ConsumeQueue>,
     from: i64,
     min: i64,
     max: i64,
-    /// All of it was written so lately that it is in memory: reading does not wait for a disk.
+    /// Whether the messages are recent enough to be in the page cache, so that reading them should not block.
     pub is_fresh: bool,
 }
 
-/// Looks what there is in a queue from `from` on. No file is read.
+/// Plans a read of a queue from offset `from`. Does no I/O.
 pub fn plan(group: &Group, topic: &str, queue_id: i32, from: i64) -> ReadPlan {
     let empty = |status, next, min, max| {
         ReadPlan::Empty(ReadResult {
@@ -119,10 +119,10 @@ pub fn plan(group: &Group, topic: &str, queue_id: i32, from: i64) -> ReadPlan {
 }
 
 impl QueueRead {
-    /// Reads the messages. What is damaged in the queue is mended on the way.
+    /// Reads the messages, repairing the consume queue if it turns out to be damaged.
     ///
     /// # Errors
-    /// If queue or log cannot be read.
+    /// Fails if the consume queue or the commitlog cannot be read.
     pub fn read(
         &self,
         group: &Group,
@@ -130,7 +130,7 @@ impl QueueRead {
         limits: &ReadLimits,
     ) -> Result<ReadResult, QueueReadError> {
         match self.read_once(group, filter, limits) {
-            // The log has just been purged, and the queue is about to follow: it does so now.
+            // The log was just purged and the queue has not been trimmed yet. Trim it now.
             Err(QueueReadError::Log(ReadError::Purged { min, .. })) => {
                 self.queue.trim_below(min)?;
                 self.replan_and_read(group, filter, limits)
@@ -147,7 +147,7 @@ impl QueueRead {
         }
     }
 
-    /// Reads after the queue was trimmed, perhaps beyond where this began.
+    /// Retries after a trim, which may have moved the start of the queue past `from`.
     fn replan_and_read(
         &self,
         group: &Group,
@@ -171,7 +171,7 @@ impl QueueRead {
         let log_end = group.log.ends().committed.0;
         let mut batch = MessageBatch { is_cold: !self.is_fresh, ..MessageBatch::default() };
         let mut next = *from;
-        let mut run: Vec<SelectedUnit> = Vec::new(); // neighbours in the log
+        let mut run: Vec<SelectedUnit> = Vec::new(); // messages that are adjacent in the log
         let mut damage = None;
         let mut matcher = Matcher::new(group, filter);
         for unit in units {
@@ -179,7 +179,7 @@ impl QueueRead {
                 break;
             }
             if matcher.accepts(&unit) {
-                // The first message always goes, whatever its size.
+                // Always return the first message, whatever its size.
                 if batch.count > 0 && limits.is_full(&batch, &unit, log_end) {
                     break;
                 }
@@ -217,12 +217,12 @@ impl QueueRead {
     }
 }
 
-/// The first unit at or behind `offset` that cannot be read.
+/// Returns the offset of the first unreadable unit at or after `offset`.
 fn first_unreadable(queue: &ConsumeQueue, offset: i64, count: usize) -> Option<i64> {
     (offset..offset + count as i64).find(|position| queue.unit(QueueOffset(*position as u64)).is_err())
 }
 
-/// A unit that was never written, or a file that ends too early.
+/// Whether the error means an unwritten unit or a truncated file.
 fn is_corruption(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }

@@ -1,29 +1,29 @@
-//! What lies in a queue for a pull, and what to say if nothing does.
+//! The result of reading a queue, and the response code that it maps to.
 
 use bytes::Bytes;
 use protocol::ResponseCode as code;
 
-/// What a look at a queue showed. Source of the names: RocketMQ `GetMessageStatus`.
+/// The outcome of a queue read. The names follow RocketMQ's `GetMessageStatus`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadStatus {
-    /// There are messages.
+    /// At least one message matched.
     Found,
-    /// There are messages, none of them wanted.
+    /// The queue has messages, but none matched the filter.
     NoMatchedMessage,
     /// The queue is empty.
     NoMessageInQueue,
-    /// Behind the first message that is kept.
+    /// The offset is below the oldest retained message.
     OffsetTooSmall,
-    /// Just at the end.
+    /// The offset is exactly at the end of the queue.
     OffsetOverflowOne,
-    /// Beyond the end.
+    /// The offset is past the end of the queue.
     OffsetOverflowBadly,
-    /// An operator set another offset.
+    /// An operator has reset the consumer offset.
     OffsetReset,
 }
 
 impl ReadStatus {
-    /// As RocketMQ's remark has it.
+    /// The name that RocketMQ puts in the response's remark.
     pub fn name(self) -> &'static str {
         match self {
             Self::Found => "FOUND",
@@ -37,37 +37,36 @@ impl ReadStatus {
     }
 }
 
-/// Messages for one pull.
+/// The messages returned by one read.
 #[derive(Debug, Default)]
 pub struct MessageBatch {
-    /// Stored units, without a copy; neighbours in the log are one slice.
+    /// Zero-copy slices of stored messages. Messages that are adjacent in the log share a slice.
     pub chunks: Vec<Bytes>,
-    /// How many messages.
+    /// The number of messages.
     pub count: u64,
-    /// How many bytes.
+    /// Their total size in bytes.
     pub bytes: u64,
-    /// They were not surely in memory.
+    /// Whether they are old enough that the read may have gone to disk.
     pub is_cold: bool,
 }
 
-/// The result of a look.
+/// The result of one queue read. All offsets are queue offsets.
 #[derive(Debug)]
 pub struct ReadResult {
-    /// What there was.
     pub status: ReadStatus,
-    /// Where the pull asked to read.
+    /// The offset at which the read started.
     pub requested: i64,
-    /// Where to pull next.
+    /// The offset for the next pull.
     pub next: i64,
-    /// First offset of the queue.
+    /// The first offset in the queue.
     pub min: i64,
-    /// End of the queue, exclusive.
+    /// The end of the queue (exclusive).
     pub max: i64,
     pub messages: MessageBatch,
 }
 
 impl ReadResult {
-    /// The response code for it.
+    /// Returns the response code for this result.
     pub fn code(&self) -> i32 {
         match self.status {
             ReadStatus::Found => code::SUCCESS,

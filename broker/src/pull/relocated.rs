@@ -15,12 +15,13 @@ use crate::state::COPY_QUEUE;
 pub struct Location {
     queue: Arc<ConsumeQueue>,
     queue_offset: QueueOffset,
-    /// Its place in the commitlog.
+    /// The record's position in the commitlog.
     pub unit: QueueUnit,
     is_copy: bool,
 }
 
-/// Finds the message that was stored at `offset` of a queue; `None` if the log no longer has it. Locks the tables.
+/// Finds the message that was stored at `offset` of a queue; `None` if the log no longer has it. Locks the
+/// tables.
 ///
 /// # Errors
 /// If the consume queue cannot be read.

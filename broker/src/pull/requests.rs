@@ -1,4 +1,4 @@
-//! The requests that pull: codes 11 and 361.
+//! Handlers for `PULL_MESSAGE` (11) and `LITE_PULL_MESSAGE` (361).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,22 +17,24 @@ use crate::pull::types::{Invalid, PullError, PullResult};
 use crate::request::execute::{LeaderQuery, query_leader};
 use crate::request::{Request, ResponseSink, error_response, unknown_outcome};
 
-/// How long a node that may not judge an offset looks for the leader.
+/// How long a follower tries to reach the leader before it rejects the pull.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Delay of the leader's empty answer to a pull that wanted to wait: its client asks again at once.
+/// How long to delay an empty response from the leader to a long poll. The client pulls again immediately, so
+/// without a delay it would spin.
 const EMPTY_RESPONSE_DELAY: Duration = Duration::from_millis(200);
 
-/// The detours that a pull has not taken yet. Each has a deadline and is taken once at most, so every pull is answered.
+/// The detours that a pull has not taken yet. Each has a deadline and is taken once at most, so every pull is
+/// answered.
 #[derive(Clone, Copy)]
 struct Detours {
-    /// Asking the client for a subscription that is newer than the known one.
+    /// Querying the client for a newer subscription.
     client: bool,
-    /// Having the leader judge the pull.
+    /// Forwarding the pull to the leader.
     leader: bool,
 }
 
-/// Takes one pull.
+/// Handles one pull request.
 pub fn pull(node: &Arc<Node>, request: Request, sink: ResponseSink) {
     parse_and_serve(node, request, sink, Detours { client: true, leader: true });
 }
@@ -52,7 +54,7 @@ fn parse_and_serve(node: &Arc<Node>, request: Request, sink: ResponseSink, detou
 }
 
 fn serve(node: &Arc<Node>, request: Request, header: PullRequest, sink: ResponseSink, detours: Detours) {
-    // A pull that waits is held by the node, which must not be held by it.
+    // The node owns held pulls, so a strong reference here would form a cycle.
     let weak = Arc::downgrade(node);
     let flags = header.sys_flag;
     let on_done = move |result| match result {
@@ -82,15 +84,16 @@ fn serve(node: &Arc<Node>, request: Request, header: PullRequest, sink: Response
     pull::pull(node, header, Box::new(on_done));
 }
 
-/// How long the answer gives way to sends, if it does.
+/// Returns how long to delay a cold response in favor of sends, if at all.
 fn throttle_delay(node: &Node, request: &Request, result: &PullResult) -> Option<Duration> {
     let batch = Some(&result.read.messages).filter(|batch| batch.is_cold)?;
     let (client, group) = (request.origin.connection()?.peer(), request.ext.get("consumerGroup")?);
     node.own::<Throttle>().delay(client, group, batch.bytes, node.busy_rate()?, node.monotonic())
 }
 
-/// Whether the pull goes to the leader, which may know a subscription that this node lacks. With a shared registry that happens
-/// only while this node's copy is incomplete. Without one, the leader may send a consumer to a follower before its first heartbeat there.
+/// Whether to forward the pull to the leader, which may know a subscription that this node does not. With a
+/// shared client registry, that happens only while this node's copy is incomplete. Without one, the leader
+/// may redirect a consumer to a follower that has not yet received its heartbeat.
 fn needs_leader(node: &Node, request: &Request, error: &PullError) -> bool {
     match error {
         PullError::Invalid(Invalid::Rejected(rejection)) => {
@@ -114,12 +117,13 @@ fn is_subscription_stale(error: &PullError) -> bool {
     matches!(error, PullError::Invalid(Invalid::Rejected(rejection)) if rejection.code == code::SUBSCRIPTION_NOT_LATEST)
 }
 
-/// Whether the client can tell its subscriptions: others than Java's do not, and send none of such pulls.
+/// Whether the client can report its subscriptions on request. Only the Java client can, and only it sends
+/// pulls that are ahead of its heartbeats.
 fn can_report_subscriptions(request: &Request) -> bool {
     request.origin.connection().is_some() && request.language == Language::Java
 }
 
-/// The client has a newer subscription than this node was told: it is asked for it, once.
+/// Fetches the client's current subscription, then retries the pull once.
 async fn refresh_subscription(node: Arc<Node>, request: Request, sink: ResponseSink, detours: Detours) {
     if let Some((connection, group)) = request.origin.connection().zip(request.ext.get("consumerGroup")) {
         subscription::refresh(&node, connection, group).await;
@@ -127,7 +131,7 @@ async fn refresh_subscription(node: Arc<Node>, request: Request, sink: ResponseS
     parse_and_serve(&node, request, sink, Detours { client: false, ..detours });
 }
 
-/// A node that does not lead would have to move or refuse the consumer: the leader decides.
+/// Forwards a pull that a follower would otherwise have to correct or reject.
 async fn forward_to_leader(
     node: Arc<Node>,
     request: Request,
@@ -135,7 +139,7 @@ async fn forward_to_leader(
     sink: ResponseSink,
     detours: Detours,
 ) {
-    // Not held at the leader: a forwarded request has to be answered sooner than a long poll.
+    // The leader must not hold the pull, because a forwarded request times out sooner than a long poll.
     let forwarded = request.command.clone().with("sysFlag", flags & !sys_flag::SUSPEND);
     match query_leader(&node, &request.origin, &forwarded, LEADER_TIMEOUT, |_| true).await {
         LeaderQuery::Local => parse_and_serve(&node, request, sink, Detours { leader: false, ..detours }),
@@ -186,7 +190,7 @@ fn pull_error_response(request: &Command, error: PullError) -> Command {
             error_response(request, code::SERVICE_NOT_AVAILABLE, error.to_string()).with("outcome", "none")
         }
         PullError::CreateGroup(error) => unknown_outcome(request, &error.to_string()),
-        // A follower may not have applied the group yet; the client pulls again.
+        // A follower may not have applied the new group yet. The client pulls again.
         PullError::Invalid(Invalid::UnknownGroup) | PullError::GroupNotApplied => {
             error_response(request, code::SYSTEM_BUSY, "the group is being created")
         }

@@ -1,9 +1,9 @@
-//! Subscriptions in a newer version than the broker was told.
+//! Fetches a subscription from a client whose pull carries a newer version than the broker knows.
 //!
-//! Java clients from 5.3 on number their subscriptions anew whenever they balance, and tell the number with a
-//! heartbeat, but leave that out while another heartbeat of theirs is under way. Their pulls are then ahead of what the
-//! broker knows, and must not be served by it, for the expression may have changed. Refused with code 25 as on
-//! RocketMQ, such a client pulls nothing before its next heartbeat, up to 30 s later. So the broker asks it.
+//! Java clients since 5.3 give their subscriptions a new version on every rebalance. They announce it in a
+//! heartbeat, but skip that heartbeat if another one is in flight. The broker cannot serve their pulls with
+//! the old subscription, because the expression may have changed. RocketMQ rejects them with code 25, which
+//! stalls the consumer until its next heartbeat, up to 30 s later. Querying the client avoids the stall.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use tracing::debug;
 
 use crate::node::Node;
 
-/// A client that has not answered by then is told what it would have been told without asking.
+/// If the client has not responded by then, its pull is rejected with code 25.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Asks the client for the subscriptions of `group` as they are now, and takes them in.
+/// Queries the client for the current subscriptions of `group` and registers them.
 pub async fn refresh(node: &Node, connection: &Connection, group: &str) {
     let Some(client_id) = node.clients().consumers.client_id(group, connection.id()) else { return };
     let header = GetConsumerRunningInfo { consumer_group: group.to_owned(), client_id, jstack_enable: false };

@@ -1,7 +1,8 @@
-//! Slows consumers of old messages down while sends keep a node busy.
+//! Throttles cold reads while the node is busy with sends.
 //!
-//! Each consumer still gets more than all producers together write, so it catches up. A consumer is one group on one
-//! connection: the members of a broadcasting group each need everything.
+//! Each consumer may still read faster than all producers write together, so it eventually catches up. A
+//! consumer here is one group on one connection, because every member of a broadcast group needs every
+//! message.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,17 +11,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How much faster than the log grows a consumer may read.
+/// A consumer's read rate limit, as a multiple of the log's growth rate.
 const CATCH_UP_FACTOR: f64 = 1.25;
-/// A consumer may be so far ahead of its pace without a delay.
+/// How far a consumer may run ahead of its rate before it is delayed.
 const BURST: Duration = Duration::from_millis(250);
-/// Well below the time-out of a pull in any client.
+/// The longest delay, well below the pull timeout of any client.
 const DELAY_MAX: Duration = Duration::from_secs(1);
 
-/// The consumers of one node that have just read old messages.
+/// Per-consumer rate limiter for cold reads.
 #[derive(Default)]
 pub struct Throttle {
-    /// The monotonic time at which each would be done with what it got, had it kept its pace.
+    /// For each consumer, the monotonic time at which it would finish the data it has received if it read at
+    /// the rate limit.
     due: Mutex<BTreeMap<(SocketAddr, String), Duration>>,
     delayed: AtomicU64,
 }
@@ -30,7 +32,8 @@ impl Throttle {
         self.due.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How long an answer of `bytes` has to wait while the log grows by `rate` bytes a second; `None` if not at all.
+    /// Returns how long to delay a response of `bytes` while the log grows by `rate` bytes per second, or
+    /// `None` for no delay.
     pub fn delay(
         &self,
         client: SocketAddr,
@@ -50,12 +53,12 @@ impl Throttle {
         Some(delay)
     }
 
-    /// How many answers had to wait.
+    /// The number of responses delayed so far.
     pub fn delayed(&self) -> u64 {
         self.delayed.load(Ordering::Relaxed)
     }
 
-    /// Forgets the consumers that are not ahead of their pace.
+    /// Removes the consumers that are no longer ahead of their rate.
     pub fn expire(&self, now: Duration) {
         self.lock().retain(|_, due| *due > now);
     }
@@ -71,7 +74,7 @@ mod tests {
         SocketAddr::from(([127, 0, 0, 1], port))
     }
 
-    /// Bytes a second for a consumer that needs `processing_time` for each answer of 10,000 bytes.
+    /// Returns the bytes per second of a consumer that spends `processing_time` on each 10,000-byte response.
     fn rate_of(processing_time: Duration) -> u64 {
         let (throttle, mut now, mut bytes) = (Throttle::default(), Duration::ZERO, 0);
         while now < Duration::from_secs(100) {

@@ -1,4 +1,4 @@
-//! A pull on its way: what was asked, which messages it wants, and who is told what came of it.
+//! Types shared along the pull path: a pull in progress, its filter, its result and its errors.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,86 +13,86 @@ use crate::pull::long_poll::{LongPolls, TagMatcher};
 use crate::pull::read_result::ReadResult;
 use crate::request::Rejection;
 
-/// What a pull brought.
+/// The result of a successful pull.
 #[derive(Debug)]
 pub struct PullResult {
-    /// The messages, or why there are none.
+    /// The messages, or the reason why there are none.
     pub read: ReadResult,
-    /// The term in which this node answered as its group's leader, if it did: a judge may compare what leaders told one
-    /// after the other.
+    /// The term in which this node served the pull as leader, if it did. It lets a checker order the
+    /// responses of successive leaders.
     pub term: Option<u64>,
-    /// Whether it waited for a message.
+    /// Whether the pull was held for long polling.
     pub was_held: bool,
-    /// Which broker id the group should pull from.
+    /// The broker id that the consumer should pull from next.
     pub suggest_broker_id: i64,
-    /// The group's flags, if it exists.
+    /// The consumer group's flags, if the group exists.
     pub group_sys_flag: Option<i32>,
-    /// The topic's flags, if it exists.
+    /// The topic's flags, if the topic exists.
     pub topic_sys_flag: Option<i32>,
 }
 
-/// `forbiddenType` of a refusal with code 16. Source: RocketMQ `ForbiddenType`.
+/// The `forbiddenType` field of a `NO_PERMISSION` response. The values follow RocketMQ's `ForbiddenType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ForbiddenType {
-    /// By the broker's permission.
+    /// The broker is not readable.
     Broker = 1,
-    /// By the group's settings.
+    /// Consumption is disabled for the group.
     Group = 2,
-    /// By the topic's permission.
+    /// The topic is not readable.
     Topic = 3,
-    /// To consume as a broadcast.
+    /// The group may not consume in broadcast mode.
     Broadcast = 4,
-    /// To this group on this topic.
+    /// The group may not read this topic.
     Subscription = 5,
 }
 
-/// Why a pull does not begin.
+/// The reason why a pull failed validation.
 #[derive(Debug)]
 pub enum Invalid {
-    /// What it asks for is not granted, by whom.
+    /// A permission setting forbids the pull. The string is the remark.
     Forbidden(ForbiddenType, String),
-    /// Anything else that is wrong with it.
+    /// Any other validation failure.
     Rejected(Rejection),
-    /// The group does not exist yet.
+    /// The consumer group does not exist yet.
     UnknownGroup,
 }
 
-/// A pull was not answered from what lies in the queue.
+/// The reason why a pull could not be served.
 #[derive(Debug)]
 pub enum PullError {
-    /// It does not begin.
+    /// The request failed validation.
     Invalid(Invalid),
-    /// The group that it makes by its first pull was not created.
+    /// Creating the consumer group on its first pull failed.
     CreateGroup(SubmitError),
-    /// The group is created, and this node has not applied that yet.
+    /// The consumer group was created, but this node has not applied that entry yet.
     GroupNotApplied,
-    /// The consumer's offset is wrong, and only the leader may say so.
+    /// The consumer's offset has to be corrected, which only the leader may do.
     NeedsLeader,
-    /// The offset lies beyond the queue's end, and no majority has confirmed that end.
+    /// The offset is past the end of the queue, and no quorum confirmed where the queue ends.
     ConfirmQueueEnd(ConfirmError),
-    /// The operator's offset was not handed over.
+    /// Committing the pickup of an offset reset failed.
     TakeReset(SubmitError),
-    /// More pulls of old messages wait than may.
+    /// The queue of cold reads is full.
     TooManyReads,
-    /// Queue or log could not be read; the text says why.
+    /// Reading the consume queue or the commitlog failed.
     Read(String),
 }
 
-/// The pulls of a node that wait for messages.
+/// The pulls that this node holds for long polling.
 pub type HeldPulls = LongPolls<HeldPull>;
 
-/// Who is told what came of a pull.
+/// Completion callback, invoked once with the pull's result.
 pub type PullCallback = Box<dyn FnOnce(Result<PullResult, PullError>) + Send>;
 
-/// A pull that is under way, and may wait for a message.
+/// A pull in progress. It is a plain value, so holding it for long polling needs no task.
 pub struct HeldPull {
     pub(super) header: PullRequest,
     pub(super) filter: Filter,
-    /// Where it looks next: nothing that it wants lies before.
+    /// The queue offset of the next read. Nothing before it matches the filter.
     pub(super) next: i64,
-    /// Until when it waits, once it does (monotonic).
+    /// The monotonic time at which the long poll expires. Set when the pull is first held.
     pub(super) deadline: Option<Duration>,
-    /// Whether this node has applied all that was committed when the pull came.
+    /// Whether this node is known to have applied everything that was committed when the pull arrived.
     pub(super) has_caught_up: bool,
     pub(super) on_done: PullCallback,
 }
@@ -103,19 +103,19 @@ impl HeldPull {
     }
 }
 
-/// Which messages a pull wants.
+/// The message filter of a pull or pop.
 #[derive(Clone, Debug)]
 pub enum Filter {
-    /// All of them: the legacy filter server sorts them out.
+    /// Every message. Also used for class filters, which the legacy filter server evaluates.
     All,
-    /// Those whose tag is in the subscription.
+    /// Messages whose tag is in the subscription.
     Tags(SubscriptionData),
-    /// Those whose properties fulfil an expression.
+    /// Messages whose properties match an SQL92 expression.
     Sql(Arc<Expression>),
 }
 
 impl Filter {
-    /// Whether every message passes.
+    /// Whether every message matches.
     pub fn matches_all(&self) -> bool {
         match self {
             Self::All => true,
@@ -124,7 +124,7 @@ impl Filter {
         }
     }
 
-    /// Whether a message with this tag hash passes, as far as that tells.
+    /// Whether a message with this tag hash can match. An SQL92 filter must still check its properties.
     pub fn matches_tag(&self, tag_hash: i64) -> bool {
         match self {
             Self::All | Self::Sql(_) => true,

@@ -1,4 +1,5 @@
-//! Stored messages as they are handed out: each is looked at once more, and what is damaged is told and mended.
+//! Verified reads of stored messages. Every message is checked before it is delivered, and any damage is
+//! repaired or reported.
 
 use std::io;
 
@@ -9,52 +10,52 @@ use store::{CommitlogOffset, ConsumeQueue, QueueOffset, QueueUnit, ReadError};
 use crate::node::group::Group;
 use crate::pull::read_result::MessageBatch;
 
-/// What was written so lately is mostly still in memory: reading it waits for no disk. It is verified all the same, for the
-/// system may have dropped any page and read it again.
+/// The last this many bytes of the log are assumed to be in the page cache, so reading them should not block.
+/// They are still verified, because the kernel may have evicted a page and read it back.
 pub const FRESH_BYTES: u64 = 64 << 20;
 
-/// Why a queue could not be read.
+/// An error from reading messages through a consume queue.
 #[derive(Debug, thiserror::Error)]
 pub enum QueueReadError {
-    /// The consume queue.
+    /// The consume queue could not be read.
     #[error("cannot read the consume queue")]
     Queue(#[from] io::Error),
-    /// The commitlog.
+    /// The commitlog could not be read.
     #[error("cannot read the commitlog")]
     Log(#[from] ReadError),
-    /// What lies there is not the message that was stored.
+    /// The stored message is corrupt.
     #[error("message at commitlog offset {offset} is damaged on this node")]
     Damaged {
-        /// Where it begins.
+        /// The start of the message.
         offset: CommitlogOffset,
-        /// How it shows.
+        /// The check that failed.
         #[source]
         source: UnitError,
     },
-    /// What lies there is intact, and not the message that the queue has at this place.
+    /// The message is intact, but the consume queue should point to a different one.
     #[error("unit {position} of the consume queue does not say where its message lies")]
     Misplaced {
-        /// Its queue offset.
+        /// The unit's queue offset.
         position: i64,
     },
-    /// It was damaged, and is not any more: to be read again.
+    /// The consume queue was damaged and has been repaired. The caller should retry.
     #[error("the consume queue was damaged and is mended; read it again")]
     Repaired,
 }
 
-/// A unit to be served, and its place in the queue.
+/// A unit selected for delivery, with its queue offset.
 pub type SelectedUnit = (i64, QueueUnit);
 
-/// The entry whose checksum was tested last: where it begins and ends. Neighbours in the log mostly share one.
+/// The start and end of the most recently verified entry. Adjacent messages usually share an entry.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct VerifiedEntry(Option<(CommitlogOffset, CommitlogOffset)>);
 
-/// Puts `run`, neighbours in the log, into what was found, each looked at once more: a disk that changed a byte since
-/// must not reach a consumer. In front of a damaged message the good ones are served; it is told, and fetched from
-/// another node meanwhile.
+/// Verifies `run`, a sequence of messages that are adjacent in the log, and appends it to `batch`. Corrupt
+/// bytes must never reach a consumer, so if a message is damaged, only the ones before it are appended. The
+/// caller reports the damage, and the node then fetches a good copy from a peer.
 ///
 /// # Errors
-/// The first message that is damaged, and how.
+/// Returns the queue offset of the first damaged message and the cause.
 pub fn append_run(
     group: &Group,
     queue: &ConsumeQueue,
@@ -85,8 +86,8 @@ pub fn append_run(
     Ok(())
 }
 
-/// Stored units. The body's checksum is RocketMQ's own; what is around it has to fit together, and the
-/// checksums of their entries are tested.
+/// Reads a run as one slice. Checks each message's structure and RocketMQ body checksum, and the checksums of
+/// the entries that contain them.
 fn read_run(group: &Group, queue: &ConsumeQueue, run: &[SelectedUnit]) -> Result<Bytes, QueueReadError> {
     let first = run[0].1.offset;
     let bytes = run.iter().fold(0_u32, |bytes, (_, unit)| bytes.saturating_add(unit.size));
@@ -100,7 +101,7 @@ fn read_run(group: &Group, queue: &ConsumeQueue, run: &[SelectedUnit]) -> Result
     Ok(slice)
 }
 
-/// One stored unit, if the entry that it lies in is intact.
+/// Reads one message and verifies the entry that contains it.
 fn read_one(
     group: &Group,
     queue: &ConsumeQueue,
@@ -119,7 +120,7 @@ fn read_one(
     Ok(slice)
 }
 
-/// Each message is intact, and the one that the queue has there.
+/// Checks that each message is intact and is the one that the queue expects at its offset.
 fn check_messages(queue: &ConsumeQueue, run: &[SelectedUnit], slice: &Bytes) -> Result<(), QueueReadError> {
     let mut messages = message::walk(slice);
     for (position, unit) in run {
@@ -135,10 +136,10 @@ fn check_messages(queue: &ConsumeQueue, run: &[SelectedUnit], slice: &Bytes) -> 
     Ok(())
 }
 
-/// The message at `position` of a queue, whose unit is `unit`. What is damaged in the queue is mended on the way.
+/// Reads the message that `unit` points to, repairing the consume queue if it turns out to be damaged.
 ///
 /// # Errors
-/// If it is not there as it was stored. The next attempt may find it mended.
+/// Fails if the message is purged or damaged. A later attempt may find it repaired.
 pub fn read_message(
     group: &Group,
     queue: &ConsumeQueue,
@@ -159,7 +160,7 @@ pub fn read_message(
     }
 }
 
-/// Whether no node has the message any more that `unit` names.
+/// Whether the message is damaged or missing on every node.
 pub fn is_lost(group: &Group, unit: &QueueUnit) -> bool {
     let covers_unit = |damage: &store::Damage| {
         damage.is_lost && (damage.range.start..damage.range.end).contains(&unit.offset)
@@ -167,8 +168,9 @@ pub fn is_lost(group: &Group, unit: &QueueUnit) -> bool {
     unit.is_lost() || group.log.damage().iter().any(covers_unit)
 }
 
-/// A message does not lie where the queue says: either the queue is damaged, and mended from the log, or the log is, which is
-/// taken in. Returns whether it was the queue.
+/// Handles a failed read, which means that either the consume queue or the log is damaged. A damaged queue is
+/// rebuilt from the log, and damage to the log is recorded for repair. Returns whether the queue was
+/// repaired.
 pub fn repair_or_report(group: &Group, queue: &ConsumeQueue, position: i64, error: &QueueReadError) -> bool {
     let queue_offset = QueueOffset(position as u64);
     match store::repair_around(queue, &group.log, queue_offset) {

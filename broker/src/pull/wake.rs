@@ -1,4 +1,4 @@
-//! The task that answers pulls which waited: their message has come, or their time is over.
+//! Background tasks that resume held pulls when a message arrives or the long poll expires.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,17 +14,18 @@ use crate::pull::throttle::Throttle;
 use crate::pull::types::HeldPull;
 use crate::pull::types::HeldPulls;
 
-/// How often held pulls are looked through for expired ones.
+/// How often to scan for expired pulls.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Answers pulls whose message has come, in the order they were woken.
+/// Resumes woken pulls in the order in which they were woken.
 pub async fn wake_pulls(node: Arc<Node>, mut woken: mpsc::UnboundedReceiver<HeldPull>) {
     while let Some(held) = woken.recv().await {
         pull::wake(&node, held);
     }
 }
 
-/// Answers pulls that waited long enough, drops old copies of what pulls have read, and measures the growth that paces them.
+/// Ends expired long polls. The same tick evicts old entries from the verified-read cache and samples the
+/// log's growth rate for the throttle.
 pub async fn expire_pulls(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(SWEEP_INTERVAL, shutdown);
     while ticks.next().await {

@@ -1,9 +1,10 @@
-//! Request and reply: a reply goes straight to the client that waits for it, at whichever node that client is connected to.
+//! Request-reply messaging. A reply is pushed straight to the requester, on whichever node it is connected
+//! to.
 //!
-//! The request is a message like any other; who consumes it sends the reply with a code of its own. No leader is needed to
-//! hand it over: the node that gets it looks among its own clients, and asks the other nodes if it does not find the
-//! requester there. If nobody has him the sender is told so at once. Beside that the reply is stored in the reply topic, as
-//! on RocketMQ (`storeReplyMessageEnable`).
+//! The request is an ordinary message, and its consumer sends the reply with a dedicated request code.
+//! Delivering the reply needs no leader: the node that receives it checks its own clients first, then its
+//! peers. If no node has the requester, the sender gets an error immediately. As in RocketMQ, the reply is
+//! also stored in the reply topic if `storeReplyMessageEnable` is set.
 
 pub mod requests;
 
@@ -23,12 +24,12 @@ use crate::node::Node;
 use crate::node::clients::ConnectionId;
 use crate::request::forward;
 
-/// How long one client may take to answer that it has the reply. Whoever sent it waits for 3 s by default.
+/// How long a client has to acknowledge a pushed reply. The reply's sender waits 3 s by default.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long another node may take to find out.
+/// How long a peer has to push a reply to its own clients.
 const PEER_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// A reply did not reach its requester. The words are RocketMQ's.
+/// The reason why a reply did not reach its requester. The texts follow RocketMQ's.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplyError {
     #[error("reply message properties[{}] is null", properties::MESSAGE_REPLY_TO_CLIENT)]
@@ -41,9 +42,10 @@ pub enum ReplyError {
     NoResponse { client_id: String, source: CallError },
 }
 
-/// Remembers the way to a client whose message asks for a reply. The send must have been authorized.
+/// Records the connection of a client whose message requests a reply. The send must already be authorized.
 pub fn register_requester(node: &Node, connection: ConnectionId, request: &Command) {
-    // A consumer that fails sends what it got to its retry topic, with the properties of the first sender.
+    // Ignore sends to a retry topic. They come from a failed consumer, but carry the original sender's
+    // properties.
     let (topic, properties_field) = match request.code {
         RequestCode::SEND_MESSAGE_V2 => ("b", "i"),
         RequestCode::SEND_MESSAGE => ("topic", "properties"),
@@ -62,10 +64,10 @@ fn requester(message_properties: &str) -> Option<&str> {
     properties::get(message_properties, properties::MESSAGE_REPLY_TO_CLIENT)
 }
 
-/// Hands a reply to the client that waits for it, here or through the other nodes. `push` is request 326.
+/// Delivers a reply to its requester, directly or through a peer. `push` is a request with code 326.
 ///
 /// # Errors
-/// As [`ReplyError`] says. The client may have the reply all the same where it did not answer.
+/// See [`ReplyError`]. A client that did not respond may still have received the reply.
 pub async fn deliver(node: &Arc<Node>, client: SocketAddr, push: &Command) -> Result<(), ReplyError> {
     let client_id = requester_of(push)?;
     let candidates = node.clients().addresses.find(client_id);
@@ -73,14 +75,15 @@ pub async fn deliver(node: &Arc<Node>, client: SocketAddr, push: &Command) -> Re
     if local_result.is_ok() && candidates.is_confirmed {
         return Ok(());
     }
-    // Nobody said with certainty that it is here, or it does not answer and may have come back elsewhere.
+    // Either the local match was only a guess, or the client did not respond and may have reconnected to
+    // another node.
     if push_via_peers(node, client, push).await { Ok(()) } else { local_result }
 }
 
-/// Hands a reply to a client of this node.
+/// Delivers a reply to a client of this node.
 ///
 /// # Errors
-/// As [`ReplyError`] says.
+/// See [`ReplyError`].
 pub async fn deliver_locally(node: &Node, push: &Command) -> Result<(), ReplyError> {
     let client_id = requester_of(push)?;
     let candidates = node.clients().addresses.find(client_id);
@@ -91,7 +94,7 @@ fn requester_of(push: &Command) -> Result<&str, ReplyError> {
     push.ext.get("properties").and_then(requester).ok_or(ReplyError::NoRequester)
 }
 
-/// One of them that takes it is enough.
+/// Pushes to all candidate connections, and succeeds if any of them accepts.
 async fn push_to(
     node: &Node,
     client_id: &str,
@@ -112,7 +115,7 @@ async fn push_to(
             Ok(Ok(response)) if response.code == code::SUCCESS => return Ok(()),
             Ok(Ok(response)) => Err(ReplyError::Rejected { client_id, code: response.code }),
             Ok(Err(source)) => Err(ReplyError::NoResponse { client_id, source }),
-            Err(_) => continue, // the node is on its way down
+            Err(_) => continue, // the node is shutting down
         };
     }
     outcome
@@ -122,7 +125,7 @@ async fn push_on(connection: Arc<Connection>, push: Command) -> Result<Command, 
     connection.call(push, CLIENT_TIMEOUT).await
 }
 
-/// Whether a client of another node has taken it.
+/// Returns whether a client of another node accepted the reply.
 async fn push_via_peers(node: &Arc<Node>, client: SocketAddr, push: &Command) -> bool {
     let peers: Vec<_> = node.group.views.borrow().peers.iter().map(|peer| peer.id).collect();
     let mut calls = JoinSet::new();

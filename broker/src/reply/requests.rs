@@ -1,4 +1,4 @@
-//! The requests that bring replies: codes 324 and 325 from who replies, and 326 from another node.
+//! Handlers for replies: codes 324 and 325 from the responder, and 326 from a peer.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use crate::reply::{self, ReplyError};
 use crate::request::{HandlerResult, Origin, Request, RequestError, ResponseSink, error_response, success};
 use crate::send::{check, response, submit};
 
-/// Codes 324 and 325: hands a reply to its requester, and stores it at the leader meanwhile. What is answered is whether the
-/// requester has it.
+/// Handles `SEND_REPLY_MESSAGE` (324 and 325). Delivers the reply to its requester and stores it
+/// concurrently. The response reports only whether it was delivered.
 pub async fn reply(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = SendRequest::read(&request)?;
     let admission = check::validate(&header, &node.live(), &node.group.tables(), || node.lock_ms());
@@ -25,7 +25,7 @@ pub async fn reply(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let client = request.origin.client();
     let push = push_request(&node, client, &header).with_body(request.body.clone());
     let (delivered, stored) = tokio::join!(reply::deliver(&node, client, &push), store(&node, &request));
-    // Java cannot read a success without these fields.
+    // The Java client cannot decode a successful response without these fields.
     let mut reply = stored.unwrap_or_else(|| {
         let queue_id = header.queue_id.max(0);
         success(&request).with("msgId", 0).with("queueId", queue_id).with("queueOffset", 0)
@@ -39,7 +39,7 @@ pub async fn reply(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     Ok(response::with_region(&node, reply).into())
 }
 
-/// What the requester gets.
+/// Builds the request that pushes the reply to the requester.
 fn push_request(node: &Node, client: SocketAddr, header: &SendRequest) -> Command {
     let now_ms = node.now_ms() as i64;
     let mut stamped = header.properties.clone();
@@ -62,7 +62,7 @@ fn push_request(node: &Node, client: SocketAddr, header: &SendRequest) -> Comman
     })
 }
 
-/// Stores the reply as any message of its topic. The answer to that, if it is stored.
+/// Stores the reply like any other message. Returns the send response if that succeeds.
 async fn store(node: &Arc<Node>, request: &Request) -> Option<Command> {
     if !node.live().messages.store_replies {
         return None;
@@ -76,7 +76,8 @@ async fn store(node: &Arc<Node>, request: &Request) -> Option<Command> {
     (response.code == protocol::ResponseCode::SUCCESS).then_some(response)
 }
 
-/// Code 326 from another node: the requester may be a client of this one. To clients it is not there.
+/// Handles `PUSH_REPLY_MESSAGE_TO_CLIENT` (326) from a peer, which is looking for the requester. Clients may
+/// not send it.
 pub async fn push(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     if matches!(request.origin, Origin::Client(_)) {
         let remark = format!(" request type {} not supported", request.code);

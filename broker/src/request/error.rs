@@ -1,43 +1,43 @@
-//! Why a request is not done: what features return, and the pipeline translates.
+//! Errors that handlers return. `execute.rs` turns them into responses or retries.
 
 use protocol::{FieldError, ResponseCode as code};
 
 use crate::node::submit::SubmitError;
 
-/// Why a request is refused: a response code and its remark. Nothing was done.
+/// A definite failure: the request had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{remark}")]
 pub struct Rejection {
     /// One of RocketMQ's response codes.
     pub code: i32,
-    /// For people.
+    /// A human-readable explanation.
     pub remark: String,
 }
 
 impl Rejection {
-    /// `code`, saying `remark`.
     pub fn new(code: i32, remark: impl Into<String>) -> Self {
         Self { code, remark: remark.into() }
     }
 }
 
-/// Why a request has no answer that its function could give.
+/// The reason a handler did not produce a response.
 #[derive(Debug)]
 pub enum RequestError {
-    /// Nothing was done, and this is why.
+    /// The request was rejected and had no effect.
     Rejected(Rejection),
-    /// Nothing was done, because this node does not lead. The pipeline looks for the node that does.
+    /// The request had no effect because this node is not the leader. The pipeline retries it at the leader.
     NotLeader,
-    /// It may have been done; the text says why nobody knows. The pipeline finds out what it can.
+    /// The request may have taken effect. The pipeline resolves it if the retry policy allows.
     Unknown(String),
-    /// The client expects no answer.
+    /// The client expects no response.
     NoResponse,
-    /// Better no answer than a wrong one: clients take a broken connection for "try again".
+    /// Close the connection instead of responding. For cases where clients would misread an error; they
+    /// always retry on a broken connection.
     Disconnect,
 }
 
 impl RequestError {
-    /// Nothing was done: `code`, saying `remark`.
+    /// Shorthand for [`RequestError::Rejected`].
     #[expect(clippy::needless_pass_by_value, reason = "errors are given away here")]
     pub fn rejected(code: i32, remark: impl ToString) -> Self {
         Self::Rejected(Rejection::new(code, remark.to_string()))
@@ -50,14 +50,14 @@ impl From<Rejection> for RequestError {
     }
 }
 
-/// A header that lacks something or cannot be read.
+/// A missing or malformed header field.
 impl From<FieldError> for RequestError {
     fn from(error: FieldError) -> Self {
         Self::rejected(code::SYSTEM_ERROR, error)
     }
 }
 
-/// A body that cannot be read.
+/// A malformed body.
 impl From<protocol::JsonError> for RequestError {
     fn from(error: protocol::JsonError) -> Self {
         Self::rejected(code::SYSTEM_ERROR, error)

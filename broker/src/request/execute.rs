@@ -1,8 +1,10 @@
-//! Where a request is done: here, or at the leader; and what is done where a leader is lost with it.
+//! Request execution: runs a handler locally or forwards the request to the leader, and applies the row's
+//! [`RetryPolicy`] if the leader fails.
 //!
-//! While the lead changes hands it is looked again, for [`LEADER_TIMEOUT`] at most: nothing has been done then, so nothing is
-//! doubled. With no leader in sight the client is told so, so that its own next attempt is not eaten by waiting. A change waits
-//! longer, for [`FORWARD_TIMEOUT`]: it is mostly a tool that asks for one, and tools do not try again.
+//! During a leader change, a request waits up to [`LEADER_TIMEOUT`] for a new leader. It has had no effect at
+//! that point, so waiting cannot duplicate anything. After that the client gets an error, which leaves it
+//! time for a retry of its own. Sequenced changes wait longer, up to [`FORWARD_TIMEOUT`], because they mostly
+//! come from admin tools, which do not retry.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -24,10 +26,10 @@ use crate::request::{
 
 use crate::state::{AppliedChanges, ChangeStatus};
 
-/// How soon it is looked again who leads.
+/// Delay between attempts to reach a leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Has a request done, and answers it.
+/// Executes a request and sends its response to `sink`.
 pub fn execute(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
     let (spec, request) = assign_sequence(node, spec, request);
     let is_local = spec.served_by == ServedBy::AnyNode || node.group.is_ready();
@@ -49,7 +51,8 @@ pub fn execute(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: Resp
     slot.read(move || run_handler(&node, spec, request, sink));
 }
 
-/// Gives the change that a client of this node asks for its number.
+/// Assigns a sequence number to a change requested by a local client, or selects the fallback policy if it
+/// cannot have one.
 fn assign_sequence(node: &Node, mut spec: HandlerSpec, mut request: Request) -> (HandlerSpec, Request) {
     if let RetryPolicy::BySequence(_, fallback) = spec.retry
         && request.change.is_none()
@@ -63,7 +66,7 @@ fn assign_sequence(node: &Node, mut spec: HandlerSpec, mut request: Request) -> 
     (spec, request)
 }
 
-/// Does it here, as far as that goes without waiting.
+/// Runs the handler. An `async` handler is polled once inline, and spawned only if it has to wait.
 fn run_handler(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
     let (request, attempt) = bind_to_term(node, spec, request);
     match spec.handler {
@@ -87,7 +90,8 @@ fn run_handler(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: Resp
     }
 }
 
-/// A request that the leader answers is of the term in which it is done.
+/// Binds a leader-only request to the current term, and returns what is needed to resolve it after a
+/// failover.
 fn bind_to_term(node: &Node, spec: HandlerSpec, mut request: Request) -> (Request, Option<Attempt>) {
     if spec.served_by == ServedBy::AnyNode {
         return (request, None);
@@ -102,7 +106,7 @@ fn bind_to_term(node: &Node, spec: HandlerSpec, mut request: Request) -> (Reques
     (request, attempt)
 }
 
-/// Answers what was done, or goes on where this node lost the lead.
+/// Sends the handler's result, or starts a retry if this node lost leadership.
 fn finish(
     node: &Arc<Node>,
     spec: HandlerSpec,
@@ -114,7 +118,8 @@ fn finish(
     let is_forwarded = matches!(request.origin, Origin::Peer(_));
     let error = match result {
         Ok(response) => return sink.respond(response),
-        // Whoever forwarded it goes on: two nodes that each take the other for the leader could loop.
+        // Leave the retry to the forwarding node or proxy. Otherwise two nodes that each believe the other is
+        // the leader could loop.
         Err(error) if is_forwarded || request.is_pinned => error,
         Err(RequestError::NotLeader)
             if !matches!(spec.retry, RetryPolicy::Never)
@@ -122,7 +127,7 @@ fn finish(
         {
             let (node, request) = (Arc::clone(node), for_retry(request));
             platform::spawn(async move {
-                // What is known of who leads may be a moment old.
+                // Our view of the leader may be slightly stale.
                 tokio::time::sleep(POLL_INTERVAL).await;
                 execute_remote(node, spec, request, sink).await;
             });
@@ -146,20 +151,20 @@ fn finish(
     respond_with_error(spec, request, error, sink);
 }
 
-/// The same request, for another leader.
+/// Copies a request for the next leader. Only a pinned request stays bound to its term.
 fn for_retry(request: &Request) -> Request {
     Request { term: request.term.filter(|_| request.is_pinned), ..request.clone() }
 }
 
 fn respond_with_error(spec: HandlerSpec, request: &Request, error: RequestError, sink: ResponseSink) {
     match error {
-        // The proxy asks the next leader for the outcome.
+        // The proxy will ask the next leader for the outcome.
         RequestError::NotLeader | RequestError::Unknown(_) if request.is_pinned => {
             respond_with_error(spec, request, RequestError::Disconnect, sink);
         }
-        // The proxy keeps every request until it is answered, also one that its client sent one-way.
+        // The proxy tracks every request until it gets a response, even one that its client sent one-way.
         RequestError::NoResponse if request.is_pinned => sink.send(success(request)),
-        // Only of what the leader changes it is said that nothing came of it.
+        // Only errors from leader-only requests carry the `outcome` field.
         RequestError::Rejected(rejection)
             if spec.served_by == ServedBy::AnyNode || rejection.code == code::SUCCESS =>
         {
@@ -180,7 +185,7 @@ fn respond_with_error(spec: HandlerSpec, request: &Request, error: RequestError,
     }
 }
 
-/// What came of a request that a leader took and did not answer.
+/// Determines the outcome of a request that a leader accepted but never responded to.
 async fn resolve(
     node: &Arc<Node>,
     request: &Arc<Request>,
@@ -202,7 +207,7 @@ async fn resolve(
     }
 }
 
-/// What came of a change, by its number.
+/// Waits for the attempt's term to end, then looks up the change in the applied log by its sequence number.
 async fn resolve_by_sequence(
     node: &Node,
     request: &Request,
@@ -225,23 +230,23 @@ async fn resolve_by_sequence(
     }
 }
 
-/// Has a request done that only the leader may answer, from a node that does not lead.
+/// Executes a leader-only request that arrived at a node that is not the leader.
 async fn execute_remote(node: Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
     let request = Arc::new(if spec.forwards_client_id { with_client_id(&node, request) } else { request });
     match forward_until_resolved(&node, spec, &request).await {
         Ok(Some(response)) => sink.respond(response),
-        // This node leads after all.
+        // This node became the leader in the meantime.
         Ok(None) => execute(&node, spec, for_retry(&request), sink),
         Err(error) => respond_with_error(spec, &request, error, sink),
     }
 }
 
-/// How long a leader is looked for.
+/// How long `request` may wait for a leader.
 fn leader_timeout(request: &Request) -> Duration {
     if request.change.is_some() { FORWARD_TIMEOUT } else { LEADER_TIMEOUT }
 }
 
-/// What the leader answers; `None` if that is this node.
+/// Forwards a request, retrying as its policy allows. Returns `None` if this node turns out to be the leader.
 async fn forward_until_resolved(
     node: &Arc<Node>,
     spec: HandlerSpec,
@@ -273,7 +278,7 @@ async fn forward_until_resolved(
                         debug!(code = request.code, leader = node_name(leader.node), reason, "not forwarded");
                     }
                     ForwardOutcome::Unknown { reason, is_term_bound } => {
-                        // The client waits, and its request is not lost yet.
+                        // The client is still waiting, so use the full timeout to resolve the request.
                         deadline = request.received_at + FORWARD_TIMEOUT;
                         let attempt =
                             is_term_bound.then_some(Attempt { term: leader.term, applied_index, deadline });
@@ -299,18 +304,18 @@ async fn forward_until_resolved(
     }
 }
 
-/// What a node hears that asks the leader for a word which only that may give.
+/// The result of [`query_leader`].
 pub enum LeaderQuery {
-    /// This node leads itself.
+    /// This node is the leader.
     Local,
-    /// The leader's answer.
+    /// The leader's response.
     Response(Command),
-    /// Nobody gives it in time.
+    /// No leader responded in time.
     Unavailable,
 }
 
-/// Asks the leader, and the next one if it does not answer, for `timeout` at most. `command` changes nothing. `is_final`: any other reply is
-/// none.
+/// Sends a read-only `command` to the leader, following leader changes for up to `timeout`. Replies that fail
+/// `is_final` are retried.
 pub async fn query_leader(
     node: &Node,
     origin: &Origin,
@@ -323,7 +328,7 @@ pub async fn query_leader(
         let remaining = deadline.saturating_sub(node.monotonic());
         match (locate_leader(&node.group, remaining).await, origin) {
             (LeaderLocation::Local, _) => return LeaderQuery::Local,
-            // Forwarded once already.
+            // A request is never forwarded twice.
             (_, Origin::Peer(_)) => return LeaderQuery::Unavailable,
             (LeaderLocation::Remote(leader), Origin::Client(connection)) => {
                 let forwarded = forward(&node.group, leader, connection.peer(), command, None).await;
@@ -342,7 +347,7 @@ pub async fn query_leader(
     }
 }
 
-/// Field by which a node that does not lead tells the leader which client a request is from.
+/// Header field in which a forwarding node passes the client's id to the leader.
 const CLIENT_ID: &str = "clientId";
 
 fn with_client_id(node: &Node, request: Request) -> Request {
@@ -350,7 +355,7 @@ fn with_client_id(node: &Node, request: Request) -> Request {
     Request { command: request.command.with(CLIENT_ID, client_id), ..request }
 }
 
-/// The member of its consumer group that a request is from, if it is known.
+/// The id of the consumer that sent `request`, if known.
 pub fn client_id_of(node: &Node, request: &Request) -> Option<String> {
     let group = request.ext.get("consumerGroup").unwrap_or_default();
     match &request.origin {
@@ -359,7 +364,8 @@ pub fn client_id_of(node: &Node, request: &Request) -> Option<String> {
     }
 }
 
-/// Returns the log index of the first entry of a term after `term`, once it is committed and applied here.
+/// Waits until an entry from a term after `term` has been applied here, and returns the log index at which
+/// that term starts.
 pub async fn wait_for_later_term(group: &Group, term: u64) -> u64 {
     let mut views = group.raft.views();
     loop {
@@ -370,7 +376,7 @@ pub async fn wait_for_later_term(group: &Group, term: u64) -> u64 {
             return later.log_index;
         }
         if views.changed().await.is_err() {
-            std::future::pending::<()>().await; // this node is stopped, and nobody waits for long
+            std::future::pending::<()>().await; // shutting down; every caller has a timeout
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Requests that only the leader may answer, over the connections between the nodes, within the request's time-out.
+//! Forwarding of leader-only requests over the peer connections.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,36 +16,36 @@ use crate::node::submit::SubmitError;
 use crate::request::{error_response, is_unknown_outcome};
 use crate::state::ChangeId;
 
-/// How long a forwarded request may take: below the 3 s that clients wait by default.
+/// Time limit for a forwarded request. It is below the default client timeout of 3 s.
 pub const FORWARD_TIMEOUT: Duration = Duration::from_millis(2_500);
-/// How long a node that no longer leads may still answer: a handover takes a few milliseconds.
+/// How long to keep waiting for a node after it has lost leadership. A transfer takes only a few
+/// milliseconds.
 const DEPOSED_LEADER_TIMEOUT: Duration = Duration::from_millis(200);
-/// What a client is told where nobody leads, and a node that forwarded its request.
+/// The remark sent when there is no leader. Forwarding nodes match on this text, so it must not change.
 const NO_LEADER_REMARK: &str = "no leader serves this broker group now";
 
-/// What came of forwarding.
+/// The outcome of forwarding a request.
 pub enum ForwardOutcome {
     /// The leader's reply.
     Reply(Command),
-    /// The leader has taken a one-way request in.
+    /// The leader accepted a one-way request.
     Accepted,
-    /// Certainly nothing happened; the text says why.
+    /// The request definitely had no effect, for the given reason.
     NotApplied(String),
-    /// Nobody knows.
+    /// The request may or may not have taken effect.
     Unknown {
-        /// Why.
         reason: String,
-        /// Whether it was for one term only.
+        /// Whether the request could only take effect in the term it was forwarded for.
         is_term_bound: bool,
     },
 }
 
-/// Whether requests are forwarded for one term only, which all members understand.
+/// Whether all members support binding a forwarded request to one term.
 fn supports_term_binding(group: &Group) -> bool {
     group.views.borrow().group_feature_level >= TERM_OF_FORWARD_SINCE
 }
 
-/// Forwards a request to `leader`. `sequence`: of the change that it asks for, if it has one.
+/// Forwards a request to `leader`. `sequence` identifies the request in the log if it is a sequenced change.
 pub async fn forward(
     group: &Group,
     leader: Leader,
@@ -84,7 +84,7 @@ pub async fn forward(
     };
     match codec::decode::<PeerResponse>(&response) {
         Ok(PeerResponse::Frame(frame)) => match decode_reply(&frame, request) {
-            // It lost the lead meanwhile, and knows no more than this node.
+            // The peer lost leadership in the meantime, and does not know the outcome either.
             Ok(reply) if is_unknown_outcome(&reply) => unknown(reply.remark.unwrap_or_default()),
             Ok(reply) => ForwardOutcome::Reply(reply),
             Err(error) => unknown(error.to_string()),
@@ -97,7 +97,8 @@ pub async fn forward(
     }
 }
 
-/// Has one node answer a request of `client` from what it holds itself, whether it leads or not. `None` if there is no answer.
+/// Has `node` serve a request of `client` from its local state, whether or not it is the leader. Returns
+/// `None` if there is no response.
 pub async fn query_node(
     group: &Group,
     node: NodeId,
@@ -115,19 +116,19 @@ pub async fn query_node(
     }
 }
 
-/// Returns [`DEPOSED_LEADER_TIMEOUT`] after another node than `leader` was seen to lead: what hangs, or cannot be
-/// reached, is not waited for any longer.
+/// Resolves [`DEPOSED_LEADER_TIMEOUT`] after a node other than `leader` has become the leader. This stops the
+/// caller from waiting on a hung or unreachable node.
 async fn wait_until_deposed(group: &Group, leader: NodeId) {
     let mut views = group.raft.views();
     let has_other_leader = |view: &raft::View| view.leader.is_some_and(|other| other != leader);
     if views.wait_for(has_other_leader).await.is_err() {
-        // This node is stopped, which the call is told as well.
+        // This node is shutting down, which also fails the call.
         std::future::pending::<()>().await;
     }
     tokio::time::sleep(DEPOSED_LEADER_TIMEOUT).await;
 }
 
-/// Why a leader's reply cannot be handed on.
+/// An error decoding the leader's reply.
 #[derive(Debug, thiserror::Error)]
 enum ReplyError {
     #[error("the leader's reply is cut short")]
@@ -136,7 +137,7 @@ enum ReplyError {
     Malformed(#[from] FrameError),
 }
 
-/// The leader's reply numbered and encoded as the client expects it.
+/// Decodes the leader's reply, and restores the request id and header encoding that the client expects.
 fn decode_reply(frame: &[u8], request: &Command) -> Result<Command, ReplyError> {
     let reply = protocol::frame::decode(&mut BytesMut::from(frame))?;
     let mut reply = reply.ok_or(ReplyError::Truncated)?;
@@ -145,13 +146,15 @@ fn decode_reply(frame: &[u8], request: &Command) -> Result<Command, ReplyError> 
     Ok(reply)
 }
 
-/// "I do not lead, and know nobody who does": clients try again.
+/// The response for when this node is not the leader and knows of no other. Clients retry it.
 pub fn not_leader(request: &Command) -> Command {
     error_response(request, ResponseCode::SERVICE_NOT_AVAILABLE, NO_LEADER_REMARK).with("outcome", "none")
 }
 
-/// Whether a reply says that whoever gave it does not lead. A leader's own refusals (no room, a disk that is full) have the
-/// same code, and are the answer.
+/// Whether a reply means that its sender is not the leader.
+///
+/// The code alone is not enough: a leader uses the same code for its own rejections, such as a full disk, and
+/// those are final.
 pub fn is_not_leader(reply: &Command) -> bool {
     let no_leader = SubmitError::NoLeader.to_string();
     reply.code == ResponseCode::SERVICE_NOT_AVAILABLE
@@ -164,7 +167,7 @@ mod tests {
 
     use super::*;
 
-    /// The refusal of a leader that has no room reached the client of a follower as "no leader serves".
+    /// Regression test: a follower reported the leader's size limit rejection as a missing leader.
     #[test]
     fn a_leaders_rejection_is_not_mistaken_for_a_missing_leader() {
         let request = Command::request(RequestCode::SEND_MESSAGE_V2);

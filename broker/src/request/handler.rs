@@ -1,4 +1,4 @@
-//! What the table of requests says of each code.
+//! The types that make up a row of the handler table (`handlers.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,84 +12,92 @@ use crate::node::Node;
 use crate::request::permissions::RequiredPermissions;
 use crate::request::{HandlerResult, Request, ResponseSink};
 
-/// The row of a request code; `None` for one that is not supported.
+/// Looks up the row for a request code. Returns `None` if the code is not supported.
 pub type HandlerTable = fn(i32) -> Option<HandlerSpec>;
 
-/// Who may answer a request code.
+/// Which nodes may serve a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServedBy {
-    /// Any node, from what it holds itself.
+    /// Any node, from its local state.
     AnyNode,
-    /// The leader only; other nodes forward.
+    /// Only the leader. Other nodes forward the request.
     Leader,
 }
 
-/// Finds out what came of a request, once that can be known.
+/// Searches the log for the effect of a request, once the attempt's term has ended.
 pub type SearchLog = fn(Arc<Node>, Arc<Request>, Attempt) -> BoxFuture<'static, Resolution>;
 
-/// When a leader was asked.
+/// One attempt to have a leader execute a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Attempt {
-    /// Its term: in no other one does anything come of the request.
+    /// The leader's term. The attempt cannot take effect in any other.
     pub term: u64,
-    /// The last log index that this node had applied.
+    /// This node's applied index when the attempt started.
     pub applied_index: u64,
-    /// Monotonic time at which the client is told whatever is known.
+    /// Monotonic time by which the client gets a response, even if the outcome is still unknown.
     pub deadline: Duration,
 }
 
-/// What came of a request that a leader did not answer.
+/// The outcome of an attempt that the leader never responded to.
 pub enum Resolution {
-    /// It was done; this is what the leader would have said.
+    /// The request took effect. Holds the response that the leader would have sent.
     Applied(Reply),
-    /// Nothing came of it, and nothing will.
+    /// The request did not take effect and never will.
     NotApplied,
-    /// It cannot be known; the text says why.
+    /// The outcome cannot be determined, for the given reason.
     Unknown(String),
 }
 
-/// The answer to a request that one of its changes was made, from what applying gave for each effect; `None` if that cannot be read.
+/// Rebuilds the response to an applied change from the results of its effects. Returns `None` if they cannot
+/// be decoded.
 pub type RebuildResponse = fn(&Request, &[Bytes]) -> Option<Command>;
 
-/// What is done where a leader is lost with a request.
+/// What to do with a request if the leader fails while it is in flight.
 #[derive(Clone, Copy)]
 pub enum RetryPolicy {
-    /// Nobody asks the next leader: what came late could undo something newer.
+    /// Never retry, because a delayed retry could undo a newer change.
     Never,
-    /// The next leader is asked if the last one certainly did nothing.
+    /// Retry only if the previous leader reported that the request had no effect.
     IfNotApplied,
-    /// The next leader is asked: the request changes nothing, or nothing more when it is done twice.
+    /// Always retry. The request is read-only, or executing it twice has the same effect as once.
     Idempotent,
-    /// It is one change, which has a number in the log: this node looks there, and asks the next leader if nothing came of it. In a
-    /// group that has no numbers yet the other way is gone.
+    /// The request is a single change that is logged with a sequence number. Look that number up in the local
+    /// log, and retry if it is absent.
+    ///
+    /// The second field is the policy to use while the group's feature level predates sequence numbers.
     BySequence(RebuildResponse, &'static RetryPolicy),
-    /// It is found out, and the next leader is asked if nothing came of it.
+    /// Search the log for the request's effect, and retry if it is absent.
     SearchLog(SearchLog),
 }
 
-/// What does a request.
+/// A request handler.
 #[derive(Clone, Copy)]
 pub enum HandlerFn {
-    /// Answers from memory. Must not block, unless its row says that it reads.
+    /// Responds immediately. It must not block unless its row sets [`HandlerSpec::reads_disk`].
     Sync(fn(&Arc<Node>, &Request) -> HandlerResult),
-    /// Answers when its future ends. That begins at once, so that requests of one connection begin in their order.
+    /// Responds when its future completes. The future is first polled inline, so the requests of a connection
+    /// start in order.
     Async(fn(Arc<Node>, Arc<Request>) -> BoxFuture<'static, HandlerResult>),
-    /// Keeps the answer itself: pulls, which wait by the hundred thousand.
+    /// Takes the sink and responds later. Pulls use this, because hundreds of thousands of them may be
+    /// waiting at once.
     Deferred(fn(&Arc<Node>, Request, ResponseSink)),
 }
 
-/// One row.
+/// One row of the handler table.
 #[derive(Clone, Copy)]
 pub struct HandlerSpec {
     pub served_by: ServedBy,
-    /// What whoever asks needs to be allowed.
+    /// The permissions that the caller must have.
     pub permissions: RequiredPermissions,
-    /// It may have to read a cold file, and has its turn among the readers instead of holding up its connection.
+    /// Whether the handler may read cold data. If so, it runs on the reader pool instead of blocking its
+    /// connection.
     pub reads_disk: bool,
-    /// A leader that does not know the client's connection is told which member of the group asks.
+    /// Whether to attach the consumer's client id when forwarding, since the leader cannot see the client's
+    /// connection.
     pub forwards_client_id: bool,
     pub retry: RetryPolicy,
-    /// A proxy may repeat it whatever `retry` says. Unlike a forwarding node, a proxy fences the first attempt and keeps the order.
+    /// Whether a proxy may replay the request regardless of `retry`. Unlike a forwarding node, a proxy fences
+    /// the first attempt and preserves order.
     pub is_replayable: bool,
     pub handler: HandlerFn,
 }

@@ -1,14 +1,14 @@
-//! One request on its way through the broker.
+//! The request pipeline, and the types that handlers work with.
 //!
 //! | step | where |
 //! |---|---|
-//! | a door reads it, and looks its code up in the table of requests | `frontend/`, `handler.rs` |
-//! | it is permitted, or not | `access/` |
-//! | it is done here, or at the leader; where a leader is lost it is found out what became of it | `execute.rs`, `forward.rs` |
-//! | a function of a feature does it, and knows nothing of leaders that die | the feature's `requests.rs` |
-//! | the answer goes back the way it came | `sink.rs` |
+//! | The frontend decodes a request and looks up its handler | `frontend/`, `handlers.rs` |
+//! | The caller is authorized | `access/` |
+//! | The request runs locally or is forwarded to the leader, and is retried if the leader fails | `execute.rs`, `forward.rs` |
+//! | The handler does the work, unaware of failover | the feature's `requests.rs` |
+//! | The response returns to the client or the forwarding peer | `sink.rs` |
 //!
-//! Sends do not take this way one by one: see `send/submit.rs`.
+//! Sends are processed in batches and have their own failover protocol; see `send/`.
 
 pub mod error;
 pub mod execute;
@@ -34,28 +34,30 @@ pub use handler::{
 };
 pub use sink::{PermissionGuard, ResponseSink};
 
-/// What a client asks, and where it came from. Its code, header fields and body are those of the command in it.
+/// A client request and its origin. Dereferences to the [`Command`], which holds the code, header fields and
+/// body.
 #[derive(Clone)]
 pub struct Request {
     pub command: Command,
     pub origin: Origin,
-    /// The only term in which anything may come of it; `None` for one that changes nothing.
+    /// The only term in which the request may take effect. `None` if it changes nothing.
     pub term: Option<u64>,
-    /// Monotonic time at which it came.
+    /// Monotonic time at which the request arrived.
     pub received_at: Duration,
-    /// The number of the change that it asks for, if that is one.
+    /// The request's sequence number, if it is a sequenced change.
     pub change: Option<Arc<PendingChange>>,
-    /// It belongs to a proxy session, so it is never forwarded or repeated: if this node cannot finish it, the connection is closed.
+    /// Whether the request belongs to a proxy session. Such a request is never forwarded or retried: if this
+    /// node cannot finish it, the connection is closed.
     pub is_pinned: bool,
 }
 
 impl Request {
-    /// One that has just come.
+    /// Creates a request that is not yet bound to a term.
     pub fn new(command: Command, origin: Origin, received_at: Duration) -> Self {
         Self { command, origin, term: None, received_at, change: None, is_pinned: false }
     }
 
-    /// How what it changes may go into the log.
+    /// The term and sequence number under which the request's changes must be proposed.
     pub fn ticket(&self) -> Ticket {
         Ticket { term: self.term, sequence: self.change.as_ref().map(|change| change.id) }
     }
@@ -69,17 +71,17 @@ impl Deref for Request {
     }
 }
 
-/// Where a request came from.
+/// The origin of a request.
 #[derive(Clone)]
 pub enum Origin {
-    /// A client of this node.
+    /// A client connected to this node.
     Client(Arc<Connection>),
-    /// A client of another node, which forwarded its request. It is never forwarded again.
+    /// A client of the peer that forwarded the request. A request is never forwarded twice.
     Peer(SocketAddr),
 }
 
 impl Origin {
-    /// The client's own address, also when another node forwarded its request.
+    /// The client's address, even if a peer forwarded the request.
     pub fn client(&self) -> SocketAddr {
         match self {
             Self::Client(connection) => connection.peer(),
@@ -96,14 +98,14 @@ impl Origin {
     }
 }
 
-/// What a function answers.
+/// A handler's response.
 pub struct Response {
     pub reply: Reply,
-    /// The request waited for a message, which is told apart when its time is counted.
+    /// Whether the request was a long poll that had to wait. Their latency is recorded separately.
     pub was_held: bool,
 }
 
-/// What comes of a request.
+/// The return type of a handler.
 pub type HandlerResult = Result<Response, RequestError>;
 
 impl From<Reply> for Response {
@@ -118,23 +120,24 @@ impl From<Command> for Response {
     }
 }
 
-/// The answer to `request` that it is done.
+/// Builds an empty success response to `request`.
 pub fn success(request: &Command) -> Command {
     Command::response_to(request, ResponseCode::SUCCESS)
 }
 
-/// The answer `code` with `remark` to `request`.
+/// Builds a response to `request` with the given code and remark.
 pub fn error_response(request: &Command, code: i32, remark: impl Into<String>) -> Command {
     Command::response_to(request, code).with_remark(remark)
 }
 
-/// It may or may not have happened. Never a code that clients take for success.
+/// Builds the response for a request that may or may not have taken effect. It uses a code that no client
+/// treats as success.
 pub fn unknown_outcome(request: &Command, reason: &str) -> Command {
     error_response(request, ResponseCode::SYSTEM_ERROR, format!("outcome unknown: {reason}"))
         .with("outcome", "unknown")
 }
 
-/// Whether a reply says that.
+/// Whether `reply` was built by [`unknown_outcome`].
 pub fn is_unknown_outcome(reply: &Command) -> bool {
     reply.ext.get("outcome") == Some("unknown")
 }

@@ -1,15 +1,15 @@
-//! What a request needs to be allowed, by RocketMQ's names.
+//! The permissions that a request requires, in the terms of RocketMQ's ACLs.
 
 use std::fmt;
 
 use crate::state::Action;
 
-/// Which resource a request is about.
+/// The kind of resource that a request accesses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource {
-    /// The topic that it names. A retry topic stands for its group.
+    /// The topic named in the request. A retry topic counts as its consumer group.
     Topic,
-    /// The consumer group that it names.
+    /// The consumer group named in the request.
     Group,
     /// All topics.
     Topics,
@@ -19,11 +19,11 @@ pub enum Resource {
     Cluster,
 }
 
-/// One of these actions has to be allowed on the resource.
+/// A permission on a resource. It is satisfied if any one of the actions is allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Permission(pub Resource, pub &'static [Action]);
 
-/// All of these.
+/// A list of permissions, all of which must be satisfied.
 pub type RequiredPermissions = &'static [Permission];
 
 impl fmt::Display for Permission {

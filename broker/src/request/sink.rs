@@ -1,4 +1,4 @@
-//! The way back of an answer: to a client of this node, or to the node that asked for its client.
+//! Response delivery, to a client of this node or to a peer that forwarded the request.
 
 use std::sync::Arc;
 
@@ -10,57 +10,61 @@ use tokio::sync::oneshot;
 use crate::request::{Rejection, Response};
 use crate::stats::rpc_times::RpcTimer;
 
-/// Asks once more whether the client may have the answer, if it had to wait for it.
+/// Checks the client's permissions again before the response to a long poll is sent.
 pub type PermissionGuard = Box<dyn FnOnce() -> Result<(), Rejection> + Send>;
 
-/// The way back. Dropped without [`ResponseSink::send`], no reply is written: right for a one-way request only.
+/// The destination of one request's response.
+///
+/// Dropping it without calling [`ResponseSink::send`] writes nothing, which is only correct for a one-way
+/// request.
 pub struct ResponseSink {
     destination: Destination,
-    /// Its time is taken where the client is, so that a forwarded request counts once.
+    /// Measures the request's latency. Only the client's own node has a timer, so a forwarded request is
+    /// counted once.
     timer: Option<RpcTimer>,
     guard: Option<PermissionGuard>,
-    /// Somebody waits until no answer with this token is open.
+    /// Released with the sink. The token's owner uses the reference count to wait for requests in flight.
     _token: Option<Arc<()>>,
 }
 
 enum Destination {
-    /// To a client of this node.
+    /// A client connected to this node.
     Client(Responder),
-    /// To a task that waits for it.
+    /// A local task that awaits the response.
     Task(oneshot::Sender<Reply>),
 }
 
 impl ResponseSink {
-    /// To a client of this node.
+    /// Creates a sink for a client connected to this node.
     pub fn to_client(responder: Responder, timer: RpcTimer) -> Self {
         Self { destination: Destination::Client(responder), timer: Some(timer), guard: None, _token: None }
     }
 
-    /// To a task that waits for it, mostly on behalf of another node.
+    /// Creates a sink for a local task, which usually acts on behalf of a peer.
     pub fn to_task(sender: oneshot::Sender<Reply>) -> Self {
         Self { destination: Destination::Task(sender), timer: None, guard: None, _token: None }
     }
 
-    /// The same, but asks `guard` before the answer goes out.
+    /// Runs `guard` before the response is sent, and sends its rejection instead if it fails.
     #[must_use]
     pub fn with_guard(self, guard: Option<PermissionGuard>) -> Self {
         Self { guard, ..self }
     }
 
-    /// The same with a token, which is given back when it is answered.
+    /// Holds `token` until the response has been sent.
     #[must_use]
     pub fn with_token(self, token: Arc<()>) -> Self {
         Self { _token: Some(token), ..self }
     }
 
-    /// The request waits for a message, which is told apart when its time is counted.
+    /// Marks the request as a long poll that had to wait, whose latency is recorded separately.
     pub fn mark_held(&mut self) {
         if let Some(timer) = &mut self.timer {
             timer.mark_long_polling();
         }
     }
 
-    /// Sends what a function answers.
+    /// Sends a handler's response.
     pub fn respond(mut self, response: Response) {
         if response.was_held {
             self.mark_held();
@@ -68,20 +72,21 @@ impl ResponseSink {
         self.send(response.reply);
     }
 
-    /// Sends the reply; a one-way request's is dropped on the way.
+    /// Sends `reply`. The reply to a one-way request is discarded further down.
     pub fn send(self, reply: impl Into<Reply>) {
         if let Some((responder, reply)) = self.into_responder(reply.into()) {
             responder.send(reply);
         }
     }
 
-    /// Sends replies that are ready together.
+    /// Sends several responses at once.
     pub fn send_all(responses: impl Iterator<Item = (Self, Command)>) {
         let responses = responses.filter_map(|(sink, reply)| sink.into_responder(reply.into()));
         Responder::send_all(responses.map(|(responder, reply)| (responder, reply.head)));
     }
 
-    /// What still has to be sent to a client of this node.
+    /// Runs the guard and stops the timer. A reply for a task is delivered here; one for a client is returned
+    /// for the caller to send.
     fn into_responder(self, mut reply: Reply) -> Option<(Responder, Reply)> {
         if let Some(Err(rejection)) = self.guard.map(|guard| guard()) {
             let head =
@@ -94,7 +99,7 @@ impl ResponseSink {
         match self.destination {
             Destination::Client(responder) => Some((responder, reply)),
             Destination::Task(sender) => {
-                // It may have given up waiting: then nobody is left to tell.
+                // The receiver may have timed out.
                 let _ = sender.send(reply);
                 None
             }

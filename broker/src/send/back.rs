@@ -1,4 +1,5 @@
-//! A consumer gives a message back: code 36. It comes again later, or goes to the dead letters.
+//! Send-back (request code 36): a consumer returns a message that it failed to process. The message is
+//! redelivered later or moved to the dead-letter topic.
 
 use std::sync::Arc;
 
@@ -23,13 +24,15 @@ use crate::stats::name as stat;
 use crate::topics::create;
 use crate::topics::defaults;
 
-/// Tries so far plus this is the delay level of the next one, where the client names none.
+/// The delay level of the first retry, unless the client specifies one. Each further retry uses the next
+/// level.
 const FIRST_RETRY_LEVEL: i32 = 3;
 
-/// Takes one message back: it is committed with what it needs when this returns.
+/// Stores a retry copy of a message, and returns once it is committed along with any topic or group that it
+/// needs.
 ///
 /// # Errors
-/// As [`SendError`] says.
+/// See [`SendError`].
 pub async fn send_back(
     node: &Arc<Node>,
     request: &Request,
@@ -48,15 +51,15 @@ pub async fn send_back(
         return Err(Rejection::new(code::NO_PERMISSION, remark).into());
     }
     if group.retry_queue_nums <= 0 {
-        return Ok(()); // the group wants no retries: as on RocketMQ
+        return Ok(()); // retries are disabled for this group; RocketMQ also reports success
     }
-    // A retry is a new message. It must not use up the space that is reserved for freeing the disk.
+    // A retry is a new message, so it must not use the space reserved for freeing the disk.
     if node.group.is_disk_full() {
         return Err(propose::disk_full().into());
     }
     let offset = header.offset;
     let record = {
-        // It may have been stored long ago.
+        // The original may be cold.
         let reader = Arc::clone(node);
         node.lookups.run(move || lookup::named_unit(&reader, offset)).await
     };
@@ -96,8 +99,8 @@ pub async fn send_back(
     Ok(())
 }
 
-/// The proposal with the topics and groups that it needs, in one entry: a kill between them would leave one without the
-/// other. In a group with a member that reads no effects they are made before.
+/// Adds the creation of `topics` and `groups` to the proposal, so that a crash cannot separate them from the
+/// message. If the group's feature level predates effects, creates them beforehand instead.
 async fn with_missing_resources(
     node: &Node,
     mut proposal: Proposal,
@@ -116,7 +119,7 @@ async fn with_missing_resources(
     Ok(proposal)
 }
 
-/// The message as it will come again.
+/// The copy of a message that is stored for redelivery.
 struct RetryMessage {
     unit: BytesMut,
     is_dead_letter: bool,
@@ -148,7 +151,8 @@ impl RetryMessage {
             };
             properties::set(&mut stored_properties, properties::DELAY_TIME_LEVEL, &level.to_string());
             let topic = names::retry_topic(&group.name);
-            // S14: those that consumers read, whatever the group's setting says meanwhile.
+            // Pick a queue that consumers actually read, even if the group's setting has changed since the
+            // topic was created.
             let queues = match node.group.tables().topic(&topic) {
                 Some(existing) => existing.read_queue_nums.min(group.retry_queue_nums),
                 None => group.retry_queue_nums,
@@ -177,7 +181,7 @@ impl RetryMessage {
     }
 }
 
-/// What every copy carries on: the first topic and the first id, over any number of rounds.
+/// Sets the properties that survive any number of retries: the original topic and message id.
 fn set_origin_properties(stored_properties: &mut String, view: &MessageView<'_>, origin_topic: &str) {
     if properties::get(stored_properties, properties::RETRY_TOPIC).is_none() {
         properties::set(stored_properties, properties::RETRY_TOPIC, origin_topic);
@@ -188,7 +192,7 @@ fn set_origin_properties(stored_properties: &mut String, view: &MessageView<'_>,
     }
 }
 
-/// The id of a message's first delivery.
+/// The id that a message had when it was first delivered.
 pub fn origin_message_id(view: &MessageView<'_>) -> String {
     let first = view.property(properties::ORIGIN_MESSAGE_ID).map(str::to_owned);
     first.unwrap_or_else(|| id::offset_message_id(view.store_host, view.physical_offset))

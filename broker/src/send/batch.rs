@@ -1,6 +1,8 @@
-//! Batch expansion: each member is stored as a message of its own, with a copy of the batch's properties.
+//! Batch expansion. Each member of a batch is stored as a separate message, with its own copy of the batch's
+//! properties.
 //!
-//! A small request can therefore become a very large log entry. [`check_expansion`] measures it before anything is built.
+//! A small request can therefore turn into a very large log entry, so [`check_expansion`] measures it before
+//! anything is built.
 
 use std::collections::HashSet;
 
@@ -9,18 +11,20 @@ use protocol::message::{UNIT_BYTES_MIN, batch, properties};
 
 use crate::request::Rejection;
 
-/// Limit on the copies of a batch's properties, summed over its members. RocketMQ allows about this much for a whole batch.
+/// Limit on the copies of a batch's properties, summed over its members. RocketMQ allows about this much for
+/// a whole batch.
 const COPIED_BYTES_MAX: usize = 4 << 20;
 /// Limit on the `KEYS` of a batch, summed over its members. Each key is an entry in every node's key index.
 const KEYS_MAX: usize = 1 << 18;
 /// With more batch properties than this, a set of the member's names is cheaper than one scan per property.
 const SCANS_MAX: usize = 8;
 
-/// The batch properties that members inherit. Tracing interceptors see a batch as one message and put their context there.
+/// The batch properties that members inherit. Tracing interceptors see a batch as one message and put their
+/// context there.
 pub struct InheritedProperties<'a>(Vec<(&'a str, &'a str)>);
 
 impl<'a> InheritedProperties<'a> {
-    /// Everything in the batch's properties except its unique key.
+    /// Takes all of the batch's properties except its unique key.
     pub fn new(batch_properties: &'a str) -> Self {
         Self(properties::parse(batch_properties).filter(|(name, _)| *name != properties::UNIQ_KEY).collect())
     }
@@ -30,7 +34,8 @@ impl<'a> InheritedProperties<'a> {
         self.0.iter().map(|(name, value)| name.len() + value.len() + 2).sum()
     }
 
-    /// Replaces `merged` with a member's own properties, followed by the inherited ones that it does not override.
+    /// Replaces `merged` with a member's own properties, followed by the inherited ones that it does not
+    /// override.
     pub fn merge(&self, own: &str, merged: &mut String) {
         own.clone_into(merged);
         let own_names: Option<HashSet<&str>> =
@@ -47,11 +52,13 @@ impl<'a> InheritedProperties<'a> {
     }
 }
 
-/// Checks what a batch expands to, in time linear in the size of the request. `added_bytes` is what the broker adds to each member:
-/// the topic and its own properties. `stored_bytes_max` is the room in a log entry.
+/// Checks the expanded size of a batch, in time linear in the size of the request.
+///
+/// `added_bytes` is what the broker adds to each member: the topic and the broker's properties.
+/// `stored_bytes_max` is the space available in a log entry.
 ///
 /// # Errors
-/// Code 13 if the batch is malformed or empty, or exceeds a limit once expanded.
+/// Returns `MESSAGE_ILLEGAL` if the batch is malformed or empty, or exceeds a limit once expanded.
 pub fn check_expansion(
     body: &[u8],
     inherited: &InheritedProperties<'_>,

@@ -1,4 +1,5 @@
-//! What a send must fulfil before it is proposed, in RocketMQ's order and with its codes. Pure.
+//! Send validation. The checks run in RocketMQ's order and return its response codes. They have no side
+//! effects.
 
 use protocol::ResponseCode as code;
 use protocol::command::send::SendRequest;
@@ -9,14 +10,14 @@ use crate::request::Rejection;
 use crate::state::{FilterType, GroupConfig, Tables, TopicConfig};
 use crate::topics::defaults;
 
-/// What is known of the topic that a message is sent to.
+/// The parts of a topic's configuration that a send needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicLayout {
-    /// Queues that may be written.
+    /// Number of writable queues.
     pub write_queue_nums: i32,
-    /// Queues that may be named by an id: the greater of read and write queues.
+    /// Number of valid queue ids: the larger of the read and write queue counts.
     pub queue_nums: i32,
-    /// Whether its messages have several tags.
+    /// Whether messages may have several tags.
     pub filter_type: FilterType,
 }
 
@@ -30,27 +31,27 @@ impl From<&TopicConfig> for TopicLayout {
     }
 }
 
-/// Where a message goes, and what has to be created before.
+/// Where a valid message will be stored, and what must be created for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Destination {
-    /// The topic, which is the dead-letter topic for a message tried too often.
+    /// The requested topic, or the dead-letter topic if the message has exhausted its retries.
     pub topic: String,
-    /// The queue asked for; negative for any.
+    /// The requested queue. A negative id lets the broker choose.
     pub queue_id: i32,
-    /// What is known of that topic.
     pub layout: TopicLayout,
-    /// Whether it was tried too often.
+    /// Whether the message has exhausted its retries.
     pub is_dead_letter: bool,
-    /// Topics to create first.
+    /// Topics that must be created with the message.
     pub new_topics: Vec<TopicConfig>,
-    /// Groups to create first.
+    /// Consumer groups that must be created with the message.
     pub new_groups: Vec<GroupConfig>,
 }
 
-/// Checks name, permission, topic and group of a send: rows 4 to 9 of the send specification. `lock_ms`: the time of queue locks.
+/// Validates the topic, queue and groups of a send, and checks that the broker is writable. `lock_ms` reads
+/// the clock that queue locks expire by.
 ///
 /// # Errors
-/// The first thing wrong with it.
+/// Returns the first check that fails.
 pub fn validate(
     header: &SendRequest,
     config: &BrokerConfig,
@@ -65,7 +66,8 @@ pub fn validate(
     if let Err(error) = names::validate_topic(&header.topic) {
         return Err(Rejection::new(code::INVALID_PARAMETER, error.to_string()));
     }
-    // Half messages have it in a table for as long as they are open. No client library lets a longer one pass.
+    // Open half messages keep the producer group in a replicated table. No client library allows a longer
+    // name.
     let group_bytes = header.producer_group.len();
     if group_bytes > names::GROUP_CHARS_MAX {
         let limit = names::GROUP_CHARS_MAX;
@@ -102,9 +104,12 @@ pub fn validate(
     Ok(destination)
 }
 
-/// A message sent to a retry topic belongs to a group, and goes to its dead-letter topic when tried too often.
-/// What a group that consumes in order sends there has been tried to the end by its client, whatever the number
-/// says (clients before 5.0 do not count the last try): retried, it would come out of order.
+/// Redirects a message sent to a retry topic to the group's dead-letter topic if it has exhausted its
+/// retries.
+///
+/// An orderly consumer only sends a message here after its last local attempt, whatever the retry count says
+/// (clients before 5.0 do not count that attempt). Retrying it would deliver it out of order, so it always
+/// becomes a dead letter.
 fn route_retry(
     header: &SendRequest,
     group: &str,
@@ -135,10 +140,10 @@ fn route_retry(
     Ok(())
 }
 
-/// A queue id that neither producers nor consumers of the topic have is refused; a negative one means "any".
+/// Checks that a queue exists for reading or writing. A negative id lets the broker choose.
 ///
 /// # Errors
-/// With both numbers.
+/// Returns `INVALID_PARAMETER` if the id is out of range.
 pub fn check_queue(queue_id: i32, topic: &TopicConfig) -> Result<(), Rejection> {
     let queue_nums = topic.write_queue_nums.max(topic.read_queue_nums);
     if queue_id >= queue_nums {
@@ -149,14 +154,15 @@ pub fn check_queue(queue_id: i32, topic: &TopicConfig) -> Result<(), Rejection> 
     Ok(())
 }
 
-/// The topic that sending to an unknown one makes, after its template.
+/// Builds the configuration of a topic that is auto-created by a send.
 fn topic_from_template(
     header: &SendRequest,
     config: &BrokerConfig,
     tables: &Tables,
 ) -> Result<TopicConfig, Rejection> {
     let is_retry = names::group_of_retry_topic(&header.topic).is_some();
-    // RocketMQ closes only its own template then: any other topic with the inherit bit goes on making topics.
+    // With auto-creation off, RocketMQ only disables its default template and lets any other inheritable
+    // topic create new ones. We disable them all.
     let template = tables
         .topic(&header.default_topic)
         .filter(|template| template.is_inherited() && config.messages.auto_create_topic);
@@ -182,10 +188,10 @@ fn topic_from_template(
     Err(Rejection::new(code::TOPIC_NOT_EXIST, remark))
 }
 
-/// Checks the sizes of one message.
+/// Checks the body and properties of one message against their size limits.
 ///
 /// # Errors
-/// Code 13 with the thing and both numbers.
+/// Returns `MESSAGE_ILLEGAL` if either is too large.
 pub fn check_sizes(body_bytes: usize, properties_bytes: usize, body_bytes_max: u64) -> Result<(), Rejection> {
     if body_bytes as u64 > body_bytes_max {
         let remark =

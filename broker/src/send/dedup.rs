@@ -1,9 +1,11 @@
-//! Idempotent sends: in a topic with a window, a message that is sent again is stored once.
+//! Deduplication. On a topic with a deduplication window, a message that is sent twice is stored once.
 //!
-//! A message is known again by its unique key, which clients give it before the first attempt. What is committed the
-//! replicated table of keys says (`state/dedup_keys.rs`), what is on its way in this term, `in_flight.rs`. A send whose key is
-//! known gets the answer of the first one; one whose key is on its way shares the outcome of that, also a refusal. All this is
-//! decided in one term and proposed in it, so that no other leader can have taken the message.
+//! Messages are identified by their unique key, which clients assign before the first attempt. Committed keys
+//! are in a replicated table (`state/dedup_keys.rs`), and keys proposed in the current term are in
+//! `in_flight.rs`. A duplicate gets the same response as the original, even if that is a rejection.
+//!
+//! The check and the proposal happen in the same term, so no other leader can have accepted the message in
+//! between.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,23 +25,24 @@ use crate::send::stored::{LookupError, build_ack, is_deliverable, read_ack, real
 use crate::send::unit::SendPayload;
 use crate::state::{Tables, TopicConfig, sent_key_hash, window_of};
 
-/// What is known of a message when it is sent.
+/// The result of [`check`].
 pub enum DedupCheck {
-    /// Nothing: it is to be stored. Where its topic has a window, others wait for that.
+    /// The message is new. If its topic deduplicates, the claim makes later duplicates wait for it.
     New(Option<Claim>),
-    /// It was sent before.
+    /// The message appears to have been sent before.
     Duplicate(Duplicate),
 }
 
-/// An earlier send of the same message.
+/// The original that a send appears to duplicate.
 pub enum Duplicate {
-    /// Its outcome is open.
+    /// The original is still in flight.
     InFlight(watch::Receiver<Option<ClaimOutcome>>),
-    /// It should be stored there.
+    /// The key table points to an original at this offset.
     Stored { offset: CommitlogOffset, window_ms: i64 },
 }
 
-/// Looks whether a message for `topic` was sent before, and takes its place if not. `new_topics`: those that are made with it.
+/// Checks whether a message for `topic` was sent before, and claims its key if not. `new_topics` are the
+/// topics that the send creates.
 pub fn check(
     node: &Node,
     term: u64,
@@ -57,7 +60,7 @@ pub fn check(
     };
     match node.own::<Arc<InFlightKeys>>().try_claim(term, hash, &unique_key, find_stored) {
         ClaimResult::Claimed(claim) => DedupCheck::New(Some(claim)),
-        // Nothing of an older term is stored any more.
+        // A proposal for an older term will be rejected anyway.
         ClaimResult::HashCollision | ClaimResult::StaleTerm => DedupCheck::New(None),
         ClaimResult::InFlight(outcome) => DedupCheck::Duplicate(Duplicate::InFlight(outcome)),
         ClaimResult::Stored(offset) => {
@@ -73,7 +76,7 @@ pub fn is_key_known(tables: &Tables, send: &SendPayload) -> bool {
         && unique_key_of(send).is_some_and(|key| keys.find(sent_key_hash(topic, &key)).is_some())
 }
 
-/// The committed message of which this send is a duplicate, if there is one and it can be read. May read cold files.
+/// Finds the committed original of a duplicate send, if there is one and it is readable. May read cold data.
 pub fn stored_original(node: &Node, send: &SendPayload) -> Option<SendAck> {
     let (tables, topic) = (node.group.tables(), &send.header.topic);
     let window_ms = i64::from(tables.dedup_keys().window_s(topic)?) * 1_000;
@@ -82,13 +85,14 @@ pub fn stored_original(node: &Node, send: &SendPayload) -> Option<SendAck> {
     read_original(node, send, offset, window_ms).ok()?
 }
 
-/// The unique key of a send's first message. Half messages are known by their transactions.
+/// The unique key of a send's first message. Half messages are exempt, because their transaction identifies
+/// them.
 fn unique_key_of(send: &SendPayload) -> Option<String> {
     let is_half = properties::get(&send.header.properties, properties::TRANSACTION_PREPARED).is_some();
     if is_half { None } else { keys_of(send).next()? }
 }
 
-/// The unique keys of all messages of a send.
+/// The unique key of each message in a send.
 fn keys_of(send: &SendPayload) -> Box<dyn Iterator<Item = Option<String>> + '_> {
     let key = |text: &str| properties::get(text, properties::UNIQ_KEY).map(str::to_owned);
     if send.header.batch {
@@ -99,11 +103,13 @@ fn keys_of(send: &SendPayload) -> Box<dyn Iterator<Item = Option<String>> + '_> 
 }
 
 impl Duplicate {
-    /// What the first send of the message came to, which is what came of this one; `None` if it turns out to be another message, or
-    /// one from long ago: this one is new then, and [`check`] says so from now on.
+    /// Returns the original's acknowledgment, which also applies to `send`.
+    ///
+    /// Returns `None` if the supposed original turns out to be a different message or outside the window.
+    /// From then on, [`check`] treats `send` as new.
     ///
     /// # Errors
-    /// `Rejected` or `Unknown`, as the first one was.
+    /// Returns the original's error if it was rejected or its outcome is unknown.
     pub async fn resolve(self, node: &Arc<Node>, send: &SendPayload) -> Result<Option<SendAck>, SendError> {
         let ack = match self {
             Self::InFlight(outcome) => Some(await_original(node, send, outcome).await?),
@@ -150,11 +156,11 @@ async fn await_original(
     }
 }
 
-/// Where a send's messages are, if they begin at `offset`, were stored within the window, and are delivered or still will be. Reads what
-/// may be cold.
+/// Verifies that the messages at `offset` are the originals of `send`: they have the same keys, are within
+/// the window, and have been or will be delivered. May read cold data.
 ///
 /// # Errors
-/// If nobody can tell now.
+/// Returns an error if the log or the key index cannot be read.
 fn read_original(
     node: &Node,
     send: &SendPayload,

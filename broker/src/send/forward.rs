@@ -1,8 +1,10 @@
-//! Sends of this node's clients on their way to the leader: one task, one connection, one order.
+//! The follower's side of send forwarding: a single task streams this node's sends to the leader, in order,
+//! over one connection.
 //!
-//! Several frames are on the way at a time. If the connection breaks, or the leader does not take a frame, nothing newer is sent
-//! until it is known of all that were on the way; then those without an answer go again as they were, and the leader knows
-//! which of them it has. Those that are too old by then go without their messages. When the term is over `settle.rs` takes over.
+//! Several frames are in flight at once. If the connection breaks or the leader declines a frame, the stream
+//! stops until every outstanding call has returned. It then retransmits the unanswered frames unchanged, and
+//! the leader recognizes the ones it already has. Frames that have expired by then are sent without their
+//! messages. When the term ends, `settle.rs` takes over.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,48 +24,50 @@ use crate::send::sequencer::Sequencer;
 use crate::send::submit::{SendTarget, resubmit, send_target};
 use crate::send::wire::{FrameHeader, FrameResponse, SendOutcome};
 
-/// Frames on the way at a time. What comes meanwhile goes together in the next one.
+/// Maximum number of frames in flight. Sends that arrive while the window is full are batched into the next
+/// frame.
 const FRAMES_IN_FLIGHT_MAX: usize = 8;
-/// A frame takes no further sends once it has this many bytes.
+/// Target size of a frame on the wire.
 const FRAME_BYTES: usize = 256 << 10;
-/// Nor once its messages take this many bytes in the log, or half of a log entry if that is less: a frame is one proposal.
+/// Target size of a frame's messages in the log. A frame becomes one proposal, so this is further capped at
+/// half a log entry.
 const FRAME_STORED_BYTES: usize = 1 << 20;
-/// How soon frames that were not taken go again.
+/// Delay before retransmitting frames.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Sends that go together.
+/// A group of bundles that is forwarded in one call.
 struct Frame {
-    /// Number of the last send before them that went to the same leader.
+    /// The last sequence number sent to the same leader before this frame.
     previous: u64,
     contents: FrameContents,
 }
 
-/// What is on the way to the leader of one term.
+/// The state of forwarding to the leader of one term.
 #[derive(Default)]
 struct ForwardStream {
     term: u64,
-    /// Frames without an answer, in the order of their numbers.
+    /// Frames that have no response yet, in sequence order.
     frames: VecDeque<Frame>,
-    /// Number of the last send that was put into a frame.
+    /// The last sequence number added to a frame.
     last_sequence: u64,
-    /// How many of them are on the way, from the first on.
+    /// How many of `frames`, counting from the front, are in flight.
     in_flight: usize,
-    /// Nothing is sent until all that is on the way has ended.
+    /// Set after a failure. Nothing more is sent until all frames in flight have returned.
     is_broken: bool,
 }
 
-/// What came of one call.
+/// The result of sending one frame.
 struct CallResult {
     term: u64,
     first: u64,
-    /// `None` if there is none.
+    /// `None` if the call failed.
     response: Option<FrameResponse>,
 }
 
-/// Takes sends to the leader, as long as the node lives.
+/// Background task that forwards sends to the leader until the node shuts down.
 pub async fn run(node: Arc<Node>) {
     let sequencer = &node.own::<Sequencer>();
-    let (results_tx, mut results_rx) = mpsc::unbounded_channel::<CallResult>(); // at most as many as frames on the way
+    let (results_tx, mut results_rx) = mpsc::unbounded_channel::<CallResult>(); // bounded by `FRAMES_IN_FLIGHT_MAX`
     let mut stream = ForwardStream::default();
     loop {
         if stream.is_broken && stream.in_flight == 0 {
@@ -76,7 +80,7 @@ pub async fn run(node: Arc<Node>) {
             biased;
             Some(result) = results_rx.recv() => stream.on_result(&node, result),
             () = sequencer.forward_wakeup.notified() => {}
-            // The leader is not known just now.
+            // There is no known leader at the moment.
             () = tokio::time::sleep(RETRY_INTERVAL), if has_unsent => {}
         }
     }
@@ -86,7 +90,8 @@ impl ForwardStream {
     fn send(&mut self, node: &Arc<Node>, results_tx: &mpsc::UnboundedSender<CallResult>) {
         let SendTarget::Remote(leader) = send_target(&node.group) else { return };
         let sequencer = &node.own::<Sequencer>();
-        // Before the window is checked: calls to a leader that hangs fill it until they time out.
+        // Reset before checking the window, which calls to a hung leader would otherwise fill until they time
+        // out.
         if self.term < leader.term {
             *self = Self { term: leader.term, ..Self::default() };
         }
@@ -106,7 +111,8 @@ impl ForwardStream {
             };
             let Frame { previous, contents } = &self.frames[self.in_flight];
             let first = contents.first_sequence();
-            // Who sent them was told that nobody knows. Without a word of them the leader would take no later ones.
+            // The clients have already been told that the outcome is unknown. The header must still be sent,
+            // or the leader would see a gap and decline all later frames.
             let is_expired = contents.deadline <= node.monotonic();
             let header = FrameHeader {
                 run_id: sequencer.applied.run_id(),
@@ -117,7 +123,7 @@ impl ForwardStream {
                 resolved_below: resolved_below.min(first),
                 is_expired,
             };
-            let Ok(header) = codec::encode(&header) else { return }; // a few numbers always fit
+            let Ok(header) = codec::encode(&header) else { return }; // cannot fail: the header has a fixed size
             let sends = if is_expired { &[] } else { &contents.bytes[..] };
             let parts = [Bytes::from(header)].into_iter().chain(sends.iter().cloned()).collect();
             self.in_flight += 1;
@@ -127,7 +133,7 @@ impl ForwardStream {
 
     fn on_result(&mut self, node: &Arc<Node>, CallResult { term, first, response }: CallResult) {
         if term != self.term {
-            return; // `settle.rs` has them
+            return; // left to `settle.rs`
         }
         self.in_flight -= 1;
         let index = self.frames.iter().position(|frame| frame.contents.first_sequence() == first);
@@ -138,7 +144,7 @@ impl ForwardStream {
                 }
             }
             Some(FrameResponse::Unresolved) => {
-                // Known after this term.
+                // `settle.rs` resolves these sends once the term has ended.
                 index.and_then(|index| self.frames.remove(index));
                 node.own::<Sequencer>().settle_wakeup.notify_one();
             }
@@ -147,7 +153,7 @@ impl ForwardStream {
     }
 }
 
-/// Answers the sends of a frame as the leader says.
+/// Responds to the sends of a frame with the outcomes that the leader reported.
 fn complete_frame(node: &Arc<Node>, frame: &FrameContents, outcomes: Vec<SendOutcome>) {
     let is_stored = |outcome: &SendOutcome| matches!(outcome, SendOutcome::Stored { .. });
     let last_stored = outcomes.iter().rposition(is_stored).map(|index| frame.first_sequence() + index as u64);
@@ -155,7 +161,7 @@ fn complete_frame(node: &Arc<Node>, frame: &FrameContents, outcomes: Vec<SendOut
     for (index, first) in frame.bundle_starts.iter().enumerate() {
         let end = frame.bundle_starts.get(index + 1).copied().unwrap_or(frame.last_sequence + 1);
         let bundle_outcomes: Vec<_> = outcomes.by_ref().take((end - first) as usize).collect();
-        // They may have been given up meanwhile.
+        // The bundle may have timed out in the meantime.
         let sends = node.own::<Sequencer>().complete(*first, last_stored).unwrap_or_default();
         for (send, outcome) in sends.into_iter().zip(bundle_outcomes) {
             match outcome.into_result(&send.payload) {
@@ -168,7 +174,7 @@ fn complete_frame(node: &Arc<Node>, frame: &FrameContents, outcomes: Vec<SendOut
     request::ResponseSink::send_all(acks.into_iter());
 }
 
-/// Asks the leader; the place in the order is taken here and now.
+/// Sends a frame to the leader. Its position on the connection is fixed before this returns.
 fn send_frame(
     node: &Arc<Node>,
     leader: NodeId,
@@ -183,6 +189,6 @@ fn send_frame(
         let response = call.await.map_err(|error| error.to_string()).and_then(decode);
         let response =
             response.inspect_err(|reason| debug!(term, first, reason, "sends go to the leader again"));
-        let _ = results_tx.send(CallResult { term, first, response: response.ok() }); // the node may be on its way down
+        let _ = results_tx.send(CallResult { term, first, response: response.ok() }); // the node may be shutting down
     });
 }

@@ -1,10 +1,11 @@
-//! Sends that another node took from its clients, for the log of this one, which leads.
+//! The leader's side of send forwarding.
 //!
-//! One task a node takes its frames in the order of their numbers, each once, over whichever connection they come. A frame that comes
-//! again gets the answer of the first time.
+//! One task per peer accepts that peer's frames in sequence order, exactly once, whichever connection they
+//! arrive on. A retransmitted frame gets the same response as the original.
 //!
-//! The tasks live on the Raft node's own thread, where the frames come from, the log is written, and the answers leave: on a machine
-//! whose processors are busy each change of threads costs more than reading a frame, which is small or one message.
+//! The tasks run on the Raft thread, which also receives the frames, appends to the log and sends the
+//! responses. On a busy machine, switching threads costs more than decoding a frame, which is either small or
+//! a single message.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -27,38 +28,39 @@ use crate::send::submit::CAPACITY_TIMEOUT;
 use crate::send::unit::SendPayload;
 use crate::send::wire::{self, FrameHeader, FrameResponse, SendOutcome};
 
-/// How soon it is tried again whether there is room.
+/// How often to retry a proposal while Raft is overloaded.
 pub const CAPACITY_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// A frame, and who waits for the answer.
+/// A frame and the channel for its response.
 struct IncomingFrame {
     frame: Bytes,
     reply: oneshot::Sender<Bytes>,
 }
 
-/// The tasks that take frames, by the node that they come from.
+/// The queues of the per-peer tasks.
 #[derive(Default)]
 pub struct ForwardedSends(Mutex<BTreeMap<NodeId, mpsc::UnboundedSender<IncomingFrame>>>);
 
 impl ForwardedSends {
-    /// Takes a frame of another node. To be called in the order in which the frames of a connection come.
+    /// Queues a frame from a peer and returns its response. The frames of a connection must be passed in the
+    /// order they arrive.
     pub fn accept(&self, node: &Arc<Node>, from: NodeId, frame: Bytes) -> BoxFuture<'static, Bytes> {
         let (reply, response) = oneshot::channel();
         {
             let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             let task = tasks.entry(from).or_insert_with(|| {
-                let (frames, receiver) = mpsc::unbounded_channel(); // bounded by the calls of a connection
+                let (frames, receiver) = mpsc::unbounded_channel(); // bounded by the connection's limit on calls in flight
                 platform::spawn(serve_peer(Arc::downgrade(node), from, receiver));
                 frames
             });
-            let _ = task.send(IncomingFrame { frame, reply }); // the node may be on its way down
+            let _ = task.send(IncomingFrame { frame, reply }); // the node may be shutting down
         }
         Box::pin(async move { response.await.unwrap_or_else(|_| encode(&FrameResponse::NotAccepted)) })
     }
 }
 
 fn encode(response: &FrameResponse) -> Bytes {
-    // Larger than a frame may be it cannot get: then it is found in the log, after this term.
+    // If the response is too large to encode, the peer finds the sends in its log after this term.
     let unresolved = || codec::encode(&FrameResponse::Unresolved).unwrap_or_default();
     Bytes::from(codec::encode(response).unwrap_or_else(|_| unresolved()))
 }
@@ -75,7 +77,7 @@ async fn serve_peer(node: Weak<Node>, from: NodeId, mut receiver: mpsc::Unbounde
             }
         };
         match response {
-            FrameReply::Ready(response) => drop(reply.send(encode(&response))), // it may have hung up
+            FrameReply::Ready(response) => drop(reply.send(encode(&response))), // the peer may have disconnected
             FrameReply::Pending(mut response) => drop(platform::spawn(async move {
                 let response =
                     response.wait_for(Option::is_some).await.ok().and_then(|response| response.clone());
@@ -92,18 +94,18 @@ enum FrameReply {
     Pending(Pending),
 }
 
-/// What was taken of a node in one term.
+/// The frames accepted from one peer in one term.
 #[derive(Default)]
 struct AcceptedFrames {
     term: u64,
-    /// By run: a node that was started anew begins a new one.
+    /// Keyed by run id, which changes when the peer restarts.
     runs: BTreeMap<u64, RunState>,
 }
 
 struct RunState {
-    /// Number of the last send that was taken.
+    /// Sequence number of the last send accepted.
     last_sequence: u64,
-    /// By the number of a frame's first send.
+    /// Responses kept for retransmissions, keyed by the frame's first sequence number.
     responses: VecDeque<(u64, Pending)>,
 }
 
@@ -149,7 +151,7 @@ impl AcceptedFrames {
     }
 }
 
-/// Proposes a frame's sends; `None` if this node does not serve their term.
+/// Proposes a frame's sends. Returns `None` if this node is not the serving leader of the frame's term.
 async fn propose_all(
     node: &Arc<Node>,
     head: &FrameHeader,
@@ -163,7 +165,7 @@ async fn propose_all(
         let mut builder = propose::build(node, head.term, sends.iter());
         let rejection = match builder.propose(node, head.term, Some((head.run_id, head.first))) {
             Ok(proposed) => return Some((builder.plan, proposed)),
-            // Nothing of the same node overtakes it meanwhile.
+            // Waiting here preserves order, because this task handles all of the peer's frames.
             Err(ProposeError::Overloaded) if node.monotonic() < deadline => {
                 tokio::time::sleep(CAPACITY_POLL_INTERVAL).await;
                 continue;
@@ -174,7 +176,7 @@ async fn propose_all(
     }
 }
 
-/// What became of the sends.
+/// Waits for the proposal and collects the outcome of each send.
 async fn await_outcomes(
     node: &Arc<Node>,
     term: u64,

@@ -1,4 +1,5 @@
-//! Sends of topics with a window whose outcome is open: each has its place, where others of the same message wait.
+//! The unique keys of in-flight sends on topics that deduplicate. The first send of a message claims its key,
+//! and duplicates wait for its outcome.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -11,11 +12,13 @@ use store::CommitlogOffset;
 use crate::request::Rejection;
 use crate::send::outcome::out_of_order;
 
-/// Places that are remembered, of messages that are not what their keys' hashes say.
+/// Maximum number of mismatched offsets to remember.
 const MISMATCHES_MAX: usize = 1 << 16;
 
-/// The sends of one term, by the hash of topic and key. No more than there are proposals on their way, but for those whose
-/// outcome this node cannot know: they stay until the term is over, which it is when there are some.
+/// The keys claimed in the current term, by hash of topic and key.
+///
+/// The size is bounded by the proposals in flight. Keys with an unknown outcome stay until the term ends, but
+/// an unknown outcome means that it is about to.
 #[derive(Default)]
 pub struct InFlightKeys(Mutex<State>);
 
@@ -23,12 +26,11 @@ pub struct InFlightKeys(Mutex<State>);
 struct State {
     term: u64,
     by_hash: HashMap<u64, Original>,
-    /// Where a message lies that was found to be another one, or too old to be known.
     mismatches: Mismatches,
 }
 
-/// Commitlog offsets that the key table points to in vain. The oldest are evicted first, so that an offset that a probe has just
-/// added is still there when its send follows.
+/// Commitlog offsets where the key table pointed to a different or expired message. The oldest are evicted
+/// first, so that an offset that a probe has just added is still there when its send follows.
 #[derive(Default)]
 pub struct Mismatches {
     offsets: HashSet<CommitlogOffset>,
@@ -58,31 +60,31 @@ struct Original {
     outcome: watch::Receiver<Option<ClaimOutcome>>,
 }
 
-/// What came of a send.
+/// The outcome of the send that claimed a key.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ClaimOutcome {
     Stored(Receipt),
-    /// Certainly not stored, and why.
+    /// The send was definitely not stored.
     Rejected(Rejection),
-    /// The next leader knows, which may be this node.
+    /// The outcome is unknown until the next term.
     Unknown,
 }
 
-/// What is known of a message.
+/// The result of trying to claim a key.
 pub enum ClaimResult<T> {
-    /// Nothing; from now on others wait for it.
+    /// The key was free, and duplicates now wait on this claim.
     Claimed(Claim),
-    /// It is on its way.
+    /// The same message is already in flight.
     InFlight(watch::Receiver<Option<ClaimOutcome>>),
-    /// Another message with the same hash is on its way.
+    /// A different message with the same hash is in flight.
     HashCollision,
-    /// A later term has begun: whoever leads it decides.
+    /// A later term has started.
     StaleTerm,
-    /// It is stored.
+    /// The message is already stored.
     Stored(T),
 }
 
-/// The place of the first send of a message.
+/// A claim on a unique key, held by the first send of a message.
 pub struct Claim {
     term: u64,
     hash: u64,
@@ -96,13 +98,16 @@ impl InFlightKeys {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The message at that place is not the one that its key's hash stands for: whoever sends that one again stores it.
+    /// Records that the message at `offset` is not the original for the key that points to it. The next send
+    /// with that key is treated as new.
     pub fn record_mismatch(&self, offset: CommitlogOffset) {
         self.lock().mismatches.insert(offset);
     }
 
-    /// Takes the place of a message, unless it is under way in this term, or `stored` finds it. That is asked last: a send
-    /// leaves this table only when it is in the other.
+    /// Claims a key, unless it is in flight in this term or `find_stored` finds it.
+    ///
+    /// `find_stored` runs last and under the lock. A key leaves this table only after it has entered the
+    /// committed one, so it cannot be missed in both.
     pub fn try_claim<T>(
         self: &Arc<Self>,
         term: u64,
@@ -115,7 +120,7 @@ impl InFlightKeys {
             return ClaimResult::StaleTerm;
         }
         if term > state.term {
-            // What the last term left open is settled: its entries are applied here, or will never be.
+            // The previous term is settled: its entries have been applied here or never will be.
             *state = State { term, ..State::default() };
         }
         let State { by_hash, mismatches, .. } = &mut *state;
@@ -136,12 +141,12 @@ impl InFlightKeys {
 }
 
 impl Claim {
-    /// The message is on its way from now on: it is known to the next leader at the latest what comes of it.
+    /// Marks the message as proposed. Dropping the claim from now on reports an unknown outcome.
     pub fn mark_proposed(&mut self) {
         self.is_proposed = true;
     }
 
-    /// It is known what came of the message.
+    /// Publishes the outcome to any waiting duplicates.
     pub fn finish(self, outcome: ClaimOutcome) {
         self.publish(outcome);
     }
@@ -157,7 +162,7 @@ impl Claim {
     }
 }
 
-/// A claim without a proposal was for nothing: the message was refused.
+/// A claim that is dropped before its message was proposed counts as a rejection.
 impl Drop for Claim {
     fn drop(&mut self) {
         if self.outcome_tx.borrow().is_none() {
@@ -214,12 +219,13 @@ mod tests {
         };
         assert_eq!(*second.borrow(), Some(ClaimOutcome::Unknown));
         let next = expect_claimed(try_claim(&sends, 2, "k"));
-        // A word from the term before changes nothing.
+        // An outcome from the previous term has no effect.
         drop(next);
         assert!(sends.lock().by_hash.is_empty());
     }
 
-    /// A late send of an older term cleared the places of the newer one, and a repeat was stored twice.
+    /// Regression test: a late send from an older term cleared the newer term's claims, and a duplicate was
+    /// stored.
     #[test]
     fn a_send_from_an_older_term_neither_claims_nor_clears_keys() {
         let sends = Arc::<InFlightKeys>::default();

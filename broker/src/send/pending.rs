@@ -1,4 +1,4 @@
-//! One send of a client, from its request to its answer.
+//! A send that is waiting for its response.
 
 use std::time::Duration;
 
@@ -11,26 +11,26 @@ use crate::send::outcome::{SendAck, SendError, no_leader};
 use crate::send::response;
 use crate::send::unit::SendPayload;
 
-/// Whether a request sends messages of its own.
+/// Whether the code is one of the producer's send requests.
 pub fn is_send(request_code: i32) -> bool {
     use protocol::RequestCode as code;
     matches!(request_code, code::SEND_MESSAGE | code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE)
 }
 
-/// One send of a client of this node, until it is answered.
+/// A send from a client of this node. It is consumed by responding to it.
 pub struct PendingSend {
     pub payload: SendPayload,
-    /// What the client's request was, without its header fields and its body.
+    /// The original request, stripped of its header fields and body.
     request: Command,
     sink: ResponseSink,
-    /// Monotonic time at which it came.
+    /// Monotonic time at which the send arrived.
     pub received_at: Duration,
-    /// Its position among all sends that this node received; assigned in `probe.rs`.
+    /// Position among all sends that this node has received. Assigned in `probe.rs`.
     pub arrival: u64,
 }
 
 impl PendingSend {
-    /// Reads a request with one of the codes that send. One that cannot be read is answered.
+    /// Decodes a send request. If its header is malformed, responds with an error and returns `None`.
     pub fn decode(request: Request, sink: ResponseSink) -> Option<Self> {
         let Request { mut command, origin, received_at, .. } = request;
         match SendRequest::read(&command) {
@@ -47,42 +47,42 @@ impl PendingSend {
         }
     }
 
-    /// A copy that the leader answers if the message is a duplicate, and never stores. The response goes to `sink`.
+    /// Makes a copy that the leader acknowledges if the message is a duplicate, but never stores.
     pub fn as_probe(&self, sink: ResponseSink) -> Self {
         let payload = SendPayload { is_probe: true, ..self.payload.clone() };
         Self { payload, request: self.request.clone(), sink, received_at: self.received_at, arrival: 0 }
     }
 
-    /// Answers with the response that its probe got.
+    /// Responds with the response that the send's probe received.
     pub fn respond(self, response: Command) {
         self.sink.send(response);
     }
 
-    /// It is stored.
+    /// Reports that the message is stored.
     pub fn acknowledge(self, node: &Node, ack: &SendAck) {
         let (sink, reply) = self.into_ack(node, ack);
         sink.send(reply);
     }
 
-    /// The answer that it is stored, to be sent with others.
+    /// Builds the acknowledgment without sending it, so that several can be written together.
     pub fn into_ack(self, node: &Node, ack: &SendAck) -> (ResponseSink, Command) {
         let reply = response::ack_response(node, &self.request, ack);
         (self.sink, reply)
     }
 
-    /// Nothing is stored.
+    /// Reports that the message was not stored.
     pub fn reject(self, node: &Node, rejection: Rejection) {
         let response =
             error_response(&self.request, rejection.code, rejection.remark).with("outcome", "none");
         self.sink.send(response::with_region(node, response));
     }
 
-    /// It may be stored.
+    /// Reports that the message may or may not have been stored.
     pub fn report_unknown(self, node: &Node, reason: &str) {
         self.sink.send(response::with_region(node, unknown_outcome(&self.request, reason)));
     }
 
-    /// As it came to `error`.
+    /// Reports `error` as a rejection or an unknown outcome.
     pub fn fail(self, node: &Node, error: SendError) {
         match RequestError::from(error) {
             RequestError::Rejected(rejection) => self.reject(node, rejection),

@@ -1,12 +1,13 @@
-//! Messages with a priority: the larger the number, the sooner they are popped. It is the number of their queue.
+//! Priority messages. A message's priority selects its queue, and pop drains higher queues first.
 //!
-//! Source: RocketMQ 5.4, `SendMessageProcessor` and `TopicMessageType`.
+//! Follows `SendMessageProcessor` and `TopicMessageType` in RocketMQ 5.4.
 
 use protocol::message::properties;
 
 use crate::stats::MessageType;
 
-/// The queue of a message that has a priority, of `queue_nums`. `properties` lose a priority that does not count.
+/// Returns the queue for a priority message, capped at the topic's last queue. If the message has another
+/// type, such as delayed, its priority is removed from `properties`.
 pub fn select_queue(properties: &mut String, queue_nums: i32) -> Option<i32> {
     let priority = properties::get(properties, properties::PRIORITY)?.parse().ok()?;
     if priority < 0 {
@@ -16,7 +17,7 @@ pub fn select_queue(properties: &mut String, queue_nums: i32) -> Option<i32> {
         properties::remove(properties, properties::PRIORITY);
         return None;
     }
-    // A topic that takes no messages may have none: no unit is ever in a queue below 0.
+    // A topic may have no writable queues, but a queue id must never be negative.
     Some(i32::min(priority, queue_nums.max(1) - 1))
 }
 

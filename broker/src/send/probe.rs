@@ -1,10 +1,12 @@
-//! Duplicate probes, which keep a connection's sends in order on idempotent topics.
+//! Duplicate probes, which keep a connection's sends in order on topics that deduplicate.
 //!
-//! The key table says only that a send *may* be a duplicate. To be sure, the leader has to read the earlier message, and later sends
-//! must not be stored in the meantime: if the key has expired, say, the send is new and belongs before them. So when the node that
-//! accepts a send finds its key in the table, it holds that connection's sends and submits a probe, a copy that is never stored. If the
-//! probe is acknowledged, so is the send. Otherwise the leader now treats the key as unknown, and the held sends continue in order.
-//! Other connections do not wait.
+//! The key table only shows that a send *may* be a duplicate. To be sure, the leader has to read the
+//! original, and later sends must not be stored in the meantime: if the key has expired, for example, the
+//! send is new and belongs before them.
+//!
+//! So when the accepting node finds a send's key in the table, it holds that connection's sends and submits a
+//! probe, a copy that is never stored. If the probe is acknowledged, so is the send. Otherwise the leader now
+//! treats the key as unknown, and the held sends continue in order. Other connections are not affected.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
@@ -19,7 +21,7 @@ use crate::request::forward::FORWARD_TIMEOUT;
 use crate::send::PendingSend;
 use crate::send::dedup::is_key_known;
 
-/// Beyond this many connections, those without held sends are forgotten.
+/// When there are this many lanes, the idle ones are dropped.
 const LANES_MAX: usize = 16 << 10;
 /// No further bundle joins a round of probes once it has this many sends.
 const ROUND_SENDS_MAX: usize = 1_024;
@@ -39,11 +41,12 @@ struct State {
 struct Lane {
     /// Arrival number of the connection's newest send.
     newest: u64,
-    /// Bundles waiting for probes, while a task drains this lane. Bounded by the connection's limit on requests in flight.
+    /// Bundles waiting for probes, while a task drains this lane. Bounded by the connection's limit on
+    /// requests in flight.
     held: Option<VecDeque<Vec<PendingSend>>>,
 }
 
-/// What the caller has to do with sends that it gave to a lane.
+/// What the caller must do after adding sends to a lane.
 pub enum LaneAction {
     /// Submit them now.
     Submit(Vec<PendingSend>),
@@ -89,7 +92,8 @@ impl Lanes {
     /// Holds a send that has to be submitted a second time.
     ///
     /// # Errors
-    /// Returns the send if its connection has sent anything since, which it would be stored behind. Probes are always returned.
+    /// Returns the send if its connection has sent anything since, which it would be stored behind. Probes
+    /// are always returned.
     pub fn reenter(&self, send: PendingSend) -> Result<LaneAction, Box<PendingSend>> {
         let mut state = self.lock();
         match state.lanes.get_mut(&send.payload.client) {
@@ -117,7 +121,8 @@ impl Lanes {
     }
 }
 
-/// Probes the sends whose keys are known, answers the duplicates, and passes all others to `submit` in their original order.
+/// Probes the sends whose keys are known, answers the duplicates, and passes all others to `submit` in their
+/// original order.
 pub async fn run_round(node: &Node, round: Vec<Vec<PendingSend>>, submit: impl Fn(Vec<PendingSend>)) {
     let mut responses = Vec::new();
     for sends in &round {
@@ -141,7 +146,7 @@ pub async fn run_round(node: &Node, round: Vec<Vec<PendingSend>>, submit: impl F
                 Some(response) => tokio::time::timeout(timeout, response).await.ok().and_then(Result::ok),
                 None => None,
             };
-            // Whatever else made the probe fail, the send meets it too and reports it.
+            // If the probe failed for another reason, the send will hit the same error and report it.
             match response.filter(|response| response.head.code == code::SUCCESS) {
                 Some(response) => send.respond(response.head),
                 None => remaining.push(send),

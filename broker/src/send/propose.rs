@@ -1,4 +1,4 @@
-//! From sends that came together to one proposal, and from what came of it to what became of each.
+//! Builds one Raft proposal from a bundle of sends, and maps its result back to each send.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
@@ -21,41 +21,41 @@ use crate::state::{GroupConfig, SendRange, TopicConfig};
 use crate::stats::name as stat;
 use crate::topics::create;
 
-/// After this time a view says what raft knew when it refused.
+/// How long the Raft view may lag behind a rejected proposal.
 const VIEW_LAG_MAX: Duration = Duration::from_millis(50);
 
-/// What comes of a proposal.
+/// Resolves when a proposal has been applied or has failed.
 pub type ProposalFuture = Pin<Box<dyn Future<Output = Result<Receipt, ProposeError>> + std::marker::Send>>;
 
-/// What is done with a send.
+/// What to do with one send in a bundle.
 pub enum SendPlan {
-    /// It is stored with the others.
+    /// Store it as part of the proposal.
     Store(Box<StagedSend>),
-    /// Nothing is stored, and this is why.
+    /// Reject it.
     Reject(Rejection),
-    /// The same message was sent before.
+    /// Give it the outcome of the earlier send that it duplicates.
     Duplicate(Duplicate),
 }
 
-/// A send whose units are in the proposal.
+/// A send whose units have been added to the proposal.
 pub struct StagedSend {
     prepared: PreparedSend,
-    /// Others that send the same message wait for it.
+    /// The claim on its unique key, which duplicates wait on.
     claim: Option<Claim>,
 }
 
-/// Sends as one proposal.
+/// Accumulates the units and effects of a bundle of sends.
 pub struct ProposalBuilder {
     units: BytesMut,
     unit_count: u32,
     effects: Vec<Bytes>,
     creates_topics: bool,
-    /// One for each send, in order.
+    /// The plan for each send, in order.
     pub plan: Vec<SendPlan>,
 }
 
-/// Checks sends in their order, and builds the units of those that are stored. `term`: the one that this node leads, and in which they are
-/// proposed.
+/// Validates `sends` in order and encodes the units of those that will be stored. This node must be the
+/// leader of `term`.
 pub fn build<'a>(
     node: &Node,
     term: u64,
@@ -114,7 +114,8 @@ impl ProposalBuilder {
         }
     }
 
-    /// Refuses the send that was added last if it overflows the log entry, so that Raft does not reject all the others with it.
+    /// Rejects the most recently added send if it overflows the log entry, so that Raft does not reject the
+    /// whole bundle.
     fn check_size(&self, node: &Node, send_bytes: u64) -> Result<(), Rejection> {
         let limit = unit::proposal_bytes_max(node);
         if send_bytes > limit as u64 {
@@ -125,7 +126,8 @@ impl ProposalBuilder {
         if bytes > limit { Err(overloaded()) } else { Ok(()) }
     }
 
-    /// What a message needs is made in its own entry: a later one cannot overtake it, and a kill leaves none without the other.
+    /// Creates missing topics and groups in the same entry as the message. That way no later message can
+    /// overtake it, and a crash cannot leave one without the other.
     fn add_create_effects(
         &mut self,
         node: &Node,
@@ -140,16 +142,19 @@ impl ProposalBuilder {
         Ok(())
     }
 
-    /// Whether there is anything for the log.
+    /// Whether there is anything to propose.
     pub fn has_units(&self) -> bool {
         self.unit_count > 0
     }
 
-    /// Takes the place in the log's order here and now. `origin`: the run that took the sends, and the number of the first,
-    /// if they have numbers.
+    /// Submits the proposal, which fixes its position in the log before this returns. Returns `None` if there
+    /// is nothing to store.
+    ///
+    /// `origin` is the run id of the node that accepted the sends and their first sequence number, if they
+    /// have one.
     ///
     /// # Errors
-    /// If nothing is stored, for certain. All sends are to be built anew then.
+    /// Returns an error only if nothing was stored. To retry, the caller must build the proposal again.
     pub fn propose(
         &mut self,
         node: &Node,
@@ -166,12 +171,12 @@ impl ProposalBuilder {
                 SendPlan::Store(staged) => staged.prepared.count,
                 SendPlan::Reject(_) | SendPlan::Duplicate(_) => 0,
             });
-            // More sends than any bundle has.
+            // Encoding only fails for more sends than a bundle can hold.
             let range = codec::encode(&SendRange::new(run_id, first, units.collect()));
             proposal.effects.push(Bytes::from(range.map_err(|_| ProposeError::Overloaded)?));
         }
         let mut outcome: ProposalFuture = Box::pin(node.group.raft.propose_in_term(term, proposal));
-        // What is refused at once is known at once. It may even be committed by now.
+        // Poll once to catch an immediate rejection. The proposal may even have committed already.
         if let Poll::Ready(result) = outcome.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             outcome = Box::pin(std::future::ready(Ok(result?)));
         }
@@ -190,19 +195,20 @@ impl ProposalBuilder {
     }
 }
 
-/// Sends that are proposed.
+/// A proposal that has been submitted to Raft.
 pub struct InFlightProposal {
     outcome: ProposalFuture,
-    /// Monotonic time of the proposal.
+    /// Monotonic time at which it was submitted.
     proposed_at: Duration,
     creates_topics: bool,
 }
 
 impl InFlightProposal {
-    /// Where the entry is, once it is committed and applied here, and the name servers had a moment to hear of new topics.
+    /// Waits until the entry is committed and applied here. If it created topics, also waits briefly for the
+    /// name servers to learn of them.
     ///
     /// # Errors
-    /// As [`ProposeError`] says.
+    /// See [`ProposeError`].
     pub async fn committed(self, node: &Node) -> Result<CommittedEntry, ProposeError> {
         let receipt = self.outcome.await?;
         node.stats.put_times.record(node.monotonic().saturating_sub(self.proposed_at));
@@ -214,7 +220,7 @@ impl InFlightProposal {
     }
 }
 
-/// The places of sends that are stored, in the order in which they were built.
+/// A committed entry, with the offsets of its units in the order they were added.
 pub struct CommittedEntry {
     term: u64,
     log_index: u64,
@@ -222,7 +228,7 @@ pub struct CommittedEntry {
 }
 
 impl StagedSend {
-    /// It is stored, at the next places.
+    /// Takes this send's offsets from `committed`, updates the statistics and releases the claim.
     pub fn commit(self, node: &Node, committed: &mut CommittedEntry) -> SendAck {
         let PreparedSend { count, bytes, kind, topic, queue_id, unique_key, recall_handle } = self.prepared;
         node.stats.topic_ingress(&topic).record(kind, u64::from(count), bytes);
@@ -239,7 +245,7 @@ impl StagedSend {
         SendAck { receipt, queue_id, unique_key, recall_handle, store_host: node.config.network.store_host }
     }
 
-    /// Nothing is stored, for certain.
+    /// Releases the claim of a send that was definitely not stored.
     pub fn reject(self, rejection: &Rejection) {
         if let Some(claim) = self.claim {
             claim.finish(ClaimOutcome::Rejected(rejection.clone()));
@@ -247,13 +253,14 @@ impl StagedSend {
     }
 }
 
-/// Why a proposal that certainly came to nothing did; `None` where another leader may take it, or nobody knows.
+/// Converts a proposal error that is final. Returns `None` if another leader may accept the proposal, or if
+/// its outcome is unknown.
 pub fn to_rejection(error: &ProposeError) -> Option<Rejection> {
     Some(match error {
         ProposeError::NoSpace { .. } => disk_full(),
         ProposeError::Overloaded => overloaded(),
         ProposeError::TooLarge { .. } => Rejection::new(code::MESSAGE_ILLEGAL, error.to_string()),
-        // A member that reads no effects joined since it was asked.
+        // A member that does not support effects joined after the check.
         ProposeError::FeatureLevel { .. } => Rejection::new(code::SERVICE_NOT_AVAILABLE, error.to_string()),
         ProposeError::Stopped | ProposeError::Halted(_) => {
             Rejection::new(code::SERVICE_NOT_AVAILABLE, SubmitError::NoLeader.to_string())
@@ -262,9 +269,11 @@ pub fn to_rejection(error: &ProposeError) -> Option<Rejection> {
     })
 }
 
-/// The same for a proposal of `term`: what raft refused while this node leads that term is not stored, and later ones may be.
+/// Like [`to_rejection`], but also treats `NotLeader` as final if this node still leads `term`. Later sends
+/// may have been stored by then, so a retry would break the order.
 pub async fn to_rejection_in_term(node: &Node, term: u64, error: &ProposeError) -> Option<Rejection> {
-    // Raft refuses a moment before its view says that the lead is gone: then `settle.rs` has them.
+    // Raft rejects proposals slightly before its view shows the loss of leadership. If the view catches up,
+    // `settle.rs` resolves the sends.
     let is_deposed = |view: &raft::View| !view.is_leader() || view.term != term;
     let mut views = node.group.raft.views();
     match error {
@@ -277,10 +286,10 @@ pub async fn to_rejection_in_term(node: &Node, term: u64, error: &ProposeError) 
     }
 }
 
-/// What comes of a proposal of messages within `syncFlushTimeout`.
+/// Waits up to `syncFlushTimeout` for a proposal of messages to commit.
 ///
 /// # Errors
-/// As [`SendError`] says.
+/// See [`SendError`].
 pub async fn await_commit(
     node: &Node,
     proposed: impl Future<Output = Result<Receipt, ProposeError>>,
@@ -291,7 +300,7 @@ pub async fn await_commit(
     outcome.map_err(timed_out)?.map_err(to_send_error)
 }
 
-/// A send failed as its proposal did.
+/// Converts the error of a send's proposal.
 pub fn to_send_error(error: ProposeError) -> SendError {
     match (to_rejection(&error), error) {
         (Some(rejection), _) => SendError::Rejected(rejection),
@@ -300,7 +309,7 @@ pub fn to_send_error(error: ProposeError) -> SendError {
     }
 }
 
-/// More is in flight than this node holds.
+/// The rejection for when too many proposals are in flight.
 pub fn overloaded() -> Rejection {
     let remark = "[REJECTREQUEST]system busy, start flow control for a while: too much is in flight";
     Rejection::new(code::SYSTEM_BUSY, remark)

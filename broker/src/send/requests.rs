@@ -1,4 +1,4 @@
-//! The request with which a consumer gives a message back: code 36.
+//! The handler for `CONSUMER_SEND_MSG_BACK`.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::node::Node;
 use crate::request::{HandlerResult, Request, success};
 use crate::send::back;
 
-/// Takes one message back.
+/// Schedules a message for redelivery.
 pub async fn send_back(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     back::send_back(&node, &request, &SendBackRequest::read(&request)?).await?;
     Ok(success(&request).into())

@@ -1,4 +1,4 @@
-//! What a client is told of messages that are stored.
+//! Send responses.
 
 use protocol::command::send as send_header;
 use protocol::{Command, ExtFields, ResponseCode as code, message};
@@ -6,10 +6,10 @@ use protocol::{Command, ExtFields, ResponseCode as code, message};
 use crate::node::Node;
 use crate::send::SendAck;
 
-/// Names and values of the answer's fields, without those of the message ids: mostly they are fewer.
+/// Initial capacity for the response's header fields, excluding the message ids. This is usually enough.
 const FIELDS_BYTES: usize = 224;
 
-/// What a client is told of messages that are stored.
+/// Builds the response to a send that has been stored.
 pub fn ack_response(node: &Node, request: &Command, ack: &SendAck) -> Command {
     with_region(node, encode_ack(request, ack))
 }
@@ -41,7 +41,7 @@ fn encode_ack(request: &Command, ack: &SendAck) -> Command {
     reply
 }
 
-/// Every answer to a send tells region and trace switch.
+/// Adds the region and the trace switch, which every send response carries.
 pub fn with_region(node: &Node, mut reply: Command) -> Command {
     reply.ext.insert(send_header::MSG_REGION, &node.config.identity.region);
     reply.ext.insert(send_header::TRACE_ON, if node.live().messages.trace_on { "true" } else { "false" });

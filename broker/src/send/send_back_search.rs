@@ -1,5 +1,5 @@
-//! What came of a message given back whose leader did not answer, as `send_search.rs` finds it out of a send: its copy is in the log, or
-//! never will be.
+//! Resolves a send-back after a failover by searching the log for its retry copy, as `send_search.rs` does
+//! for sends.
 
 use std::sync::Arc;
 
@@ -15,15 +15,15 @@ use crate::request::execute::wait_for_later_term;
 use crate::request::{Attempt, Request, Resolution, success};
 use crate::send::{back, send_search};
 
-/// By what the copy of a message is known.
+/// The fields that identify the retry copy of a message.
 struct RetryIdentity {
     group: String,
-    /// Id of the first delivery.
+    /// The message's id at its first delivery.
     origin_id: String,
     reconsume_times: i32,
 }
 
-/// Finds out what came of a message given back.
+/// Determines whether a send-back was applied.
 pub fn resolve(node: Arc<Node>, request: Arc<Request>, attempt: Attempt) -> BoxFuture<'static, Resolution> {
     Box::pin(async move {
         let Ok(header) = SendBackRequest::read(&request) else {
@@ -50,7 +50,7 @@ pub fn resolve(node: Arc<Node>, request: Arc<Request>, attempt: Attempt) -> BoxF
 }
 
 impl RetryIdentity {
-    /// `None` if there is no message to give back, which the next leader tells the client.
+    /// Returns `None` if the original message does not exist. The next leader reports that to the client.
     fn of(node: &Node, header: &SendBackRequest) -> Option<Self> {
         let record = lookup::unit_at(node, header.offset)?;
         let view = message::parse(&record).ok()?;

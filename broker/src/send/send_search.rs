@@ -1,12 +1,15 @@
-//! What came of a send whose leader did not answer, found out once that can be known.
+//! Resolves a send after a failover by searching the log for its message.
 //!
-//! The leader may have died before it proposed the message, or before a majority had it, or after. Once an entry of a later
-//! term is committed it is settled: whatever the old leader proposed and lies before that entry is committed, and whatever
-//! does not lie there never will be. So a node that has applied such an entry looks in its own log, from where it had applied
-//! when it asked, for the message: several sends may share a unique key (one message object sent to two topics), so topic, time
-//! and client count as well. Where the message is not there, the next leader
-//! may get it without storing it twice: the old one may do nothing with it outside of its term
-//! ([`PeerRequest::ForwardInTerm`](crate::node::peer_call::PeerRequest::ForwardInTerm)).
+//! The leader may have failed before proposing the message, before a quorum stored it, or afterward. Once an
+//! entry from a later term is committed, the outcome is final: the message is either in the log before that
+//! entry, or it never will be. A node that has applied such an entry therefore searches its own log, starting
+//! from its applied index at the time it forwarded the send.
+//!
+//! The unique key is not enough to identify the message, because an application can send one message object
+//! to two topics. The topic, born timestamp and client address must match too.
+//!
+//! If the message is absent, it is safe to resend, because the old leader can only store it in the term it
+//! was forwarded for ([`PeerRequest::ForwardInTerm`](crate::node::peer_call::PeerRequest::ForwardInTerm)).
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -26,25 +29,25 @@ use crate::send::response;
 use crate::send::stored::{read_ack, real_topic};
 use crate::send::unit::SendPayload;
 
-/// Read at a time.
+/// Bytes to read from the log at a time.
 const READ_BYTES: u64 = 4 << 20;
-/// More than this is not searched: the client waits.
+/// The search gives up after this many bytes, since the client is waiting.
 const SEARCHED_BYTES_MAX: u64 = 256 << 20;
 
-/// By what a send is known again.
+/// The fields that identify a send in the log.
 struct SendIdentity {
     /// The unique key of its first message.
     unique_key: String,
-    /// The topic that it was sent to.
+    /// The topic that the client sent it to.
     topic: String,
-    /// When the client sent it, by the client's clock, milliseconds.
+    /// The send time according to the client's clock.
     born_timestamp_ms: i64,
     client: SocketAddr,
-    /// How many messages it has.
+    /// Number of messages in the send.
     count: usize,
 }
 
-/// Why it is not known what came of a send.
+/// The reason a search was inconclusive.
 #[derive(Debug, thiserror::Error)]
 pub enum SearchError {
     #[error("the log cannot be searched for it")]
@@ -55,7 +58,7 @@ pub enum SearchError {
     DamagedEntry,
 }
 
-/// Finds out what came of a send.
+/// Determines whether a send was stored.
 pub fn resolve(node: Arc<Node>, request: Arc<Request>, attempt: Attempt) -> BoxFuture<'static, Resolution> {
     Box::pin(async move {
         let Ok(header) = SendRequest::read(&request) else {
@@ -93,7 +96,7 @@ pub fn resolve(node: Arc<Node>, request: Arc<Request>, attempt: Attempt) -> BoxF
 }
 
 impl SendIdentity {
-    /// What to search for; `None` if the client gave it no key.
+    /// Returns `None` if the client did not set a unique key.
     fn of(send: &SendPayload) -> Option<Self> {
         let SendPayload { header, body, client, .. } = send;
         let (unique_key, count) = if header.batch {
@@ -106,7 +109,7 @@ impl SendIdentity {
         Some(Self { unique_key, topic, born_timestamp_ms, client: *client, count })
     }
 
-    /// Whether it is the first message of this send.
+    /// Whether `unit` is the first message of this send.
     fn matches(&self, unit: &MessageView<'_>) -> bool {
         let is_same_client =
             unit.born_host.ip() == self.client.ip() && unit.born_host.port() == self.client.port();
@@ -116,14 +119,15 @@ impl SendIdentity {
             && self.is_destination(real_topic(unit))
     }
 
-    /// A message that was tried too often goes from its group's retry topic to the dead letters.
+    /// A message sent to a retry topic may have been redirected to the group's dead-letter topic.
     fn is_destination(&self, topic: &str) -> bool {
         let group = names::group_of_retry_topic(&self.topic);
         topic == self.topic || (group.is_some() && names::group_of_dlq_topic(topic) == group)
     }
 }
 
-/// Where the messages are that begin with the one that is wanted.
+/// Searches the entries in `range` for the first unit that satisfies `is_match`, and returns the offsets of
+/// `count` units from there.
 pub fn search(
     log: &LogReader,
     range: Range<u64>,
@@ -153,7 +157,7 @@ fn search_entry(
     is_match: &dyn Fn(&MessageView<'_>) -> bool,
     count: usize,
 ) -> Result<Option<Receipt>, SearchError> {
-    // An entry that is damaged might be the one.
+    // A damaged entry cannot be skipped, since it might hold the message.
     entry.verify().map_err(|_| SearchError::DamagedEntry)?;
     let units = entry.units().map_err(|_| SearchError::DamagedEntry)?;
     let parsed = message::walk(&units).map(|unit| unit.and_then(message::parse));
@@ -224,7 +228,8 @@ mod tests {
         assert_eq!((batch.unique_key.as_str(), batch.count), ("A", 3));
     }
 
-    /// One message object sent to two topics: the second send was answered with the place of the first, and lost.
+    /// Regression test: when one message object was sent to two topics, the second send was acknowledged with
+    /// the offsets of the first and never stored.
     #[test]
     fn another_send_with_the_same_key_does_not_match() {
         let identity = identity(&request(&key("K1"))).unwrap();

@@ -1,8 +1,9 @@
-//! The gate that all sends of this node's clients pass, in the order in which they came.
+//! The sequencer, which puts the sends of this node's clients into a single order.
 //!
-//! It is open for one term at a time. Every send that passes gets the next number of this run, and stays here until it is
-//! answered. When the term ends, new sends wait until it is known what became of the open ones (`settle.rs`): so none
-//! overtakes an older one on its way to the next leader.
+//! The sequencer admits sends for one term at a time. Each send gets the next sequence number of this
+//! process, and stays here until it has a response. When the term ends, new sends are queued until
+//! `settle.rs` has resolved the ones in flight, so that no send can overtake an older one on the way to the
+//! next leader.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
@@ -16,98 +17,100 @@ use crate::send::PendingSend;
 use crate::send::probe::Lanes;
 use crate::state::AppliedSends;
 
-/// The gate of one node.
+/// Assigns sequence numbers to sends and tracks them while they are in flight. There is one per node.
 pub struct Sequencer {
-    /// What the applied log has of this run's sends.
+    /// The sends from this process that the applied log contains.
     pub applied: Arc<AppliedSends>,
     state: Mutex<SequencerState>,
-    /// Something waits, or was left open: for `settle.rs`.
+    /// Wakes `settle.rs` when sends are queued or left unresolved.
     pub settle_wakeup: Notify,
-    /// Something is to go to the leader: for `stream.rs`.
+    /// Wakes `forward.rs` when there are sends to forward.
     pub forward_wakeup: Notify,
-    /// Sends under way without a number, from before the group knew numbers, have a clone of it.
+    /// Cloned by every in-flight send that started before the group supported sequence numbers. Nothing is
+    /// admitted until they have all finished.
     pub legacy_sends: Arc<()>,
-    /// The order of each connection's sends before they reach the gate.
+    /// Keeps each connection's sends in order before they reach the sequencer.
     pub lanes: Lanes,
 }
 
-/// Sends that came one after the other over one connection, and go into one log entry.
+/// Consecutive sends from one connection, which go into the same log entry.
 pub struct Bundle {
-    /// Number of the first one.
     pub first_sequence: u64,
     pub sends: Vec<PendingSend>,
-    /// As the leader reads them, until they are on their way to it; `None` where this node leads.
+    /// The wire form, until the bundle has been forwarded. Always `None` on the leader.
     pub encoded: Option<EncodedBundle>,
-    /// Monotonic time at which whoever waits is told that nobody knows what became of them.
+    /// Monotonic time at which the sends time out.
     pub deadline: Duration,
 }
 
-/// A bundle in the form in which it is forwarded to the leader.
+/// A bundle encoded for forwarding to the leader.
 pub struct EncodedBundle {
     pub bytes: Bytes,
     /// Estimated size of its messages in the log, which for batches can be far larger.
     pub stored_bytes: usize,
 }
 
-/// Bundles that go to the leader together.
+/// The bundles that are forwarded in one frame.
 #[derive(Default)]
 pub struct FrameContents {
-    /// Number of the first send of each.
+    /// The first sequence number of each bundle.
     pub bundle_starts: Vec<u64>,
-    /// Number of the last send.
+    /// The sequence number of the last send in the frame.
     pub last_sequence: u64,
-    /// As the leader reads them.
+    /// The encoded bundles.
     pub bytes: Vec<Bytes>,
-    /// Monotonic time from which on they are not sent again.
+    /// Monotonic time after which the sends are no longer retransmitted.
     pub deadline: Duration,
 }
 
 impl FrameContents {
-    /// Number of the first send.
+    /// The sequence number of the first send in the frame.
     pub fn first_sequence(&self) -> u64 {
         self.bundle_starts.first().copied().unwrap_or_default()
     }
 }
 
-/// Why sends do not pass now.
+/// The reason a bundle cannot be admitted yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitReason {
-    /// Others are to pass first, or nobody is known who takes them.
+    /// Older sends must go first, or there is no known leader.
     Closed,
-    /// More is in flight than the leader holds.
+    /// The leader has too many proposals in flight.
     Overloaded,
 }
 
-/// Sends that wait until the gate opens.
+/// Sends that are waiting to be admitted. They have no sequence numbers yet.
 pub struct QueuedBundle {
     pub sends: Vec<PendingSend>,
     pub reason: WaitReason,
-    /// Monotonic time at which they are refused.
+    /// Monotonic time at which the sends are rejected.
     pub deadline: Duration,
 }
 
-/// What the lock of the gate protects.
+/// The sequencer's mutable state.
 #[derive(Default)]
 pub struct SequencerState {
-    /// The term whose leader gets the open sends.
+    /// The term that the in-flight sends were admitted for.
     term: u64,
-    /// [`AppliedSends::skips`] when that term began here.
+    /// The value of [`AppliedSends::skips`] when `term` started here.
     skips: u64,
-    /// The last number given.
+    /// The last sequence number assigned.
     last_sequence: u64,
-    /// The last number that is known to be stored.
+    /// The highest sequence number known to be stored.
     last_stored: u64,
-    /// Not answered, in the order of their numbers.
+    /// Admitted bundles that have no response yet, in sequence order.
     in_flight: VecDeque<Bundle>,
     bundle: VecDeque<QueuedBundle>,
-    /// Of each client with a send that ended before an older one of this node: the number of its last such.
+    /// For each client, its latest send that completed while an older send from this node was still in
+    /// flight.
     completed_early: HashMap<SocketAddr, u64>,
-    /// Those that waited pass now, and nobody else does.
+    /// Set while the queue is being drained, so that new sends cannot overtake a bundle that has just been
+    /// dequeued.
     is_draining_queue: bool,
 }
 
 impl Sequencer {
-    /// A gate that opens for the first term with a leader.
+    /// Creates a sequencer that opens as soon as there is a leader.
     pub fn new(applied: Arc<AppliedSends>) -> Self {
         Self {
             applied,
@@ -123,7 +126,8 @@ impl Sequencer {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a send may pass now that goes to the leader of `term`. `is_dequeued`: its turn has come.
+    /// Whether sends for the leader of `term` can be admitted now. `is_dequeued` is true for sends that come
+    /// from the head of the queue.
     pub fn admits(&self, state: &mut SequencerState, term: u64, is_dequeued: bool) -> bool {
         if Arc::strong_count(&self.legacy_sends) > 1 || (!is_dequeued && state.has_backlog()) {
             return false;
@@ -134,8 +138,10 @@ impl Sequencer {
         state.term == term
     }
 
-    /// Takes out the sends from `first` on that passed together; `None` if they were answered, or are to be sent again.
-    /// `last_stored`: the last number that is stored, as is known now.
+    /// Removes the in-flight bundle that starts at `first` and returns its sends, or `None` if it has already
+    /// timed out or been settled.
+    ///
+    /// `last_stored` is the highest sequence number that the caller knows to be stored.
     pub fn complete(&self, first: u64, last_stored: Option<u64>) -> Option<Vec<PendingSend>> {
         let mut state = self.lock();
         state.last_stored = state.last_stored.max(last_stored.unwrap_or_default());
@@ -156,14 +162,14 @@ impl Sequencer {
 }
 
 impl Bundle {
-    /// Behind the last number.
+    /// One past the bundle's last sequence number.
     pub fn end(&self) -> u64 {
         self.first_sequence + self.sends.len() as u64
     }
 }
 
 impl SequencerState {
-    /// The term whose leader gets the open sends.
+    /// The term that the in-flight sends were admitted for.
     pub fn term(&self) -> u64 {
         self.term
     }
@@ -172,22 +178,21 @@ impl SequencerState {
         (self.term, self.skips) = (term, skips);
     }
 
-    /// Whether others are to pass first.
+    /// Whether new sends have to queue behind older ones.
     fn has_backlog(&self) -> bool {
         self.is_draining_queue || !self.bundle.is_empty()
     }
 
-    /// The number that the next send gets.
     pub fn next_sequence(&self) -> u64 {
         self.last_sequence + 1
     }
 
-    /// No number below this one is open.
+    /// The lowest sequence number in flight, or the next one to be assigned if there is none.
     pub fn first_in_flight(&self) -> u64 {
         self.in_flight.front().map_or(self.last_sequence + 1, |bundle| bundle.first_sequence)
     }
 
-    /// These pass. Returns the number of the first.
+    /// Assigns sequence numbers to `sends` and tracks them as in flight. Returns the first number.
     pub fn assign(
         &mut self,
         sends: Vec<PendingSend>,
@@ -200,8 +205,8 @@ impl SequencerState {
         first
     }
 
-    /// Open sends that are not on their way to the leader yet, up to `bytes_max` on the wire and `stored_bytes_max` in the log,
-    /// but those of one bundle at least.
+    /// Takes the next bundles to forward, up to `bytes_max` on the wire and `stored_bytes_max` in the log.
+    /// The first bundle is taken regardless of its size.
     pub fn next_frame(&mut self, bytes_max: usize, stored_bytes_max: usize) -> Option<FrameContents> {
         let mut frame = FrameContents::default();
         let (mut bytes, mut stored_bytes) = (0, 0_usize);
@@ -224,57 +229,57 @@ impl SequencerState {
         (bytes > 0).then_some(frame)
     }
 
-    /// These wait until the gate opens, behind those that wait.
+    /// Adds a bundle to the back of the queue.
     pub fn enqueue(&mut self, bundle: QueuedBundle) {
         self.bundle.push_back(bundle);
     }
 
-    /// Those whose turn it is; `None` when nobody waits any more, and the gate is open for all.
+    /// Takes the bundle at the head of the queue. Once the queue is empty, new sends are admitted directly
+    /// again.
     pub fn dequeue(&mut self) -> Option<QueuedBundle> {
         let next = self.bundle.pop_front();
         self.is_draining_queue = next.is_some();
         next
     }
 
-    /// Puts those back whose turn it was, or who passed before all that wait.
+    /// Puts a bundle back at the head of the queue.
     pub fn requeue_front(&mut self, bundle: QueuedBundle) {
         self.bundle.push_front(bundle);
         self.is_draining_queue = false;
     }
 
-    /// Whether any send is open.
     pub fn has_in_flight(&self) -> bool {
         !self.in_flight.is_empty()
     }
 
-    /// For each client the number of its last send that ended before an older one of this node.
+    /// Takes, for each client, the sequence number of its latest send that completed ahead of an older one.
     pub fn take_completed_early(&mut self) -> HashMap<SocketAddr, u64> {
         std::mem::take(&mut self.completed_early)
     }
 
-    /// Takes out all open sends, in their order: their term is over.
+    /// Takes all in-flight bundles, in order, after their term has ended.
     pub fn take_in_flight(&mut self) -> VecDeque<Bundle> {
         std::mem::take(&mut self.in_flight)
     }
 
-    /// Whether entries were skipped since the term of the open sends began.
+    /// Whether this node has skipped log entries, by installing a snapshot, since the current term started.
     pub fn has_skipped(&self, skips: u64) -> bool {
         self.skips != skips
     }
 
-    /// The last number that is known to be stored.
+    /// The highest sequence number known to be stored.
     pub fn last_stored(&self) -> u64 {
         self.last_stored
     }
 
-    /// Takes out what nobody waits for any longer.
+    /// Takes the in-flight and queued bundles whose deadlines have passed.
     pub fn take_expired(&mut self, now: Duration) -> (Vec<Bundle>, Vec<QueuedBundle>) {
         let in_flight = extract_if(&mut self.in_flight, |bundle| bundle.deadline <= now);
         (in_flight, extract_if(&mut self.bundle, |bundle| bundle.deadline <= now))
     }
 }
 
-/// Takes out what fulfils a condition; mostly that is nothing.
+/// Removes and returns the items that match `predicate`. Optimized for the common case that none do.
 fn extract_if<T>(queue: &mut VecDeque<T>, predicate: impl Fn(&T) -> bool) -> Vec<T> {
     if !queue.iter().any(&predicate) {
         return Vec::new();

@@ -1,7 +1,8 @@
-//! The sends of one proxy session: proposed in order, under the proxy's sequence numbers, and in the session's term only.
+//! The send path for proxy sessions. Sends are proposed in order, under the proxy's sequence numbers, and
+//! only in the session's term.
 //!
-//! They are never forwarded or resubmitted. When the node cannot finish one, it closes the connection, and the proxy asks the next leader
-//! for the outcome (`session/resolve.rs`).
+//! They are never forwarded or resubmitted. If the node cannot finish one, it closes the connection, and the
+//! proxy asks the next leader for the outcome (`session/resolve.rs`).
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,21 +24,21 @@ use crate::send::unit::SendPayload;
 
 /// Sends with consecutive sequence numbers, which go into one log entry.
 pub struct SessionBundle {
-    /// Sequence number of the first.
     pub first_sequence: u64,
     pub sends: VecDeque<PendingSend>,
     /// Held until the sends are proposed or refused, so that fencing the session waits for them.
     pub token: Arc<()>,
 }
 
-/// See the module.
+/// Proposes the sends of one session in order.
 pub struct SessionSends {
     id: u64,
     term: u64,
     connection: Weak<Connection>,
-    /// Bundles behind one that has to wait, while a task works them off. Bounded by the connection's limit on requests in flight.
+    /// Bundles queued behind one that has to wait. `Some` while a task is draining them. Bounded by the
+    /// connection's limit on requests in flight.
     backlog: Mutex<Option<VecDeque<SessionBundle>>>,
-    /// A send was left to the next session, and no later one may overtake it.
+    /// Set once a send has been left to the next session, so that no later send overtakes it.
     is_aborted: AtomicBool,
 }
 
@@ -51,7 +52,8 @@ impl SessionSends {
         self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Proposes a bundle, at once unless it or an earlier one has to wait. Only the connection's read task calls this.
+    /// Proposes a bundle, immediately unless it or an earlier one has to wait. Only the connection's read
+    /// task calls this.
     pub fn submit(self: &Arc<Self>, node: &Arc<Node>, mut bundle: SessionBundle) {
         if let Some(backlog) = &mut *self.lock() {
             return backlog.push_back(bundle);
@@ -64,7 +66,7 @@ impl SessionSends {
         platform::spawn(Arc::clone(self).drain(Arc::clone(node)));
     }
 
-    /// Takes the oldest bundle off the backlog, which ends when it is empty.
+    /// Takes the oldest bundle from the backlog, and clears the backlog if there is none.
     fn next_bundle(&self) -> Option<SessionBundle> {
         let mut backlog = self.lock();
         let next = backlog.as_mut()?.pop_front();
@@ -72,7 +74,7 @@ impl SessionSends {
         next
     }
 
-    /// Works off the backlog. A possible duplicate is checked before anything behind it is proposed.
+    /// Drains the backlog. A possible duplicate is checked before anything behind it is proposed.
     async fn drain(self: Arc<Self>, node: Arc<Node>) {
         while let Some(SessionBundle { first_sequence: mut first, mut sends, token: _token }) =
             self.next_bundle()
@@ -94,12 +96,12 @@ impl SessionSends {
         }
     }
 
-    /// The earlier send of the same message, if there is one. Stores nothing.
+    /// Finds the original of a duplicate send, without storing anything.
     async fn find_original(&self, node: &Arc<Node>, send: &SendPayload) -> Option<SendAck> {
         let probe = SendPayload { is_probe: true, ..send.clone() };
         let plan = propose::build(node, self.term, std::iter::once(&probe)).plan.pop();
         let Some(SendPlan::Duplicate(duplicate)) = plan else { return None };
-        // Whatever else made the probe fail, the send meets it too and reports it.
+        // If the probe failed for another reason, the send will hit the same error and report it.
         duplicate.resolve(node, send).await.ok().flatten()
     }
 
@@ -119,8 +121,10 @@ impl SessionSends {
         }
     }
 
+    /// Proposes `sends` as one entry.
+    ///
     /// # Errors
-    /// Returns the sends if too much is in flight.
+    /// Hands the sends back if Raft is overloaded.
     fn propose(
         self: &Arc<Self>,
         node: &Arc<Node>,
@@ -188,7 +192,7 @@ impl SessionSends {
         }
     }
 
-    /// Leaves all unanswered sends to the session's successor.
+    /// Closes the connection, which leaves all outstanding sends to the next session.
     fn abort(&self) {
         self.is_aborted.store(true, Ordering::Release);
         if let Some(connection) = self.connection.upgrade() {
@@ -212,7 +216,7 @@ fn reject_all(node: &Node, sends: VecDeque<PendingSend>, rejection: &Rejection) 
     }
 }
 
-/// Answers a send whose original was still in flight when it arrived.
+/// Responds to a send whose original was still in flight when it arrived.
 async fn resolve_duplicate(node: Arc<Node>, send: PendingSend, duplicate: Duplicate) {
     match duplicate.resolve(&node, &send.payload).await {
         Ok(Some(ack)) => send.acknowledge(&node, &ack),

@@ -1,7 +1,8 @@
-//! After a change of the leader: what became of the sends that were open, and which go to the next one before any newer send.
+//! Settlement: resolves the sends that were in flight during a leader change.
 //!
-//! Once an entry of a later term is applied here, everything of the old term is settled: what is committed of it lies before that entry, and
-//! nothing else of it ever will be. So the log says of each open send whether it is stored, by its number.
+//! Once this node has applied an entry from a later term, nothing more from the old term can commit. The
+//! applied log then shows, by sequence number, which of the in-flight sends were stored. Those are
+//! acknowledged, and the rest go to the next leader in their original order, ahead of any newer sends.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,10 +22,10 @@ use crate::send::sequencer::{Bundle, QueuedBundle, WaitReason};
 use crate::send::stored::read_ack;
 use crate::send::submit::{SendTarget, send_target, try_submit};
 
-/// How often it is looked whether anybody has waited long enough.
+/// How often to check for expired sends.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Keeps the gate, as long as the node lives.
+/// Background task that expires, settles and dequeues sends until the node shuts down.
 pub async fn run(node: Arc<Node>) {
     let mut views = node.group.raft.views();
     loop {
@@ -39,14 +40,15 @@ pub async fn run(node: Arc<Node>) {
             biased;
             () = node.own::<Sequencer>().settle_wakeup.notified() => {}
             changed = views.changed() => if changed.is_err() {
-                return; // the node is stopped
+                return; // shutting down
             },
             () = tokio::time::sleep(pause) => {}
         }
     }
 }
 
-/// Tells those who have waited long enough.
+/// Responds to the sends whose deadlines have passed. Those that never left this node are rejected; the
+/// outcome of the others is unknown.
 fn expire(node: &Arc<Node>) {
     let (in_flight, queued) = node.own::<Sequencer>().lock().take_expired(node.monotonic());
     for Bundle { sends, encoded: to_leader, .. } in in_flight {
@@ -65,7 +67,7 @@ fn expire(node: &Arc<Node>) {
     }
 }
 
-/// Whether an entry of a later term is applied here.
+/// Whether an entry from a term after `term` has been applied here.
 fn is_term_settled(group: &Group, term: u64) -> bool {
     let (current_term, applied_index) = {
         let view = group.views.borrow();
@@ -78,7 +80,7 @@ fn is_term_settled(group: &Group, term: u64) -> bool {
         || group.log.term_starts().iter().any(|start| start.term > term && start.log_index <= applied_index)
 }
 
-/// Finds out what became of the open sends, if their term is over.
+/// Resolves the in-flight sends if their term has ended.
 fn settle(node: &Arc<Node>) {
     let sequencer = &node.own::<Sequencer>();
     let (term, has_in_flight) = {
@@ -93,7 +95,7 @@ fn settle(node: &Arc<Node>) {
     if state.term() != term {
         return;
     }
-    // Asked after the applied index: what is noted is at least as new.
+    // Read this after the applied index, so that it is at least as recent.
     let last_stored = state.last_stored().max(sequencer.applied.last_sequence().unwrap_or_default());
     let has_gap = state.has_skipped(sequencer.applied.gaps()) && !is_active("settled-across-snapshot");
     let (mut applied, mut rejected, mut lost, mut retries) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
@@ -121,7 +123,8 @@ fn settle(node: &Arc<Node>) {
             {
                 to_retry.push(send);
             } else if node.group.tables().dedup_keys().window_s(&send.payload.header.topic).is_some() {
-                // The old leader may have known it as a repeat. Else it is refused.
+                // The old leader may have treated it as a duplicate, which leaves no trace in the log. Probe
+                // for that; if it is new, it gets rejected.
                 send.payload.is_probe = true;
                 to_retry.push(send);
             } else {
@@ -147,7 +150,7 @@ fn settle(node: &Arc<Node>) {
     if is_active("gate-open-early") {
         retries.drain(..).for_each(|queued| state.enqueue(queued));
     }
-    // In their old order, before all that came since.
+    // Requeue them in their original order, ahead of newer sends.
     retries.into_iter().rev().for_each(|queued| state.requeue_front(queued));
     sequencer.applied.prune_below(state.next_sequence());
     drop(state);
@@ -162,7 +165,7 @@ fn settle(node: &Arc<Node>) {
     }
 }
 
-/// Answers sends that the log has.
+/// Acknowledges the sends that were found in the log.
 async fn acknowledge_applied(node: Arc<Node>, applied: Vec<(PendingSend, raft::Receipt)>) {
     for (send, receipt) in applied {
         let (reader, payload) = (Arc::clone(&node), send.payload.clone());
@@ -173,7 +176,7 @@ async fn acknowledge_applied(node: Arc<Node>, applied: Vec<(PendingSend, raft::R
     }
 }
 
-/// Lets those pass that waited, in their order, as far as they may. Returns why the next may not.
+/// Submits queued sends in order. If it has to stop before the queue is empty, returns the reason.
 fn drain_queue(node: &Arc<Node>) -> Option<WaitReason> {
     let sequencer = &node.own::<Sequencer>();
     while send_target(&node.group) != SendTarget::Unknown {

@@ -1,4 +1,4 @@
-//! Sends as the log has them.
+//! Reads stored messages back from the log, to acknowledge a send whose original response is not available.
 
 use std::io;
 
@@ -15,14 +15,15 @@ use crate::send::unit::{SendPayload, client_key};
 use crate::state::Tables;
 use crate::timer;
 
-/// What a client is told of a send that is stored there; `None` if that cannot be read. Reads what may be cold.
+/// Rebuilds the acknowledgment of the send stored at `receipt`. Returns `None` if its first message cannot be
+/// read. May read cold data.
 pub fn read_ack(node: &Node, send: &SendPayload, receipt: Receipt) -> Option<SendAck> {
     let (_, offset) = receipt.reply.units.first()?;
     let unit = lookup::unit_at(node, *offset as i64)?;
     Some(build_ack(node, send, receipt, &message::parse(&unit).ok()?))
 }
 
-/// The same with its first message at hand.
+/// Builds the acknowledgment of a stored send from its first message.
 pub fn build_ack(node: &Node, send: &SendPayload, receipt: Receipt, first: &MessageView<'_>) -> SendAck {
     let client_key = client_key(send);
     let generated_key =
@@ -36,7 +37,7 @@ pub fn build_ack(node: &Node, send: &SendPayload, receipt: Receipt, first: &Mess
     }
 }
 
-/// Why nobody can tell now whether a message is still to be had.
+/// The reason it cannot be determined whether a message is deliverable.
 #[derive(Debug, thiserror::Error)]
 pub enum LookupError {
     #[error(transparent)]
@@ -47,11 +48,11 @@ pub enum LookupError {
     Unreadable,
 }
 
-/// Whether consumers of the topic as it is now get this message, or got it: one that waited may have been recalled, and a topic
-/// that was made anew has none of the old one's.
+/// Whether the message has been or will be delivered to the current incarnation of its topic. It is not if it
+/// was recalled, or if the topic has been deleted and recreated.
 ///
 /// # Errors
-/// As [`LookupError`] says.
+/// See [`LookupError`].
 pub fn is_deliverable(node: &Node, unit: &MessageView<'_>) -> Result<bool, LookupError> {
     let topic = real_topic(unit);
     if topic == unit.topic {
@@ -60,7 +61,8 @@ pub fn is_deliverable(node: &Node, unit: &MessageView<'_>) -> Result<bool, Looku
     if is_pending(&node.group.tables(), unit) {
         return Ok(true);
     }
-    // Its record is done with: the message is delivered, or waits in a later record, or never comes.
+    // The delayed record is no longer pending. The message was delivered, moved to a later record, or
+    // dropped.
     let Some(unique_key) = unit.property(properties::UNIQ_KEY) else { return Ok(false) };
     let mut is_incomplete = false;
     for search_topic in [topic, unit.topic] {
@@ -88,7 +90,7 @@ pub fn is_deliverable(node: &Node, unit: &MessageView<'_>) -> Result<bool, Looku
     if is_incomplete { Err(LookupError::Unreadable) } else { Ok(false) }
 }
 
-/// Whether a record of a delay level, or of a time of its own, is still to be delivered.
+/// Whether a delayed or timer record has yet to be delivered.
 fn is_pending(tables: &Tables, record: &MessageView<'_>) -> bool {
     let (topic, offset) = (real_topic(record), record.queue_offset);
     if record.topic == names::TIMER_TOPIC {
@@ -99,12 +101,13 @@ fn is_pending(tables: &Tables, record: &MessageView<'_>) -> bool {
     tables.delay_progress(level) <= offset && !tables.is_delayed_cancelled(topic, level, offset)
 }
 
-/// The topic that a message was sent to: delayed and half messages wait in another one.
+/// The topic that a message was sent to. Delayed, timer and half messages are stored under a system topic
+/// instead.
 pub fn real_topic<'a>(unit: &'a MessageView<'_>) -> &'a str {
     unit.property(properties::REAL_TOPIC).filter(|_| is_in_system_topic(unit)).unwrap_or(unit.topic)
 }
 
-/// The queue that the sender asked for.
+/// The queue that a message was sent to.
 fn real_queue_id(unit: &MessageView<'_>) -> i32 {
     let real = unit.property(properties::REAL_QUEUE_ID).filter(|_| is_in_system_topic(unit));
     real.and_then(|real| real.parse().ok()).unwrap_or(unit.queue_id)

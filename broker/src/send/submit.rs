@@ -1,4 +1,7 @@
-//! Sends pass the gate: to this node's own log where it leads, to the leader else, and nowhere while it is not known who leads.
+//! Submission of sends through the sequencer.
+//!
+//! On the leader, sends are proposed directly. On a follower, they are handed to the forwarding task. While
+//! there is no leader, they are queued.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,7 +25,7 @@ use crate::send::sequencer::Sequencer;
 use crate::send::sequencer::{EncodedBundle, QueuedBundle, WaitReason};
 use crate::send::{unsequenced, wire};
 
-/// So long a send waits for room at the leader before it is refused.
+/// How long a send may wait for an overloaded leader before it is rejected.
 pub const CAPACITY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Where sends go now.
@@ -46,7 +49,7 @@ pub fn send_target(group: &Group) -> SendTarget {
     other.map_or(SendTarget::Unknown, |node| SendTarget::Remote(Leader { node, term: view.term }))
 }
 
-/// Takes one send by itself.
+/// Accepts a single send.
 pub fn accept_one(node: &Arc<Node>, request: Request, sink: ResponseSink) {
     if node.group.supports_sequences() {
         accept(node, PendingSend::decode(request, sink).into_iter().collect());
@@ -56,14 +59,16 @@ pub fn accept_one(node: &Arc<Node>, request: Request, sink: ResponseSink) {
     }
 }
 
-/// Takes sends that came one after the other over one connection, in this order. They are answered when it is known what became of each.
+/// Accepts consecutive sends from one connection. Each gets its response once its outcome is known.
 pub fn accept(node: &Arc<Node>, sends: Vec<PendingSend>) {
     let Some(client) = sends.first().map(|send| send.payload.client) else { return };
     proceed(node, client, node.own::<Sequencer>().lanes.enter(node, client, sends));
 }
 
-/// Handles a send that looked like a duplicate to the leader and is not one, which happens if this node had not yet applied its key. It is
-/// submitted again unless that could store it behind a later send of its connection.
+/// Resubmits a send that the leader suspected of being a duplicate but found to be new. This happens if the
+/// local node had not yet applied the send's key.
+///
+/// The send is rejected instead if it could end up behind a later send from its connection.
 pub fn resubmit(node: &Arc<Node>, send: PendingSend) {
     let client = send.payload.client;
     match node.own::<Sequencer>().lanes.reenter(send) {
@@ -87,7 +92,7 @@ fn proceed(node: &Arc<Node>, client: SocketAddr, next: LaneAction) {
     }
 }
 
-/// Passes sends through the gate, or queues them until it opens.
+/// Submits sends, or queues them if the sequencer cannot admit them yet.
 fn submit_or_queue(node: &Arc<Node>, sends: Vec<PendingSend>) {
     let Some(received_at) = sends.first().map(|send| send.received_at) else { return };
     let Err((sends, reason)) = try_submit(node, sends, false) else { return };
@@ -99,10 +104,11 @@ fn submit_or_queue(node: &Arc<Node>, sends: Vec<PendingSend>) {
     node.own::<Sequencer>().settle_wakeup.notify_one();
 }
 
-/// Lets sends pass if they may. `is_dequeued`: their turn has come.
+/// Submits sends if the sequencer admits them. `is_dequeued` is true for sends that come from the head of its
+/// queue.
 ///
 /// # Errors
-/// With the sends, and why they may not.
+/// Hands the sends back, with the reason they have to wait.
 pub fn try_submit(
     node: &Arc<Node>,
     sends: Vec<PendingSend>,
@@ -123,7 +129,7 @@ fn submit_remote(
 ) -> Result<(), (Vec<PendingSend>, WaitReason)> {
     let bytes = match wire::encode_bundle(sends.iter().map(|send| &send.payload)) {
         Ok(bytes) => bytes,
-        // Larger than any entry may be.
+        // The bundle is too large for any log entry.
         Err(error) => {
             let rejection = Rejection::new(code::MESSAGE_ILLEGAL, error.to_string());
             for send in sends {
@@ -180,7 +186,7 @@ fn submit_local(
     Ok(())
 }
 
-/// Answers those that are not stored, and takes them out of both.
+/// Responds to the rejected and duplicate sends, and removes them from both `sends` and `plans`.
 fn respond_to_unstaged(
     node: &Arc<Node>,
     sends: Vec<PendingSend>,
@@ -205,7 +211,8 @@ fn respond_to_unstaged(
     staged
 }
 
-/// Answers sends that this node proposed in `term`, if it can be said what became of them: else `settle.rs` does, after the term.
+/// Waits for a local proposal and responds to its sends. If the outcome is unknown, leaves them for
+/// `settle.rs` to resolve after `term`.
 async fn await_commit(
     node: &Arc<Node>,
     term: u64,
@@ -218,7 +225,7 @@ async fn await_commit(
         Ok(mut committed) => {
             let last = first + plans.len() as u64 - 1;
             let mut sends = sequencer.complete(first, Some(last)).unwrap_or_default().into_iter();
-            // Each of them, also where nobody waits for the answer any more.
+            // Complete every staged send, including those whose client has already timed out.
             let responses = staged(plans).filter_map(|staged| {
                 let ack = staged.commit(node, &mut committed);
                 Some(sends.next()?.into_ack(node, &ack))
@@ -241,7 +248,7 @@ fn staged(plan: Vec<SendPlan>) -> impl Iterator<Item = Box<StagedSend>> {
     plan.into_iter().filter_map(|plan| if let SendPlan::Store(staged) = plan { Some(staged) } else { None })
 }
 
-/// Answers a message that was sent before.
+/// Responds to a suspected duplicate, or resubmits it if it turns out to be new.
 async fn resolve_duplicate(node: Arc<Node>, send: PendingSend, duplicate: Duplicate) {
     match duplicate.resolve(&node, &send.payload).await {
         Ok(Some(ack)) => send.acknowledge(&node, &ack),

@@ -1,4 +1,5 @@
-//! From what was sent to the units of a proposal: properties as they are stored, delays, batches.
+//! Encodes a send as units, the stored form of its messages. This is where broker properties are added,
+//! delayed and half messages are redirected, and batches are expanded.
 
 use std::net::SocketAddr;
 
@@ -21,23 +22,23 @@ use crate::stats::MessageType;
 use crate::timer::{self, accept};
 use crate::transaction::{self, HalfMessage};
 
-/// One message, or a batch of them, as it was sent.
+/// A message or a batch, as the client sent it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SendPayload {
-    /// Who sent it, as the node sees it that took it.
+    /// The client's address, as seen by the node that accepted the send.
     pub client: SocketAddr,
-    /// Later messages of its connection are stored: it is answered if it was stored before, and not stored now.
+    /// If set, the send is acknowledged if it duplicates a stored message, but is never stored itself.
     pub is_probe: bool,
-    /// Where it goes, and what is said of it.
     pub header: SendRequest,
-    /// Its body; of a batch, all members.
+    /// The message body, or all members of a batch.
     pub body: Bytes,
 }
 
 impl SendPayload {
-    /// About how many bytes it takes in an entry. Every member of a batch is stored with the topic and the batch's properties.
+    /// Estimates the send's size in a log entry. Every member of a batch is stored with the topic and the
+    /// batch's properties.
     pub fn estimated_bytes(&self) -> usize {
-        /// What stands around body, properties and topic, and what the broker adds to the properties.
+        /// The fixed fields of a unit, plus the properties that the broker adds.
         const OVERHEAD_BYTES: usize = 256;
         let count = if self.header.batch { batch::decode(&self.body).count().max(1) } else { 1 };
         let per_message_bytes = self.header.properties.len() + self.header.topic.len() + OVERHEAD_BYTES;
@@ -45,34 +46,36 @@ impl SendPayload {
     }
 }
 
-/// Room for the units and effects of one proposal, leaving space for the record of its sends' sequence numbers.
+/// The space for units and effects in one proposal. The rest of the entry is reserved for the record of its
+/// sequence numbers.
 pub fn proposal_bytes_max(node: &Node) -> usize {
     const SEQUENCE_RECORD_BYTES: usize = 16 << 10;
     node.group.raft.entry_bytes_max().saturating_sub(SEQUENCE_RECORD_BYTES)
 }
 
-/// A message, or a batch of them, ready to be proposed.
+/// A summary of a send whose units have been encoded.
 pub struct PreparedSend {
-    /// How many units.
+    /// Number of units.
     pub count: u32,
-    /// How many bytes they have.
+    /// Total size of the units.
     pub bytes: u64,
-    /// For the counters.
+    /// The message type, for statistics.
     pub kind: MessageType,
-    /// For the counters too: where they go, dead letters and half messages included.
+    /// The topic that statistics count the send under, which may be a dead-letter topic or the half message
+    /// topic.
     pub topic: String,
-    /// Their queue.
     pub queue_id: i32,
-    /// The first message's, or the batch's own.
+    /// The message's unique key, or the batch's own.
     pub unique_key: Option<String>,
-    /// With what the producer can take it back, if it waits for a time of its own.
+    /// The handle with which the producer can recall a timer message.
     pub recall_handle: Option<String>,
 }
 
-/// Puts the units of a send that was admitted behind those in `units`.
+/// Encodes a validated send and appends its units to `units`.
 ///
 /// # Errors
-/// What no broker could store, with both numbers where it is a size. `units` may have a part of it then.
+/// Returns a rejection if the message is malformed or too large. `units` may then end with a partial send,
+/// which the caller must truncate.
 pub fn prepare(
     node: &Node,
     send: &SendPayload,
@@ -84,7 +87,8 @@ pub fn prepare(
     let body_bytes_max = node.live().messages.body_bytes_max;
     let mut queue_id =
         if destination.queue_id < 0 { random_queue(node, &destination.layout) } else { destination.queue_id };
-    // A transaction bit without a half message would hide the message from every queue.
+    // Clear the transaction bits: on anything but a half message, they would hide the message from every
+    // queue.
     let mut flags = sys_flag::with_transaction(sys_flag::without_host_bits(header.sys_flag), 0);
     if destination.layout.filter_type == FilterType::MultiTag {
         flags |= sys_flag::MULTI_TAGS;
@@ -144,7 +148,7 @@ pub fn prepare(
         let is_half = !destination.is_dead_letter
             && transaction::check_half(node, &properties, header.reconsume_times)?;
         let client_ms = || timer::client_time_ms(node, send.client, header.born_timestamp_ms);
-        // A half message waits only once it is committed; what cannot be is refused now.
+        // A half message is only scheduled when it commits, but an invalid delay must be rejected now.
         let mut committed_properties = is_half.then(|| properties.clone());
         let scheduled_properties = committed_properties.as_mut().unwrap_or(&mut properties);
         let schedule =
@@ -177,12 +181,13 @@ pub fn prepare(
     Ok(PreparedSend { count, bytes, kind, topic, queue_id, unique_key, recall_handle })
 }
 
-/// What the client is told beside the place of its messages: the message's own key, or the batch's.
+/// The unique key that the client set on the message or batch, which the response echoes.
 pub fn client_key(send: &SendPayload) -> Option<String> {
     properties::get(&send.header.properties, properties::UNIQ_KEY).map(str::to_owned)
 }
 
-/// One unit a member: its own properties, what the batch has beside them, and the broker's; everything else is from the request.
+/// Encodes one unit per batch member and returns their number. Each unit gets the member's properties, then
+/// the batch's, then the broker's.
 fn pack_batch(
     node: &Node,
     fields: &UnitFields<'_>,
@@ -226,8 +231,8 @@ fn pack_batch(
     Ok(count)
 }
 
-/// The message's properties as they are stored: without the pop mark, with region, trace switch, cluster and a
-/// unique key.
+/// Returns the properties to store and the unique key. Removes the pop checkpoint, adds the broker's
+/// properties, and generates a key if there is none.
 fn stored_properties(node: &Node, client_properties: &str) -> (String, String) {
     let mut stored = String::with_capacity(client_properties.len() + BROKER_PROPERTIES_BYTES);
     stored.push_str(client_properties);
@@ -246,10 +251,10 @@ fn stored_properties(node: &Node, client_properties: &str) -> (String, String) {
     (stored, unique_key)
 }
 
-/// Room for what [`stamp`] adds, mostly.
+/// Typical upper bound for what [`add_broker_properties`] adds.
 const BROKER_PROPERTIES_BYTES: usize = 128;
 
-/// Puts region, trace switch and cluster into the properties with `put`.
+/// Adds the region, trace switch and cluster name, using `put` to write each one.
 fn add_broker_properties(node: &Node, properties: &mut String, put: fn(&mut String, &str, &str)) {
     let trace = if node.live().messages.trace_on { "true" } else { "false" };
     put(properties, properties::MSG_REGION, &node.config.identity.region);
@@ -257,7 +262,7 @@ fn add_broker_properties(node: &Node, properties: &mut String, put: fn(&mut Stri
     put(properties, properties::CLUSTER, &node.config.identity.cluster);
 }
 
-/// Properties that no broker could act on.
+/// Rejects malformed and reserved properties.
 fn check_properties(client_properties: &str) -> Result<(), Rejection> {
     if let Some(level) = properties::get(client_properties, properties::DELAY_TIME_LEVEL)
         && level.trim().parse::<i32>().is_err()

@@ -1,5 +1,7 @@
-//! Sends in a group with a member that knows no numbers of them: each goes its own way to the leader, and where that dies, `send_search.rs` searches
-//! the log for the message. Goes with the feature levels below [`NUMBERED_SINCE`](store::codec::NUMBERED_SINCE).
+//! The send path for groups whose feature level is below [`NUMBERED_SINCE`](store::codec::NUMBERED_SINCE).
+//!
+//! Without sequence numbers, each send is forwarded on its own like any other request. If the leader fails,
+//! `send_search.rs` searches the log for the message.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +22,7 @@ use crate::send::{check, response, send_search};
 use crate::state::Action;
 use crate::topics::create;
 
-/// The row of such a send in the table of requests.
+/// The handler table row for an unsequenced send.
 pub const SPEC: HandlerSpec = HandlerSpec {
     served_by: ServedBy::Leader,
     permissions: &[Permission(Resource::Topic, &[Action::Pub])],
@@ -31,7 +33,7 @@ pub const SPEC: HandlerSpec = HandlerSpec {
     handler: HandlerFn::Async(|node, request| Box::pin(send(node, request))),
 };
 
-/// Takes one send. Its place in the log's order is taken when this is first polled.
+/// Handles one send. Its position in the log is fixed when the future is first polled.
 pub async fn send(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = SendRequest::read(&request)?;
     let client = request.origin.client();
@@ -49,7 +51,8 @@ pub async fn send(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     }
 }
 
-/// Proposes a send here and now, unless something has to be created first in a group whose log has no effects.
+/// Proposes the send immediately. If the group's feature level predates effects, any missing topic or group
+/// is created first.
 fn start(node: &Arc<Node>, term: u64, send: SendPayload) -> BoxFuture<'static, Result<SendAck, SendError>> {
     let node = Arc::clone(node);
     if node.group.views.borrow().group_feature_level < EFFECTS_SINCE {
@@ -84,7 +87,7 @@ async fn finish(node: &Arc<Node>, send: SendPayload, started: Started) -> Result
         }
         (Some(SendPlan::Reject(rejection)), _) => Err(rejection.into()),
         (Some(SendPlan::Duplicate(duplicate)), _) => {
-            // One that only looked like a repeat is new from now on.
+            // It was not a duplicate after all, and will be treated as new when the client retries.
             let out_of_order_error = || SendError::Rejected(out_of_order());
             duplicate.resolve(node, &send).await?.ok_or_else(out_of_order_error)
         }

@@ -1,6 +1,7 @@
-//! How sends go from the node that took them to the leader, and what the leader says of them.
+//! The wire format for forwarding sends to the leader.
 //!
-//! A frame is a [`FrameHeader`] and, behind it, the [`WireBundle`] of some bundles; its answer is an [`FrameResponse`].
+//! A frame is a [`FrameHeader`] followed by any number of [`WireBundle`]s. The leader replies with a
+//! [`FrameResponse`].
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -14,33 +15,34 @@ use crate::request::{Rejection, RequestError};
 use crate::send::outcome::{SendAck, SendError, no_leader};
 use crate::send::unit::{SendPayload, client_key};
 
-/// As much as one message may have, with its properties, and more.
+/// Size limit for one record, comfortably above the largest message with its properties.
 const BYTES_MAX: usize = 32 << 20;
 
-/// Sends of one frame: more than as many as fit into it.
+/// Limit on the sends in one frame, which is more than can fit.
 const COUNT_MAX: u64 = 1 << 16;
 
-/// Whose sends a frame has, and which.
+/// Identifies the sends in a frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrameHeader {
-    /// The run that took them.
+    /// The process incarnation that accepted the sends.
     pub run_id: u64,
-    /// The only term in which they may be stored.
+    /// The only term in which the sends may be stored.
     pub term: u64,
-    /// Number of the last send of this run that was sent to the leader of that term before this frame; 0 if there was none.
+    /// The last sequence number sent to this term's leader before this frame, or 0 if there was none.
     pub previous: u64,
-    /// Number of the first send of this frame.
+    /// The sequence number of the first send.
     pub first: u64,
-    /// Number of the last one.
+    /// The sequence number of the last send.
     pub last: u64,
-    /// Everything below this number is answered, and not asked for again.
+    /// All sends below this sequence number are resolved and will not be retransmitted.
     pub resolved_below: u64,
-    /// The frame is too old to be taken: it has no sends, and closes the gap that its numbers would leave.
+    /// The frame has timed out. It carries no sends, and only fills the gap that its sequence numbers would
+    /// leave.
     pub is_expired: bool,
 }
 
 impl FrameHeader {
-    /// How many sends the frame has.
+    /// The number of sends that the frame covers, or `None` if its range is invalid.
     pub fn count(&self) -> Option<u64> {
         self.last.checked_sub(self.first)?.checked_add(1)
     }
@@ -53,7 +55,7 @@ impl Record for FrameHeader {
     const BYTES_MAX: usize = 128;
 }
 
-/// Sends that came one after the other.
+/// Consecutive sends from one connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WireBundle<'a>(Vec<Cow<'a, SendPayload>>);
 
@@ -64,18 +66,18 @@ impl Record for WireBundle<'_> {
     const BYTES_MAX: usize = BYTES_MAX;
 }
 
-/// Sends as a part of a frame.
+/// Encodes a bundle for inclusion in a frame.
 ///
 /// # Errors
-/// If they are too large for one.
+/// Returns an error if the bundle exceeds the record size limit.
 pub fn encode_bundle<'a>(sends: impl Iterator<Item = &'a SendPayload>) -> Result<Bytes, CodecError> {
     Ok(Bytes::from(codec::encode(&WireBundle(sends.map(Cow::Borrowed).collect()))?))
 }
 
-/// A frame, read.
+/// Decodes a frame.
 ///
 /// # Errors
-/// If it is none, or does not have as many sends as its head says.
+/// Returns an error if the frame is malformed or does not contain as many sends as its header declares.
 pub fn decode_frame(mut frame: &[u8]) -> Result<(FrameHeader, Vec<SendPayload>), CodecError> {
     let header: FrameHeader = codec::decode_prefix(&mut frame)?;
     let mut sends = Vec::new();
@@ -94,14 +96,15 @@ pub fn decode_frame(mut frame: &[u8]) -> Result<(FrameHeader, Vec<SendPayload>),
     Ok((header, sends))
 }
 
-/// What the leader says of a frame.
+/// The leader's response to a frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FrameResponse {
-    /// Nothing of it was taken, and nothing will be: this node does not serve that term now, or an earlier frame is missing.
+    /// No part of the frame was accepted, because this node does not lead the frame's term or an earlier
+    /// frame is missing.
     NotAccepted,
-    /// It was taken, and nobody here knows what comes of it.
+    /// The frame was accepted, but this node does not know its outcome.
     Unresolved,
-    /// What became of each send.
+    /// The outcome of each send, in order.
     Completed(Vec<SendOutcome>),
 }
 
@@ -112,7 +115,7 @@ impl Record for FrameResponse {
     const BYTES_MAX: usize = BYTES_MAX;
 }
 
-/// What became of one send.
+/// The outcome of one forwarded send.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SendOutcome {
     Stored {
@@ -121,21 +124,20 @@ pub enum SendOutcome {
         /// Queue offset and commitlog offset of each message.
         offsets: Vec<(u64, u64)>,
         queue_id: i32,
-        /// Only if it is not the one that the client gave.
+        /// Only set if it differs from the key that the client sent.
         unique_key: Option<String>,
         recall_handle: Option<String>,
         store_host: SocketAddr,
     },
-    /// Nothing is stored: a response code, and why.
+    /// The send was not stored. Holds the response code and remark.
     Rejected(i32, String),
-    /// It may be stored.
+    /// The send may or may not have been stored.
     Unknown(String),
-    /// It only looked like a message that was sent before: to be sent again.
+    /// The send looked like a duplicate but is not one, and must be submitted again.
     Resubmit,
 }
 
 impl SendOutcome {
-    /// It is stored.
     pub fn stored(send: &SendPayload, ack: SendAck) -> Self {
         let SendAck { receipt, queue_id, unique_key, recall_handle, store_host } = ack;
         let Receipt { term, log_index, reply } = receipt;
@@ -151,7 +153,6 @@ impl SendOutcome {
         }
     }
 
-    /// It was refused, or nobody knows.
     pub fn failed(error: SendError) -> Self {
         match RequestError::from(error) {
             RequestError::Rejected(rejection) => rejection.into(),
@@ -160,7 +161,7 @@ impl SendOutcome {
         }
     }
 
-    /// What the client is told; `None` where it is to be sent again.
+    /// Converts the outcome for the client. Returns `None` if the send must be resubmitted.
     pub fn into_result(self, send: &SendPayload) -> Option<Result<SendAck, SendError>> {
         Some(match self {
             Self::Stored { term, log_index, offsets, queue_id, unique_key, recall_handle, store_host } => {

@@ -1,7 +1,8 @@
-//! Proxy sessions: the node's side of `protocol::command::session`.
+//! Proxy sessions: the broker's side of `protocol::command::session`.
 //!
-//! A session takes effect at this node and in one term, or not at all: its requests are never forwarded. So once a later leader serves,
-//! the log shows the final outcome of each of them (`resolve.rs`). A successor in the same term fences the session first.
+//! A session's requests are never forwarded, so they take effect on this node and in one term, or not at all.
+//! Once a later leader is serving, its log therefore shows the final outcome of each of them (`resolve.rs`).
+//! A successor session in the same term fences its predecessor first.
 
 pub mod resolve;
 
@@ -23,21 +24,21 @@ use crate::request::{Rejection, success};
 use crate::send::session_sends::SessionSends;
 use crate::state::SESSION_BIT;
 
-/// How long a successor waits for the changes that a session has begun.
+/// How long a new session waits for its predecessor's requests to finish proposing.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Under load a leader's lease can lapse for a moment. Its sessions outlast a lapse of up to this length.
+/// Under load, a leader's lease can lapse briefly. Sessions survive a lapse of up to this length.
 const LEASE_LAPSE_MAX: Duration = Duration::from_millis(1_500);
-/// How long a watch waits for the feature level to rise before it reports that there are no sessions.
+/// How long a watch waits for the feature level to rise before reporting that sessions are unsupported.
 const LEVEL_TIMEOUT: Duration = Duration::from_millis(1_500);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// This node's sessions, until they are closed and can no longer propose anything.
+/// This node's sessions. Each is kept until it is closed and can no longer propose anything.
 #[derive(Default)]
 pub struct Sessions {
     by_id: Mutex<BTreeMap<u64, Arc<Session>>>,
     /// When this node was last seen serving as the leader: monotonic time in milliseconds.
     served_at_ms: AtomicU64,
-    /// Counts the fencings of sessions that have written. Their proposals may still be in flight.
+    /// Number of fenced sessions that had written. Their proposals may still be in flight.
     fenced_writers: AtomicU64,
     /// The value of `fenced_writers` before the last barrier that was applied.
     settled_writers: AtomicU64,
@@ -50,7 +51,7 @@ pub struct Session {
     pub sends: Arc<SessionSends>,
     /// The proxy reported that its client disconnected.
     pub has_client_left: AtomicBool,
-    /// A send or a numbered change was permitted. Set while a token is held.
+    /// Whether a send or a sequenced change has been authorized. Only set while a token is held.
     pub has_written: AtomicBool,
     connection: Weak<Connection>,
     /// Cloned for every request that may still propose something; `None` once the session is fenced.
@@ -64,7 +65,8 @@ impl Sessions {
         self.by_id.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether sessions of `term` may go on. During a lapse of the lease, requests that need the leader wait for it to be renewed.
+    /// Whether sessions of `term` may continue. While the lease has lapsed, leader-only requests wait for it
+    /// to be renewed.
     pub fn is_current(&self, node: &Node, term: u64) -> bool {
         let (view, now) = (node.group.views.borrow(), node.monotonic());
         if view.serving_term() == Some(term) {
@@ -77,17 +79,18 @@ impl Sessions {
 }
 
 impl Session {
-    /// The session that `connection` is, if any.
+    /// The session attached to `connection`, if any.
     pub fn of(connection: &Connection) -> Option<&Arc<Self>> {
         connection.attachment()
     }
 
-    /// A token to hold while a request may still propose something; `None` if the session is fenced.
+    /// Returns a token to hold while a request may still propose something, or `None` if the session is
+    /// fenced.
     pub fn enter(&self) -> Option<Arc<()>> {
         self.token.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Admits no further request, and returns once those in flight will propose nothing more.
+    /// Stops admitting requests, and waits until those in flight can no longer propose anything.
     async fn fence(&self, sessions: &Sessions) {
         self.token.lock().unwrap_or_else(PoisonError::into_inner).take();
         while self.in_flight.strong_count() > 0 {
@@ -100,7 +103,7 @@ impl Session {
         }
     }
 
-    /// Forgets the session after its connection has closed.
+    /// Removes the session after its connection has closed.
     pub async fn retire(self: Arc<Self>, node: Arc<Node>) {
         let sessions = node.own::<Sessions>();
         self.fence(sessions).await;
@@ -108,10 +111,12 @@ impl Session {
     }
 }
 
-/// Reports this node's leadership: at once if it serves a term that the proxy does not know of, otherwise after a while.
+/// Long poll for this node's leadership. Responds immediately if it serves a term that the proxy does not
+/// know about.
 ///
 /// # Errors
-/// If the request cannot be read, or this node leads a group that is too old for sessions.
+/// Returns an error if the request is malformed, or if this node leads a group whose feature level is too low
+/// for sessions.
 pub async fn watch(node: &Node, connection: &Connection, request: &Command) -> Result<Command, Rejection> {
     let known_term =
         WatchRequest::read(request).map_err(invalid_request)?.serving_term.map(|term| term as u64);
@@ -145,10 +150,10 @@ pub async fn watch(node: &Node, connection: &Connection, request: &Command) -> R
     }))
 }
 
-/// Makes `connection` a session.
+/// Turns `connection` into a session.
 ///
 /// # Errors
-/// If this node does not lead, or the previous session cannot be fenced in time.
+/// Returns an error if this node is not the leader, or if the previous session cannot be fenced in time.
 pub async fn open(
     node: &Arc<Node>,
     connection: &Arc<Connection>,

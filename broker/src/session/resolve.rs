@@ -1,7 +1,10 @@
-//! The outcome of the requests that were open when a proxy session ended.
+//! Resolves the requests that were in flight when a proxy session ended.
 //!
-//! Each gets one of three verdicts. *Applied*: the proxy receives the response that was lost. *Repeat*: it had no effect, or may safely have
-//! it twice, and the proxy receives nothing. Otherwise the proxy receives an error for the client.
+//! Each request has one of three outcomes:
+//!
+//! - It was applied. The proxy receives the response that was lost.
+//! - It had no effect, or is safe to execute twice. The proxy receives nothing and replays it.
+//! - Otherwise, the proxy receives an error to pass on to the client.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,10 +30,11 @@ use crate::state::{SendRange, SessionJournal, SessionWrites};
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 const NOT_IN_JOURNAL: &str = "the leader changed, and the new one has no record of that time";
 
-/// Answers a `RESOLVE_REQUESTS` that arrived in `session`.
+/// Handles a `RESOLVE_REQUESTS` that arrived on `session`.
 ///
 /// # Errors
-/// If the outcomes cannot be known now; the proxy then opens another session and asks again.
+/// Returns an error if the outcomes cannot be determined right now. The proxy then opens another session and
+/// asks again.
 pub async fn resolve(
     node: &Arc<Node>,
     table: HandlerTable,
@@ -41,13 +45,14 @@ pub async fn resolve(
     let mut frames = BytesMut::from(&request.body[..]);
     let in_flight = std::iter::from_fn(|| frame::decode(&mut frames).transpose());
     let in_flight: Vec<Command> = in_flight.collect::<Result<_, _>>().map_err(invalid_request)?;
-    // A leader serves only after it has applied everything of earlier terms. In the same term, proposals may still be in flight.
+    // A leader only serves after applying everything from earlier terms. Within the same term, proposals may
+    // still be in flight.
     if previous.term as u64 == session.term && in_flight.iter().any(|command| is_sequenced(table, command)) {
         barrier(node, session.term).await?;
     }
     let mut writes =
         node.own::<Arc<SessionJournal>>().writes(previous.session as u64, previous.applied_index as u64);
-    // Terms never go back, so this is another group under the same name.
+    // Terms never decrease, so a higher previous term means a different group with the same name.
     writes.is_complete &= previous.term as u64 <= session.term;
     if is_active("sent-again-unasked") {
         writes = SessionWrites { is_complete: true, ..SessionWrites::default() };
@@ -76,8 +81,10 @@ fn is_sequenced(table: HandlerTable, command: &Command) -> bool {
         || table(command.code).is_some_and(|spec| matches!(spec.retry, RetryPolicy::BySequence(..)))
 }
 
-/// Returns once everything that fenced sessions have proposed in `term` is applied or can no longer be. Resolving needs no permission, so
-/// this writes to the log only on behalf of a session that was permitted to write.
+/// Waits until everything that fenced sessions proposed in `term` has been applied or has failed.
+///
+/// Resolving requires no permission, so this writes to the log only on behalf of a session that was
+/// authorized to write.
 async fn barrier(node: &Node, term: u64) -> Result<(), Rejection> {
     let sessions = node.own::<Sessions>();
     let fenced = sessions.fenced_writers.load(Ordering::Acquire);
@@ -96,7 +103,7 @@ async fn barrier(node: &Node, term: u64) -> Result<(), Rejection> {
     }
 }
 
-/// The response to an open request; `None` if the proxy is to repeat it.
+/// Returns the response to an in-flight request, or `None` if the proxy should replay it.
 fn response_to(
     node: &Node,
     table: HandlerTable,
@@ -137,10 +144,10 @@ fn response_to_send(
     if !writes.is_complete {
         return Some(unknown_outcome(command, NOT_IN_JOURNAL));
     }
-    // Repeating it now would store it behind a later send of the same connection.
+    // Replay the send, unless that would store it behind a later send from the same connection.
     writes.sends.range(sequence..).next()?;
     if node.group.tables().dedup_keys().window_s(&send.header.topic).is_some() {
-        // The log has no record of a send that was answered as a duplicate.
+        // A send that was acknowledged as a duplicate leaves no trace in the log.
         return Some(match stored_original(node, &send) {
             Some(ack) => response::ack_response(node, command, &ack),
             None => unknown_outcome(command, "the previous leader may have recognized it as a duplicate"),

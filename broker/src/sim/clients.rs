@@ -1,4 +1,5 @@
-//! Clients of a simulated group: each does one thing after the other, in RocketMQ's frames, and tells the ledger what it heard.
+//! Clients of a simulated group: each does one thing after the other, in RocketMQ's frames, and tells the
+//! ledger what it heard.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -149,7 +150,8 @@ impl Client {
         }
     }
 
-    /// Sends some messages to one queue over one connection, one right after the other: those that are stored lie there in this order.
+    /// Sends some messages to one queue over one connection, one right after the other: those that are stored
+    /// lie there in this order.
     async fn send_many(&mut self, at: usize, count: u64) -> bool {
         let Ok(connection) = self.remoting.connection(&self.brokers[at]).await else { return false };
         let queue = self.rng.random_range(0..QUEUES);
@@ -186,7 +188,8 @@ impl Client {
         are_all_stored
     }
 
-    /// Sends a message again and again until it is stored, sometimes twice at a time; `None` if it is told to stop.
+    /// Sends a message again and again until it is stored, sometimes twice at a time; `None` if it is told to
+    /// stop.
     async fn send_until_answered(&mut self, mut at: usize, value: &str, send: Command) -> Option<Command> {
         while !*self.stop.borrow() {
             let second = self.rng.random_ratio(1, 4).then(|| self.rng.random_range(0..self.brokers.len()));
@@ -291,7 +294,8 @@ impl Client {
         format!("G-{}", self.name)
     }
 
-    /// Gives a message back that was pulled, once: it comes again after a second, or goes to the dead letters.
+    /// Gives a message back that was pulled, once: it comes again after a second, or goes to the dead
+    /// letters.
     async fn give_back(&mut self, at: usize, shown: &mut Vec<(String, i64)>) -> bool {
         let (value, offset) = shown.swap_remove(self.rng.random_range(0..shown.len()));
         let (is_dead, group) = (self.rng.random_ratio(1, 4), self.group());

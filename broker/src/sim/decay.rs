@@ -13,8 +13,9 @@ use super::world::{COUNT, SEGMENTS, World};
 const DECAYING: [&str; 5] = [SEGMENTS, SEGMENTS, "/store/consumequeue", "/store/commitlog/raft", "/store"];
 
 impl World {
-    /// Changes a byte on one disk, which is the same one for the whole run: more than that no group of three can promise to
-    /// mend. Small files decay once each, since they say in two places what must not be damaged in both.
+    /// Changes a byte on one disk, which is the same one for the whole run: more than that no group of three
+    /// can promise to mend. Small files decay once each, since they say in two places what must not be
+    /// damaged in both.
     pub fn decay(&mut self) {
         let id = self.seed % COUNT + 1;
         let dir = Path::new(DECAYING.choose(&mut self.rng).expect("there are some"));

@@ -1,4 +1,5 @@
-//! Scenario: the disks fill up while every kind of waiting message pins the oldest segment, and nobody frees any space.
+//! Scenario: the disks fill up while every kind of waiting message pins the oldest segment, and nobody frees
+//! any space.
 
 use std::collections::BTreeMap;
 use std::convert::identity;

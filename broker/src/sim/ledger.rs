@@ -1,6 +1,7 @@
-//! What clients of a simulated group were told, and what of it must never be otherwise: an acknowledged message that is not where
-//! it was said to be, one that is there twice, one that was refused and is there, a place of a queue that shows two messages, a
-//! consumer offset that went back, a delayed message that came early or not once, one that was recalled and came.
+//! What clients of a simulated group were told, and what of it must never be otherwise: an acknowledged
+//! message that is not where it was said to be, one that is there twice, one that was refused and is there, a
+//! place of a queue that shows two messages, a consumer offset that went back, a delayed message that came
+//! early or not once, one that was recalled and came.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -114,8 +115,8 @@ impl Ledger {
         self.books().given_back.keys().map(|(topic, _)| topic.clone()).collect()
     }
 
-    /// Whether every message whose giving back was acknowledged has come, by the values in each topic. One that came twice, or was
-    /// refused and came, is a violation.
+    /// Whether every message whose giving back was acknowledged has come, by the values in each topic. One
+    /// that came twice, or was refused and came, is a violation.
     pub fn check_given_back(&self, stored: &BTreeMap<String, Vec<String>>) -> bool {
         let mut books = self.books();
         let (mut found, mut have_all) = (Vec::new(), true);
@@ -147,8 +148,8 @@ impl Ledger {
         *known = (*known).max(offset);
     }
 
-    /// Nobody said whether a consumer offset is stored. What a node had sent before it died may arrive when links are mended, and so
-    /// behind newer ones.
+    /// Nobody said whether a consumer offset is stored. What a node had sent before it died may arrive when
+    /// links are mended, and so behind newer ones.
     pub fn offset_open(&self, group: &str, queue: i32, offset: u64) {
         self.books().open_offsets.insert((group.to_owned(), queue, offset));
     }

@@ -1,4 +1,5 @@
-//! Liveness check: after the faults end, every broker accepts sends again and lets a consumer reach the end of every queue.
+//! Liveness check: after the faults end, every broker accepts sends again and lets a consumer reach the end
+//! of every queue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +33,8 @@ struct Probe {
 }
 
 impl World {
-    /// Starts the check. The task ends when the group has passed it, or has failed it and a violation is recorded.
+    /// Starts the check. The task ends when the group has passed it, or has failed it and a violation is
+    /// recorded.
     pub fn check_liveness(&self, sign: Signer) -> JoinHandle<()> {
         let client = Client::new(self.client_platform(PROBE), ClientConfig::default(), None);
         let mut probe =

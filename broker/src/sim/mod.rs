@@ -1,7 +1,8 @@
-//! Three whole brokers in one thread, in simulated time, on disks and links that fail, with clients that speak RocketMQ's
-//! frames to them: every step follows from a seed.
+//! Three whole brokers in one thread, in simulated time, on disks and links that fail, with clients that
+//! speak RocketMQ's frames to them: every step follows from a seed.
 //!
-//! `cluster-tests/simfuzz --seeds 1000..2000` runs more seeds. One that found something stays in `cluster-tests/regressions`.
+//! `cluster-tests/simfuzz --seeds 1000..2000` runs more seeds. One that found something stays in
+//! `cluster-tests/regressions`.
 
 mod clients;
 mod decay;
@@ -97,7 +98,8 @@ fn transactions_end_once_and_as_their_producers_say_whatever_fails() {
     assert!(failed.is_empty(), "seeds that broke a promise: {failed:?}");
 }
 
-/// At every so-manyth write of a node, from its first one on: its directory is made, queues and index begin, messages come.
+/// At every so-manyth write of a node, from its first one on: its directory is made, queues and index begin,
+/// messages come.
 #[test]
 fn the_power_of_a_broker_goes_off_at_writes_and_syncs() {
     begin();
@@ -108,8 +110,8 @@ fn the_power_of_a_broker_goes_off_at_writes_and_syncs() {
     }
 }
 
-/// Clients that send again whatever they got no answer for, and some messages twice at the same time: in a topic with a window
-/// each is stored once.
+/// Clients that send again whatever they got no answer for, and some messages twice at the same time: in a
+/// topic with a window each is stored once.
 #[test]
 fn what_is_sent_again_is_stored_once_whatever_fails() {
     begin();
@@ -119,8 +121,8 @@ fn what_is_sent_again_is_stored_once_whatever_fails() {
     }
 }
 
-/// Clients that do not wait for each answer, connected to any broker: what is stored of their messages lies in the order in which they sent
-/// them, whoever led meanwhile.
+/// Clients that do not wait for each answer, connected to any broker: what is stored of their messages lies
+/// in the order in which they sent them, whoever led meanwhile.
 #[test]
 fn messages_of_one_connection_keep_their_order_whatever_fails() {
     begin();
@@ -137,7 +139,8 @@ fn messages_of_one_connection_keep_their_order_whatever_fails() {
     assert!(failed.is_empty(), "seeds that broke a promise: {failed:?}");
 }
 
-/// Consumers that pop, and are slow, forgetful or cut off: what they acknowledged never comes again, and all else does.
+/// Consumers that pop, and are slow, forgetful or cut off: what they acknowledged never comes again, and all
+/// else does.
 #[test]
 fn popped_messages_come_until_they_are_acknowledged() {
     begin();
@@ -152,7 +155,8 @@ fn popped_messages_come_until_they_are_acknowledged() {
     assert!(failed.is_empty(), "seeds that broke a promise: {failed:?}");
 }
 
-/// A broker does not see in its log what became of the sends that it took: it says so, and stores none of them twice.
+/// A broker does not see in its log what became of the sends that it took: it says so, and stores none of
+/// them twice.
 #[test]
 fn sends_whose_entries_a_broker_never_sees_are_stored_once() {
     begin();
@@ -162,7 +166,8 @@ fn sends_whose_entries_a_broker_never_sees_are_stored_once() {
     }
 }
 
-/// Processes are stopped and machines suspended, and go on with what they had begun and what waits in their sockets.
+/// Processes are stopped and machines suspended, and go on with what they had begun and what waits in their
+/// sockets.
 #[test]
 fn brokers_that_stand_still_and_go_on_break_no_promise() {
     begin();
@@ -248,7 +253,8 @@ fn disks_that_lie_to_brokers_about_their_syncs_are_found() {
     assert!(found.count() >= 2);
 }
 
-/// The harness is alive: a fault that is planted in the brokers is found by one of a few seeds, and by what watches for its kind.
+/// The harness is alive: a fault that is planted in the brokers is found by one of a few seeds, and by what
+/// watches for its kind.
 fn find_planted(mutant: &'static str, story: Story, finding: &str) {
     begin();
     for seed in 0..PLANTED_SEEDS_MAX {

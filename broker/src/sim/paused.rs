@@ -7,12 +7,13 @@ use tokio::time::sleep;
 
 use super::world::World;
 
-/// A machine stands still for so long, in milliseconds: below and above what an election takes, and what a client waits.
+/// A machine stands still for so long, in milliseconds: below and above what an election takes, and what a
+/// client waits.
 const STANDS_STILL_MS: std::ops::Range<u64> = 50..6_000;
 
 impl World {
-    /// Stops a broker for a while: its process, so that its clocks go on, or its machine, whose monotonic clock stands still
-    /// meanwhile. What is sent to it waits in its sockets.
+    /// Stops a broker for a while: its process, so that its clocks go on, or its machine, whose monotonic
+    /// clock stands still meanwhile. What is sent to it waits in its sockets.
     pub async fn pause(&mut self) {
         let Some(id) = self.pick(true) else { return };
         let time = Duration::from_millis(self.rng.random_range(STANDS_STILL_MS));

@@ -1,5 +1,5 @@
-//! Consumers that pop in a simulated group: what they had acknowledged never comes again, nothing comes before its time, and in the
-//! end every message was acknowledged.
+//! Consumers that pop in a simulated group: what they had acknowledged never comes again, nothing comes
+//! before its time, and in the end every message was acknowledged.
 
 use std::time::Duration;
 

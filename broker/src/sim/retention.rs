@@ -114,7 +114,8 @@ impl Cluster {
         wait(what, || self.running().all(|node| holds(node))).await;
     }
 
-    /// Waits until every node has deleted the same messages, and some, and no disk asks for more. Returns the min offset.
+    /// Waits until every node has deleted the same messages, and some, and no disk asks for more. Returns the
+    /// min offset.
     async fn wait_for_common_start(&self) -> i64 {
         self.wait_until("all nodes have the same start", |node| {
             let (start, space) = (node.group.log_start(), node.platform.disk.space("/".as_ref()).unwrap());

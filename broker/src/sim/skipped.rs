@@ -1,4 +1,5 @@
-//! A broker that hears nothing of what its leader commits, and gets the tables of the next leader in place of the entries.
+//! A broker that hears nothing of what its leader commits, and gets the tables of the next leader in place of
+//! the entries.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! Producers of transactions: each begins one after the other, commits it, rolls it back or says nothing, and answers what brokers
-//! ask by what it decided. In the end each committed message is there once, and none of the others ever was.
+//! Producers of transactions: each begins one after the other, commits it, rolls it back or says nothing, and
+//! answers what brokers ask by what it decided. In the end each committed message is there once, and none of
+//! the others ever was.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -103,7 +104,8 @@ struct Half {
 }
 
 impl Transactor {
-    /// Begins and ends transactions until it is told to stop, and then answers questions until its task is ended.
+    /// Begins and ends transactions until it is told to stop, and then answers questions until its task is
+    /// ended.
     pub async fn run(mut self) {
         make_topic(&self.remoting, &self.brokers, &self.stop, "").await;
         let (mut at, mut count, mut beaten) = (0, 0, None);
@@ -224,8 +226,8 @@ fn end(half: Half, commits: bool, was_asked: bool) -> Command {
     Command::request(request::END_TRANSACTION).with_header(&header)
 }
 
-/// Answers what brokers ask: by the decision if there is one; of the others every second is committed, if its producer knows that it
-/// was begun.
+/// Answers what brokers ask: by the decision if there is one; of the others every second is committed, if its
+/// producer knows that it was begun.
 pub struct Answers {
     pub decisions: Decisions,
     pub platform: Platform,

@@ -1,6 +1,7 @@
 //! Scenario: a broker comes back with an empty disk in a group that enforces access control.
 //!
-//! Only the replicated tables say that access control is on, so the new broker does not know it until it has caught up.
+//! Only the replicated tables say that access control is on, so the new broker does not know it until it has
+//! caught up.
 
 use std::time::Duration;
 

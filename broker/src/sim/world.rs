@@ -1,5 +1,5 @@
-//! A simulated group of brokers, its clients, and whoever breaks its machines and links; in the end all is mended, and the group
-//! has to be whole.
+//! A simulated group of brokers, its clients, and whoever breaks its machines and links; in the end all is
+//! mended, and the group has to be whole.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -56,12 +56,13 @@ pub const SEGMENTS: &str = "/store/commitlog/commitlog/commitlog";
 pub struct Story {
     /// The disks say that they sync the log, and do not.
     pub lying_disks: bool,
-    /// Nothing goes wrong but this: the power of one machine goes off at its so-manyth write, sync or change of a name, and
-    /// some time later the power of all.
+    /// Nothing goes wrong but this: the power of one machine goes off at its so-manyth write, sync or change
+    /// of a name, and some time later the power of all.
     pub cut: Option<(u64, u64)>,
     /// The topic has a window, and clients send again what they got no answer for.
     pub sends_again: bool,
-    /// Clients have several sends on their way over one connection, and connections between brokers break often.
+    /// Clients have several sends on their way over one connection, and connections between brokers break
+    /// often.
     pub sends_many: bool,
     /// The clients are producers of transactions.
     pub transactions: bool,
@@ -71,7 +72,8 @@ pub struct Story {
     pub decays: bool,
     /// Beside all else, machines stand still for a while.
     pub pauses: bool,
-    /// Nothing goes wrong but this: a broker learns of what its clients sent from the tables of the next leader.
+    /// Nothing goes wrong but this: a broker learns of what its clients sent from the tables of the next
+    /// leader.
     pub skips: bool,
     /// Nothing goes wrong but this: the disks fill up while waiting messages pin the oldest segment.
     pub fill: Option<Fill>,
@@ -311,7 +313,8 @@ impl World {
         clients.collect()
     }
 
-    /// Connections between brokers break all the time, and leaders stay: what is on the way goes again in the same term.
+    /// Connections between brokers break all the time, and leaders stay: what is on the way goes again in the
+    /// same term.
     fn start_resets(&self, stopped: &watch::Receiver<bool>) -> JoinHandle<()> {
         let (net, stopped) = (self.net.clone(), stopped.clone());
         let mut rng = SeededRng(self.seed).rng("resets");
@@ -505,7 +508,8 @@ impl World {
         self.nodes().into_iter().find(|node| node.group.is_ready())
     }
 
-    /// The group elects a leader, which serves and passes the liveness check; all that was delayed comes; all nodes come to hold the same.
+    /// The group elects a leader, which serves and passes the liveness check; all that was delayed comes; all
+    /// nodes come to hold the same.
     async fn settle(&mut self) {
         let deadline = Instant::now() + RECOVERY_TIME_MAX;
         let platform = self.client_platform(CLIENTS);
@@ -603,8 +607,8 @@ impl World {
         Some(stored)
     }
 
-    /// Whether all nodes have applied the same; then log, queues and tables of all of them are the same, and the queues are those
-    /// that the log makes.
+    /// Whether all nodes have applied the same; then log, queues and tables of all of them are the same, and
+    /// the queues are those that the log makes.
     fn agree(&self) -> bool {
         let nodes = self.nodes();
         let lasts: Vec<_> = nodes.iter().map(|node| node.group.log.last()).collect();

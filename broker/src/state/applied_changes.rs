@@ -1,5 +1,7 @@
-//! Changes that a node took from its clients, besides sends. Each has a number in the log, so that node finds out whether it was made,
-//! whoever leads by then. There is no order among them.
+//! Outcome tracking for client requests, other than sends, that change the tables.
+//!
+//! Each change carries an id in the log, so the node that accepted it can tell from its own log whether it
+//! was applied, even after a failover. Unlike sends, changes are not ordered relative to each other.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,19 +10,19 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use store::codec::{NUMBERED_SINCE, Record};
 
-/// Which change of which process.
+/// Identifies a change across the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeId {
-    /// One life of the process that took it from its client.
+    /// The process incarnation that accepted the request.
     pub run_id: u64,
     pub sequence: u64,
 }
 
-/// Says that the effects before it are one change with a number.
+/// The effect that labels the preceding effects as one change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NumberedChange {
     pub id: ChangeId,
-    /// How many effects.
+    /// Number of effects in the change.
     pub effects: u32,
 }
 
@@ -31,7 +33,7 @@ impl Record for NumberedChange {
     const BYTES_MAX: usize = 64;
 }
 
-/// The changes of this run that nobody has been answered for.
+/// The changes that this process has accepted and not yet answered.
 pub struct AppliedChanges {
     run_id: u64,
     inner: Mutex<Inner>,
@@ -40,14 +42,14 @@ pub struct AppliedChanges {
 #[derive(Default)]
 struct Inner {
     last_sequence: u64,
-    /// What applying gave for each effect, once that is done.
+    /// The result of each effect, once the change is applied.
     slot: BTreeMap<u64, Option<Vec<Bytes>>>,
-    /// How often entries were skipped.
+    /// Number of times that a snapshot replaced entries.
     gaps: u64,
 }
 
 impl AppliedChanges {
-    /// None yet, of the run with this number.
+    /// Creates an empty tracker for the process incarnation `run_id`.
     pub fn new(run_id: u64) -> Self {
         Self { run_id, inner: Mutex::default() }
     }
@@ -56,7 +58,7 @@ impl AppliedChanges {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Gives a change its number.
+    /// Assigns the next id to a change and starts tracking it.
     pub fn register(self: &Arc<Self>) -> PendingChange {
         let mut inner = self.lock();
         inner.last_sequence += 1;
@@ -66,7 +68,7 @@ impl AppliedChanges {
         PendingChange { id, gaps: inner.gaps, tracker: Some(Arc::clone(self)) }
     }
 
-    /// An entry is applied that has a change of some run.
+    /// Records an applied change, if it is pending in this process.
     pub(super) fn record(&self, id: ChangeId, values: &[Bytes]) {
         if id.run_id == self.run_id
             && let Some(slot) = self.lock().slot.get_mut(&id.sequence)
@@ -75,38 +77,38 @@ impl AppliedChanges {
         }
     }
 
-    /// A snapshot took the place of entries, which nobody applies here any more.
+    /// Records that a snapshot replaced entries, which this node will therefore never apply.
     pub(super) fn record_gap(&self) {
         self.lock().gaps += 1;
     }
 }
 
-/// A change that was given a number, until it is dropped.
+/// A change that has an id. It is tracked until this value is dropped.
 pub struct PendingChange {
     pub id: ChangeId,
     gaps: u64,
-    /// `None` for a change that another node took.
+    /// `None` if another node accepted the change.
     tracker: Option<Arc<AppliedChanges>>,
 }
 
-/// What the applied log says of a change.
+/// The status of a change according to the applied log.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ChangeStatus {
-    /// It was made; what applying gave for each of its effects.
+    /// It was applied, with these results for its effects.
     Applied(Vec<Bytes>),
-    /// It was not made so far.
+    /// It has not been applied so far.
     NotApplied,
-    /// This node has not seen all of the log.
+    /// This node has not applied every entry that could contain it.
     Unknown,
 }
 
 impl PendingChange {
-    /// One of another node, which finds out itself.
+    /// Wraps the id of a change that another node accepted and tracks.
     pub fn from_peer(id: ChangeId) -> Self {
         Self { id, gaps: 0, tracker: None }
     }
 
-    /// Whether it was made, as far as the log is applied here.
+    /// Returns whether the change is in the log that this node has applied.
     pub fn status(&self) -> ChangeStatus {
         let Some(tracker) = &self.tracker else { return ChangeStatus::Unknown };
         let inner = tracker.lock();

@@ -1,4 +1,7 @@
-//! Which sends of an entry came through which node. So that node finds out what became of them, whoever leads.
+//! Sequence numbers of sends in the log.
+//!
+//! Each entry records which process accepted its sends and under which sequence numbers. That lets the
+//! process learn their outcome from its own log, even after a failover.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -8,33 +11,34 @@ use raft::{Receipt, Reply};
 use serde::{Deserialize, Serialize};
 use store::codec::{NUMBERED_SINCE, Record};
 
-/// The numbers of the sends whose units an effect belongs to.
+/// The effect that labels its units as a range of consecutive sends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SendRange {
-    /// One life of the process that took them from its clients.
+    /// The process incarnation that accepted the sends.
     pub run_id: u64,
-    /// Number of the first send.
+    /// Sequence number of the first send.
     pub first_sequence: u64,
-    /// How many sends there are.
+    /// Number of sends.
     pub count: u32,
-    /// How many units each send has, from the first on: 0 for one that was refused or stored before. Empty if each has one.
+    /// Number of units of each send, which is 0 for a rejected or duplicate one. Empty if every send has
+    /// exactly one.
     pub units: Vec<u32>,
 }
 
 impl SendRange {
-    /// The numbers of sends that have so many units each.
+    /// Creates a range from the unit count of each send.
     pub fn new(run_id: u64, first_sequence: u64, units: Vec<u32>) -> Self {
         let count = units.len() as u32;
         let units = if units.iter().all(|units| *units == 1) { Vec::new() } else { units };
         Self { run_id, first_sequence, count, units }
     }
 
-    /// Behind the last number.
+    /// Returns one past the last sequence number.
     fn end(&self) -> u64 {
         self.first_sequence.saturating_add(u64::from(self.count))
     }
 
-    /// Which of the effect's units are those of a send; `None` if it is not among these.
+    /// Returns which of the effect's units belong to a send, or `None` if it is outside this range.
     fn units_of(&self, sequence: u64) -> Option<Range<usize>> {
         let index = usize::try_from(sequence.checked_sub(self.first_sequence)?).ok()?;
         if index >= self.count as usize {
@@ -47,7 +51,7 @@ impl SendRange {
         Some(start..start + *self.units.get(index)? as usize)
     }
 
-    /// How many units all sends have.
+    /// Returns the total number of units.
     pub(super) fn unit_count(&self) -> usize {
         if self.units.is_empty() {
             self.count as usize
@@ -64,8 +68,8 @@ impl Record for SendRange {
     const BYTES_MAX: usize = 64 << 10;
 }
 
-/// What the log has of the sends that this run took, as far as it is applied. Filled while entries are applied; whoever takes
-/// the sends drops what is answered.
+/// This process's sends in the applied log. The state machine adds them, and the sequencer prunes those that
+/// it has answered.
 pub struct AppliedSends {
     run_id: u64,
     inner: Mutex<Inner>,
@@ -73,12 +77,12 @@ pub struct AppliedSends {
 
 #[derive(Default)]
 struct Inner {
-    /// In the order of the log.
+    /// In log order.
     stored: VecDeque<StoredRange>,
     gaps: u64,
 }
 
-/// Sends of one entry.
+/// A send range and where it was stored.
 struct StoredRange {
     range: SendRange,
     term: u64,
@@ -88,12 +92,12 @@ struct StoredRange {
 }
 
 impl AppliedSends {
-    /// Nothing yet, of the run with this number.
+    /// Creates an empty record for the process incarnation `run_id`.
     pub fn new(run_id: u64) -> Self {
         Self { run_id, inner: Mutex::default() }
     }
 
-    /// The number of this run.
+    /// Returns the id of this process incarnation.
     pub fn run_id(&self) -> u64 {
         self.run_id
     }
@@ -102,24 +106,25 @@ impl AppliedSends {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// An entry is applied that has sends of some run.
+    /// Records an applied range, if it belongs to this process.
     pub(super) fn record(&self, range: SendRange, (term, log_index): (u64, u64), offsets: Vec<(u64, u64)>) {
         if range.run_id == self.run_id {
             self.lock().stored.push_back(StoredRange { range, term, log_index, offsets });
         }
     }
 
-    /// A snapshot took the place of entries, which nobody applies here any more.
+    /// Records that a snapshot replaced entries, which this node will therefore never apply.
     pub(super) fn record_gap(&self) {
         self.lock().gaps += 1;
     }
 
-    /// How often entries were skipped so far. What was sent before and is not known is never known here.
+    /// Returns how often a snapshot has replaced entries. The outcome of a send that was unresolved at such a
+    /// gap can never be learned here.
     pub fn gaps(&self) -> u64 {
         self.lock().gaps
     }
 
-    /// Where a send is stored, if the applied log has it.
+    /// Returns the receipt of a send, if the applied log contains it.
     pub fn find(&self, sequence: u64) -> Option<Receipt> {
         self.lock().stored.iter().find_map(|stored| {
             let offsets =
@@ -129,12 +134,12 @@ impl AppliedSends {
         })
     }
 
-    /// The last number that the applied log has, as far as it is still noted.
+    /// Returns the highest applied sequence number that has not been pruned.
     pub fn last_sequence(&self) -> Option<u64> {
         self.lock().stored.iter().map(|stored| stored.range.end() - 1).max()
     }
 
-    /// Drops what lies below a number: those sends are answered.
+    /// Drops the ranges below `sequence`, whose sends have been answered.
     pub fn prune_below(&self, sequence: u64) {
         let mut inner = self.lock();
         while inner.stored.front().is_some_and(|stored| stored.range.end() <= sequence) {

@@ -1,8 +1,10 @@
-//! Committed entries into what readers see: consume queues, key index, tables, and the pulls that wait.
+//! The state machine: applies committed entries to the consume queues, the key index and the tables, and
+//! wakes held pulls.
 //!
-//! Runs on the raft node's thread, in log order, each entry once since the checkpoint. Nothing here waits for a
-//! disk: queues and index gather what they are given in memory, and are written out by `housekeeping/queue_flush.rs` and by
-//! whoever writes a checkpoint. If the disk does not take it, sends are refused past a bound (`Group::is_disk_full`).
+//! It runs on the Raft thread, in log order, once for each entry after the checkpoint. It never waits for the
+//! disk: the queues and the index buffer their records in memory, and `housekeeping/queue_flush.rs` or the
+//! checkpointer writes them out. If those writes fail, the node rejects sends once the buffers pass a limit
+//! (`Group::is_disk_full`).
 
 use std::sync::{Arc, RwLock};
 
@@ -29,38 +31,38 @@ use crate::state::{
     SESSION_BIT, SendRange, SessionJournal, Tables, started_leases,
 };
 
-/// Who is told of every committed message, when it is in its queue. Called on the raft thread: must not wait.
+/// Observer of committed messages. It is called on the Raft thread and must not block.
 pub trait Listener: Send + 'static {
-    /// This message has come.
+    /// Called once `unit` is visible in its consume queue.
     fn on_message(&self, unit: &MessageView<'_>, queue_offset: QueueOffset);
 }
 
-/// What applying tells the rest of the broker.
+/// Notifications from the state machine to the rest of the broker.
 #[derive(Clone)]
 pub struct Signals {
-    /// Popped messages whose time has begun.
+    /// Receives the leases that pops have started.
     pub leased: mpsc::UnboundedSender<Vec<LeaseRange>>,
-    /// Counts the changes of the topic table.
+    /// Incremented when the topic table changes.
     pub topics_changed: watch::Sender<u64>,
-    /// Counts the changes of users and permissions.
+    /// Incremented when users or permissions change.
     pub access_changed: watch::Sender<u64>,
-    /// Takes up properties that were set.
+    /// Refreshed when replicated properties change.
     pub live: Arc<LiveConfig>,
-    /// Goes on from the time of each queue lock.
+    /// Advanced to the timestamp of each applied queue lock.
     pub lock_clock: Arc<LockClock>,
 }
 
-/// What this process took from its clients, and the applied log has.
+/// The client requests in the applied log whose outcome this process may have to look up after a failover.
 #[derive(Clone)]
 pub struct AppliedRequests {
     pub sends: Arc<AppliedSends>,
     pub changes: Arc<AppliedChanges>,
-    /// The same for proxy sessions, at whichever node they are.
+    /// Requests of proxy sessions, whichever node they were connected to.
     pub sessions: Arc<SessionJournal>,
 }
 
 impl AppliedRequests {
-    /// Nothing yet, of the run with this number.
+    /// Creates empty records for the process incarnation `run_id`.
     pub fn new(run_id: u64) -> Self {
         let run_id = run_id & !SESSION_BIT;
         Self {
@@ -71,24 +73,19 @@ impl AppliedRequests {
     }
 }
 
-/// The broker's side of the replicated log.
+/// The broker's Raft state machine. It is the only writer of the queues, the index and the tables.
 pub struct BrokerApply {
-    /// Consume queues, built here and nowhere else.
     queues: Arc<Queues>,
-    /// Key index, built here and nowhere else.
     index: Arc<KeyIndex>,
-    /// Replicated tables, changed here and nowhere else.
     tables: Arc<RwLock<Tables>>,
-    /// Whoever waits for messages.
+    /// Wakes held pulls and other readers that wait for messages.
     listener: Box<dyn Listener>,
-    /// What this process took of what is applied.
     applied: AppliedRequests,
-    /// Whom to tell.
     signals: Signals,
 }
 
 impl BrokerApply {
-    /// Applies into these parts, which others read.
+    /// Creates a state machine that writes to `queues`, `index` and `tables`.
     pub fn new(
         queues: Arc<Queues>,
         index: Arc<KeyIndex>,
@@ -100,8 +97,8 @@ impl BrokerApply {
         Self { queues, index, tables, listener, applied: own, signals }
     }
 
-    /// Units and effects of one entry, each proposal's effects before its units. All effects are checked before anything
-    /// of the entry can be seen.
+    /// Applies one entry. Each proposal's effects come before its units, and all effects are validated before
+    /// any part of the entry becomes visible.
     fn apply_entry(&self, entry: &StoredEntry) -> Result<Reply, Halt> {
         let (legacy, effects) = (legacy_deliveries(entry)?, decode_effects(entry)?);
         self.validate(&legacy, &effects)?;
@@ -167,7 +164,8 @@ impl BrokerApply {
         Ok(Reply { units, values })
     }
 
-    /// Which sends of an entry this process took from its clients, or any node from a proxy session, and the first unit of each proposal of them.
+    /// Returns the send ranges that belong to this process or to any proxy session, each with the index of
+    /// its first unit.
     fn local_sends(&self, effects: &[(u32, Effect)]) -> Vec<(usize, SendRange)> {
         let local = effects.iter().filter_map(|(first_unit, effect)| match effect {
             Effect::SendRange(taken)
@@ -180,7 +178,7 @@ impl BrokerApply {
         local.collect()
     }
 
-    /// Whether the effects of an entry, and its deliveries of the old form, fit the tables as they are.
+    /// Validates an entry's effects and legacy deliveries against the current tables.
     fn validate(&self, legacy: &[LevelDelivered], effects: &[(u32, Effect)]) -> Result<(), Halt> {
         let delivered = effects.iter().filter_map(|(_, effect)| match effect {
             Effect::LevelDelivered(delivered) => Some(delivered),
@@ -203,7 +201,7 @@ impl BrokerApply {
         waits.map_err(|not_waiting| Halt::Entry(not_waiting.to_string()))
     }
 
-    /// Offset of the next message with a time of delivery.
+    /// Returns the next queue offset of the timer topic.
     fn timers_end(&self) -> u64 {
         self.queues.next_offset(names::TIMER_TOPIC, 0).0
     }
@@ -224,7 +222,8 @@ impl BrokerApply {
         }
     }
 
-    /// What the proposer is told of it. `offsets`: of the units from its first one on.
+    /// Applies one effect and returns the encoded result for its proposer. `offsets` holds the queue offsets
+    /// of the entry's units, starting at the effect's first unit.
     fn apply_effect(&self, effect: &Effect, offsets: &[i64], log_index: u64) -> Bytes {
         match effect {
             Effect::LevelDelivered(delivered) => {
@@ -288,7 +287,7 @@ impl BrokerApply {
         }
         let leased = started_leases(effect, &outcome);
         if !leased.is_empty() {
-            // The receiver goes only when the broker stops.
+            // The receiver is dropped only at shutdown.
             let _ = self.signals.leased.send(leased);
         }
         let value =
@@ -323,7 +322,8 @@ impl BrokerApply {
         outcome
     }
 
-    /// The queues of a deleted topic are empty now, and go on where they are if the topic comes back.
+    /// Empties the queues of a deleted topic. If the topic is recreated, they continue from their current
+    /// offsets.
     fn truncate_topic_queues(&self, topic: &str) {
         let ends = self.queues.ends_of(topic).into_iter();
         let ends: Vec<_> = ends.map(|(queue_id, end)| (queue_id as i32, end as i64)).collect();
@@ -343,7 +343,8 @@ impl BrokerApply {
         tables.cancel_delayed(topic, ends);
     }
 
-    /// They may hold a permission, which name servers are told with the topics.
+    /// Reloads the replicated properties. They may include the broker permission, which name servers receive
+    /// with the topics.
     fn refresh_properties(&self) {
         let tables = self.tables.read().expect("nothing panics while it holds this lock");
         self.signals.live.refresh(tables.properties());
@@ -363,27 +364,28 @@ impl BrokerApply {
     }
 }
 
-/// Nothing for the proposer is not an outcome either: it says that it does not know.
+/// Encodes an outcome for the proposer. On failure it returns an empty value, which the proposer treats as
+/// unknown.
 fn encode_outcome(outcome: &Outcome, log_index: u64) -> Bytes {
     let value = codec::encode(outcome).inspect_err(|error| error!(log_index, %error, "outcome not told"));
     Bytes::from(value.unwrap_or_default())
 }
 
-/// What units of an entry deliver in the form from before there were effects. One that was proposed just before the
-/// group's level rose may be in an entry with effects.
+/// Returns the deliveries that an entry records in the legacy form. One proposed just before the feature
+/// level rose may share an entry with effects.
 fn legacy_deliveries(entry: &StoredEntry) -> Result<Vec<LevelDelivered>, Halt> {
     let units = entry.units().map_err(|error| Halt::Entry(error.to_string()))?;
     legacy_delivery::deliveries(&units).map_err(|error| Halt::Entry(error.to_string()))
 }
 
-/// Whether some of its messages are half messages, or may be.
+/// Returns whether the entry contains half messages, or is too damaged to tell.
 fn has_half_messages(entry: &StoredEntry) -> bool {
     let Ok(units) = entry.units() else { return true };
     let mut units = message::walk(&units).map(|unit| unit.and_then(message::parse));
     units.any(|unit| unit.map_or(true, |unit| unit.topic == names::HALF_TOPIC))
 }
 
-/// The changes of an entry that have numbers, and behind which effect each ends.
+/// Returns the numbered changes of an entry, each with the index just past its last effect.
 fn numbered_changes(effects: &[(u32, Effect)]) -> Vec<(usize, NumberedChange)> {
     let numbered = effects.iter().enumerate().filter_map(|(index, (_, effect))| match effect {
         Effect::NumberedChange(numbered) => Some((index, *numbered)),
@@ -392,7 +394,7 @@ fn numbered_changes(effects: &[(u32, Effect)]) -> Vec<(usize, NumberedChange)> {
     numbered.collect()
 }
 
-/// The queue offsets of an entry's units, if an effect asks for them.
+/// Returns the queue offsets of an entry's units, or nothing if no effect needs them.
 fn unit_queue_offsets(entry: &StoredEntry, effects: &[(u32, Effect)]) -> Result<Vec<i64>, Halt> {
     if !effects.iter().any(|(_, effect)| matches!(effect, Effect::Revive(_) | Effect::Relocate(_))) {
         return Ok(Vec::new());
@@ -403,11 +405,11 @@ fn unit_queue_offsets(entry: &StoredEntry, effects: &[(u32, Effect)]) -> Result<
     offsets.map_err(|error| Halt::Entry(error.to_string()))
 }
 
-/// The effects of an entry, and before which of its units each comes.
+/// Decodes an entry's effects, each with the index of the unit that it precedes.
 fn decode_effects(entry: &StoredEntry) -> Result<Vec<(u32, Effect)>, Halt> {
     let mut effects = Vec::new();
     for effect in entry.effects().map_err(|error| Halt::Entry(error.to_string()))? {
-        // A later build wrote it: this one must not guess, and nodes that left it out would differ forever.
+        // An unknown record comes from a newer version. Skipping it would make this replica diverge for good.
         let decoded = Effect::decode(&effect.record)
             .map_err(|error| Halt::Entry(format!("the command is not understood: {error}")))?;
         let units = effect.unit_count;
@@ -453,7 +455,8 @@ impl Apply for BrokerApply {
     }
 
     fn can_apply_damaged(&self, entry: &StoredEntry) -> bool {
-        // What an entry changes besides its messages must be certain, and so must the keys that are kept, and half messages.
+        // Only plain messages may be applied from a damaged entry: effects, deduplication keys and half
+        // messages must be exact.
         let windows =
             self.tables.read().expect("nothing panics while it holds this lock").dedup_keys().windows();
         windows.is_none()
@@ -468,7 +471,7 @@ impl Apply for BrokerApply {
         let tables = self.tables.read().expect("nothing panics while it holds this lock").clone();
         let queues = Arc::clone(&self.queues);
         let write = move |sections: &mut SectionWriter| {
-            // Not on this thread. A restart expects them in files, and else builds them from the log.
+            // This runs off the Raft thread. If it fails, the next start rebuilds the queues from the log.
             if let Err(error) = queues.write_out() {
                 warn!(%error, "consume queues not written out at a checkpoint");
             }
@@ -489,13 +492,13 @@ impl Apply for BrokerApply {
         match store::restore(log, checkpoint, &self.queues, &self.index) {
             Ok(()) => {}
             Err(DispatchError::Log(error)) if error.is_damage() => {
-                // Half of them would look like all.
+                // Partly restored queues would look complete.
                 self.clear()?;
                 return Err(ApplyError::damage(error));
             }
             Err(error) => return Err(ApplyError::new(error)),
         }
-        // What lies before was deleted with its topic; files may still have it.
+        // Earlier records were deleted with their topic, but the files may still contain them.
         for (topic, queue_id, start) in tables.queue_starts() {
             self.queues.advance_min(topic, queue_id as u32, QueueOffset(start as u64));
         }

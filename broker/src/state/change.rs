@@ -1,7 +1,7 @@
-//! What a replicated command can say, and what can come of it. Both are records of `store::codec`.
+//! Replicated commands and their outcomes. Both are `store::codec` records.
 //!
-//! Variants are numbered by their order: a new one goes to the end and raises the version, and none is ever removed
-//! or changed.
+//! Variants are encoded by position. Add new ones at the end and raise the version; never remove or change
+//! one.
 
 use std::collections::BTreeMap;
 
@@ -10,56 +10,56 @@ use store::codec::{CodecError, Record, format_v1};
 
 use super::{GroupConfig, TopicConfig};
 
-/// One change of the replicated tables.
+/// A command that changes the replicated tables.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Change {
     /// Creates or replaces topics.
     PutTopics {
-        /// The whole configuration of each.
+        /// The complete configuration of each topic.
         topics: Vec<TopicConfig>,
-        /// Leave a topic that exists as it is.
+        /// If set, existing topics are left unchanged.
         only_new: bool,
-        /// Wall time at the proposer, milliseconds.
+        /// Wall-clock time at the proposer.
         now_ms: u64,
     },
-    /// Removes a topic with all offsets and locks on it.
+    /// Deletes a topic along with its consumer offsets and queue locks.
     DeleteTopic {
         topic: String,
-        /// Wall time at the proposer, milliseconds.
+        /// Wall-clock time at the proposer.
         now_ms: u64,
     },
     /// Creates or replaces subscription groups.
     PutGroups {
-        /// The whole configuration of each.
+        /// The complete configuration of each group.
         groups: Vec<GroupConfig>,
-        /// Leave a group that exists as it is.
+        /// If set, existing groups are left unchanged.
         only_new: bool,
-        /// Wall time at the proposer, milliseconds.
+        /// Wall-clock time at the proposer.
         now_ms: u64,
     },
-    /// Removes a subscription group.
+    /// Deletes a subscription group.
     DeleteGroup {
         group: String,
-        /// Forget its consumer offsets too.
+        /// Whether to delete its consumer offsets too.
         clean_offsets: bool,
-        /// Wall time at the proposer, milliseconds.
+        /// Wall-clock time at the proposer.
         now_ms: u64,
     },
     /// Stores consumer offsets, except where a reset is pending.
     StoreOffsets {
-        /// One a queue.
+        /// One row per queue.
         rows: Vec<OffsetRow>,
-        /// Wall time at the proposer, milliseconds.
+        /// Wall-clock time at the proposer.
         now_ms: u64,
     },
-    /// Sets consumer offsets by an operator's wish, and marks them pending until the consumers followed.
+    /// Resets consumer offsets for an operator. Each reset stays pending until a consumer picks it up.
     ResetOffsets {
-        /// One a queue.
+        /// One row per queue.
         rows: Vec<OffsetRow>,
-        /// Wall time at the proposer, milliseconds.
+        /// Wall-clock time at the proposer.
         now_ms: u64,
     },
-    /// A consumer has been told of its reset offset.
+    /// Clears a pending reset once a consumer has received it.
     TakeReset {
         /// Subscription group.
         group: String,
@@ -68,56 +68,56 @@ pub enum Change {
         /// Queue.
         queue_id: i32,
     },
-    /// Takes or renews queue locks for one client.
+    /// Acquires or renews queue locks for one client.
     Lock {
         /// Subscription group.
         group: String,
-        /// The client that wants them.
+        /// The requesting client.
         client_id: String,
-        /// What it wants.
+        /// The queues to lock.
         queues: Vec<LockedQueue>,
-        /// Wall time at the proposer, milliseconds.
+        /// The proposer's lock clock; see `lock_clock.rs`.
         now_ms: u64,
-        /// How long a lock lasts without renewal, milliseconds.
+        /// How long a lock lasts without renewal.
         lease_ms: u64,
     },
-    /// Gives queue locks back.
+    /// Releases queue locks.
     Unlock {
         /// Subscription group.
         group: String,
-        /// The client that gives them back.
+        /// The client that holds them.
         client_id: String,
-        /// Which.
+        /// The queues to unlock.
         queues: Vec<LockedQueue>,
     },
-    /// Forbids a group to read a topic, or lets it again.
+    /// Revokes or restores a group's permission to read a topic.
     Forbid {
         /// Subscription group.
         group: String,
         /// Topic.
         topic: String,
-        /// Whether it may read.
+        /// Whether the group may read the topic.
         readable: bool,
-        /// Wall time at the proposer, milliseconds.
+        /// Wall-clock time at the proposer.
         now_ms: u64,
     },
-    /// Says how a group gets at a topic.
+    /// Sets how a group consumes a topic.
     SetRequestMode {
         /// Topic.
         topic: String,
         /// Subscription group.
         group: String,
-        /// How.
+        /// The new mode.
         mode: RequestMode,
     },
-    /// Sets properties for all nodes of the group, over what their files say.
+    /// Sets properties on all nodes of the group, overriding their configuration files.
     SetProperties {
         /// Name to value.
         properties: BTreeMap<String, String>,
-        /// Wall time at the proposer, milliseconds.
+        /// Wall-clock time at the proposer.
         now_ms: u64,
     },
-    /// A delayed message can never be delivered: its level goes on behind it.
+    /// Advances a delay level past a message that can never be delivered.
     SkipDelayed {
         /// Delay level, from 1.
         level: i32,
@@ -127,7 +127,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// Whether it does no harm after newer changes: it only makes what is missing.
+    /// Returns whether the change is safe to apply after newer ones, because it only creates what is missing.
     pub fn is_reorderable(&self) -> bool {
         matches!(self, Self::PutTopics { only_new: true, .. } | Self::PutGroups { only_new: true, .. })
     }
@@ -136,7 +136,7 @@ impl Change {
 impl Record for Change {
     const KIND: u16 = 0x0301;
     const NAME: &'static str = "command";
-    /// 2: `SkipDelayed`.
+    /// Version 2 added `SkipDelayed`.
     const VERSION: u16 = 2;
     const OLDEST: u16 = 1;
     const BYTES_MAX: usize = 16 << 20;
@@ -146,7 +146,7 @@ impl Record for Change {
     }
 }
 
-/// How a group gets at a topic. Source: RocketMQ `MessageRequestMode`.
+/// How a group consumes a topic. Mirrors RocketMQ's `MessageRequestMode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RequestMode {
     /// Its clients pull.
@@ -166,28 +166,28 @@ pub struct OffsetRow {
     pub queue_offset: i64,
 }
 
-/// A queue as the lock table names it: RocketMQ's `MessageQueue`.
+/// The key of a queue lock. Mirrors RocketMQ's `MessageQueue`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LockedQueue {
     /// Topic.
     pub topic: String,
-    /// Broker group as the client names it.
+    /// The broker name that the client uses.
     pub broker_name: String,
     /// Queue.
     pub queue_id: i32,
 }
 
-/// What came of a [`Change`].
+/// The result of applying a [`Change`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// It is in the tables.
+    /// The change was applied.
     Done {
-        /// Whether the tables differ from before.
+        /// Whether it modified the tables.
         changed: bool,
     },
-    /// The queues that the asking client holds now, of those it asked for.
+    /// The requested queues that the client now holds.
     Locked(Vec<LockedQueue>),
-    /// Told by builds before November 2026 for a command that they did not know.
+    /// Returned by builds before November 2026 for an unknown command.
     Unknown,
 }
 

@@ -1,19 +1,19 @@
-//! Configurations by their names: what the tables of topics and of groups have in common.
+//! A versioned table of named configurations, shared by the topic and group tables.
 
 use serde::{Deserialize, Serialize};
 
 use super::shared::Table;
 use super::{Outcome, Version};
 
-/// A configuration that has a name.
+/// A configuration that is keyed by its name.
 pub(super) trait NamedConfig: Clone + PartialEq {
     fn name(&self) -> &str;
 
-    /// About how many bytes it takes.
+    /// Returns its estimated size in bytes.
     fn bytes(&self) -> u64;
 }
 
-/// All of them, by name.
+/// Configurations by name, with a version that changes whenever one of them does.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(bound(serialize = "T: Clone + Serialize", deserialize = "T: Clone + Deserialize<'de>"))]
 pub(super) struct ConfigTable<T: Clone> {
@@ -44,7 +44,7 @@ impl<T: NamedConfig> ConfigTable<T> {
         Outcome::Done { changed }
     }
 
-    /// Says whether there was one of that name.
+    /// Removes a configuration and returns whether it existed.
     pub(super) fn remove(&mut self, name: &str, now_ms: u64) -> bool {
         let changed = self.by_name.remove(name).is_some();
         if changed {
@@ -53,12 +53,12 @@ impl<T: NamedConfig> ConfigTable<T> {
         changed
     }
 
-    /// About how many bytes they take.
+    /// Returns the estimated size of the table.
     pub(super) fn total_bytes(&self) -> u64 {
         self.by_name.values().map(T::bytes).sum()
     }
 
-    /// About how many bytes these would add.
+    /// Estimates how many bytes [`Self::put`] would add.
     pub(super) fn growth(&self, configs: &[T], only_new: bool) -> u64 {
         let existing = configs.iter().map(|new| (new, self.by_name.get(new.name())));
         let applied = existing.filter(|(_, existing)| !only_new || existing.is_none());

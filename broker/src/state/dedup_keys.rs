@@ -1,8 +1,9 @@
-//! The unique keys of messages that were stored lately, for topics that store a message sent twice once.
+//! The deduplication table: unique keys of recently stored messages, for topics that have a deduplication
+//! window.
 //!
-//! Filled from the messages themselves as they are applied, so every node has them, and one that comes to lead knows those of
-//! all committed messages before it serves. A key is kept as 64 bits of its hash and the place of its message: whoever finds
-//! one looks there whether it is really the same.
+//! The state machine fills it from the messages themselves, so a new leader knows the keys of all committed
+//! messages before it serves. An entry holds only a 64-bit hash and a commitlog offset, so the caller must
+//! read the message to confirm a match.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
@@ -17,29 +18,29 @@ use super::TopicConfig;
 use super::section::{SECTION_BYTES_MAX, Section};
 use super::shared::Shared;
 
-/// The topic attribute that says for how many seconds a message is known again.
+/// The topic attribute that sets the deduplication window, in seconds.
 pub const WINDOW_ATTRIBUTE: &str = "idempotent.window.seconds";
 
-/// Keys of one generation: so many fill a hash map of 65,536 places, which has 17 bytes for each.
+/// Keys per generation. This many fill a hash map of 65,536 slots, at 17 bytes per slot.
 const GENERATION_KEYS: usize = 57_344;
-/// Generations kept; the oldest goes for a new one. Together 1,032,192 keys in 20 MiB.
+/// Generations kept before the oldest is evicted: 1,032,192 keys in 20 MiB.
 const GENERATIONS_MAX: usize = 18;
 
-/// Which keys were stored.
+/// The keys of recently stored messages.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct DedupKeys {
-    /// Topic -> seconds, for those that have a window.
+    /// Topic -> window in seconds, for topics that have one.
     windows: Shared<BTreeMap<String, u32>>,
     /// Oldest first.
     generations: VecDeque<Generation>,
-    /// Keys that had to go before their time.
+    /// Number of keys evicted before their window ended.
     dropped: u64,
 }
 
-/// Keys that came one after the other.
+/// A run of consecutive keys, evicted as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Generation {
-    /// When the last one was stored, by the leader's clock then.
+    /// Store time of its newest message.
     newest_ms: i64,
     keys: Shared<Keys>,
 }
@@ -48,7 +49,7 @@ struct Generation {
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Keys(HashMap<u64, u64, BuildHasherDefault<IdentityHasher>>);
 
-/// What it is given is a hash already.
+/// A hasher for keys that are already hashes.
 #[derive(Clone, Debug, Default)]
 struct IdentityHasher(u64);
 
@@ -68,7 +69,7 @@ impl Hasher for IdentityHasher {
     }
 }
 
-/// In the order of the log, so that all nodes write the same.
+/// Serializes in log order, so that every node writes the same bytes.
 impl Serialize for Keys {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut keys: Vec<(u64, u64)> = self.0.iter().map(|(hash, offset)| (*offset, *hash)).collect();
@@ -92,7 +93,7 @@ impl Record for DedupKeys {
 }
 
 impl Section for DedupKeys {
-    /// Nothing that the tables' common bound counts: it has one of its own.
+    /// Returns 0: this table has its own bound and does not count toward the shared limit.
     fn bytes(&self) -> u64 {
         0
     }
@@ -104,7 +105,7 @@ impl Section for DedupKeys {
     }
 }
 
-/// By what a message of a topic is known again. FNV-1a and a last stir, for the low bits choose the place in a table.
+/// Hashes a topic and unique key with FNV-1a and a final mix, because the low bits select the slot.
 pub fn hash(topic: &str, unique_key: &str) -> u64 {
     let bytes = topic.bytes().chain([0]).chain(unique_key.bytes());
     let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
@@ -114,7 +115,7 @@ pub fn hash(topic: &str, unique_key: &str) -> u64 {
     hash ^ (hash >> 33)
 }
 
-/// A key to be kept.
+/// A key to insert into the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DedupKey {
     hash: u64,
@@ -122,13 +123,13 @@ pub struct DedupKey {
     stored_ms: i64,
 }
 
-/// Topics and their windows at one moment.
+/// A snapshot of the topics' deduplication windows.
 #[derive(Clone, Debug)]
 pub struct DedupWindows(Shared<BTreeMap<String, u32>>);
 
 impl DedupWindows {
-    /// The key of a message at `offset`, if its topic has a window. A delayed message counts when it is sent, and not again
-    /// when it is delivered.
+    /// Returns the key of the message at `offset`, if its topic has a window. A delayed message is recorded
+    /// when it is sent, not again when it is delivered.
     pub fn key_of(&self, unit: &MessageView<'_>, offset: CommitlogOffset) -> Option<DedupKey> {
         let is_scheduled = [names::SCHEDULE_TOPIC, names::TIMER_TOPIC].contains(&unit.topic);
         let topic = match unit.property(properties::REAL_TOPIC) {
@@ -143,7 +144,7 @@ impl DedupWindows {
 }
 
 impl DedupKeys {
-    /// A topic was made or changed.
+    /// Updates the window of a topic that was created or changed.
     pub(super) fn update_topic(&mut self, topic: &TopicConfig) {
         let window = window_of(topic);
         if self.windows.get(&topic.name).copied() != window {
@@ -154,17 +155,17 @@ impl DedupKeys {
         }
     }
 
-    /// The windows, if any topic has one.
+    /// Returns the windows, or `None` if no topic has one.
     pub fn windows(&self) -> Option<DedupWindows> {
         (!self.windows.is_empty()).then(|| DedupWindows(self.windows.clone()))
     }
 
-    /// For how many seconds a message of `topic` is known again.
+    /// Returns the window of `topic`, in seconds.
     pub fn window_s(&self, topic: &str) -> Option<u32> {
         self.windows.get(topic).copied()
     }
 
-    /// These are stored.
+    /// Records the keys of stored messages.
     pub(super) fn insert(&mut self, keys: &[DedupKey]) {
         for key in keys {
             if self.generations.back().is_none_or(|last| last.keys.0.len() >= GENERATION_KEYS) {
@@ -189,30 +190,32 @@ impl DedupKeys {
         self.generations.push_back(Generation::default());
     }
 
-    /// Where the last message with this hash was stored. It may be another one, and long ago.
+    /// Returns the offset of the newest message with this hash. It may be a collision, or older than the
+    /// window.
     pub fn find(&self, hash: u64) -> Option<CommitlogOffset> {
         let mut generations = self.generations.iter().rev();
         generations.find_map(|generation| generation.keys.0.get(&hash)).copied().map(CommitlogOffset)
     }
 
-    /// How many keys there are.
+    /// Returns the number of keys.
     pub fn count(&self) -> usize {
         self.generations.iter().map(|generation| generation.keys.0.len()).sum()
     }
 
-    /// How many had to go before their time, for there were too many.
+    /// Returns how many keys were evicted early because the table was full.
     pub fn dropped(&self) -> u64 {
         self.dropped
     }
 }
 
-/// Whether a topic may have a window. What a consumer sends back has its first key each time, and must not be taken for known.
+/// Returns whether a topic may have a window. Retry and dead-letter topics may not, because a message keeps
+/// its key each time it is sent back.
 pub fn may_have_window(topic: &str) -> bool {
     let is_retry_or_dlq = topic.starts_with(names::RETRY_PREFIX) || topic.starts_with(names::DLQ_PREFIX);
     !is_retry_or_dlq && !names::is_system_topic(topic)
 }
 
-/// The window that a topic's attributes give it, in seconds.
+/// Returns the window that a topic's attributes set, in seconds.
 pub fn window_of(topic: &TopicConfig) -> Option<u32> {
     if !may_have_window(&topic.name) {
         return None;
@@ -267,7 +270,7 @@ mod tests {
         keys.insert(&[key(u64::MAX, 2_001)]);
         assert_eq!(keys.dropped(), GENERATION_KEYS as u64);
         assert_eq!(keys.find(hash("T", "0")), None);
-        // A minute later none of them counts any more.
+        // A minute later they have all expired.
         let mut keys = filled();
         keys.insert(&all[..GENERATION_KEYS]);
         keys.insert(&[key(u64::MAX, 70_000)]);

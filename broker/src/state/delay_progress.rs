@@ -1,4 +1,4 @@
-//! How far the delay levels are delivered.
+//! Delivery progress of the delay levels.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,15 @@ use super::LevelDelivered;
 use super::section::{ENTRY_BYTES, SECTION_BYTES_MAX, Section};
 use super::shared::Shared;
 
-/// A delivery that does not follow what is delivered.
+/// An entry tried to deliver a delayed message that was already delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it delivers delayed message {from} of level {level} a second time; {next} is next")]
 pub struct DuplicateDelivery {
     /// Delay level, from 1.
     pub level: i32,
-    /// Offset of the first record that it delivers, in the level's queue.
+    /// Queue offset of the first message in the delivery.
     pub from: i64,
-    /// Offset of the record that is next.
+    /// Queue offset of the next undelivered message.
     pub next: i64,
 }
 
@@ -44,10 +44,10 @@ impl DelayProgress {
         self.levels.get(&level).copied().unwrap_or(0)
     }
 
-    /// Whether these may be delivered in this order now.
+    /// Checks that these deliveries can be applied in order.
     ///
     /// # Errors
-    /// With the first one that is delivered already.
+    /// Returns the first one that repeats an earlier delivery.
     pub(super) fn check<'a>(
         &self,
         delivered: impl IntoIterator<Item = &'a LevelDelivered>,
@@ -64,7 +64,7 @@ impl DelayProgress {
         Ok(())
     }
 
-    /// The level goes on behind the record at `offset`. Says whether that was not behind it yet.
+    /// Advances `level` past `offset`, and returns whether that offset was still undelivered.
     pub(super) fn advance_past(&mut self, level: i32, offset: i64) -> bool {
         let next = self.levels.entry(level).or_insert(offset);
         let is_next = *next <= offset;

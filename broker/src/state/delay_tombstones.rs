@@ -1,4 +1,4 @@
-//! Topics that were deleted while messages of the delay levels waited for them.
+//! Tombstones for topics that were deleted while they had delayed messages pending.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +8,11 @@ use store::codec::{MESSAGING_SINCE, Record};
 use super::section::{ENTRY_BYTES, SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::Shared;
 
-/// A topic is deleted: what waits for it at a delay level is not for a topic of the same name made anew. It comes with the
-/// command that deletes the topic, in groups whose members all know it.
+/// The effect that cancels a deleted topic's delayed messages, so that a new topic of the same name does not
+/// receive them. It accompanies the delete command once every member supports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CancelDelayed {
-    /// Its name.
+    /// The deleted topic.
     pub topic: String,
 }
 
@@ -23,7 +23,7 @@ impl Record for CancelDelayed {
     const BYTES_MAX: usize = 4 << 10;
 }
 
-/// Topic -> delay level -> where the level's queue ended when the topic was deleted.
+/// Topic -> delay level -> end offset of the level's queue when the topic was deleted.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct DelayTombstones {
     topics: Shared<BTreeMap<String, BTreeMap<i32, i64>>>,
@@ -46,19 +46,19 @@ impl Section for DelayTombstones {
 }
 
 impl DelayTombstones {
-    /// Whether the record at `offset` of a level is for a topic that was deleted since it was stored.
+    /// Returns whether `topic` was deleted after the message at `offset` of `level` was stored.
     pub(super) fn is_cancelled(&self, topic: &str, level: i32, offset: i64) -> bool {
         self.topics.get(topic).and_then(|levels| levels.get(&level)).is_some_and(|end| offset < *end)
     }
 
-    /// `level_ends`: each level that has something to deliver, and its next record to be stored.
+    /// Records a deletion. `level_ends` holds the end offset of each level that has undelivered messages.
     pub(super) fn insert(&mut self, topic: &str, level_ends: BTreeMap<i32, i64>) {
         if !level_ends.is_empty() {
             self.topics.insert(topic.to_owned(), level_ends);
         }
     }
 
-    /// A level is delivered below `next`.
+    /// Drops the tombstones that are obsolete now that `level` is delivered up to `next`.
     pub(super) fn prune(&mut self, level: i32, next: i64) {
         let is_expired = |levels: &BTreeMap<i32, i64>| levels.get(&level).is_some_and(|end| *end <= next);
         if self.topics.values().any(is_expired) {

@@ -1,4 +1,7 @@
-//! What an entry changes besides its messages. Each kind of effect is a record of `store::codec`; a command is one too.
+//! Effects: the table changes that a log entry carries along with its messages.
+//!
+//! Each kind of effect is a `store::codec` record. An effect may own a range of the entry's units, called its
+//! units below.
 
 use serde::{Deserialize, Serialize};
 use store::codec::{self, CodecError, EFFECTS_SINCE, Record};
@@ -8,53 +11,52 @@ use super::{
     NumberedChange, Pop, Relocate, Revive, SendRange, SetFilters, SetPopMode, SetUser, TimersCompleted,
 };
 
-/// An effect, read.
+/// A decoded effect.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// A change of the tables.
+    /// An administrative or consumer command.
     Change(Change),
-    /// Delayed messages were delivered: the units that the effect belongs to.
+    /// Delivers delayed messages, which are its units.
     LevelDelivered(LevelDelivered),
-    /// A topic is deleted, and what waits for it at the delay levels is not delivered.
+    /// Cancels the delayed messages of a deleted topic.
     CancelDelayed(CancelDelayed),
-    /// Records of messages with a time of delivery are done with. What is delivered of them is the units that the effect
-    /// belongs to.
+    /// Marks timer records as completed. Those that are delivered are its units.
     TimersCompleted(TimersCompleted),
-    /// A half message has ended; the final message of a committed one is the unit that the effect belongs to.
+    /// Ends a transaction. On commit, the final message is its unit.
     HalfEnded(HalfEnded),
-    /// Producers were asked about half messages.
+    /// Records that producers were asked to check these half messages.
     HalvesChecked(HalvesChecked),
-    /// Messages are handed out for a time.
+    /// Leases messages to a consumer.
     Pop(Pop),
-    /// Popped messages are consumed.
+    /// Acknowledges popped messages.
     Ack(Ack),
-    /// A consumer has a popped message for another time.
+    /// Changes the invisible time of a popped message.
     ChangeLease(ChangeLease),
-    /// The same, without having used up a try.
+    /// Like `ChangeLease`, but does not count as a delivery attempt.
     GiveBack(GiveBack),
-    /// Popped messages come again: the units that the effect belongs to.
+    /// Redelivers popped messages whose lease expired. The copies are its units.
     Revive(Revive),
-    /// Half messages or popped messages are copied forward: the units that the effect belongs to.
+    /// Copies half messages or popped messages to the end of the log. The copies are its units.
     Relocate(Relocate),
-    /// Whether a group pops a topic.
+    /// Switches a group between pull and pop for one topic.
     SetPopMode(SetPopMode),
-    /// A group filters by these expressions.
+    /// Replaces a group's SQL92 filters.
     SetFilters(SetFilters),
-    /// A user is made, changed or removed.
+    /// Creates, updates or deletes a user.
     SetUser(SetUser),
-    /// Messages below a commitlog offset are deleted.
+    /// Deletes the messages below a commitlog offset.
     AdvanceLogStart(AdvanceLogStart),
-    /// The units that the effect belongs to are sends with these numbers. Changes nothing.
+    /// Records the sequence numbers of its units. It changes no table.
     SendRange(SendRange),
-    /// The effects before it are a change with this number. Changes nothing itself.
+    /// Assigns a sequence number to the preceding effects. It changes no table.
     NumberedChange(NumberedChange),
 }
 
 impl Effect {
-    /// Reads one record.
+    /// Decodes one record.
     ///
     /// # Errors
-    /// If it is damaged, or of a kind or version that this build does not know.
+    /// Fails if the record is corrupt, or has a kind or version that this build does not know.
     pub fn decode(record: &[u8]) -> Result<Self, CodecError> {
         match codec::kind_of(record) {
             Some(LevelDelivered::KIND) => codec::decode(record).map(Self::LevelDelivered),
@@ -79,19 +81,19 @@ impl Effect {
     }
 }
 
-/// Schedule records of one delay level that an entry delivers, one message each, in order.
+/// The effect that delivers consecutive records of one delay level, one unit per record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LevelDelivered {
     /// Delay level, from 1.
     pub level: i32,
     /// Offset of the first record in the level's queue.
     pub from: i64,
-    /// How many records, from that one on without a gap.
+    /// Number of consecutive records.
     pub count: u32,
 }
 
 impl LevelDelivered {
-    /// Offset of the first record behind these.
+    /// Returns the offset just past the last record.
     pub fn end(&self) -> i64 {
         self.from.saturating_add(i64::from(self.count))
     }

@@ -1,4 +1,4 @@
-//! What consumer groups filter topics by, beside tags: as their clients said last.
+//! The SQL92 filters of consumer groups, as their clients last reported them.
 
 use std::collections::BTreeMap;
 
@@ -8,21 +8,22 @@ use store::codec::{MESSAGING_SINCE, Record};
 use super::section::{ENTRY_BYTES, SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::Shared;
 
-/// The expression by which a group filters a topic.
+/// A group's filter on one topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicFilter {
-    /// SQL92.
+    /// The SQL92 expression.
     pub expression: String,
-    /// The version of the subscription, by the client's clock.
+    /// The subscription version, which is a timestamp from the client's clock.
     pub version: i64,
 }
 
-/// An effect: the filters of a group are these and no others. One of a newer version stays, whoever comes late.
+/// The effect that replaces all filters of a group. A stored filter with a newer version wins over a late
+/// update.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetFilters {
     /// Subscription group.
     pub group: String,
-    /// By topic.
+    /// The filters, by topic.
     pub filters: BTreeMap<String, TopicFilter>,
 }
 
@@ -63,7 +64,7 @@ impl Section for Filters {
 }
 
 impl Filters {
-    /// What a group's filters are once `told` is taken in.
+    /// Returns the group's filters as they would be after applying `effect`.
     fn merged(&self, effect: &SetFilters) -> BTreeMap<String, TopicFilter> {
         let existing = self.groups.get(&effect.group);
         let newest = |(topic, new): (&String, &TopicFilter)| {
@@ -89,7 +90,7 @@ impl Filters {
         }
     }
 
-    /// About how many bytes `told` would add.
+    /// Estimates how many bytes `effect` would add.
     pub(super) fn growth(&self, effect: &SetFilters) -> u64 {
         let existing = self.groups.get(&effect.group);
         let name = if existing.is_none() { string_bytes(&effect.group) } else { 0 };

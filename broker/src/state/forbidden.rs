@@ -1,4 +1,4 @@
-//! The topics that groups must not read.
+//! Per-group read bans on topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use store::codec::Record;
 use super::section::{SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::Shared;
 
-/// group -> topics that it must not read.
+/// Group -> topics that it may not read.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct ForbiddenTopics {
     pub(super) groups: Shared<BTreeMap<String, BTreeSet<String>>>,
@@ -37,7 +37,7 @@ impl Section for ForbiddenTopics {
 }
 
 impl ForbiddenTopics {
-    /// Says whether it was not so before.
+    /// Sets whether `group` may read `topic`, and returns whether that changed anything.
     pub(super) fn set(&mut self, group: &str, topic: &str, readable: bool) -> bool {
         let topics = self.groups.entry(group.to_owned()).or_default();
         let changed = if readable { topics.remove(topic) } else { topics.insert(topic.to_owned()) };

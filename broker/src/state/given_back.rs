@@ -1,4 +1,4 @@
-//! Popped messages that their consumers gave back without having got to them, which does not count as a try.
+//! Popped messages that consumers returned unprocessed. Their redelivery does not count as a retry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use super::pops::LEASE_BYTES;
 use super::section::{FIXED_BYTES, SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::Shared;
 
-/// Until they come again: queue offset, and the time in the handle.
+/// The queue offset and pop time of each returned message, kept until it is redelivered.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct ReturnedLeases {
     queues: Shared<BTreeMap<PoppedQueue, BTreeSet<(i64, i64)>>>,
@@ -45,7 +45,7 @@ impl ReturnedLeases {
     }
 
     fn remove_if(&mut self, predicate: impl Fn(&PoppedQueue) -> bool) {
-        // Looked at first: a change would copy what a checkpoint shares.
+        // Check first, because a mutable access copies a table that a checkpoint shares.
         if self.queues.keys().any(&predicate) {
             self.queues.retain(|queue, _| !predicate(queue));
         }
@@ -59,7 +59,7 @@ impl ReturnedLeases {
         self.queues.entry(queue.clone()).or_default().insert((held.offset, held.pop_ms));
     }
 
-    /// Messages are handed out anew, whatever handles there were.
+    /// Removes these offsets whatever their handles, because the messages are being popped again.
     pub(super) fn remove_offsets(&mut self, queue: &PoppedQueue, offsets: &[i64]) {
         let Some(leases) = self.queues.get(queue) else { return };
         let held = leases.iter().filter(|(offset, _)| offsets.contains(offset));
@@ -68,7 +68,7 @@ impl ReturnedLeases {
         self.remove(queue, &held);
     }
 
-    /// These were acknowledged, kept longer, or come again.
+    /// Removes leases that were acknowledged, changed or redelivered.
     pub(super) fn remove(&mut self, queue: &PoppedQueue, held: &[LeaseHandle]) {
         if !held.iter().any(|held| self.contains(queue, *held)) {
             return;

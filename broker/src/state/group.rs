@@ -1,4 +1,4 @@
-//! A subscription group's configuration as it is replicated. Source: RocketMQ `SubscriptionGroupConfig`.
+//! The replicated configuration of a subscription group. Mirrors RocketMQ's `SubscriptionGroupConfig`.
 
 use std::collections::BTreeMap;
 
@@ -9,36 +9,36 @@ use serde::{Deserialize, Serialize};
 #[expect(clippy::struct_excessive_bools, reason = "RocketMQ's own switches, one each")]
 pub struct GroupConfig {
     pub name: String,
-    /// Its consumers may pull.
+    /// Whether its consumers may pull.
     pub consume_enable: bool,
-    /// Kept for clients; the broker does not use it.
+    /// Stored for clients; unused by the broker.
     pub consume_from_min_enable: bool,
-    /// Its consumers may consume in broadcast mode.
+    /// Whether its consumers may use broadcast mode.
     pub consume_broadcast_enable: bool,
-    /// Kept for clients; the broker does not use it.
+    /// Stored for clients; unused by the broker.
     pub consume_message_orderly: bool,
-    /// Queues of its retry topic; none and below means that messages sent back are dropped.
+    /// Number of queues in its retry topic. With zero or fewer, messages that are sent back are dropped.
     pub retry_queue_nums: i32,
-    /// Tries after which a message goes to the dead-letter topic.
+    /// Number of retries before a message goes to the dead-letter topic.
     pub retry_max_times: i32,
-    /// Broker id to read from when reading keeps up.
+    /// Broker id that consumers read from when they keep up.
     pub broker_id: i64,
-    /// Broker id to read from when reading is far behind.
+    /// Broker id that consumers read from when they lag.
     pub which_broker_when_consume_slowly: i64,
-    /// Its consumers are told when their number changes.
+    /// Whether its consumers are notified when one joins or leaves.
     pub notify_consumer_ids_changed_enable: bool,
-    /// Handed to clients with every pull.
+    /// Returned to clients with every pull.
     pub sys_flag: i32,
-    /// Kept for clients; minutes.
+    /// Stored for clients; in minutes.
     pub consume_timeout_minute: i32,
-    /// The retry policy's JSON as it came, for tools and proxies.
+    /// The retry policy's JSON, stored verbatim for tools and proxies.
     pub retry_policy: String,
-    /// Attributes, without the sign that requests carry.
+    /// Attributes, without the `+` prefix that they have in requests.
     pub attributes: BTreeMap<String, String>,
 }
 
 impl GroupConfig {
-    /// A group with RocketMQ's defaults.
+    /// Creates a group with RocketMQ's defaults.
     pub fn new(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),

@@ -1,4 +1,4 @@
-//! The subscription groups.
+//! The subscription group table.
 
 use store::codec::Record;
 
@@ -6,7 +6,7 @@ use super::GroupConfig;
 use super::configs::{ConfigTable, NamedConfig};
 use super::section::{FIXED_BYTES, SECTION_BYTES_MAX, Section, string_bytes, string_map_bytes};
 
-/// All subscription groups. The version also counts what is forbidden to them.
+/// All subscription groups. The version also changes when a topic is forbidden to a group.
 pub(super) type Groups = ConfigTable<GroupConfig>;
 
 impl Record for Groups {

@@ -1,30 +1,30 @@
-//! What the leader says of half messages: that one has ended, and that producers were asked about some.
+//! Transaction effects: ending a half message, and recording check-backs.
 
 use serde::{Deserialize, Serialize};
 use store::codec::{MESSAGING_SINCE, Record};
 
-/// How a half message ends.
+/// How a transaction ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransactionEnd {
-    /// Its producer said so: the final message is the unit that the effect belongs to.
+    /// The producer committed. The effect's unit is the final message.
     Committed,
-    /// Its producer said so: nothing is delivered.
+    /// The producer rolled back. Nothing is delivered.
     RolledBack,
-    /// Nobody said anything: a copy, if there is one, is the unit that the effect belongs to.
+    /// The producer never decided. The effect's unit, if any, is a copy of the message.
     Abandoned,
 }
 
-/// A half message has ended. Only the leader proposes it, once a half message.
+/// The effect that ends a half message. Only the leader proposes it, and only once per half message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HalfEnded {
     /// Offset of the half message in the half topic's queue.
     pub half: i64,
-    /// How.
+    /// The outcome.
     pub end: TransactionEnd,
 }
 
 impl HalfEnded {
-    /// Whether so many messages can belong to it.
+    /// Returns whether an effect with this outcome may own `count` units.
     pub fn is_valid_unit_count(&self, count: u32) -> bool {
         match self.end {
             TransactionEnd::Committed => count == 1,
@@ -41,12 +41,12 @@ impl Record for HalfEnded {
     const BYTES_MAX: usize = 64;
 }
 
-/// Producers were asked about these half messages.
+/// The effect that records a check-back of these half messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HalvesChecked {
     /// Their offsets in the half topic's queue.
     pub halves: Vec<i64>,
-    /// Wall time at the proposer, milliseconds.
+    /// Wall-clock time at the proposer.
     pub now_ms: u64,
 }
 

@@ -1,8 +1,9 @@
-//! Transactions: the half messages that wait for their end, and how the latest others ended.
+//! The transaction table: open half messages, and the outcomes of recent transactions.
 //!
-//! A half message is known by its offset in the half topic's one queue. Its row is opened when the message itself is taken in, and
-//! closed by the effect [`HalfEnded`], which only the leader proposes: the first end stands. What is left then is one bit, whether
-//! it was committed, for as long as somebody may tell the same end again.
+//! A half message is identified by its offset in the half topic's single queue. Applying the message opens
+//! its row, and the [`HalfEnded`] effect closes it. Only the leader proposes that effect, and the first
+//! outcome is final. After that, one bit records whether it was committed, so that a repeated commit or
+//! rollback can be recognized.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,65 +15,65 @@ use super::half_effects::{HalfEnded, HalvesChecked, TransactionEnd};
 use super::section::{ENTRY_BYTES, SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::{Shared, Table};
 
-/// How the ends of so many half messages are known; 2 MiB.
+/// Number of outcomes kept, at one bit each (2 MiB).
 const OUTCOMES_MAX: usize = 1 << 24;
 const BITS_PER_WORD: usize = u64::BITS as usize;
-/// About what an open half message takes in memory.
+/// Estimated memory per open half message.
 const HALF_BYTES: u64 = 72;
 
-/// A half message that waits for its end.
+/// An open half message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HalfMessage {
-    /// Where its record begins.
+    /// Start of its unit in the commitlog.
     pub commitlog_offset: u64,
-    /// When it was stored, by the clock of whoever led, in milliseconds.
+    /// Store time, by the leader's clock.
     pub stored_ms: i64,
-    /// When its producer was asked last, likewise; 0 if it never was.
+    /// Time of the last check-back, or 0 if there has been none.
     pub checked_ms: i64,
-    /// Number of its [`HalfSource`].
+    /// Id of its [`HalfSource`].
     source: u64,
-    /// The producer is not asked for so many seconds; 0 if the message does not say.
+    /// Seconds before the first check-back, or 0 if the message does not set it.
     pub immunity_s: u32,
-    /// How often its producer was asked.
+    /// Number of check-backs so far.
     pub checks: u32,
 }
 
-/// Who sent half messages, and where they go once they are committed.
+/// The producer group and destination topic of a half message.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct HalfSource {
-    /// The topic.
+    /// The topic that receives the message on commit.
     pub topic: String,
-    /// The producer group, whose clients are asked.
+    /// The producer group that answers check-backs.
     pub group: String,
 }
 
-/// The open half messages of one source.
+/// A source and its number of open half messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct SourceEntry {
     source: HalfSource,
     count: u64,
-    /// The topic was deleted since: none of them is delivered, not even to a topic of that name made anew.
+    /// The topic has been deleted. None of these messages is delivered, even if the topic is recreated.
     is_topic_deleted: bool,
 }
 
-/// The sources of open half messages, by numbers that rows name them by.
+/// Interned sources of the open half messages. Rows refer to them by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "BTreeMap<u64, SourceEntry>", into = "BTreeMap<u64, SourceEntry>")]
 struct Sources {
     by_id: BTreeMap<u64, SourceEntry>,
-    /// Of those whose topic is there.
+    /// Reverse index, for sources whose topic still exists.
     ids: BTreeMap<HalfSource, u64>,
 }
 
-/// Which of the latest half messages were committed: a bit each.
+/// One bit per recent half message, set if it was committed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct CommitBitmap {
-    /// The half message of the first bit; a multiple of [`BITS_PER_WORD`].
+    /// Offset of the first bit; a multiple of [`BITS_PER_WORD`].
     from: i64,
     words: VecDeque<u64>,
 }
 
-/// All that is known of half messages.
+/// The half message table.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct HalfMessages {
     open: Table<i64, HalfMessage>,
@@ -80,28 +81,28 @@ pub struct HalfMessages {
     outcomes: Shared<CommitBitmap>,
 }
 
-/// What is known of one half message.
+/// The state of one half message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HalfState<'a> {
-    /// It waits for its end.
+    /// It has been neither committed nor rolled back.
     Open {
         /// Its row.
         half: &'a HalfMessage,
-        /// Who sent it, and where it goes.
+        /// Its producer group and topic.
         source: &'a HalfSource,
-        /// Whether its topic was deleted since.
+        /// Whether its topic has been deleted.
         is_topic_deleted: bool,
     },
     /// It has ended.
     Ended {
-        /// And was delivered.
+        /// Whether it was committed.
         is_committed: bool,
     },
-    /// It ended so long ago that nobody knows how, or there never was one.
+    /// Its outcome has been evicted, or it never existed.
     Forgotten,
 }
 
-/// An end of a half message that is not open.
+/// An entry tried to end a half message that is not open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it ends half message {half}, which is not open")]
 pub struct HalfNotOpen {
@@ -133,17 +134,17 @@ impl Section for HalfMessages {
 }
 
 impl HalfMessages {
-    /// How many half messages are open.
+    /// Returns the number of open half messages.
     pub fn count(&self) -> usize {
         self.open.len()
     }
 
-    /// The open one that was stored first. Nothing from its record on may be dropped from the log.
+    /// Returns the oldest open half message. Retention must keep the log from its unit onward.
     pub fn oldest(&self) -> Option<&HalfMessage> {
         self.open.values().next()
     }
 
-    /// Open ones by topic.
+    /// Counts the open half messages by topic.
     pub fn by_topic(&self) -> BTreeMap<String, u64> {
         let mut topics = BTreeMap::new();
         for entry in self.sources.by_id.values().filter(|entry| !entry.is_topic_deleted) {
@@ -152,12 +153,12 @@ impl HalfMessages {
         topics
     }
 
-    /// Those that are open, from `half` on.
+    /// Iterates over the open half messages, starting at offset `half`.
     pub fn open_from(&self, half: i64) -> impl Iterator<Item = (i64, &HalfMessage)> {
         self.open.range(half..).map(|(half, row)| (*half, row))
     }
 
-    /// What is known of `half`.
+    /// Returns the state of the half message at offset `half`.
     pub fn state(&self, half: i64) -> HalfState<'_> {
         let row = self.open.get(&half);
         if let Some((row, entry)) = row.and_then(|row| Some((row, self.sources.by_id.get(&row.source)?))) {
@@ -170,7 +171,7 @@ impl HalfMessages {
         self.outcomes.get(half).map_or(HalfState::Forgotten, |is_committed| HalfState::Ended { is_committed })
     }
 
-    /// A half message was stored.
+    /// Opens the row of a newly stored half message.
     pub(super) fn insert(&mut self, half: i64, source: HalfSource, stored: (u64, i64), immunity_s: u32) {
         let (commitlog_offset, stored_ms) = stored;
         let source = self.sources.acquire(source);
@@ -181,10 +182,10 @@ impl HalfMessages {
         self.outcomes.extend_to(half);
     }
 
-    /// Whether these are open, each named once.
+    /// Checks that each of these half messages is open and appears only once.
     ///
     /// # Errors
-    /// With the first one that is not.
+    /// Returns the first one that fails the check.
     pub(super) fn check<'a>(
         &self,
         ended: impl IntoIterator<Item = &'a HalfEnded>,
@@ -198,7 +199,7 @@ impl HalfMessages {
         Ok(())
     }
 
-    /// A half message has ended.
+    /// Closes a half message and records its outcome.
     pub(super) fn end(&mut self, ended: &HalfEnded) {
         if let Some(row) = self.open.remove(&ended.half) {
             self.sources.release(row.source);
@@ -208,7 +209,7 @@ impl HalfMessages {
         }
     }
 
-    /// Producers were asked. Those that have ended meanwhile are passed over.
+    /// Records a check-back. Half messages that have ended in the meantime are skipped.
     pub(super) fn record_checks(&mut self, record_checks: &HalvesChecked) {
         for half in &record_checks.halves {
             if let Some(row) = self.open.get_mut(half) {
@@ -220,7 +221,7 @@ impl HalfMessages {
 }
 
 impl Sources {
-    /// One more open half message of `source`.
+    /// Adds a reference to `source` and returns its id.
     fn acquire(&mut self, source: HalfSource) -> u64 {
         if let Some(id) = self.ids.get(&source) {
             self.by_id.get_mut(id).expect("a number stands for a source").count += 1;
@@ -232,7 +233,7 @@ impl Sources {
         id
     }
 
-    /// One less.
+    /// Drops a reference, and removes the source with the last one.
     fn release(&mut self, id: u64) {
         let Some(entry) = self.by_id.get_mut(&id) else { return };
         entry.count -= 1;
@@ -282,7 +283,7 @@ impl CommitBitmap {
         }
     }
 
-    /// Has a bit for `half`, and forgets the oldest where there are too many.
+    /// Grows the bitmap to cover `half`, evicting the oldest outcomes beyond [`OUTCOMES_MAX`].
     fn extend_to(&mut self, half: i64) {
         if self.locate(half).is_some() {
             return;
@@ -302,8 +303,8 @@ impl CommitBitmap {
     }
 }
 
-/// Who sent the half message of this unit and where it goes, and for how many seconds nobody is to be asked about it; 0 if it does
-/// not say. Every node reads the same there when it takes the message in.
+/// Reads a half message's source and its check immunity time in seconds (0 if unset). The result depends only
+/// on the unit, so every node computes the same.
 pub fn parse_half_source(unit: &MessageView<'_>) -> (HalfSource, u32) {
     let text = |name| unit.property(name).unwrap_or_default().to_owned();
     let source = HalfSource { topic: text(properties::REAL_TOPIC), group: text(properties::PRODUCER_GROUP) };
@@ -374,7 +375,6 @@ mod tests {
         assert_eq!(halves.state(4), HalfState::Ended { is_committed: false }, "nothing was made");
     }
 
-    /// Item 12: a topic deleted while a message for it waits makes no ghost in a topic made anew.
     #[test]
     fn recreated_topic_does_not_inherit_half_messages() {
         let mut tables = Tables::default();

@@ -1,31 +1,32 @@
-//! How a delivery was written below feature level 3, where an entry has no effects: each delivered unit names its
-//! schedule record in its prepared-transaction offset, which no delayed message has a use for.
+//! The encoding of delayed deliveries below feature level 3, where entries have no effects.
 //!
-//! Such entries are read for as long as a log may hold them, and written only while a member of the group reads nothing else.
+//! Each delivered unit identifies its schedule record in its prepared-transaction offset, a field that
+//! delayed messages do not otherwise use. This form is read for as long as a log may contain it, and written
+//! only while some member supports nothing newer.
 
 use protocol::message::{self, UnitError};
 
 use crate::state::LevelDelivered;
 
-/// Set in the prepared-transaction offset: below it stand the level (8 bits) and the offset (48 bits) of the record.
+/// Marks a delivery. The bits below it hold the record's level (8 bits) and offset (48 bits).
 const DELIVERY_FLAG: i64 = 1 << 62;
 const LEVEL_SHIFT: u32 = 48;
-/// The last record that can be named.
+/// The largest queue offset that a mark can hold.
 pub const OFFSET_MAX: i64 = (1 << LEVEL_SHIFT) - 1;
 
-/// What a delivered unit has in its prepared-transaction offset.
+/// Returns the prepared-transaction offset that marks the delivery of a schedule record.
 pub fn mark(level: i32, offset: i64) -> i64 {
     DELIVERY_FLAG | i64::from(level) << LEVEL_SHIFT | offset
 }
 
-/// The deliveries that units of an entry without effects name, one a unit, in order.
+/// Returns the deliveries marked in `units`, in order, one per marked unit.
 ///
 /// # Errors
-/// If these are not units.
+/// Fails if `units` is malformed.
 pub fn deliveries(units: &[u8]) -> Result<Vec<LevelDelivered>, UnitError> {
     let mut deliveries = Vec::new();
     for unit in message::walk(units) {
-        // Cheap to look at, and zero in almost every unit.
+        // The mark is cheap to read, and zero in almost every unit.
         let unit = unit?;
         let mark = message::prepared_transaction_offset(unit)?;
         if mark != 0
@@ -42,7 +43,7 @@ pub fn deliveries(units: &[u8]) -> Result<Vec<LevelDelivered>, UnitError> {
     Ok(deliveries)
 }
 
-/// Builds of format version 1 named the record in a property.
+/// Format version 1 identified the record in a message property.
 fn parse_v1_delivery(unit: &[u8]) -> Result<Option<LevelDelivered>, UnitError> {
     let view = message::parse(unit)?;
     let property = view.property("__DELIVERY").and_then(|property| property.split_once(','));

@@ -1,7 +1,7 @@
-//! Queue locks for ordered consumption: one client of a group holds a queue until its lease runs out.
+//! Queue locks for ordered consumption: one client of a group holds a queue until its lease expires.
 //!
-//! They are replicated, so that a new leader does not hand a queue to a second client while the first still
-//! works on it. The time is carried in the change, see `lock_clock.rs`.
+//! Locks are replicated so that a new leader does not grant a queue to a second client while the first is
+//! still consuming it. Each command carries its own timestamp; see `lock_clock.rs`.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ struct Lock {
     expires_ms: u64,
 }
 
-/// The queue locks as they are replicated.
+/// The replicated lock table.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct QueueLocks {
     pub(super) locks: Shared<Locks>,
@@ -46,7 +46,8 @@ impl Section for QueueLocks {
 pub(super) struct Locks(BTreeMap<String, BTreeMap<LockedQueue, Lock>>);
 
 impl Locks {
-    /// Gives `client_id` each of `queues` that is free, expired or its own, and returns those it holds now.
+    /// Grants `client_id` each of `queues` that is free, expired or already its own, and returns those that
+    /// it now holds.
     pub(super) fn lock(
         &mut self,
         group: &str,
@@ -55,12 +56,12 @@ impl Locks {
         now_ms: u64,
         lease_ms: u64,
     ) -> Vec<LockedQueue> {
-        // Those of groups that nobody asks for any more would stay forever.
+        // Also expire other groups' locks, or those of an idle group would stay forever.
         self.0.retain(|name, locks| name == group || locks.values().any(|lock| now_ms < lock.expires_ms));
         let locks = self.0.entry(group.to_owned()).or_default();
         locks.retain(|_, lock| now_ms < lock.expires_ms);
         let expires_ms = now_ms.saturating_add(lease_ms);
-        // S8: taken under a clock that was ahead, it would hold for longer than any lease.
+        // A lock granted while the clock was ahead must not outlast a full lease.
         for lock in locks.values_mut() {
             lock.expires_ms = lock.expires_ms.min(expires_ms);
         }
@@ -80,7 +81,7 @@ impl Locks {
         held
     }
 
-    /// Takes the locks on `queues` from `client_id`; those of others stay. Says whether any was its own.
+    /// Releases the locks that `client_id` holds on `queues`, and returns whether there were any.
     pub(super) fn unlock(&mut self, group: &str, client_id: &str, queues: &[LockedQueue]) -> bool {
         let Some(locks) = self.0.get_mut(group) else { return false };
         let before = locks.len();
@@ -96,18 +97,18 @@ impl Locks {
         changed
     }
 
-    /// The client that holds a queue of `group` now.
+    /// Returns the client that holds `queue` for `group`.
     pub(super) fn holder(&self, group: &str, queue: &LockedQueue, now_ms: u64) -> Option<&str> {
         let lock = self.0.get(group)?.get(queue)?;
         (now_ms < lock.expires_ms).then_some(&lock.client_id)
     }
 
-    /// Whether some client of `group` holds a queue: the group consumes in order.
+    /// Returns whether any client of `group` holds a lock, which means that the group consumes in order.
     pub(super) fn is_any_held(&self, group: &str, now_ms: u64) -> bool {
         self.0.get(group).is_some_and(|locks| locks.values().any(|lock| now_ms < lock.expires_ms))
     }
 
-    /// About how many bytes they take.
+    /// Returns the estimated size in bytes.
     fn bytes(&self) -> u64 {
         let lock_bytes = |(queue, lock): (&LockedQueue, &Lock)| {
             queue.topic.len() + queue.broker_name.len() + lock.client_id.len() + 64

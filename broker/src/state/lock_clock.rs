@@ -1,37 +1,38 @@
-//! What time it is for queue locks.
+//! The clock that queue locks expire by.
 //!
-//! A lock runs out by the time that leaders write into the log. If that were the wall clock, one that is set forward would end
-//! locks that were renewed a moment ago, and two clients would consume one ordered queue. So time goes on from the last lock in the
-//! log as the monotonic clock says, whoever leads, and approaches the wall clock slowly.
+//! Locks expire according to timestamps that leaders write into the log. With the plain wall clock, a forward
+//! step would expire locks that were just renewed, and two clients would consume one ordered queue. So this
+//! clock starts from the last lock in the log, advances with the monotonic clock on whichever node leads, and
+//! slews toward the wall clock.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use platform::Clock;
 
-/// Time approaches the wall clock by this part of what passes: a lock holds nine tenths of its lease at least.
+/// The clock slews by at most a tenth of the elapsed time, so a lock lasts at least nine tenths of its lease.
 const SLEW_DIVISOR: i64 = 10;
 
-/// The time of queue locks, as this node knows it.
+/// This node's lock clock.
 pub struct LockClock {
     clock: Arc<dyn Clock>,
-    /// Of the last lock that was applied here, with the monotonic time of that.
+    /// Timestamp of the last applied lock, and the monotonic time when it was applied.
     last: Mutex<Option<(u64, Duration)>>,
 }
 
 impl LockClock {
-    /// The wall clock, until a lock is applied.
+    /// Creates a clock that follows the wall clock until the first lock is applied.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, last: Mutex::default() }
     }
 
-    /// A lock of that time is applied.
+    /// Records the timestamp of an applied lock.
     pub fn observe(&self, now_ms: u64) {
         let now = Some((now_ms, self.clock.monotonic()));
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = now;
     }
 
-    /// The time now, in milliseconds since 1970 or nearly so.
+    /// Returns the current lock time, which is close to Unix time in milliseconds.
     pub fn now_ms(&self) -> u64 {
         let last = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let wall_ms = self.clock.wall_ms();

@@ -1,8 +1,9 @@
-//! What is replicated besides messages: the tables, the commands and effects that change them, and how a committed entry
-//! is taken in.
+//! Replicated state other than messages: the tables, the commands and effects that change them, and the state
+//! machine.
 //!
-//! A new replicated table: a file with the struct, its changes and its golden bytes, and a line in `tables.rs`. A new command
-//! or effect: a variant in `change.rs` or a kind in `effect.rs`, taken in by `tables.rs` or `apply.rs`.
+//! To add a table, create a file with its struct, its changes and its golden bytes, and list it in
+//! `tables.rs`. To add a command or an effect, add a variant to `change.rs` or `effect.rs` and handle it in
+//! `tables.rs` or `apply.rs`.
 
 mod applied_changes;
 mod applied_sends;

@@ -1,4 +1,4 @@
-//! How far consumer groups are, and where an operator wants them to be.
+//! Consumer offsets, and offset resets that are still pending.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use super::section::{ENTRY_BYTES, SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::{Shared, Table};
 use super::{OffsetRow, Version};
 
-/// topic -> queue id -> next queue offset to consume, of one group.
+/// One group's offsets: topic -> queue id -> next queue offset to consume.
 pub(super) type GroupOffsets = Shared<BTreeMap<String, BTreeMap<i32, i64>>>;
-/// By group.
+/// The offsets of all groups.
 pub(super) type QueueOffsets = Table<String, GroupOffsets>;
 
-/// What consumer groups have stored.
+/// The offsets that consumer groups have committed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct ConsumerOffsets {
     pub(super) offsets: QueueOffsets,
@@ -38,7 +38,7 @@ impl Section for ConsumerOffsets {
 }
 
 impl ConsumerOffsets {
-    /// Says whether there were any rows.
+    /// Stores `rows` and returns whether there were any.
     pub(super) fn set(&mut self, rows: &[OffsetRow], now_ms: u64) -> bool {
         for row in rows {
             set(&mut self.offsets, row);
@@ -49,7 +49,7 @@ impl ConsumerOffsets {
         !rows.is_empty()
     }
 
-    /// About how many bytes a stored offset would add.
+    /// Estimates how many bytes storing `row` would add.
     pub(super) fn growth(&self, row: &OffsetRow) -> u64 {
         let Some(topics) = self.offsets.get(&row.group) else {
             return string_bytes(&row.group) + string_bytes(&row.topic) + ENTRY_BYTES;
@@ -62,7 +62,7 @@ impl ConsumerOffsets {
     }
 }
 
-/// Offsets set by an operator that the group's consumers have not taken up yet.
+/// Offsets that an operator has reset and that consumers have not picked up yet.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct PendingResets {
     pub(super) resets: QueueOffsets,
@@ -95,9 +95,9 @@ impl PendingResets {
         self.resets.get(group)?.get(topic)?.get(&queue_id).copied()
     }
 
-    /// The consumer follows it now. Says whether there was one.
+    /// Clears a pending reset and returns whether there was one.
     pub(super) fn take(&mut self, group: &str, topic: &str, queue_id: i32) -> bool {
-        // Looked at first: a change would copy what a checkpoint shares.
+        // Check first, because a mutable access copies a table that a checkpoint shares.
         if self.get(group, topic, queue_id).is_none() {
             return false;
         }
@@ -131,7 +131,7 @@ fn drop_topic(table: &mut QueueOffsets, topic: &str) {
 }
 
 fn set(table: &mut QueueOffsets, row: &OffsetRow) {
-    // Looked up before inserted: the names are only copied for a group or topic not seen before.
+    // Try a lookup first, so that the names are cloned only for a new group or topic.
     if let Some(queues) = table.get_mut(&row.group).and_then(|topics| topics.get_mut(&row.topic)) {
         queues.insert(row.queue_id, row.queue_offset);
         return;

@@ -1,4 +1,4 @@
-//! How the effects of popping change the tables. Each is held against them as they are then: see `pop_effect.rs`.
+//! Applies pop effects to the tables, validating each against the current state. See `pop_effect.rs`.
 
 use platform::mutants::is_active;
 use protocol::pop::Origin;
@@ -11,37 +11,37 @@ use super::pops::{LEASE_BYTES, LeaseRange, PopQueueState};
 use super::section::{FIXED_BYTES, string_bytes};
 use super::{Effect, OffsetRow, Tables, TopicConfig};
 
-/// Queues and permission of a topic for messages that come again.
+/// Queue count and permission of a pop retry topic.
 const RETRY_QUEUES: i32 = 1;
 const RETRY_PERM: i32 = protocol::perm::READ | protocol::perm::WRITE;
 
-/// The topic in which messages of a queue come again.
+/// Returns the retry topic that receives redeliveries from `queue`.
 pub fn retry_topic_of(queue: &PoppedQueue) -> String {
     Origin::Retry.real_topic(&queue.group, &queue.topic)
 }
 
 impl Tables {
-    /// What a group has of a queue.
+    /// Returns a group's pop state for one queue.
     pub fn popped(&self, queue: &PoppedQueue) -> Option<&PopQueueState> {
         self.pops.get(queue)
     }
 
-    /// What all groups have of all queues.
+    /// Iterates over the pop state of every group and queue.
     pub fn popped_queues(&self) -> impl Iterator<Item = (&PoppedQueue, &PopQueueState)> {
         self.pops.queues.iter().map(|(queue, popped)| (queue, &**popped))
     }
 
-    /// How many messages consumers have, of all groups.
+    /// Counts the leased messages of all groups.
     pub fn lease_count(&self) -> usize {
         self.popped_queues().map(|(_, popped)| popped.lease_count()).sum()
     }
 
-    /// All messages that consumers have.
+    /// Iterates over all active leases.
     pub fn leased(&self) -> impl Iterator<Item = LeaseRange> {
         self.pops.queues.iter().flat_map(|(queue, popped)| popped.lease_ranges(queue))
     }
 
-    /// About how many bytes a pop would add.
+    /// Estimates how many bytes `pop` would add.
     pub fn pop_growth(&self, pop: &Pop) -> u64 {
         let growth = |part: &QueuePop| {
             let PoppedQueue { group, topic, .. } = &part.queue;
@@ -55,18 +55,19 @@ impl Tables {
         pop.queues.iter().map(growth).sum()
     }
 
-    /// How many others share a queue where the group pops the topic; `None` if it pulls.
+    /// Returns how many other consumers share each queue if `group` pops `topic`, or `None` if it pulls.
     pub fn pop_share(&self, topic: &str, group: &str) -> Option<i32> {
         self.pops.modes.get(topic)?.get(group).copied()
     }
 
-    /// Where groups pop: topic, group, how many others share a queue.
+    /// Iterates over the groups in pop mode, as (topic, group, share).
     pub fn pop_shares(&self) -> impl Iterator<Item = (&str, &str, i32)> {
         let topics = self.pops.modes.iter();
         topics.flat_map(|(topic, groups)| groups.iter().map(|(group, share)| (&**topic, &**group, *share)))
     }
 
-    /// Takes in one of these effects; `copy_offsets` are the queue offsets of the units that it belongs to. `None` for any other.
+    /// Applies a pop effect, or returns `None` for any other kind. `copy_offsets` holds the queue offsets of
+    /// the effect's units.
     pub fn apply_pop_effect(&mut self, effect: &Effect, copy_offsets: &[i64]) -> Option<PopOutcome> {
         Some(match effect {
             Effect::Pop(pop) => self.apply_pop(pop),
@@ -77,7 +78,7 @@ impl Tables {
                 if let PopOutcome::Changed(Ok(pop_ms)) = outcome {
                     let handle = LeaseHandle { pop_ms, ..change.handle };
                     match self.pops.get_mut(&change.queue) {
-                        // It comes again where it lies, and has its count there.
+                        // An ordered message is redelivered in place, and keeps its attempt count there.
                         Some(popped) if popped.is_ordered(handle.offset) => {
                             popped.refund_attempt(handle.offset)
                         }
@@ -94,7 +95,7 @@ impl Tables {
         })
     }
 
-    /// Messages are handed out, from each queue where the group still is where the leader saw it.
+    /// Leases messages from each queue whose consumer offset is still what the leader saw.
     fn apply_pop(&mut self, pop: &Pop) -> PopOutcome {
         let earliest = pop.queues.iter().map(|part| self.pops.pop_ms_min(&part.queue, part.from));
         let pop_ms = earliest.fold(pop.now_ms, i64::max);
@@ -119,7 +120,7 @@ impl Tables {
     }
 
     fn grant_leases(&mut self, pop: &Pop, part: &QueuePop, pop_ms: i64) -> Vec<u32> {
-        // An operator may have moved the group back to messages that consumers still have.
+        // An operator may have rewound the group to messages that are still leased.
         self.returned_leases.remove_offsets(&part.queue, &part.offsets);
         let (counts, position) = if pop.is_order {
             let popped = self.pops.get_or_insert(&part.queue);
@@ -133,7 +134,7 @@ impl Tables {
             (self.pops.get_or_insert(&part.queue).grant(part, pop_ms, pop.invisible_ms), part.next)
         };
         let PoppedQueue { group, topic, queue_id } = &part.queue;
-        // The group follows an operator's offset by popping from there.
+        // Popping from the reset offset completes the reset.
         if self.pending_reset(group, topic, *queue_id).is_some() {
             self.resets.take(group, topic, *queue_id);
         }
@@ -148,7 +149,7 @@ impl Tables {
         self.offsets.set(&[OffsetRow { group, topic, queue_id, queue_offset }], now_ms.max(0) as u64);
     }
 
-    /// Whether a message that comes again was given back by a consumer who did not get to it.
+    /// Returns whether the consumer returned this message unprocessed.
     pub fn is_given_back(&self, queue: &PoppedQueue, handle: LeaseHandle) -> bool {
         self.returned_leases.contains(queue, handle)
     }
@@ -163,7 +164,7 @@ impl Tables {
         if let Some((before, after)) = moved {
             let PoppedQueue { group, topic, queue_id } = &ack.queue;
             let is_unchanged = self.consumer_offset(group, topic, *queue_id) == Some(before);
-            // Where an operator has moved the group, it stays.
+            // An operator's reset takes precedence.
             if before != after && is_unchanged && self.pending_reset(group, topic, *queue_id).is_none() {
                 self.set_pop_offset(&ack.queue, after, ack.now_ms);
             }
@@ -177,7 +178,8 @@ impl Tables {
         PopOutcome::Changed(popped.map_or(Err(AckResult::NotHeld), |popped| popped.change_lease(change)))
     }
 
-    /// `copy_offsets`: where the copies lie in the retry topic's queue. One whose message was done just before is never handed out.
+    /// Ends expired leases. `copy_offsets` locates the copies in the retry queue. A copy whose original was
+    /// acknowledged in the meantime is void and is never delivered.
     fn apply_revive(&mut self, revive: &Revive, copy_offsets: &[i64]) -> PopOutcome {
         self.returned_leases.remove(&revive.queue, &revive.copied);
         self.returned_leases.remove(&revive.queue, &revive.uncopied);
@@ -212,7 +214,7 @@ impl Tables {
     }
 }
 
-/// What messages an effect has handed out, or left with their consumers, and for how long.
+/// Returns the leases that `effect` started or renewed.
 pub fn started_leases(effect: &Effect, outcome: &PopOutcome) -> Vec<LeaseRange> {
     match (effect, outcome) {
         (Effect::Pop(pop), PopOutcome::Popped { pop_ms, queues }) => {

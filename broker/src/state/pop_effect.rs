@@ -1,37 +1,39 @@
-//! What popping writes into the log: messages handed out for a time, acknowledged, kept longer, and come again.
+//! Pop effects: leasing, acknowledging, extending and redelivering messages.
 //!
-//! Each of these is held against the tables when it is applied. What no longer fits (a message acknowledged twice, a queue
-//! that somebody else popped from) changes nothing, on every node alike, and whoever proposed it is told.
+//! Each effect is validated against the tables when it is applied. One that has become stale, such as a
+//! second acknowledgement or a pop from a queue that has moved on, is a no-op on every node, and its outcome
+//! tells the proposer so.
 
 use serde::{Deserialize, Serialize};
 use store::codec::{self, CodecError, GIVE_BACK_SINCE, MESSAGING_SINCE, NUMBERED_SINCE, Record};
 
-/// A queue as one group pops it.
+/// A queue, as consumed by one popping group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PoppedQueue {
     pub group: String,
-    /// The topic that the messages lie in: of messages that come again it is a retry topic.
+    /// The topic that stores the messages, which is a retry topic for redelivered ones.
     pub topic: String,
     pub queue_id: i32,
 }
 
-/// Messages are handed out.
+/// The effect that leases messages to a consumer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pop {
-    /// Wall time at the leader, milliseconds.
+    /// Wall-clock time at the leader.
     pub now_ms: i64,
-    /// For how long.
+    /// Duration of the lease.
     pub invisible_ms: i64,
-    /// The next messages of a queue come when these are done.
+    /// Whether this is an ordered pop, which blocks each queue until these messages are acknowledged.
     pub is_order: bool,
-    /// With `is_order`: who has the same one gets the same messages again.
+    /// For ordered pops, the attempt id. Repeating it returns the same messages.
     pub attempt: Option<String>,
     pub queues: Vec<QueuePop>,
-    /// With `is_order`: what lies behind these messages comes again after them, done or not.
+    /// For ordered pops, whether the messages after these are redelivered too, even if they were
+    /// acknowledged.
     pub resets_later: bool,
 }
 
-/// The same as groups below [`NUMBERED_SINCE`] write it.
+/// The encoding of [`Pop`] below feature level [`NUMBERED_SINCE`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct PopV1 {
     now_ms: i64,
@@ -41,100 +43,103 @@ struct PopV1 {
     queues: Vec<QueuePop>,
 }
 
-/// What one queue contributes to a pop.
+/// One queue's part of a pop.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueuePop {
     pub queue: PoppedQueue,
-    /// The group's consumer offset as the leader saw it.
+    /// The group's consumer offset when the leader planned the pop.
     pub expected_offset: Option<i64>,
-    /// Where it looked from.
+    /// Queue offset where the scan started.
     pub from: i64,
-    /// Where the next pop looks from.
+    /// Queue offset where the next scan starts.
     pub next: i64,
-    /// The messages, ascending; there may be none, and the group is moved on.
+    /// Offsets of the leased messages, ascending. If it is empty, the pop only advances the group.
     pub offsets: Vec<i64>,
 }
 
-/// One message that a consumer has.
+/// Identifies the lease of one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseHandle {
     pub offset: i64,
-    /// As its handle says.
+    /// The pop time in the receipt handle.
     pub pop_ms: i64,
 }
 
-/// Messages are consumed.
+/// The effect that acknowledges popped messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ack {
     pub queue: PoppedQueue,
     pub handles: Vec<LeaseHandle>,
-    /// Wall time at the leader, milliseconds.
+    /// Wall-clock time at the leader.
     pub now_ms: i64,
 }
 
-/// A consumer has a message for another time, counted from now.
+/// The effect that restarts a message's lease with a new invisible time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeLease {
     pub queue: PoppedQueue,
     pub handle: LeaseHandle,
-    /// Wall time at the leader, milliseconds.
+    /// Wall-clock time at the leader.
     pub now_ms: i64,
     pub invisible_ms: i64,
 }
 
-/// The same, and the message comes again as if it had not been handed out this time: its consumer did not get to it.
+/// A [`ChangeLease`] for a message that its consumer did not process. The delivery does not count as an
+/// attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GiveBack(pub ChangeLease);
 
-/// The time of these messages is over. Those of `copied` have a copy each among the units that the effect belongs to, in their
-/// order. The others come again where they lie (order pops), or are gone from the log.
+/// The effect that ends expired leases.
+///
+/// Each message in `copied` has a copy among the effect's units, in the same order. Those in `uncopied` are
+/// redelivered in place (ordered pops), or are no longer in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revive {
     pub queue: PoppedQueue,
     pub copied: Vec<LeaseHandle>,
     pub uncopied: Vec<LeaseHandle>,
-    /// Wall time at the leader, milliseconds.
+    /// Wall-clock time at the leader.
     pub now_ms: i64,
 }
 
-/// How a group gets at a topic.
+/// The effect that switches a group between pull and pop for one topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetPopMode {
     pub topic: String,
     pub group: String,
-    /// It pops, and each queue is shared with this many other consumers; `None` if it pulls.
+    /// Number of other consumers that share each queue, or `None` to pull.
     pub share: Option<i32>,
 }
 
-/// What came of one of these effects.
+/// The result of applying a pop effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PopOutcome {
-    /// Of a [`Pop`].
+    /// The result of a [`Pop`].
     Popped {
-        /// When, as handles are to say: later than any pop of the same messages before.
+        /// The pop time for the receipt handles. It is later than any earlier pop of the same messages.
         pop_ms: i64,
-        /// Of each queue, how often each of its messages was popped before; `None` if none was handed out, because somebody
-        /// else moved the group meanwhile.
+        /// For each queue, how many times each message was popped before. `None` if the group's offset had
+        /// moved and nothing was leased.
         queues: Vec<Option<Vec<u32>>>,
     },
-    /// Of an [`Ack`], for each message.
+    /// The result of an [`Ack`], per message.
     Acked(Vec<AckResult>),
-    /// Of a [`ChangeLease`]: what takes the place of the old time in the handle, or why there is none.
+    /// The result of a [`ChangeLease`]: the pop time of the new handle, or why it failed.
     Changed(Result<i64, AckResult>),
-    /// Of a [`Revive`]: how many come again.
+    /// The result of a [`Revive`]: the number of messages that will be redelivered.
     Revived(u32),
-    /// Of a [`SetPopMode`]: whether it was not so before.
+    /// The result of a [`SetPopMode`]: whether the mode changed.
     ModeSet(bool),
 }
 
-/// What became of a message that a consumer says it has.
+/// The result of presenting a receipt handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AckResult {
-    /// The consumer had it, and is done with it now.
+    /// The lease was valid, and the message is now acknowledged.
     Acked,
-    /// It was acknowledged before.
+    /// The message had already been acknowledged.
     AlreadyAcked,
-    /// The consumer has it no longer: its time was over, or it has a newer handle.
+    /// The lease has expired, or a newer handle has replaced this one.
     NotHeld,
 }
 

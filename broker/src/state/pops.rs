@@ -1,6 +1,6 @@
-//! Which messages consumers have for a time, and which groups pop at all.
+//! The pop table: message leases, and which groups use pop mode.
 //!
-//! Where a group goes on in a queue is its consumer offset, as when it pulls.
+//! A popping group's position in a queue is its ordinary consumer offset.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,33 +12,33 @@ use super::pop_effect::{AckResult, ChangeLease, LeaseHandle, PoppedQueue, QueueP
 use super::section::{FIXED_BYTES, SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::{Shared, Table, retain};
 
-/// About what a lease takes, in the tables and where its end is waited for.
+/// Estimated memory per lease, including its expiry timer.
 pub(super) const LEASE_BYTES: u64 = 40;
 
-/// All that popping keeps besides consumer offsets.
+/// All pop state other than consumer offsets.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct PopTable {
-    /// topic -> group -> how many others share a queue; who is not there pulls.
+    /// Topic -> group -> number of other consumers that share each queue. Groups that are absent pull.
     pub(super) modes: Shared<BTreeMap<String, BTreeMap<String, i32>>>,
     pub(super) queues: Table<PoppedQueue, Shared<PopQueueState>>,
-    /// No handle of a queue that is forgotten is later.
+    /// The latest pop time among the queues that were removed. New handles must be later.
     pub(super) removed_ms: i64,
 }
 
-/// What a group has of one queue.
+/// One group's pop state for one queue.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PopQueueState {
-    /// By queue offset.
+    /// Active leases, by queue offset.
     leases: BTreeMap<i64, Lease>,
-    /// Behind the last message that was ever handed out.
+    /// One past the highest offset ever leased.
     end: i64,
-    /// The latest time in a handle.
+    /// The latest pop time in any handle.
     last_ms: i64,
-    /// The latest time in the handle of a lease that ran out: whoever has a later one and no lease is done.
+    /// The latest pop time of an expired lease. A later handle without a lease must have been acknowledged.
     expired_ms: i64,
-    /// Copies that came into this queue, a retry topic's, when the lease that they were for had just ended.
+    /// In a retry queue, the copies whose original was acknowledged before the copy was applied.
     voided: BTreeSet<i64>,
-    /// If the queue is popped in order.
+    /// Present if the queue is popped in order.
     order: Option<OrderedState>,
 }
 
@@ -48,12 +48,12 @@ struct Lease {
     invisible_ms: i64,
 }
 
-/// What was handed out in order, from the first message on that is not acknowledged.
+/// Ordered deliveries, starting at the first unacknowledged message.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct OrderedState {
-    /// The group's consumer offset as it was left here.
+    /// The consumer offset that the last ordered pop or acknowledgement left.
     position: i64,
-    /// Behind the last message that was handed out or passed over.
+    /// One past the last message that was delivered or skipped.
     end: i64,
     attempt: Option<String>,
     deliveries: BTreeMap<i64, Delivery>,
@@ -61,18 +61,18 @@ struct OrderedState {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Delivery {
-    /// How often it was handed out.
+    /// Number of times the message was delivered.
     attempts: u32,
     is_acked: bool,
 }
 
-/// Messages of one queue that were handed out at once, and for how long.
+/// Messages of one queue that were leased together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseRange {
     pub queue: PoppedQueue,
-    /// Offset of the first.
+    /// Offset of the first message.
     pub first: i64,
-    /// Offset of the last.
+    /// Offset of the last message, inclusive.
     pub last: i64,
     pub pop_ms: i64,
     pub invisible_ms: i64,
@@ -129,7 +129,7 @@ impl PopTable {
     }
 
     pub(super) fn get_mut(&mut self, queue: &PoppedQueue) -> Option<&mut PopQueueState> {
-        // Looked at first: a change of the map would copy one that a checkpoint shares.
+        // Check first, because a mutable access copies a map that a checkpoint shares.
         self.queues.contains_key(queue).then(|| &mut **self.queues.get_mut(queue).expect("it is there"))
     }
 
@@ -140,8 +140,8 @@ impl PopTable {
         self.queues.get_mut(queue).expect("inserted above")
     }
 
-    /// The earliest time that the handles of a pop may have which begins at `first`, so that no two are the same. Messages that
-    /// were never handed out need no later time than others.
+    /// Returns the earliest pop time that keeps handles unique for a pop starting at `first`. Messages that
+    /// were never leased have no earlier handle to differ from.
     pub(super) fn pop_ms_min(&self, queue: &PoppedQueue, first: i64) -> i64 {
         let popped = self.get(queue).filter(|popped| first < popped.end);
         popped.map_or(self.removed_ms, |popped| popped.last_ms.max(self.removed_ms)).saturating_add(1)
@@ -166,63 +166,63 @@ impl PopTable {
 }
 
 impl PopQueueState {
-    /// How many messages consumers have.
+    /// Returns the number of leased messages.
     pub fn lease_count(&self) -> usize {
         self.leases.len()
     }
 
-    /// The queue offsets of the messages that consumers hold, ascending.
+    /// Iterates over the offsets of leased messages, ascending.
     pub fn leased_offsets(&self) -> impl Iterator<Item = i64> {
         self.leases.keys().copied()
     }
 
-    /// How many messages consumers have that lie before the group's consumer offset: in order none does.
+    /// Counts the leased messages below the group's consumer offset. An ordered queue has none.
     pub fn leases_below_offset(&self) -> i64 {
         if self.order.is_some() { 0 } else { self.leases.len() as i64 }
     }
 
-    /// Whether a message was never handed out, because it is the copy of one that was just done when its copy came.
+    /// Returns whether the message is a void copy, which must never be delivered.
     pub fn is_void(&self, offset: i64) -> bool {
         self.voided.contains(&offset)
     }
 
-    /// Whether a message was handed out in order: it comes again where it lies.
+    /// Returns whether the message was popped in order, and so is redelivered in place.
     pub fn is_ordered(&self, offset: i64) -> bool {
         self.order.as_ref().is_some_and(|order| order.deliveries.contains_key(&offset))
     }
 
-    /// Whether messages may be handed out in order to whoever comes with this attempt. `known` is the group's consumer offset:
-    /// if it was moved, what its consumers have no longer counts.
+    /// Returns whether an ordered pop with this attempt id may proceed. Existing leases do not block it if
+    /// `consumer_offset` has been moved.
     pub fn can_pop_ordered(&self, attempt: Option<&str>, consumer_offset: Option<i64>) -> bool {
         !self.is_blocked(attempt) || self.was_moved(consumer_offset)
     }
 
-    /// Whether a consumer has messages that have to be done before the next ones are handed out in order; whoever comes with
-    /// the attempt that got them may have them again.
+    /// Returns whether unacknowledged messages block the next ordered pop. The attempt that leased them is
+    /// not blocked, and gets them again.
     pub fn is_blocked(&self, attempt: Option<&str>) -> bool {
         let Some(order) = &self.order else { return false };
         let is_same_attempt = attempt.is_some() && order.attempt.as_deref() == attempt;
         !is_same_attempt && order.deliveries.keys().any(|offset| self.leases.contains_key(offset))
     }
 
-    /// Whether the group, whose consumer offset is `known`, was moved since it was last handed out messages in order. What its
-    /// consumers have of them no longer counts.
+    /// Returns whether the consumer offset was moved since the last ordered pop, which invalidates that pop's
+    /// leases.
     pub fn was_moved(&self, consumer_offset: Option<i64>) -> bool {
         self.order.as_ref().is_some_and(|order| consumer_offset != Some(order.position))
     }
 
-    /// The messages that consumers have in order.
+    /// Returns the handles of the ordered leases.
     pub fn ordered_handles(&self) -> Vec<LeaseHandle> {
         let leases = self.leases.iter().filter(|(offset, _)| self.is_ordered(**offset));
         leases.map(|(offset, lease)| LeaseHandle { offset: *offset, pop_ms: lease.pop_ms }).collect()
     }
 
-    /// Whether a consumer has that message by that handle.
+    /// Returns whether `handle` names an active lease.
     pub fn is_leased(&self, handle: LeaseHandle) -> bool {
         self.leases.get(&handle.offset).is_some_and(|lease| lease.pop_ms == handle.pop_ms)
     }
 
-    /// What became of a message that no lease with this handle is there for.
+    /// Classifies a handle that matches no active lease.
     pub fn classify_stale(&self, handle: LeaseHandle) -> AckResult {
         let is_acked = !self.leases.contains_key(&handle.offset)
             && handle.pop_ms > self.expired_ms
@@ -231,14 +231,14 @@ impl PopQueueState {
         if is_acked { AckResult::AlreadyAcked } else { AckResult::NotHeld }
     }
 
-    /// Those messages from `first` to `last` that consumers still have by handles of that time.
+    /// Iterates over the leases in `first..=last` that still have the pop time `pop_ms`.
     pub fn remaining_leases(&self, first: i64, last: i64, pop_ms: i64) -> impl Iterator<Item = LeaseHandle> {
         let leases =
             self.leases.range(first..=last.max(first)).filter(move |(_, lease)| lease.pop_ms == pop_ms);
         leases.map(|(offset, lease)| LeaseHandle { offset: *offset, pop_ms: lease.pop_ms })
     }
 
-    /// All leases, those of neighbours with the same time as one.
+    /// Iterates over all leases, merging neighbors that have the same times.
     pub(super) fn lease_ranges<'a>(
         &'a self,
         queue: &'a PoppedQueue,
@@ -255,7 +255,7 @@ impl PopQueueState {
         })
     }
 
-    /// Hands out messages of which each may come in any order.
+    /// Leases messages for an unordered pop.
     pub(super) fn grant(&mut self, part: &QueuePop, pop_ms: i64, invisible_ms: i64) -> Vec<u32> {
         self.order = None;
         self.lease(&part.offsets, pop_ms, invisible_ms);
@@ -271,8 +271,8 @@ impl PopQueueState {
         }
     }
 
-    /// What was handed out in order from `next` on comes again: who had it has it no longer, and what was done of it is not. How
-    /// often it was handed out still counts.
+    /// Revokes the ordered leases and acknowledgements from `next` onward, so that those messages are
+    /// redelivered. Their attempt counts are kept.
     pub(super) fn revoke_from(&mut self, next: i64) {
         let Some(order) = &mut self.order else { return };
         for (offset, delivery) in order.deliveries.range_mut(next..) {
@@ -284,8 +284,8 @@ impl PopQueueState {
         order.end = order.end.min(next);
     }
 
-    /// Hands out messages in order. Returns how often each was before, and where the group is now: at the first one that is
-    /// not done.
+    /// Leases messages for an ordered pop. Returns each message's previous attempt count, and the group's new
+    /// position: the first unacknowledged message.
     pub(super) fn grant_ordered(
         &mut self,
         part: &QueuePop,
@@ -295,14 +295,14 @@ impl PopQueueState {
     ) -> (Vec<u32>, i64) {
         let order = self.order.get_or_insert_default();
         if part.expected_offset != Some(order.position) {
-            // The group is new here, or was moved: what it had, and had done, no longer counts.
+            // The group is new here or has been moved, so its earlier leases and acknowledgements are void.
             self.leases.retain(|offset, _| !order.deliveries.contains_key(offset));
             *order = OrderedState::default();
         }
         let is_same_attempt = attempt.is_some() && order.attempt.as_deref() == attempt;
         order.attempt = attempt.map(str::to_owned);
         order.end = order.end.max(part.next);
-        // What was passed over this time is not wanted any more, and must not hold up the others.
+        // Messages that this pop skipped are no longer wanted, and must not block the others.
         order.deliveries.retain(|offset, delivery| {
             let is_skipped = !delivery.is_acked
                 && (part.from..part.next).contains(offset)
@@ -326,7 +326,8 @@ impl PopQueueState {
         (counts, position)
     }
 
-    /// Ends a lease, whose message is done. `moved` is told where a group that pops in order was, and where it is now.
+    /// Acknowledges a message and ends its lease. For an ordered queue, `moved` receives the group's old and
+    /// new positions.
     pub(super) fn ack(&mut self, handle: LeaseHandle, moved: &mut Option<(i64, i64)>) -> AckResult {
         if !self.is_leased(handle) {
             return self.classify_stale(handle);
@@ -345,10 +346,10 @@ impl PopQueueState {
         AckResult::Acked
     }
 
-    /// The message stays with its consumer, who has a new handle from now on. Returns the time in it.
+    /// Renews a lease and returns the pop time of the new handle.
     ///
     /// # Errors
-    /// What became of the message, if the consumer does not have it.
+    /// Returns the message's status if the handle is stale.
     pub(super) fn change_lease(&mut self, change_lease: &ChangeLease) -> Result<i64, AckResult> {
         if !self.is_leased(change_lease.handle) {
             return Err(self.classify_stale(change_lease.handle));
@@ -360,14 +361,14 @@ impl PopQueueState {
         Ok(pop_ms)
     }
 
-    /// In order, a message that was handed out counts once less.
+    /// Takes back one attempt of an ordered message.
     pub(super) fn refund_attempt(&mut self, offset: i64) {
         if let Some(delivery) = self.order.as_mut().and_then(|order| order.deliveries.get_mut(&offset)) {
             delivery.attempts = delivery.attempts.saturating_sub(1);
         }
     }
 
-    /// The time of a message is over. Says whether a consumer had it until now.
+    /// Expires a lease and returns whether it was still active.
     pub(super) fn expire(&mut self, handle: LeaseHandle) -> bool {
         let was_leased = self.is_leased(handle);
         if was_leased {
@@ -377,14 +378,14 @@ impl PopQueueState {
         was_leased
     }
 
-    /// The message at `offset` is never handed out.
+    /// Marks the copy at `offset` as void.
     pub(super) fn mark_void(&mut self, offset: i64) {
         self.voided.insert(offset);
     }
 }
 
 impl OrderedState {
-    /// Goes on behind what is done. Returns where that is.
+    /// Advances past the acknowledged prefix and returns the new position.
     fn advance(&mut self) -> i64 {
         while let Some(first) = self.deliveries.first_entry().filter(|entry| entry.get().is_acked) {
             first.remove();

@@ -1,4 +1,4 @@
-//! Properties set while the group runs: they count for every node, over what its file says.
+//! Properties set at runtime. They apply to every node and override its configuration file.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use store::codec::Record;
 use super::section::{SECTION_BYTES_MAX, Section, string_map_bytes};
 use super::shared::Shared;
 
-/// The property that every topic's permission is bounded by.
+/// The property that masks every topic's permission.
 const PERMISSION: &str = "brokerPermission";
 
 /// Name -> value.
@@ -29,11 +29,11 @@ impl Section for Properties {
     }
 }
 
-/// What came of setting some.
+/// The result of [`Properties::set`].
 pub(super) struct SetResult {
-    /// Whether any has another value now.
+    /// Whether any value changed.
     pub(super) changed: bool,
-    /// Whether the broker's permission has.
+    /// Whether `brokerPermission` changed.
     pub(super) permission_changed: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Where queues began anew when their topic was deleted.
+//! Queue start offsets: where the queues of a deleted topic continue if it is recreated.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use store::codec::Record;
 use super::section::{ENTRY_BYTES, SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::Table;
 
-/// topic -> queue id -> where the queue began anew; a topic never deleted begins at 0.
+/// Topic -> queue id -> first valid queue offset. The queues of a topic that was never deleted start at 0.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct QueueStarts {
     pub(super) topics: Table<String, BTreeMap<i32, i64>>,

@@ -1,7 +1,9 @@
-//! Relocations: where the copies of half messages and popped messages are, once their own segments may be dropped.
+//! Relocations: where the copies of half messages and popped messages are, once their own segments may be
+//! dropped.
 //!
-//! Clients name these messages by their original queue offset, so a copy cannot simply take their place. Instead, the stored
-//! message becomes the body of a record in [`COPY_QUEUE`] of the timer topic, and this table maps one offset to the other.
+//! Clients name these messages by their original queue offset, so a copy cannot simply take their place.
+//! Instead, the stored message becomes the body of a record in [`COPY_QUEUE`] of the timer topic, and this
+//! table maps one offset to the other.
 
 use serde::{Deserialize, Serialize};
 use store::codec::Record;
@@ -14,7 +16,7 @@ pub const RELOCATION_SINCE: u16 = 9;
 /// The queue of the timer topic that holds the copies. Clients can neither read it nor send to it.
 pub const COPY_QUEUE: u32 = 1;
 
-/// Effect: the units that it belongs to are copies of these messages, in this order.
+/// The effect that records copies of these messages. Its units are the copies, in the same order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Relocate {
     pub topic: String,

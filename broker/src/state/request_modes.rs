@@ -1,4 +1,4 @@
-//! How groups get at topics, where somebody said so.
+//! Request modes that an operator has set explicitly.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::RequestMode;
 use super::section::{SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::Shared;
 
-/// topic -> group -> how it gets at the topic.
+/// Topic -> group -> request mode.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[expect(clippy::zero_sized_map_values, reason = "there is one mode; pop brings the second")]
 pub(super) struct RequestModes {
@@ -38,7 +38,7 @@ impl Section for RequestModes {
 }
 
 impl RequestModes {
-    /// Says whether it was not so before.
+    /// Sets a mode and returns whether it changed.
     pub(super) fn set(&mut self, topic: &str, group: &str, mode: RequestMode) -> bool {
         let modes = self.topics.entry(topic.to_owned()).or_default();
         modes.insert(group.to_owned(), mode) != Some(mode)

@@ -1,4 +1,4 @@
-//! What every replicated table has in common.
+//! The interface that every replicated table implements, and helpers for size estimates.
 
 use std::io;
 
@@ -6,12 +6,12 @@ use platform::mutants::is_active;
 use store::SectionWriter;
 use store::codec::Record;
 
-/// What takes sections: the file of a checkpoint, or a fingerprint.
+/// A destination for tables: a checkpoint file or a fingerprint.
 pub trait SectionSink {
-    /// Takes one table.
+    /// Writes one table.
     ///
     /// # Errors
-    /// If it cannot.
+    /// Fails on an I/O or encoding error.
     fn put<R: Record>(&mut self, table: &R) -> io::Result<()>;
 }
 
@@ -26,29 +26,29 @@ impl SectionSink for SectionWriter {
     }
 }
 
-/// One replicated table, a section of every checkpoint.
+/// A replicated table, stored as one section of a checkpoint.
 pub(super) trait Section: Record + Clone + Default {
-    /// About how many bytes it takes.
+    /// Returns its estimated size in bytes.
     fn bytes(&self) -> u64;
 
-    /// Forgets what it has of a topic that is deleted.
+    /// Removes the rows of a deleted topic.
     fn drop_topic(&mut self, _topic: &str) {}
 }
 
-/// The most that a table may take in a checkpoint; see [`super::BYTES_MAX`] for what it may really have.
+/// The largest section that a checkpoint accepts. The working limit, [`super::BYTES_MAX`], is much lower.
 pub(super) const SECTION_BYTES_MAX: usize = 1 << 30;
 
-/// What a map's entry takes beside its parts.
+/// Estimated overhead of a map entry.
 pub(super) const ENTRY_BYTES: u64 = 16;
-/// Of a topic, a group and a lock, what is neither a name nor a text.
+/// Estimated size of a topic, group or lock, excluding its strings.
 pub(super) const FIXED_BYTES: u64 = 64;
 
-/// About how many bytes a text takes.
+/// Estimates the size of a string.
 pub(super) fn string_bytes(string_bytes: &str) -> u64 {
     ENTRY_BYTES + string_bytes.len() as u64
 }
 
-/// About how many bytes pairs of texts take.
+/// Estimates the size of a map of strings.
 pub(super) fn string_map_bytes<'a>(pairs: impl IntoIterator<Item = (&'a String, &'a String)>) -> u64 {
     pairs.into_iter().map(|(name, value)| string_bytes(name) + string_bytes(value)).sum()
 }

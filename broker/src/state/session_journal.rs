@@ -1,7 +1,8 @@
 //! The session journal: what recently applied entries stored on behalf of proxy sessions.
 //!
-//! Every node keeps it in memory, so that whichever leads next can report the outcome of a session's open requests without reading the
-//! log. A session numbers its requests the way a node numbers those of its own clients, with the session id in place of the run.
+//! Every node keeps it in memory, so that the next leader can report the outcome of a session's open requests
+//! without reading the log. A session numbers its requests the same way a node does, with the session id in
+//! place of the run id.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,12 +13,13 @@ use raft::{Receipt, Reply};
 use super::applied_changes::ChangeId;
 use super::applied_sends::SendRange;
 
-/// Set in session ids and clear in the runs of nodes.
+/// Set in session ids and clear in run ids.
 pub const SESSION_BIT: u64 = 1 << 63;
-/// The oldest records are dropped beyond this size, which holds about 400,000 messages or 50,000 single sends.
+/// The oldest records are dropped beyond this size, which holds about 400,000 messages or 50,000 single
+/// sends.
 const BYTES_MAX: usize = 8 << 20;
 
-/// See the module.
+/// A bounded record of the sends and changes that proxy sessions have stored.
 #[derive(Default)]
 pub struct SessionJournal(Mutex<State>);
 
@@ -26,7 +28,7 @@ struct State {
     /// In log order.
     records: VecDeque<Record>,
     bytes: usize,
-    /// Nothing is missing above this log index.
+    /// The journal is complete above this log index.
     complete_above: u64,
 }
 
@@ -113,7 +115,7 @@ impl SessionJournal {
         *self.lock() = State { complete_above: log_index, ..State::default() };
     }
 
-    /// What `session` stored in the applied entries above the log index `above`.
+    /// Returns what `session` stored in the applied entries after log index `above`.
     pub fn writes(&self, session: u64, above: u64) -> SessionWrites {
         let state = self.lock();
         let mut writes =

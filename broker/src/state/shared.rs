@@ -1,15 +1,15 @@
-//! Tables that can be copied in no time: the copy and the original share what neither has changed.
+//! Copy-on-write containers, which let a checkpoint snapshot the tables in constant time.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A large table. A change after a copy was taken copies only what it touches, however many rows there are: entries are applied on
-/// the raft thread, which has no time for more. It is written as a `BTreeMap` is.
+/// A persistent map for large tables. A write after a snapshot copies only the nodes that it touches, which
+/// keeps the Raft thread responsive at any table size. It serializes like a `BTreeMap`.
 pub(super) type Table<K, V> = imbl::OrdMap<K, V>;
 
-/// Drops the rows that `keep` is false of.
+/// Removes the rows for which `keep` returns false.
 pub(super) fn retain<K: Ord + Clone, V: Clone>(table: &mut Table<K, V>, keep: impl Fn(&K, &V) -> bool) {
     let removed: Vec<K> =
         table.iter().filter(|(key, row)| !keep(key, row)).map(|(key, _)| key.clone()).collect();
@@ -18,8 +18,8 @@ pub(super) fn retain<K: Ord + Clone, V: Clone>(table: &mut Table<K, V>, keep: im
     }
 }
 
-/// A small table, or one row of a large one. What a checkpoint holds on to while it is written, and `apply` goes on changing. The first change after a copy was
-/// taken copies all of it; none does while no copy is there.
+/// A copy-on-write value, for a small table or one row of a large one. While a checkpoint holds a snapshot,
+/// the first write clones the whole value; otherwise writes are in place.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shared<T>(Arc<T>);
 

@@ -1,12 +1,12 @@
-//! Room in the replicated tables (S16): what would make them grow past their bound is refused before it is proposed.
+//! The size limit of the replicated tables. A change that would exceed it is rejected before it is proposed.
 
 use std::time::Duration;
 
-/// The tables are measured again after this time.
+/// How long a measurement of the tables is reused.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What is known of the tables' size. What was promised since they were measured last is counted twice for a while,
-/// because some of it may not be in them yet.
+/// The last measured size of the tables, plus recent reservations. A reservation outlives one more
+/// measurement, because its change may not be applied yet; until then it can be counted twice.
 #[derive(Debug, Default)]
 pub struct TableBudget {
     measured_at: Option<Duration>,
@@ -15,11 +15,11 @@ pub struct TableBudget {
 }
 
 impl TableBudget {
-    /// Promises `requested` bytes, if they fit into `limit`; else says how many there are. `measure` tells how many the
-    /// tables have now.
+    /// Reserves `requested` bytes if the total stays within `limit`. `measure` returns the current size of
+    /// the tables.
     ///
     /// # Errors
-    /// With the bytes that there are.
+    /// Returns the bytes in use if the reservation does not fit.
     pub fn reserve(
         &mut self,
         requested: u64,
@@ -56,9 +56,9 @@ mod tests {
         assert_eq!(budget.reserve(60, 100, at(1), || 10), Ok(()));
         assert_eq!(budget.reserve(60, 100, at(1), || unreachable!()), Err(70));
         assert_eq!(budget.reserve(30, 100, at(1), || unreachable!()), Ok(()));
-        // None of it is in the tables yet.
+        // None of the reservations has reached the tables yet.
         assert_eq!(budget.reserve(1, 100, at(2), || 10), Err(100));
-        // The oldest is there now, or was never committed.
+        // By now the oldest has either been applied or failed to commit.
         assert_eq!(budget.reserve(1, 100, at(3), || 40), Ok(()));
         assert_eq!(budget.reserve(59, 100, at(4), || 40), Ok(()));
     }

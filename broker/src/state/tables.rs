@@ -1,9 +1,8 @@
-//! The replicated tables together.
+//! The replicated tables.
 //!
-//! Every node holds the same tables after the same log entry, because [`Tables::apply`] is a pure function of
-//! the tables and a [`Change`]: it reads no clock, no configuration and no randomness. Consumer offsets that a
-//! client sent but that are not committed yet live in `consumer/offset_buffer.rs`, clients and held pulls elsewhere;
-//! none of those is replicated.
+//! Every node has the same tables after the same log entry, because [`Tables::apply`] is a pure function of
+//! the tables and a [`Change`]: it reads no clock, configuration or randomness. Uncommitted consumer offsets,
+//! connected clients and held pulls are not replicated, and live elsewhere.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -39,23 +38,23 @@ use super::{
     SetUser, TopicConfig, TopicFilter, User, Version,
 };
 
-/// Declares the tables: each is a field, and a section of every checkpoint.
+/// Declares the tables. Each becomes a field of `Tables` and a section of every checkpoint.
 macro_rules! tables {
     ($($(#[$attribute:meta])* $field:ident: $table:ty,)+) => {
         /// All replicated tables of one broker group.
         ///
-        /// A clone shares them until one side changes: that is what a checkpoint is written from.
+        /// Cloning is cheap because the tables are copy-on-write. Checkpoints are written from a clone.
         #[derive(Clone, Debug, Default, PartialEq)]
         pub struct Tables {
             $($(#[$attribute])* pub(super) $field: $table,)+
         }
 
         impl Tables {
-            /// Puts every table. Newer ones are left out while they are empty: a member that does not know them may have to
-            /// read the others.
+            /// Writes every table to `sink`. Newer tables are omitted while empty, so that older members can
+            /// still read the checkpoint.
             ///
             /// # Errors
-            /// If the sink fails.
+            /// Fails if the sink does.
             pub fn put_into(&self, sink: &mut impl SectionSink) -> io::Result<()> {
                 $(if <$table as Record>::SINCE < MESSAGING_SINCE || self.$field != <$table>::default() {
                     sink.put(&self.$field)?;
@@ -63,15 +62,15 @@ macro_rules! tables {
                 Ok(())
             }
 
-            /// Reads what [`Tables::put_into`] put. A table that is not there is empty: the checkpoint is older than it.
+            /// Reads the tables from a checkpoint. A table that the checkpoint lacks starts empty.
             ///
             /// # Errors
-            /// If the disk fails, or this build does not read a table's version.
+            /// Fails on an I/O error, or on a table version that this build cannot read.
             pub fn read(sections: &Sections) -> io::Result<Self> {
                 Ok(Self { $($field: sections.read()?.unwrap_or_default(),)+ })
             }
 
-            /// About how many bytes they take.
+            /// Returns the estimated total size in bytes.
             pub fn bytes(&self) -> u64 {
                 [$(self.$field.bytes(),)+].iter().sum()
             }
@@ -106,13 +105,13 @@ tables! {
     log_start: LogStart,
 }
 
-/// The tables take in nothing more beyond this size: they are held in memory, and what makes them grow is refused at the
-/// door. A topic takes about a hundred bytes, a group two hundred, a consumer offset twelve and its names once for all queues
-/// of a topic.
+/// The limit on the tables' total size. They live in memory, so requests that would grow them further are
+/// rejected. A topic takes about 100 bytes, a group 200, and a consumer offset 12, plus the names once per
+/// topic.
 pub const BYTES_MAX: u64 = 128 << 20;
 
 impl Tables {
-    /// Takes in one committed change and says what came of it.
+    /// Applies one committed change.
     pub fn apply(&mut self, change: &Change) -> Outcome {
         let done = |changed| Outcome::Done { changed };
         match change {
@@ -158,7 +157,8 @@ impl Tables {
             }
             Change::SetProperties { properties, now_ms } => {
                 let set = self.properties.set(properties);
-                // The broker's permission counts for every topic: name servers take topics up whose version is new.
+                // The broker permission affects every topic, and name servers reload topics only when the
+                // version changes.
                 if set.permission_changed {
                     self.topics.version.bump(*now_ms);
                 }
@@ -168,8 +168,8 @@ impl Tables {
         }
     }
 
-    /// The topics that a change deletes along with what it names: those in which popped messages come again, of a topic for
-    /// all groups, and of a group for all topics.
+    /// Returns the pop retry topics that `change` also deletes: all those of a deleted topic, or of a deleted
+    /// group.
     pub fn retry_topics_deleted_by(&self, change: &Change) -> Vec<String> {
         let (group, topic) = match change {
             Change::DeleteTopic { topic, .. } => (None, Some(&**topic)),
@@ -181,7 +181,7 @@ impl Tables {
                 group == Some(retry_group) || topic == Some(retry_topic)
             })
         };
-        // They stand together in the table.
+        // Retry topics share a prefix, so they are adjacent in the table.
         let retries = self.topics.by_name.range(names::RETRY_PREFIX.to_owned()..).map(|(name, _)| name);
         let retries = retries.take_while(|name| name.starts_with(names::RETRY_PREFIX));
         retries.filter(is_dropped).cloned().collect()
@@ -194,7 +194,7 @@ impl Tables {
         }
     }
 
-    /// Says whether there was such a group.
+    /// Deletes a group and returns whether it existed.
     fn delete_group(&mut self, group: &str, clean_offsets: bool, now_ms: u64) -> bool {
         let changed = self.groups.remove(group, now_ms);
         if clean_offsets {
@@ -210,8 +210,8 @@ impl Tables {
         changed
     }
 
-    /// An offset under a pending reset is not taken from a consumer: the operator's word stands until the
-    /// consumer has followed it.
+    /// Stores consumer offsets, except on queues with a pending reset. The reset stands until the consumer
+    /// has picked it up.
     fn store_offsets(&mut self, rows: &[OffsetRow], now_ms: u64) -> bool {
         let has_no_reset =
             |row: &&OffsetRow| self.pending_reset(&row.group, &row.topic, row.queue_id).is_none();
@@ -219,7 +219,7 @@ impl Tables {
         self.offsets.set(&accepted, now_ms)
     }
 
-    /// About how many bytes `change` would add to them.
+    /// Estimates how many bytes `change` would add.
     pub fn growth(&self, change: &Change) -> u64 {
         match change {
             Change::PutTopics { topics, only_new, .. } => self.topics.growth(topics, *only_new),
@@ -247,7 +247,7 @@ impl Tables {
         }
     }
 
-    /// About how many bytes a stored offset would add.
+    /// Estimates how many bytes storing `row` would add.
     pub fn offset_growth(&self, row: &OffsetRow) -> u64 {
         self.offsets.growth(row)
     }
@@ -262,7 +262,7 @@ impl Tables {
         self.topics.by_name.values()
     }
 
-    /// Changes of the topic table.
+    /// The version of the topic table.
     pub fn topic_version(&self) -> Version {
         self.topics.version
     }
@@ -277,33 +277,33 @@ impl Tables {
         self.groups.by_name.values()
     }
 
-    /// Changes of the group table.
+    /// The version of the group table.
     pub fn group_version(&self) -> Version {
         self.groups.version
     }
 
-    /// Changes of the offset table.
+    /// The version of the offset table.
     pub fn offset_version(&self) -> Version {
         self.offsets.version
     }
 
-    /// The next queue offset that `group` wants of a queue; `None` if it never stored one.
+    /// The next queue offset that `group` will consume, or `None` if it has never committed one.
     pub fn consumer_offset(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         self.offsets.offsets.get(group)?.get(topic)?.get(&queue_id).copied()
     }
 
-    /// The first offset that a queue ever had since its topic was made, the last time.
+    /// The first offset of a queue since its topic was last created.
     pub fn queue_start(&self, topic: &str, queue_id: i32) -> i64 {
         self.queue_starts.get(topic, queue_id)
     }
 
-    /// Every queue that began anew, with its topic and where that was.
+    /// Iterates over the queues of deleted topics, as (topic, queue id, start offset).
     pub fn queue_starts(&self) -> impl Iterator<Item = (&str, i32, i64)> {
         let topics = self.queue_starts.topics.iter();
         topics.flat_map(|(topic, queues)| queues.iter().map(|(id, start)| (topic.as_str(), *id, *start)))
     }
 
-    /// A topic was deleted, and its queues ended here: if it comes back, they go on there.
+    /// Records where a deleted topic's queues ended. If it is recreated, they continue there.
     pub fn record_queue_starts(&mut self, topic: &str, ends: impl IntoIterator<Item = (i32, i64)>) {
         self.queue_starts.record(topic, ends);
     }
@@ -332,7 +332,7 @@ impl Tables {
             .map(|(group, _)| group.as_str())
     }
 
-    /// Every stored offset as `topic@group` -> queue id -> offset, as `consumerOffset.json` has it.
+    /// Every stored offset as `topic@group` -> queue id -> offset, the layout of `consumerOffset.json`.
     pub fn offset_table(&self) -> BTreeMap<String, BTreeMap<i32, i64>> {
         let mut table = BTreeMap::new();
         for (group, topics) in &self.offsets.offsets {
@@ -343,7 +343,7 @@ impl Tables {
         table
     }
 
-    /// The offset an operator set that the group's consumers have not taken up yet.
+    /// The offset of a reset that the group's consumers have not picked up yet.
     pub fn pending_reset(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         self.resets.get(group, topic, queue_id)
     }
@@ -358,12 +358,12 @@ impl Tables {
         queues.into_iter().flatten().map(|(queue_id, offset)| (*queue_id, *offset))
     }
 
-    /// The client that holds the lock of a queue of `group`, until its lease runs out.
+    /// The client that holds an unexpired lock on `queue` for `group`.
     pub fn lock_holder(&self, group: &str, queue: &LockedQueue, now_ms: u64) -> Option<&str> {
         self.locks.locks.holder(group, queue, now_ms)
     }
 
-    /// Whether some client of `group` holds the lock of a queue, so that the group consumes in order.
+    /// Whether any client of `group` holds a queue lock, which means that it consumes in order.
     pub fn consumes_in_order(&self, group: &str, now_ms: u64) -> bool {
         self.locks.locks.is_any_held(group, now_ms)
     }
@@ -373,45 +373,45 @@ impl Tables {
         self.forbidden.groups.get(group).is_none_or(|topics| !topics.contains(topic))
     }
 
-    /// The topics that groups must not read, by group.
+    /// The topics that each group is forbidden to read.
     pub fn forbidden(&self) -> &BTreeMap<String, BTreeSet<String>> {
         &self.forbidden.groups
     }
 
-    /// How groups get at topics where somebody said so: topic -> group -> mode.
+    /// The request modes that were set explicitly: topic -> group -> mode.
     #[expect(clippy::zero_sized_map_values, reason = "popping is a mode to come")]
     pub fn request_modes(&self) -> &BTreeMap<String, BTreeMap<String, RequestMode>> {
         &self.request_modes.topics
     }
 
-    /// The expression by which `group` filters `topic`, if it does so beside tags.
+    /// The SQL92 filter of `group` on `topic`, if any.
     pub fn filter(&self, group: &str, topic: &str) -> Option<&TopicFilter> {
         self.filters.groups.get(group)?.get(topic)
     }
 
-    /// Whether `group` filters any topic so.
+    /// Whether `group` has any SQL92 filter.
     pub fn has_filters(&self, group: &str) -> bool {
         self.filters.groups.contains_key(group)
     }
 
-    /// Whether `effect` is news.
+    /// Whether applying `effect` would change anything.
     pub fn would_change_filters(&self, effect: &SetFilters) -> bool {
         self.groups.by_name.contains_key(&effect.group) && self.filters.would_change(effect)
     }
 
-    /// Takes in what a group filters by, unless it was deleted meanwhile.
+    /// Replaces a group's filters, unless the group has been deleted.
     pub fn set_filters(&mut self, effect: &SetFilters) {
         if self.would_change_filters(effect) {
             self.filters.set(effect);
         }
     }
 
-    /// About how many bytes `effect` would add.
+    /// Estimates how many bytes `effect` would add.
     pub fn filter_growth(&self, effect: &SetFilters) -> u64 {
         self.filters.growth(effect)
     }
 
-    /// The user of this name.
+    /// The user with this name.
     pub fn user(&self, name: &str) -> Option<&Arc<User>> {
         self.users.by_name.get(name)
     }
@@ -421,17 +421,17 @@ impl Tables {
         self.users.by_name.values()
     }
 
-    /// Says whether anything is different.
+    /// Creates, updates or deletes a user, and returns whether anything changed.
     pub fn set_user(&mut self, effect: &SetUser) -> bool {
         self.users.set(effect)
     }
 
-    /// About how many bytes `effect` would add.
+    /// Estimates how many bytes `effect` would add.
     pub fn user_growth(&self, effect: &SetUser) -> u64 {
         self.users.growth(effect)
     }
 
-    /// Properties set while the group runs.
+    /// The properties that were set at runtime.
     pub fn properties(&self) -> &BTreeMap<String, String> {
         &self.properties.properties
     }
@@ -441,11 +441,11 @@ impl Tables {
         self.delay_progress.next(level)
     }
 
-    /// Whether these may be delivered in this order now. Only the leader delivers, one batch of a level after the other,
-    /// within its term and from applied state: a delivery that does not fit is a broken log.
+    /// Checks that these deliveries can be applied in order. Only the leader delivers, one batch per level at
+    /// a time, within its term and from applied state, so a failure means that the log is corrupt.
     ///
     /// # Errors
-    /// With the first one that is delivered already.
+    /// Returns the first one that repeats an earlier delivery.
     pub fn check_deliveries<'a>(
         &self,
         delivered: impl IntoIterator<Item = &'a LevelDelivered>,
@@ -453,14 +453,14 @@ impl Tables {
         self.delay_progress.check(delivered)
     }
 
-    /// The entry that delivers these has been committed.
+    /// Applies a committed delivery.
     pub fn apply_delivery(&mut self, delivered: &LevelDelivered) {
         if delivered.count > 0 {
             self.advance_delay_level(delivered.level, delivered.end() - 1);
         }
     }
 
-    /// The level goes on behind the record at `offset`. Says whether that was not behind it yet.
+    /// Advances `level` past `offset`, and returns whether that offset was still undelivered.
     pub fn advance_delay_level(&mut self, level: i32, offset: i64) -> bool {
         let is_next = self.delay_progress.advance_past(level, offset);
         let next = self.delay_progress(level);
@@ -468,36 +468,36 @@ impl Tables {
         is_next
     }
 
-    /// A topic was deleted, and the queues of the delay levels end here: what waits in them is not for a topic made anew.
+    /// Cancels a deleted topic's delayed messages. `ends` holds the end offset of each level's queue.
     pub fn cancel_delayed(&mut self, topic: &str, ends: impl IntoIterator<Item = (i32, i64)>) {
         let level_ends = ends.into_iter().filter(|(level, end)| self.delay_progress(*level) < *end).collect();
         self.delay_tombstones.insert(topic, level_ends);
     }
 
-    /// Whether the record at `offset` of a delay level is for a topic that was deleted since it was stored.
+    /// Whether `topic` was deleted after the message at `offset` of `level` was stored.
     pub fn is_delayed_cancelled(&self, topic: &str, level: i32, offset: i64) -> bool {
         self.delay_tombstones.is_cancelled(topic, level, offset)
     }
 
-    /// The unique keys of messages that were stored lately.
+    /// The deduplication table.
     pub fn dedup_keys(&self) -> &DedupKeys {
         &self.dedup_keys
     }
 
-    /// Messages with these keys are stored.
+    /// Records the unique keys of stored messages.
     pub fn insert_dedup_keys(&mut self, keys: &[DedupKey]) {
         self.dedup_keys.insert(keys);
     }
 
-    /// Which messages with a time of delivery are done with.
+    /// The completion state of timer messages.
     pub fn timers(&self) -> &Timers {
         &self.timers
     }
 
-    /// Whether these records may be taken now, of which `end` is the next one to be stored.
+    /// Checks that these timer records are pending. `end` is the next offset of the timer queue.
     ///
     /// # Errors
-    /// With the first one that does not wait.
+    /// Returns the first one that is not pending.
     pub fn check_timers_completed<'a>(
         &self,
         completed: impl IntoIterator<Item = &'a TimersCompleted>,
@@ -506,17 +506,17 @@ impl Tables {
         self.timers.check(completed, end)
     }
 
-    /// These records are done with.
+    /// Marks timer records as completed.
     pub fn complete_timers(&mut self, completed: &TimersCompleted) {
         self.timers.complete(completed);
     }
 
-    /// A topic was deleted, and `end` is the next timer record to be stored: those before are not for a topic made anew.
+    /// Cancels a deleted topic's timer records below offset `end`.
     pub fn cancel_timers(&mut self, topic: &str, end: u64) {
         self.timers.cancel_topic(topic, end);
     }
 
-    /// Where half messages and popped messages have been copied to.
+    /// The locations of relocated half messages and popped messages.
     pub fn relocations(&self) -> &Relocations {
         &self.relocations
     }
@@ -526,36 +526,36 @@ impl Tables {
         self.relocations.apply(effect, copies);
     }
 
-    /// Half messages, open and ended.
+    /// The half message table.
     pub fn half_messages(&self) -> &HalfMessages {
         &self.half_messages
     }
 
-    /// A half message was stored as number `half` of its queue, where and when `stored` says.
+    /// Opens the half message at queue offset `half`. `stored` holds its commitlog offset and store time.
     pub fn open_half(&mut self, half: i64, source: HalfSource, stored: (u64, i64), immunity_s: u32) {
         self.half_messages.insert(half, source, stored, immunity_s);
     }
 
-    /// Whether these half messages may end now. Only the leader ends them, each once, within its term and from applied state: one
-    /// that is not open is a broken log.
+    /// Checks that these half messages are open. Only the leader ends them, once each, within its term and
+    /// from applied state, so a failure means that the log is corrupt.
     ///
     /// # Errors
-    /// With the first one that is not.
+    /// Returns the first one that is not open.
     pub fn check_ended<'a>(&self, ended: impl IntoIterator<Item = &'a HalfEnded>) -> Result<(), HalfNotOpen> {
         self.half_messages.check(ended)
     }
 
-    /// A half message has ended.
+    /// Closes a half message.
     pub fn end_half(&mut self, ended: &HalfEnded) {
         self.half_messages.end(ended);
     }
 
-    /// Producers were asked about half messages.
+    /// Records a check-back of half messages.
     pub fn record_half_checks(&mut self, checked: &HalvesChecked) {
         self.half_messages.record_checks(checked);
     }
 
-    /// How many topics, groups and stored offsets there are; for status and metrics.
+    /// Counts the topics, groups and stored offsets, for status and metrics.
     pub fn sizes(&self) -> HashMap<&'static str, usize> {
         let offsets =
             self.offsets.offsets.values().flat_map(|topics| topics.values()).map(BTreeMap::len).sum();

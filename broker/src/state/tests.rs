@@ -164,7 +164,7 @@ fn checkpoint_round_trips_and_excludes_later_changes() {
     assert_eq!(read.unread(), [("seal-state".into(), 0x010b)], "every table is read");
 }
 
-/// One of each.
+/// One change of each variant.
 fn changes() -> Vec<Change> {
     let mut topic = TopicConfig::new("T", 8, 6);
     topic.attributes.insert("message.type".into(), "DELAY".into());
@@ -186,12 +186,12 @@ fn changes() -> Vec<Change> {
     ]
 }
 
-/// One of each of the first version.
+/// One change of each variant that version 1 has.
 fn changes_v1() -> Vec<Change> {
     changes().into_iter().filter(|change| !matches!(change, Change::SkipDelayed { .. })).collect()
 }
 
-/// With something in each.
+/// Tables with at least one row in each.
 pub(crate) fn filled() -> Tables {
     let mut tables = Tables::default();
     for change in &changes() {
@@ -224,7 +224,6 @@ fn encoding_is_stable() {
     golden(&[Outcome::Done { changed: true }, Outcome::Locked(vec![queue("T", 0)]), Outcome::Unknown], &[]);
 }
 
-/// S1: whether a delivery follows is asked before anything of its entry is taken in.
 #[test]
 fn duplicate_delivery_fails_validation() {
     let mut tables = Tables::default();
@@ -247,7 +246,7 @@ fn duplicate_delivery_fails_validation() {
     }
 }
 
-/// A panic here would be one of every node, at every start.
+/// A panic here would crash every node at every start.
 #[test]
 fn extreme_offsets_do_not_overflow() {
     for (from, count) in [(i64::MAX, 0), (i64::MAX, 1), (i64::MAX - 1, u32::MAX)] {
@@ -273,7 +272,7 @@ fn skipping_a_delayed_message_is_idempotent() {
     assert_eq!(tables.delay_progress(3), 1);
 }
 
-/// S8: no lock outlives its lease because a clock was set back.
+/// No lock outlives its lease because a clock was set back.
 #[test]
 fn a_lock_from_a_clock_that_was_ahead_lasts_one_lease_from_the_next_request() {
     let mut tables = Tables::default();
@@ -284,7 +283,6 @@ fn a_lock_from_a_clock_that_was_ahead_lasts_one_lease_from_the_next_request() {
     assert_eq!(tables.apply(&lock("b", &queues, 1_060_000)), Outcome::Locked(queues.to_vec()));
 }
 
-/// S16: what a change is said to add is about what it adds.
 #[test]
 fn estimated_growth_matches_actual_growth() {
     let mut tables = Tables::default();

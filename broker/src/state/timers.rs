@@ -1,9 +1,12 @@
-//! Messages with a time of delivery: which of their records are done with.
+//! The timer table: which timer messages have been completed.
 //!
-//! A record is known by its offset in the timer topic's one queue. It waits until an effect [`TimersCompleted`] names it, which only the
-//! leader proposes: with the message that it delivers, with a copy of it further on in the log, or with nothing if it was recalled.
-//! What is kept is one bit a record from the first one on that waits, and the leader sees to it that there are not many more records
-//! than waiting ones (`timer/relocate.rs`). The records may be taken in any order, so that no clock is needed to say what is done.
+//! A timer record is identified by its offset in the timer topic's single queue. It is pending until a
+//! [`TimersCompleted`] effect names it. Only the leader proposes that effect, together with the delivered
+//! message, with a copy further on in the log, or alone if the message was recalled.
+//!
+//! The table keeps one bit per record, starting at the first pending one; the leader compacts the queue so
+//! that there are not many more records than pending ones. Records may complete in any order, so no clock is
+//! involved in deciding what is done.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,7 +18,7 @@ use super::shared::Shared;
 
 const BITS_PER_WORD: u64 = u64::BITS as u64;
 
-/// Records that are done with.
+/// The effect that marks timer records as completed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimersCompleted {
     /// Their offsets in the timer topic's queue.
@@ -29,30 +32,31 @@ impl Record for TimersCompleted {
     const BYTES_MAX: usize = 64 << 10;
 }
 
-/// A record that cannot be taken.
+/// An entry tried to complete a timer record that is not pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimerNotPending {
-    /// Only the leader takes records, each once, from applied state.
+    /// It is already completed. Only the leader completes records, once each, from applied state.
     #[error("it takes timer record {0} a second time")]
     Completed(u64),
-    /// There is no such record yet.
+    /// It has not been stored yet.
     #[error("it takes timer record {offset}, and {end} is the next one to be stored")]
     Unknown {
-        /// The record.
+        /// The record's queue offset.
         offset: u64,
-        /// Behind the last one.
+        /// The next offset of the timer queue.
         end: u64,
     },
 }
 
-/// Which records are done with.
+/// The completion bitmap of timer records.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Timers {
-    /// The record of the first bit. All before it are done with.
+    /// Offset of the first bit. All earlier records are completed.
     from: u64,
-    /// A bit a record: whether it is done with.
+    /// One bit per record, set once it is completed.
     words: Shared<VecDeque<u64>>,
-    /// Topics that were deleted while records waited: those below this offset are not for a topic of the same name made anew.
+    /// Deleted topic -> end of the timer queue at that time. Earlier records must not reach a recreated
+    /// topic.
     tombstones: Shared<BTreeMap<String, u64>>,
 }
 
@@ -71,31 +75,31 @@ impl Section for Timers {
 }
 
 impl Timers {
-    /// Whether a record is done with.
+    /// Returns whether a record is completed.
     pub fn is_completed(&self, offset: u64) -> bool {
         let Some(index) = offset.checked_sub(self.from) else { return true };
         let word = usize::try_from(index / BITS_PER_WORD).ok().and_then(|word| self.words.get(word));
         word.is_some_and(|word| word >> (index % BITS_PER_WORD) & 1 == 1)
     }
 
-    /// The first record that waits; `end` if none does.
+    /// Returns the first pending record, or `end` if there is none.
     pub fn first_pending(&self, end: u64) -> u64 {
         let leading = self.words.front().map_or(0, |word| word.trailing_ones());
         (self.from + u64::from(leading)).min(end)
     }
 
-    /// How many records below `end` wait.
+    /// Counts the pending records below `end`.
     pub fn pending(&self, end: u64) -> u64 {
         let completed: u64 = self.words.iter().map(|word| u64::from(word.count_ones())).sum();
         end.saturating_sub(self.from).saturating_sub(completed)
     }
 
-    /// About how many bytes this table takes.
+    /// Returns the estimated size of this table in bytes.
     pub fn table_bytes(&self) -> u64 {
         self.bytes()
     }
 
-    /// Whether a record is for a topic that was deleted since.
+    /// Returns whether `topic` was deleted after the record at `offset` was stored.
     pub fn is_cancelled(&self, topic: &str, offset: u64) -> bool {
         self.tombstones.get(topic).is_some_and(|end| offset < *end)
     }
@@ -137,7 +141,7 @@ impl Timers {
         }
     }
 
-    /// A topic is deleted, and `end` is the next record to be stored.
+    /// Cancels the records of a deleted topic. `end` is the next offset of the timer queue.
     pub(super) fn cancel_topic(&mut self, topic: &str, end: u64) {
         if self.first_pending(end) < end {
             self.tombstones.insert(topic.to_owned(), end);
@@ -178,7 +182,6 @@ mod tests {
         assert_eq!(timers.pending(end + 5), 5);
     }
 
-    /// Asked before anything of an entry is taken in.
     #[test]
     fn check_rejects_records_that_are_not_pending() {
         let mut timers = Timers::default();

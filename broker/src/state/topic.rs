@@ -1,11 +1,11 @@
-//! A topic's configuration as it is replicated.
+//! The replicated configuration of a topic.
 
 use std::collections::BTreeMap;
 
 use protocol::perm;
 use serde::{Deserialize, Serialize};
 
-/// Whether a message has one tag or several. Source: RocketMQ `TopicFilterType`.
+/// Whether a message has one tag or several. Mirrors RocketMQ's `TopicFilterType`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FilterType {
     /// `SINGLE_TAG`.
@@ -16,7 +16,7 @@ pub enum FilterType {
 }
 
 impl FilterType {
-    /// The name that RocketMQ's JSON has for it.
+    /// Returns the name used in RocketMQ's JSON.
     pub fn name(self) -> &'static str {
         match self {
             Self::SingleTag => "SINGLE_TAG",
@@ -24,7 +24,7 @@ impl FilterType {
         }
     }
 
-    /// Reads RocketMQ's name; anything else is a single tag, as an absent value is.
+    /// Parses RocketMQ's name. An unknown or absent value means a single tag.
     pub fn from_name(name: &str) -> Self {
         if name == "MULTI_TAG" { Self::MultiTag } else { Self::SingleTag }
     }
@@ -34,24 +34,24 @@ impl FilterType {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicConfig {
     pub name: String,
-    /// Queues that consumers read: ids below this number.
+    /// Consumers read the queues with ids below this number.
     pub read_queue_nums: i32,
-    /// Queues that producers write: ids below this number.
+    /// Producers write to the queues with ids below this number.
     pub write_queue_nums: i32,
-    /// Bits 4 read, 2 write, 1 inherit.
+    /// Permission bits: 4 read, 2 write, 1 inherit.
     pub perm: i32,
-    /// One tag a message or several.
+    /// Whether messages have one tag or several.
     pub filter_type: FilterType,
-    /// Bit 0 unit, bit 1 has unit subscriptions.
+    /// RocketMQ's `TopicSysFlag`: bit 0 unit, bit 1 unit subscription.
     pub sys_flag: i32,
-    /// Clients are told to keep queue order over all brokers.
+    /// Whether clients must keep the queue order across all brokers.
     pub order: bool,
-    /// Such as `message.type`, without the sign that requests carry.
+    /// Attributes such as `message.type`, without the `+` prefix that they have in requests.
     pub attributes: BTreeMap<String, String>,
 }
 
 impl TopicConfig {
-    /// A topic with `queue_nums` read and write queues and permission `perm`; everything else as by default.
+    /// Creates a topic with `queue_nums` read and write queues, permission `perm`, and defaults otherwise.
     pub fn new(name: impl Into<String>, queue_nums: i32, perm: i32) -> Self {
         Self {
             name: name.into(),
@@ -75,7 +75,7 @@ impl TopicConfig {
         perm::is_writable(self.perm)
     }
 
-    /// Whether it may serve as template for automatic creation.
+    /// Whether it may serve as a template for automatically created topics.
     pub fn is_inherited(&self) -> bool {
         perm::is_inherited(self.perm)
     }

@@ -1,4 +1,4 @@
-//! The topics of the group.
+//! The topic table.
 
 use store::codec::Record;
 
@@ -6,7 +6,7 @@ use super::TopicConfig;
 use super::configs::{ConfigTable, NamedConfig};
 use super::section::{FIXED_BYTES, SECTION_BYTES_MAX, Section, string_bytes, string_map_bytes};
 
-/// All topics. The version also counts changes of the permission that bounds all of theirs.
+/// All topics. The version also changes when `brokerPermission` does.
 pub(super) type Topics = ConfigTable<TopicConfig>;
 
 impl Record for Topics {

@@ -1,4 +1,4 @@
-//! A user: how it proves who it is, and what it may do. All texts are RocketMQ's.
+//! Users, with their credentials and access rules. The string forms and error texts are RocketMQ's.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,10 +7,10 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// What a user does with a resource.
+/// An operation on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Action {
-    /// All of them.
+    /// Every action.
     All,
     Pub,
     Sub,
@@ -21,7 +21,7 @@ pub enum Action {
     List,
 }
 
-/// What kind a resource is of.
+/// The type of a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ResourceKind {
     Any,
@@ -31,16 +31,16 @@ pub enum ResourceKind {
     Group,
 }
 
-/// Which resources of a kind.
+/// Selects resources by name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum NamePattern {
     All,
-    /// Those whose names begin so.
+    /// Names that start with this prefix.
     Prefix(String),
     Literal(String),
 }
 
-/// The resources that a rule is about: `*`, `Topic:*`, `Topic:orders*` or `Topic:orders`.
+/// The resources that a rule covers: `*`, `Topic:*`, `Topic:orders*` or `Topic:orders`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ResourcePattern {
     pub kind: ResourceKind,
@@ -48,22 +48,22 @@ pub struct ResourcePattern {
 }
 
 impl ResourcePattern {
-    /// All resources of a kind.
+    /// Matches every resource of one kind.
     pub const fn all(kind: ResourceKind) -> Self {
         Self { kind, name: NamePattern::All }
     }
 }
 
-/// An address, or a network as `10.0.0.0/8`.
+/// A single address, or a network such as `10.0.0.0/8`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IpRange {
     ip: IpAddr,
-    /// Of the network; none for an address.
+    /// The network's prefix length, or `None` for a single address.
     prefix_bits: Option<u8>,
 }
 
 impl IpRange {
-    /// Whether `ip` is this address, or of this network.
+    /// Returns whether `ip` is in this range.
     pub fn contains(&self, ip: IpAddr) -> bool {
         let bits = match (self.ip, ip.to_canonical()) {
             (IpAddr::V4(ours), IpAddr::V4(theirs)) => (ours.to_bits() ^ theirs.to_bits()).leading_zeros(),
@@ -74,16 +74,16 @@ impl IpRange {
     }
 }
 
-/// What may be done with some resources, or must not.
+/// Allows or denies actions on some resources.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
     pub actions: Vec<Action>,
-    /// From where; empty for everywhere.
+    /// The client addresses that it applies to; empty means all.
     pub sources: Vec<IpRange>,
     pub is_allowed: bool,
 }
 
-/// A secret in clear, for signatures need it. Debug output leaves it out.
+/// A password in plain text, which verifying signatures requires. `Debug` does not print it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Password(pub String);
 
@@ -93,7 +93,7 @@ impl fmt::Debug for Password {
     }
 }
 
-/// Rules by what they are about.
+/// Rules, keyed by the resources that they cover.
 pub type Rules = BTreeMap<ResourcePattern, Rule>;
 
 /// A user and its permissions.
@@ -101,16 +101,16 @@ pub type Rules = BTreeMap<ResourcePattern, Rule>;
 pub struct User {
     pub name: String,
     pub password: Password,
-    /// It may do everything.
+    /// Whether it is a superuser, which may do everything.
     pub is_super: bool,
     pub is_enabled: bool,
     pub rules: Rules,
-    /// They count where none of the others is about what is asked.
+    /// Fallback rules, used when none of `rules` covers the resource.
     pub defaults: Rules,
 }
 
 impl User {
-    /// One that may do nothing yet.
+    /// Creates a user with no permissions.
     pub fn new(name: impl Into<String>, password: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -123,7 +123,7 @@ impl User {
     }
 }
 
-/// A text that RocketMQ does not take either, in its words.
+/// An invalid rule, reported with RocketMQ's error text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
     #[error("The resource is null.")]
@@ -192,7 +192,7 @@ impl FromStr for ResourcePattern {
             },
         };
         match kind {
-            // A resource of no kind has no name.
+            // `Any` cannot be combined with a name.
             Some(ResourceKind::Any) if name != NamePattern::All => Err(RuleError::Resource),
             Some(kind) => Ok(Self { kind: *kind, name }),
             None => Err(RuleError::Resource),

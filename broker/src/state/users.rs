@@ -1,4 +1,4 @@
-//! Who may do something, and what.
+//! The user table.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::section::{ENTRY_BYTES, FIXED_BYTES, SECTION_BYTES_MAX, Section, strin
 use super::shared::Table;
 use super::user::{NamePattern, Rules, User};
 
-/// An effect: the user of this name is that from now on, or is no more.
+/// The effect that creates or replaces a user, or deletes it if `user` is `None`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetUser {
     pub name: String,
@@ -43,7 +43,7 @@ impl Section for Users {
 }
 
 impl Users {
-    /// Says whether anything is different.
+    /// Applies `effect` and returns whether anything changed.
     pub(super) fn set(&mut self, effect: &SetUser) -> bool {
         let previous = match &effect.user {
             Some(user) => self.by_name.insert(effect.name.clone(), Arc::new(user.clone())),
@@ -52,7 +52,7 @@ impl Users {
         previous.as_deref() != effect.user.as_ref()
     }
 
-    /// About how many bytes `effect` would add.
+    /// Estimates how many bytes `effect` would add.
     pub(super) fn growth(&self, effect: &SetUser) -> u64 {
         let previous = self.by_name.get(&effect.name).map_or(0, |user| bytes(user));
         effect.user.as_ref().map_or(0, bytes).saturating_sub(previous)
@@ -85,7 +85,7 @@ mod tests {
     use crate::state::tests::{filled, golden};
     use crate::state::{Action, Rule};
 
-    /// One with a rule of each kind.
+    /// A user with a rule of each kind.
     pub(crate) fn sample() -> User {
         let rule = |is_allowed, sources: &[&str]| Rule {
             actions: vec![Action::Pub, Action::List],

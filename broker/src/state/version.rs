@@ -1,18 +1,18 @@
-//! How often a table has changed.
+//! Table versions.
 
 use serde::{Deserialize, Serialize};
 
-/// Counts the changes of one table, so that name servers and tools see whether they know the newest.
+/// The version of one table. Name servers and tools compare it to see whether their copy is current.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
-    /// Changes so far.
+    /// Number of changes so far.
     pub counter: u64,
-    /// Wall time of the last one at the leader that proposed it, in milliseconds.
+    /// Wall-clock time of the last change, at the leader that proposed it.
     pub timestamp_ms: u64,
 }
 
 impl Version {
-    /// One change more.
+    /// Records a change.
     pub(super) fn bump(&mut self, now_ms: u64) {
         self.counter += 1;
         self.timestamp_ms = now_ms;

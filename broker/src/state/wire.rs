@@ -1,11 +1,12 @@
-//! Between the replicated configuration and RocketMQ's JSON of it.
+//! Conversions between the replicated configuration and RocketMQ's JSON types.
 
 use protocol::command::admin::SubscriptionGroupConfig;
 use protocol::route::{self, DataVersion};
 
 use super::{FilterType, GroupConfig, TopicConfig, Version};
 
-/// A table's version as RocketMQ tells it; `state` is the term where name servers are told, else 0.
+/// Converts a table version to RocketMQ's form. `state` is the Raft term in registrations with name servers,
+/// and 0 elsewhere.
 pub fn data_version(version: Version, state: u64) -> DataVersion {
     DataVersion {
         counter: version.counter as i64,

@@ -1,29 +1,29 @@
-//! One counter, and its rates over the last minutes, hours and day. Time is passed in.
+//! A counter with rates over the last minute, hour and day. The caller supplies the time.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How often [`super::Stats::sample`] is to be called, in seconds.
+/// The interval at which [`super::Stats::sample`] must be called.
 pub const SAMPLE_SECS: u64 = 10;
-/// Ten minutes of 10 s samples, as RocketMQ's longest rate has it.
+/// Ten minutes of 10 s samples, the window of RocketMQ's longest rate.
 const FINE_SAMPLES: usize = 61;
 /// A day of samples, one every 10 minutes.
 const COARSE_SAMPLES: usize = 145;
-/// A coarse sample is taken with every so many fine ones.
+/// Fine samples per coarse sample.
 pub(super) const FINE_PER_COARSE: u64 = 60;
 pub(super) const FINE_PER_MINUTE: u64 = 60 / SAMPLE_SECS;
 
-/// A sum over a stretch of time, and what it is a second.
+/// A counter's growth over a time window.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Rate {
-    /// What was counted in the stretch.
+    /// The total growth.
     pub sum: u64,
-    /// A second of it.
+    /// The average growth per second.
     pub per_second: f64,
 }
 
-/// The three stretches that tools ask for.
+/// The three windows that RocketMQ's tools display.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Rates {
     pub minute: Rate,
@@ -38,7 +38,7 @@ struct Samples {
     coarse: VecDeque<(u64, u64)>,
 }
 
-/// One counter.
+/// A monotonic counter with a history of samples.
 #[derive(Default)]
 pub struct Counter {
     total: AtomicU64,
@@ -46,22 +46,22 @@ pub struct Counter {
 }
 
 impl Counter {
-    /// Counts `amount` more.
+    /// Adds `amount`.
     pub fn add(&self, amount: u64) {
         self.total.fetch_add(amount, Ordering::Relaxed);
     }
 
-    /// Counted since the node started.
+    /// Returns the total since the node started.
     pub fn total(&self) -> u64 {
         self.total.load(Ordering::Relaxed)
     }
 
-    /// Remembers where it stands.
+    /// Records the current total as a sample.
     pub(super) fn sample(&self, now_secs: u64, coarse: bool) {
         let point = (now_secs, self.total());
         let mut samples = self.samples.lock().expect("nothing panics while it holds this lock");
         if samples.fine.is_empty() {
-            // Nothing was counted before: at the sample before this one there was no counter yet.
+            // The counter did not exist at the previous sample, so it was 0 then.
             let before = (now_secs.saturating_sub(SAMPLE_SECS), 0);
             samples.fine.push_back(before);
             samples.coarse.push_back(before);
@@ -72,7 +72,7 @@ impl Counter {
         }
     }
 
-    /// What was counted in about the last `secs` seconds, up to the newest sample.
+    /// Returns the rate over roughly the last `secs` seconds, up to the newest sample.
     pub fn rate_over(&self, secs: u64) -> Rate {
         let samples = self.samples.lock().expect("nothing panics while it holds this lock");
         let Some(&(until, total)) = samples.fine.back() else { return Rate::default() };
@@ -85,7 +85,7 @@ impl Counter {
         Rate { sum, per_second }
     }
 
-    /// The three stretches that tools ask for.
+    /// Returns the rates over the last minute, hour and day.
     pub fn rates(&self) -> Rates {
         Rates { minute: self.rate_over(60), hour: self.rate_over(3_600), day: self.rate_over(86_400) }
     }

@@ -1,13 +1,13 @@
-//! How long it took to make or change topics and groups by command.
+//! Latency of the commands that create or update topics and groups.
 
 use std::time::Duration;
 
 use platform::{Histogram, HistogramSnapshot};
 
-/// Bounds, milliseconds. Source: RocketMQ `BrokerMetricsManager`.
+/// Bucket bounds, from RocketMQ's `BrokerMetricsManager`.
 const BUCKETS_MS: [u64; 5] = [10, 100, 1_000, 3_000, 5_000];
 
-/// The times, by outcome and kind.
+/// Latency histograms, by outcome and by whether the resource is a system one.
 pub struct CreateTimes([[Histogram; 2]; 2]);
 
 impl Default for CreateTimes {
@@ -17,12 +17,12 @@ impl Default for CreateTimes {
 }
 
 impl CreateTimes {
-    /// Counts one command.
+    /// Records one command.
     pub fn record(&self, has_succeeded: bool, is_system: bool, duration: Duration) {
         self.0[usize::from(has_succeeded)][usize::from(is_system)].record(duration.as_millis() as u64);
     }
 
-    /// Whether they succeeded, whether it was about something of the system's own, and how long they took.
+    /// Iterates over the histograms, as (succeeded, is system, counts).
     pub fn rows(&self) -> impl Iterator<Item = (bool, bool, HistogramSnapshot)> {
         [(true, false), (true, true), (false, false), (false, true)]
             .into_iter()

@@ -1,35 +1,36 @@
-//! What had been counted when the day began: RocketMQ's tools show the difference to it.
+//! Message totals at midnight, from which RocketMQ's tools compute daily counts.
 
 use jiff::civil::Date;
 
-/// Messages put and got since the start.
+/// Messages stored and delivered since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Put.
+    /// Messages stored.
     pub put: u64,
-    /// Got.
+    /// Messages delivered.
     pub got: u64,
 }
 
-/// The totals at the last two midnights; 0 where this node did not run then.
+/// The totals at the last two midnights, or 0 if this node was not running then.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DailyTotals {
     day: Option<Date>,
-    /// When the day before this one began.
+    /// The totals at the start of yesterday.
     pub yesterday: Totals,
-    /// When this day began.
+    /// The totals at the start of today.
     pub today: Totals,
 }
 
 impl DailyTotals {
-    /// Looks whether a new day has begun; to be called every few seconds. A clock that is set back begins none.
+    /// Rolls over if a new day has started. Call it every few seconds. Setting the clock back does not start
+    /// a day.
     pub fn update(&mut self, today: Date, totals: Totals) {
         let Some(current) = self.day else {
             self.day = Some(today);
             return;
         };
         if today > current {
-            // A machine that slept a day over: nothing was counted in it.
+            // If the machine slept through a whole day, nothing was counted in it.
             let is_next = current.tomorrow().is_ok_and(|tomorrow| tomorrow == today);
             self.yesterday = if is_next { self.today } else { totals };
             self.today = totals;

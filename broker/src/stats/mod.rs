@@ -1,6 +1,6 @@
-//! Counters of what this node took in and gave out, and their rates over the last minutes, hours and day.
+//! Traffic statistics of this node: counters, and their rates over the last minute, hour and day.
 //!
-//! A counter is an atomic; a sampler (one call every 10 s) remembers where each stood. Time is passed in.
+//! Counters are atomics, and a sampler records their values every 10 s. The caller supplies the time.
 
 mod counter;
 mod create_times;
@@ -25,50 +25,50 @@ pub use topic_ingress::{MessageType, TopicIngress};
 
 /// Names of RocketMQ's statistics (`Stats` in `common`).
 pub mod name {
-    /// Messages put, by topic.
+    /// Messages stored, by topic.
     pub const TOPIC_PUT_NUMS: &str = "TOPIC_PUT_NUMS";
-    /// Bytes put, by topic.
+    /// Bytes stored, by topic.
     pub const TOPIC_PUT_SIZE: &str = "TOPIC_PUT_SIZE";
-    /// Messages got, by `topic@group`.
+    /// Messages delivered, by `topic@group`.
     pub const GROUP_GET_NUMS: &str = "GROUP_GET_NUMS";
-    /// Bytes got, by `topic@group`.
+    /// Bytes delivered, by `topic@group`.
     pub const GROUP_GET_SIZE: &str = "GROUP_GET_SIZE";
     /// Messages sent back, by `topic@group`.
     pub const SNDBCK_PUT_NUMS: &str = "SNDBCK_PUT_NUMS";
-    /// Messages with a time of delivery that were taken in, by topic.
+    /// Timer messages accepted, by topic.
     pub const TIMER_ENQUEUE_NUMS: &str = "TIMER_ENQUEUE_NUMS";
-    /// The same delivered.
+    /// Timer messages delivered, by topic.
     pub const TIMER_DEQUEUE_NUMS: &str = "TIMER_DEQUEUE_NUMS";
-    /// Delayed messages that could not be delivered, by level; `timer` for those with a time of delivery.
+    /// Undeliverable delayed messages, by level, or under `timer` for timer messages.
     pub const DELAY_SET_ASIDE_NUMS: &str = "DELAY_SET_ASIDE_NUMS";
     /// Half messages committed, by topic.
     pub const TRANSACTION_COMMIT_NUMS: &str = "TRANSACTION_COMMIT_NUMS";
     /// Half messages rolled back, by topic.
     pub const TRANSACTION_ROLLBACK_NUMS: &str = "TRANSACTION_ROLLBACK_NUMS";
-    /// Messages put, by cluster.
+    /// Messages stored, by cluster.
     pub const BROKER_PUT_NUMS: &str = "BROKER_PUT_NUMS";
-    /// Messages got, by cluster.
+    /// Messages delivered, by cluster.
     pub const BROKER_GET_NUMS: &str = "BROKER_GET_NUMS";
 }
 
-/// All counters of a node, by statistic and key, and what is counted of the node as a whole.
+/// All statistics of a node: keyed counters, and node-wide counters and histograms.
 #[derive(Default)]
 pub struct Stats {
     counters: RwLock<HashMap<&'static str, HashMap<String, Arc<Counter>>>>,
-    /// What came in by topic; a send looks here once, and counts in atomics.
+    /// Ingress per topic. A send does one lookup here and then updates atomics.
     ingress: RwLock<HashMap<String, Arc<TopicIngress>>>,
     samples: AtomicU64,
-    /// Looks into a queue that found messages.
+    /// Queue reads that found messages.
     pub read_hits: Counter,
-    /// Looks that found none.
+    /// Queue reads that found none.
     pub read_misses: Counter,
-    /// Messages that were sent again, and were stored already.
+    /// Duplicate sends that were not stored again.
     pub duplicates: Counter,
-    /// Times of puts.
+    /// Send latency.
     pub put_times: PutTimes,
-    /// Times of commands that make topics.
+    /// Latency of commands that create topics.
     pub topic_creates: CreateTimes,
-    /// Times of commands that make subscription groups.
+    /// Latency of commands that create subscription groups.
     pub group_creates: CreateTimes,
     /// Elections that this node won.
     pub elections_won: AtomicU64,
@@ -77,7 +77,7 @@ pub struct Stats {
 }
 
 impl Stats {
-    /// Counts one look into a queue.
+    /// Records one queue read.
     pub fn record_read(&self, is_hit: bool, duration: Duration) {
         let counter = if is_hit { &self.read_hits } else { &self.read_misses };
         counter.add(1);
@@ -85,17 +85,17 @@ impl Stats {
         self.longest_read_ms.fetch_max(duration_ms, Ordering::Relaxed);
     }
 
-    /// The longest look into a queue since the start.
+    /// Returns the duration of the slowest queue read since startup.
     pub fn longest_read_ms(&self) -> u64 {
         self.longest_read_ms.load(Ordering::Relaxed)
     }
 
-    /// What had been counted when the last two days began.
+    /// Returns the totals at the last two midnights.
     pub fn days(&self) -> DailyTotals {
         *self.days.lock().expect("nothing panics while it holds this lock")
     }
 
-    /// The counter of `key`, made at the first call.
+    /// Returns the counter for `key`, creating it on first use.
     pub fn counter(&self, name: &'static str, key: &str) -> Arc<Counter> {
         if let Some(counter) = self.find(name, key) {
             return counter;
@@ -104,7 +104,7 @@ impl Stats {
         Arc::clone(counters.entry(name).or_default().entry(key.to_owned()).or_default())
     }
 
-    /// What came in for a topic, made at the first call.
+    /// Returns the ingress counters of `topic`, creating them on first use.
     pub fn topic_ingress(&self, topic: &str) -> Arc<TopicIngress> {
         let existing =
             self.ingress.read().expect("nothing panics while it holds this lock").get(topic).cloned();
@@ -116,7 +116,7 @@ impl Stats {
         })
     }
 
-    /// What came in for each topic, sorted by name.
+    /// Returns the ingress counters of all topics, sorted by name.
     pub fn all_topic_ingress(&self) -> Vec<(String, Arc<TopicIngress>)> {
         let topics = self.ingress.read().expect("nothing panics while it holds this lock");
         let mut topics: Vec<_> =
@@ -125,13 +125,13 @@ impl Stats {
         topics
     }
 
-    /// The counter of `key`, if anything was ever counted.
+    /// Returns the counter for `key`, if it exists.
     pub fn find(&self, name: &str, key: &str) -> Option<Arc<Counter>> {
         let counters = self.counters.read().expect("nothing panics while it holds this lock");
         counters.get(name)?.get(key).map(Arc::clone)
     }
 
-    /// A statistic by its keys, sorted.
+    /// Returns a statistic's totals, sorted by key.
     pub fn by_key(&self, name: &str) -> Vec<(String, u64)> {
         let counters = self.counters.read().expect("nothing panics while it holds this lock");
         let keys = counters.get(name).into_iter().flatten();
@@ -140,20 +140,20 @@ impl Stats {
         keys
     }
 
-    /// The sum of a statistic over all its keys.
+    /// Returns the sum of a statistic over all its keys.
     pub fn total(&self, name: &str) -> u64 {
         let counters = self.counters.read().expect("nothing panics while it holds this lock");
         counters.get(name).into_iter().flat_map(HashMap::values).map(|counter| counter.total()).sum()
     }
 
-    /// How much a statistic grew a second, over all its keys and the last `secs` seconds.
+    /// Returns a statistic's rate over the last `secs` seconds, summed over all its keys.
     pub fn per_second(&self, name: &str, secs: u64) -> f64 {
         let counters = self.counters.read().expect("nothing panics while it holds this lock");
         let rates = counters.get(name).into_iter().flat_map(HashMap::values);
         rates.map(|counter| counter.rate_over(secs).per_second).sum()
     }
 
-    /// Forgets a topic: it was deleted.
+    /// Removes the counters of a deleted topic.
     pub fn remove_topic(&self, topic: &str) {
         self.ingress.write().expect("nothing panics while it holds this lock").remove(topic);
         let mut counters = self.counters.write().expect("nothing panics while it holds this lock");
@@ -164,8 +164,7 @@ impl Stats {
         }
     }
 
-    /// Remembers where every counter stands; to be called every [`SAMPLE_SECS`], with the time since the start and
-    /// today's date.
+    /// Samples every counter. Call it every [`SAMPLE_SECS`] with the uptime and today's date.
     pub fn sample(&self, now_secs: u64, today: Date) {
         let totals =
             Totals { put: self.total(name::BROKER_PUT_NUMS), got: self.total(name::BROKER_GET_NUMS) };

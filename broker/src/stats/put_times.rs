@@ -1,19 +1,19 @@
-//! How long messages take from their arrival to their acknowledgement, as RocketMQ's tools show it: thirteen buckets
-//! of the last whole minute, and the longest since the start.
+//! Send latency as RocketMQ's tools display it: thirteen buckets for the last complete minute, and the
+//! maximum since startup.
 
 use std::fmt::Write;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Upper ends of the buckets in milliseconds, exclusive; what lasts longer has a bucket of its own.
+/// Exclusive upper bounds of the buckets. One more bucket holds everything slower.
 const BUCKET_ENDS_MS: [u64; 28] = [
     1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 15, 20, 30, 40, 50, 75, 100, 150, 200, 300, 500, 700, 1_000, 2_000, 3_000,
     4_000, 5_000, 10_000,
 ];
 const BUCKETS: usize = BUCKET_ENDS_MS.len() + 1;
 const _: () = assert!(BUCKET_ENDS_MS[0] == 1, "the first bucket is RocketMQ's `<=0ms`");
-/// RocketMQ's buckets: what they are called and where they end, exclusive.
+/// RocketMQ's buckets: label and exclusive upper bound.
 const DISPLAY_BUCKETS: [(&str, u64); 13] = [
     ("<=0ms", 1),
     ("0~10ms", 10),
@@ -30,18 +30,18 @@ const DISPLAY_BUCKETS: [(&str, u64); 13] = [
     ("10s~", u64::MAX),
 ];
 
-/// The times of puts.
+/// A histogram of send latency, from arrival to acknowledgement.
 #[derive(Default)]
 pub struct PutTimes {
-    /// Of the minute that runs.
+    /// Counts for the current minute.
     current: [AtomicU64; BUCKETS],
-    /// Of the last whole one.
+    /// Counts for the last complete minute.
     minute: Mutex<[u64; BUCKETS]>,
     longest_ms: AtomicU64,
 }
 
 impl PutTimes {
-    /// Counts one put.
+    /// Records one send.
     pub fn record(&self, duration: Duration) {
         let duration_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let bucket = BUCKET_ENDS_MS.partition_point(|end_ms| *end_ms <= duration_ms);
@@ -49,19 +49,19 @@ impl PutTimes {
         self.longest_ms.fetch_max(duration_ms, Ordering::Relaxed);
     }
 
-    /// Ends the running minute; to be called once a minute.
+    /// Completes the current minute. Call it once a minute.
     pub fn rotate(&self) {
         let counted = std::array::from_fn(|bucket| self.current[bucket].swap(0, Ordering::Relaxed));
         *self.minute.lock().expect("nothing panics while it holds this lock") = counted;
     }
 
-    /// The longest since the start.
+    /// Returns the highest latency since startup.
     pub fn longest_ms(&self) -> u64 {
         self.longest_ms.load(Ordering::Relaxed)
     }
 
-    /// A time that so many of a thousand puts of the last minute did not exceed: the end of its bucket, 0 without
-    /// puts.
+    /// Returns a percentile of the last minute, as the upper bound of its bucket, or 0 if there were no
+    /// sends.
     pub fn percentile_ms(&self, per_mille: u64) -> u64 {
         let minute = self.minute();
         let rank = (minute.iter().sum::<u64>() * per_mille).div_ceil(1_000);
@@ -71,13 +71,13 @@ impl PutTimes {
             seen >= rank
         });
         match bucket {
-            // Below a millisecond, or nothing was put.
+            // Under a millisecond, or no sends.
             Some(0) | None => 0,
             Some(bucket) => BUCKET_ENDS_MS.get(bucket).copied().unwrap_or_else(|| self.longest_ms()),
         }
     }
 
-    /// The last minute in RocketMQ's buckets and words.
+    /// Formats the last minute in RocketMQ's buckets.
     pub fn format_buckets(&self) -> String {
         let minute = self.minute();
         let mut text = String::new();

@@ -1,4 +1,4 @@
-//! How long clients' requests take from their arrival to the answer, by what was asked and what was answered.
+//! Latency of client requests, by request code and response code.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -7,49 +7,48 @@ use std::time::Duration;
 use platform::{Clock, Histogram, HistogramSnapshot};
 use protocol::code;
 
-/// Bounds, microseconds; told in milliseconds. Source: RocketMQ `RemotingMetricsManager`.
+/// Bucket bounds, from RocketMQ's `RemotingMetricsManager`. They are exported in milliseconds.
 const BUCKETS_US: [u64; 9] = [1_000, 3_000, 5_000, 7_000, 10_000, 100_000, 1_000_000, 2_000_000, 3_000_000];
-/// Stands for every request code that does not exist: whoever makes codes up makes no series.
+/// Stands in for every unknown request code, so that clients cannot create unlimited series.
 const OTHER: i32 = -1;
 
-/// What requests are told apart by.
+/// The labels of one latency series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RpcKind {
     request: i32,
     response: i32,
-    /// The request waited for a message.
+    /// The request was held, waiting for a message.
     pub is_long_polling: bool,
-    /// Nobody waits for the answer.
+    /// The request expects no response.
     pub is_oneway: bool,
 }
 
 impl RpcKind {
-    /// The request code's name, in RocketMQ's form for metrics.
+    /// Returns the request code's name, as RocketMQ's metrics spell it.
     pub fn request_name(&self) -> String {
         code::request_name(self.request).map_or_else(|| "other".to_owned(), str::to_lowercase)
     }
 
-    /// The response code's name, in the same form.
+    /// Returns the response code's name in the same form.
     pub fn response_name(&self) -> String {
         code::response_name(self.response).map_or_else(|| self.response.to_string(), str::to_lowercase)
     }
 }
 
-/// The times of all requests that were answered.
+/// Latency histograms of completed requests.
 pub struct RpcTimes {
     clock: Arc<dyn Clock>,
-    /// A kind is made at its first request, and then looked up under the shared lock only. There are few: codes that do
-    /// not exist share one.
+    /// A series is inserted on first use; after that only the read lock is needed.
     times: RwLock<BTreeMap<RpcKind, Histogram>>,
 }
 
 impl RpcTimes {
-    /// None yet.
+    /// Creates an empty set of histograms.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, times: RwLock::default() }
     }
 
-    /// Takes the time of one request from now on.
+    /// Starts timing a request.
     pub fn start(self: &Arc<Self>, request: i32, is_oneway: bool) -> RpcTimer {
         let request = if code::request_name(request).is_some() { request } else { OTHER };
         let started = self.clock.monotonic();
@@ -65,14 +64,14 @@ impl RpcTimes {
         times.entry(kind).or_insert_with(|| Histogram::new(&BUCKETS_US)).record(duration_us);
     }
 
-    /// All kinds that ever came, with their times in microseconds.
+    /// Returns every series, in microseconds.
     pub fn rows(&self) -> Vec<(RpcKind, HistogramSnapshot)> {
         let times = self.times.read().unwrap_or_else(PoisonError::into_inner);
         times.iter().map(|(kind, times)| (*kind, times.snapshot())).collect()
     }
 }
 
-/// The time of a request that is not answered yet.
+/// Times one request in flight.
 pub struct RpcTimer {
     times: Arc<RpcTimes>,
     request: i32,
@@ -82,12 +81,12 @@ pub struct RpcTimer {
 }
 
 impl RpcTimer {
-    /// It waits for a message.
+    /// Marks the request as held.
     pub fn mark_long_polling(&mut self) {
         self.is_long_polling = true;
     }
 
-    /// It is answered with `response`.
+    /// Records the request's latency under the code `response`.
     pub fn finish(self, response: i32) {
         let Self { request, is_oneway, is_long_polling, .. } = self;
         let duration = self.times.clock.monotonic().saturating_sub(self.started);

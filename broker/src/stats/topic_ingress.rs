@@ -1,4 +1,4 @@
-//! What came in for one topic, by the type of the messages: looked up once a send, counted in atomics.
+//! Ingress counters of one topic, by message type. A send looks them up once and then updates atomics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -8,29 +8,29 @@ use protocol::message::properties;
 
 use super::counter::Counter;
 
-/// Bounds of message sizes, bytes. Source: RocketMQ `BrokerMetricsManager`.
+/// Bucket bounds in bytes, from RocketMQ's `BrokerMetricsManager`.
 const SIZE_BUCKETS: [u64; 6] = [1_024, 4_096, 524_288, 1 << 20, 2 << 20, 4 << 20];
 
-/// What kind of message a producer sent. Source: RocketMQ `TopicMessageType`.
+/// The type of a message. Mirrors RocketMQ's `TopicMessageType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MessageType {
     /// None of the others.
     Normal,
     /// Sent with a sharding key.
     Fifo,
-    /// With a delay level, or a time of delivery.
+    /// Sent with a delay level or a delivery time.
     Delay,
     /// Sent with a priority.
     Priority,
-    /// In a transaction: as a half message, and once it is committed.
+    /// Part of a transaction, both as a half message and once committed.
     Transaction,
 }
 
 impl MessageType {
-    /// All of them, by their numbers.
+    /// All types, in discriminant order.
     pub const ALL: [Self; 5] = [Self::Normal, Self::Fifo, Self::Delay, Self::Priority, Self::Transaction];
 
-    /// The type of a message with these properties.
+    /// Derives the type from a message's encoded properties.
     pub fn from_properties(text: &str) -> Self {
         let has = |name| properties::get(text, name).is_some();
         if has(properties::TRANSACTION_PREPARED) {
@@ -46,7 +46,7 @@ impl MessageType {
         }
     }
 
-    /// RocketMQ's word for it in metrics.
+    /// Returns RocketMQ's metric label for the type.
     pub fn name(self) -> &'static str {
         match self {
             Self::Normal => "normal",
@@ -58,7 +58,7 @@ impl MessageType {
     }
 }
 
-/// What was taken in of one type.
+/// Ingress counters for one message type.
 pub struct TypeIngress {
     messages: AtomicU64,
     bytes: AtomicU64,
@@ -66,27 +66,27 @@ pub struct TypeIngress {
 }
 
 impl TypeIngress {
-    /// Messages.
+    /// Returns the number of messages.
     pub fn messages(&self) -> u64 {
         self.messages.load(Ordering::Relaxed)
     }
 
-    /// Their bytes as stored.
+    /// Returns their stored size in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Their sizes; one value a send, as RocketMQ counts it: the mean of a batch.
+    /// Returns the size histogram. As in RocketMQ, a batch contributes one value: its mean.
     pub fn sizes(&self) -> HistogramSnapshot {
         self.sizes.snapshot()
     }
 }
 
-/// What was taken in for one topic.
+/// Ingress counters for one topic.
 pub struct TopicIngress {
-    /// The topic's counter of messages, which tools ask for.
+    /// The topic's `TOPIC_PUT_NUMS` counter.
     pub(super) messages: Arc<Counter>,
-    /// Of bytes.
+    /// Its `TOPIC_PUT_SIZE` counter.
     pub(super) bytes: Arc<Counter>,
     by_type: [OnceLock<TypeIngress>; MessageType::ALL.len()],
 }
@@ -96,7 +96,7 @@ impl TopicIngress {
         Self { messages, bytes, by_type: Default::default() }
     }
 
-    /// Counts one send.
+    /// Records one send.
     pub fn record(&self, kind: MessageType, messages: u64, bytes: u64) {
         self.messages.add(messages);
         self.bytes.add(bytes);
@@ -110,7 +110,7 @@ impl TopicIngress {
         totals.sizes.record(bytes / messages.max(1));
     }
 
-    /// What came in of each type that ever came.
+    /// Iterates over the message types that the topic has received.
     pub fn types(&self) -> impl Iterator<Item = (MessageType, &TypeIngress)> {
         MessageType::ALL.into_iter().filter_map(|kind| Some((kind, self.by_type[kind as usize].get()?)))
     }

@@ -1,17 +1,17 @@
-//! Taking in a message that asks for a time of delivery: what it asks for, and what its record says. Pure.
+//! Parses and validates the delivery time of a timer message, and stamps it on the record. No I/O.
 
 use protocol::ResponseCode as code;
 use protocol::message::properties;
 
 use crate::request::Rejection;
 
-/// More than delivering a record, or moving it on, adds to its properties.
+/// An upper bound on what delivering or relocating a record adds to its properties.
 pub const ADDED_BYTES: usize = 96;
 const SECOND_MS: i64 = 1_000;
-/// A client whose clock is further off is not asked what time it is.
+/// A client's clock is ignored if it differs from the broker's by more than this.
 const CLOCK_SKEW_MAX_MS: i64 = 15 * 60 * 1_000;
 
-/// The properties by which a message asks, and how many milliseconds one of each is. The first that is there counts.
+/// The properties that request timed delivery, in order of precedence.
 const TIMER_PROPERTIES: [(&str, TimerKind); 3] = [
     (properties::TIMER_DELAY_SEC, TimerKind::Delay(SECOND_MS)),
     (properties::TIMER_DELAY_MS, TimerKind::Delay(1)),
@@ -20,13 +20,13 @@ const TIMER_PROPERTIES: [(&str, TimerKind); 3] = [
 
 #[derive(Clone, Copy)]
 enum TimerKind {
-    /// Later by so many times this, in milliseconds.
+    /// A relative delay, in units of this many milliseconds.
     Delay(i64),
-    /// At a time, in milliseconds since the epoch.
+    /// An absolute time, in milliseconds since the Unix epoch.
     Time,
 }
 
-/// What the broker allows.
+/// The configured limits on timer messages.
 #[derive(Clone, Copy, Debug)]
 pub struct TimerLimits {
     /// `timerWheelEnable`
@@ -35,22 +35,25 @@ pub struct TimerLimits {
     pub delay_ms_max: u64,
 }
 
-/// What time it is.
+/// The current time according to the broker and the client.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_field_names, reason = "units go last")]
 pub struct ClockReadings {
-    /// By the broker.
+    /// The broker's wall clock.
     pub broker_ms: i64,
     /// How far the broker's clock has recently jumped; 0 if it has not.
     pub jumped_ms: i64,
-    /// By the client when it sent the message.
+    /// The client's wall clock, as of when it sent the message.
     pub client_ms: i64,
 }
 
 impl ClockReadings {
-    /// What time it is for whoever named one. The client read its own clock a moment ago, and that it is the same clock is worth
-    /// more than that it is right: a leader whose clock is ahead must not deliver early. One that makes no sense is
-    /// overruled. After a jump of the broker's clock the client may agree with either reading: a jump that both made is a correction.
+    /// Returns the current time to measure an absolute delivery time against.
+    ///
+    /// This is normally the client's clock. The client computed the delivery time from it a moment ago, and
+    /// using the same clock matters more than using a correct one: a leader whose clock is ahead must not
+    /// deliver early. An implausible client clock is ignored. After the broker's clock has jumped, the client
+    /// may match either the old or the new reading, since a jump on both sides is a correction.
     fn effective_now_ms(self) -> i64 {
         let before_jump_ms = self.broker_ms.saturating_sub(self.jumped_ms);
         let is_near = |broker_ms| self.client_ms.abs_diff(broker_ms) <= CLOCK_SKEW_MAX_MS as u64;
@@ -58,10 +61,10 @@ impl ClockReadings {
     }
 }
 
-/// How long a message wants to wait, in milliseconds; `None` if it is to be delivered at once.
+/// Returns the delay that a message requests in milliseconds, or `None` for immediate delivery.
 ///
 /// # Errors
-/// If it asks for what cannot be, in RocketMQ's words.
+/// Rejects an invalid request, with RocketMQ's text where there is one.
 pub fn delay_ms(
     properties: &str,
     clocks: ClockReadings,
@@ -103,14 +106,14 @@ fn illegal(delay_ms_max: u64) -> Rejection {
     Rejection::new(code::MESSAGE_ILLEGAL, remark)
 }
 
-/// What the record of a message says that waits for `delay_ms` from `now_ms` of the broker's clock on.
+/// Stamps a record with its enqueue time and its due time, both on the broker's clock.
 pub fn stamp_times(properties: &mut String, now_ms: u64, delay_ms: u64) {
     let due_ms = now_ms.saturating_add(delay_ms);
     properties::set(properties, properties::TIMER_ENQUEUE_MS, &now_ms.to_string());
     properties::set(properties, properties::TIMER_OUT_MS, &due_ms.to_string());
 }
 
-/// A delay level counts more than a time: RocketMQ forgets the time then.
+/// Removes the timer properties. As in RocketMQ, a delay level takes precedence over them.
 pub fn remove_properties(properties: &mut String) {
     for (name, _) in TIMER_PROPERTIES {
         properties::remove(properties, name);
@@ -145,13 +148,13 @@ mod tests {
             assert_eq!(past, Ok(None), "at once");
         }
         assert_eq!(delay_for("TIMER", 3), Ok(None));
-        // Delivered before, and sent on by a consumer.
+        // Already delivered once, and sent again by a consumer.
         assert_eq!(delay_for("TIMER_OUT_MS\u{1}5\u{2}TIMER_DELAY_MS", 9), Ok(None));
-        // The first one counts.
+        // Seconds take precedence.
         assert_eq!(delay_for("TIMER_DELAY_MS\u{1}5\u{2}TIMER_DELAY_SEC", 9), Ok(Some(9_000)));
     }
 
-    /// RocketMQ takes a sum that overflows for "now".
+    /// RocketMQ treats an overflowing delay as "now".
     #[test]
     fn out_of_range_and_malformed_values_are_rejected() {
         let illegal = Err(code::MESSAGE_ILLEGAL);
@@ -177,7 +180,8 @@ mod tests {
         assert_eq!(delay_ms("", clocks, off), Ok(None));
     }
 
-    /// The leader's clock is a minute ahead: what is wanted in ten seconds comes in ten seconds.
+    /// Even if the leader's clock is a minute ahead, a message due in ten seconds is delivered in ten
+    /// seconds.
     #[test]
     fn delivery_times_use_the_client_clock_if_it_is_plausible() {
         let delay = |broker_ms, client_ms| {

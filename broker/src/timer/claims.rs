@@ -1,16 +1,16 @@
-//! Records that are about to be taken: delivered, recalled or moved on. Each is taken once, whoever wants to, and what is under way in
-//! this term is nobody else's business until its outcome is known.
+//! Claims on timer records. A record can be delivered, recalled or relocated, but only once, so each of those
+//! claims it first and holds the claim until the proposal's outcome is known.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard};
 
-/// Who takes what.
+/// The records with a proposal in flight.
 #[derive(Debug, Default)]
 pub struct TimerClaims(Mutex<ClaimSet>);
 
 #[derive(Debug, Default)]
 struct ClaimSet {
-    /// The term in which this node leads.
+    /// The leader term that the claims belong to.
     term: u64,
     offsets: BTreeSet<u64>,
 }
@@ -20,9 +20,10 @@ impl TimerClaims {
         self.0.lock().expect("nothing panics while it holds this lock")
     }
 
-    /// Claims those of `offsets` that nobody else has, and that are not taken yet; a record that is taken in the term stays
-    /// claimed until that can be seen. What was claimed in an earlier term is free: the leader of a later one has applied whatever
-    /// came of it.
+    /// Claims and returns the `offsets` that are neither claimed nor already taken.
+    ///
+    /// A taken record stays claimed until the applied state shows it. Claims from earlier terms are dropped,
+    /// because a ready leader has applied their outcomes.
     pub fn claim(
         &self,
         term: u64,
@@ -40,12 +41,12 @@ impl TimerClaims {
         offsets.into_iter().filter(is_free).collect()
     }
 
-    /// Whether somebody is about to take a record, or has taken it and not seen yet what came of it.
+    /// Whether the record is claimed.
     pub fn is_claimed(&self, offset: u64) -> bool {
         self.lock().offsets.contains(&offset)
     }
 
-    /// Gives back what was claimed in `term`: it is taken now, or certainly was not.
+    /// Releases claims made in `term`. Call this only once the outcome is known.
     pub fn release(&self, term: u64, offsets: &[u64]) {
         let mut claimed = self.lock();
         if term == claimed.term {

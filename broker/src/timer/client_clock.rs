@@ -1,26 +1,27 @@
-//! What time it is for clients that name a time of delivery.
+//! Estimates a client's wall clock, for messages that request an absolute delivery time.
 //!
-//! A message says when it was sent, by its client's clock. The monotonic clock of the broker says when it comes, and that goes on from
-//! there at the same pace. How far the two are apart is known but for the time that the message was on its way, and
-//! the least of many such differences is nearly exact. No wall clock of a broker has a say in it.
+//! Each message carries its send time on the client's clock, and the broker knows its arrival time on the
+//! monotonic clock. Their difference is the offset between the clocks plus the transit time, so the minimum
+//! over many messages is a close estimate of the offset. The broker's wall clock plays no part.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// A difference counts for so long, and at most for twice that: clocks drift.
+/// Samples expire after one to two windows, because clocks drift.
 const WINDOW: Duration = Duration::from_secs(300);
-/// Clients time out before a message is in transit for this long. A larger difference means that the client's clock was set back.
+/// Clients time out before a message is in transit for this long. A larger difference means that the client's
+/// clock was set back.
 const TRANSIT_MS_MAX: i64 = 5_000;
-/// More connections than this are not remembered.
+/// Limit on the connections that are tracked.
 const CLIENTS_MAX: usize = 16 << 10;
 
-/// The differences that count, by connection.
+/// Clock offset estimates by connection.
 #[derive(Debug, Default)]
 pub struct ClientClocks(Mutex<HashMap<SocketAddr, SkewWindow>>);
 
-/// The least ones, in milliseconds.
+/// The smallest differences seen in the current window and the previous one.
 #[derive(Clone, Copy, Debug)]
 struct SkewWindow {
     since: Duration,
@@ -29,7 +30,8 @@ struct SkewWindow {
 }
 
 impl ClientClocks {
-    /// What the clock of `client` says at `now` of the monotonic clock, in milliseconds. It sent its message when it said `born_ms`.
+    /// Returns the estimated reading of `client`'s clock, in milliseconds, at the monotonic time `now`.
+    /// `born_ms` is the send time of its latest message.
     pub fn time_at(&self, client: SocketAddr, born_ms: i64, now: Duration) -> i64 {
         let now_ms = now.as_millis() as i64;
         let difference_ms = now_ms.saturating_sub(born_ms);
@@ -65,7 +67,7 @@ mod tests {
     fn transit_time_is_separated_from_clock_skew() {
         let clocks = ClientClocks::default();
         let client = |port| SocketAddr::from(([10, 0, 0, 1], port));
-        // How much later it is by the client's clock than we think.
+        // How far the estimate is behind the client's real clock.
         let error_ms = |transit_ms: i64, at_s: u64| {
             let true_ms = 1_795_247_540_000 + at_s as i64 * 1_000;
             true_ms - clocks.time_at(client(1), true_ms - transit_ms, Duration::from_secs(at_s))

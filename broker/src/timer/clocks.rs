@@ -1,50 +1,53 @@
-//! When messages with a time of delivery are due on this node's own monotonic clock.
+//! Converts the due times of timer records to this node's monotonic clock.
 //!
-//! The time that a record says is one of the clock of whoever led when it was taken in, and so is the time at which that was. Such
-//! clocks jump, and differ from node to node. So each node notes how its monotonic clock and that one stood to each other
-//! when the record came: then it is due when its whole delay has passed since, whatever any wall clock does meanwhile. Of what
-//! was there before the node looked, or came while it was catching up, only the time in the record is known: it is taken
-//! by this node's own wall clock, but for no more than the whole delay.
+//! A record's enqueue and due times come from the wall clock of the leader that accepted it, and wall clocks
+//! jump and differ between nodes. So each node records the offset between that clock and its own monotonic
+//! clock when the record arrives. The record is then due after its full delay, whatever any wall clock does
+//! in the meantime.
+//!
+//! For a record that was stored before this node started polling, or while it was catching up, the node uses
+//! its own wall clock instead, but never waits longer than the record's full delay.
 
 use std::collections::VecDeque;
 
 use protocol::message::Timing;
 
-/// What a mark may make a record late by, in milliseconds: without it there would be one a look.
+/// Adjacent marks are merged if that delays no record by more than this. Otherwise every poll would add a
+/// mark.
 const SPREAD_MS: i64 = 25;
-/// More marks than this are put together, and records may be later by more.
+/// Above this many marks, the spread is widened and records may be delivered later.
 const MARKS_MAX: usize = 1_024;
 
-/// Of records that came one after the other while both clocks stood to each other as before.
+/// A range of consecutive records that share about the same clock offset.
 #[derive(Clone, Copy, Debug)]
 struct Mark {
-    /// Behind the last of them. The first is the one behind those of the mark before.
+    /// The end of the range (exclusive). It starts at the end of the previous mark.
     end: u64,
-    /// The monotonic clock less the other one, in milliseconds: the least and the most that was seen. The most counts, for no message
-    /// may come early.
+    /// The smallest and largest values seen of monotonic time minus wall time. Due times use the largest, so
+    /// that no message is early.
     min_ms: i64,
     max_ms: i64,
-    /// Monotonic time at which the last of them was there, in milliseconds.
+    /// The monotonic time at which the last record was seen.
     seen_ms: i64,
 }
 
-/// How the clocks stood to each other, by record.
+/// Clock offsets by range of records.
 #[derive(Debug, Default)]
 pub struct ClockOffsets {
-    /// By `end`, ascending.
+    /// Sorted by `end`.
     marks: VecDeque<Mark>,
-    /// Behind the last record that was looked at.
+    /// The end of the observed records (exclusive).
     end: u64,
 }
 
 impl ClockOffsets {
-    /// Behind the last record that was looked at.
+    /// The end of the observed records (exclusive).
     pub fn end(&self) -> u64 {
         self.end
     }
 
-    /// Records up to `end` are there at `now_ms` of the monotonic clock, and the clock that their times are told by says `wall_ms`,
-    /// or said so a little while ago.
+    /// Records that the queue ends at `end` at the monotonic time `now_ms`. `wall_ms` is a current or
+    /// slightly older reading of the clock that stamped the new records.
     pub fn observe(&mut self, end: u64, now_ms: i64, wall_ms: i64) {
         if end <= self.end {
             return;
@@ -73,14 +76,14 @@ impl ClockOffsets {
         self.marks.push_back(mark);
     }
 
-    /// All records before `first` are done with.
+    /// Drops the marks for records below `first`.
     pub fn trim_below(&mut self, first: u64) {
         while self.marks.front().is_some_and(|mark| mark.end <= first) {
             self.marks.pop_front();
         }
     }
 
-    /// Monotonic time at which a record is due, in milliseconds; `None` if it was not looked at yet.
+    /// Returns a record's monotonic due time in milliseconds, or `None` if it has not been observed yet.
     pub fn due_at_ms(&self, offset: u64, timing: Timing) -> Option<i64> {
         let mark = self.marks.get(self.marks.partition_point(|mark| mark.end <= offset))?;
         let due_at_ms = (timing.due_ms as i64).saturating_add(mark.max_ms);
@@ -93,7 +96,7 @@ impl ClockOffsets {
 mod tests {
     use super::*;
 
-    /// Taken in at `enqueued_ms` of the leader's clock, for `delay_ms` later.
+    /// A record accepted at `enqueued_ms` on the leader's clock, due `delay_ms` later.
     fn timing(enqueued_ms: u64, delay_ms: u64) -> Timing {
         Timing { due_ms: enqueued_ms + delay_ms, delay_s: Some(delay_ms.div_ceil(1_000) as u32) }
     }
@@ -101,7 +104,7 @@ mod tests {
     #[test]
     fn a_record_is_due_after_its_delay_regardless_of_the_leader_clock() {
         let mut clocks = ClockOffsets::default();
-        // The second leader is 60 s behind, the clock of the third one is set forward by an hour.
+        // The second leader is 60 s behind, and the third is an hour ahead.
         let leaders = [5_000_000, 4_940_000, 8_600_000];
         for (n, wall_ms) in leaders.into_iter().enumerate() {
             clocks.observe(n as u64 + 1, 100 + n as i64, wall_ms);
@@ -129,7 +132,7 @@ mod tests {
     fn merging_marks_can_make_a_record_late_but_never_early() {
         let mut clocks = ClockOffsets::default();
         for n in 0..100_000_u64 {
-            // Seen up to 20 ms late; once in a thousand records the clock goes back by half a second.
+            // Each record is seen up to 20 ms late, and every 1,000 records the clock steps back by 500 ms.
             let now_ms = n as i64 * 20;
             let wall_ms = 1_000_000 + now_ms - n as i64 / 1_000 * 500;
             clocks.observe(n + 1, now_ms + n as i64 % 20, wall_ms);

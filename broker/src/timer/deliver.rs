@@ -1,4 +1,4 @@
-//! Delivers what is due, while this node leads.
+//! The delivery task for timer messages.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,20 +25,21 @@ use crate::timer::due_queue::{DueEntry, DueQueue};
 use crate::timer::record::{TimerReadError, TimerRecord, Undeliverable};
 use crate::timer::state::TimerState;
 
-/// How often the clock, and what is new, is looked at.
+/// How often to check for new and due records.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
-/// What cannot be read, or is somebody else's, is looked at again after this time, in milliseconds.
+/// How long to wait before retrying a record that is unreadable or claimed.
 const RETRY_DELAY_MS: i64 = 500;
-/// Messages delivered as one entry.
+/// Limit on the messages delivered in one entry.
 const BATCH_MESSAGES: usize = 512;
-/// Bytes after which a batch of deliveries is closed.
+/// The size at which a batch accepts no more messages.
 const BATCH_BYTES: usize = 256 << 10;
-/// Units of the queue that are read at once.
+/// The number of consume queue units read at a time.
 const SCAN_UNITS: usize = 64 << 10;
-/// Two records whose leader's clock is further apart than this were not taken in one after the other by a clock that just runs.
+/// A larger difference between the enqueue times of consecutive records is treated as a clock jump.
 const CLOCK_JUMP_MS: u64 = 1_500;
 
-/// Looks when records come, on every node, for it may lead when they are due; and delivers them while it does. Until shutdown.
+/// Runs until shutdown, and delivers due messages while this node is the leader. Followers track arrivals
+/// too, because they may be the leader by the time a record is due.
 pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let tracking = async {
         let (mut tracker, mut leader_seen_at) = (FreshnessTracker::default(), None);
@@ -70,7 +71,7 @@ fn monotonic_ms(node: &Node) -> i64 {
     node.monotonic().as_millis() as i64
 }
 
-/// Notes how this node's clock stands to the one that the times of new records are told by.
+/// Records the offset between this node's monotonic clock and the clock that stamped the new records.
 async fn track_arrivals(
     node: &Arc<Node>,
     tracker: &mut FreshnessTracker,
@@ -81,7 +82,8 @@ async fn track_arrivals(
     let is_fresh = tracker.poll(now, is_caught_up);
     let Some(queue) = timer_queue(node) else { return };
     let end = queue.max().0;
-    // The monotonic clock is read last and rounded up: a pause of this thread must make no message early.
+    // Read the monotonic clock last and round it up, so that a pause of this thread cannot make a message
+    // early.
     let (wall_ms, now_ms) = (node.now_ms() as i64, monotonic_ms(node) + 1);
     let from = {
         let first = node.group.tables().timers().first_pending(end);
@@ -106,8 +108,8 @@ async fn track_arrivals(
     }
 }
 
-/// What the clock of the leader said when it took in these records, which have just come: once for all of them, and once more for each
-/// jump of that clock.
+/// Returns readings of the leader's clock for records that have just arrived, as pairs of end offset and
+/// enqueue time. There is one pair for the last record and one more for each clock jump.
 fn leader_clock_readings(
     node: &Node,
     queue: &ConsumeQueue,
@@ -141,7 +143,7 @@ fn leader_clock_readings(
     Ok(readings)
 }
 
-/// When a record was taken in, by the clock of who led then.
+/// Returns the time at which a record was accepted, on the clock of the leader at the time.
 fn enqueue_time_ms(node: &Node, queue: &ConsumeQueue, offset: u64) -> io::Result<i64> {
     let unknown = || io::Error::other(format!("timer record {offset} does not say when it was taken in"));
     let record = TimerRecord::read(node, queue, offset, &mut VerifiedEntry::default())
@@ -151,15 +153,16 @@ fn enqueue_time_ms(node: &Node, queue: &ConsumeQueue, offset: u64) -> io::Result
     view.property(properties::TIMER_ENQUEUE_MS).and_then(|ms| ms.parse().ok()).ok_or_else(unknown)
 }
 
-/// What a leader has in mind.
+/// The delivery state of one leader term.
 struct LeaderState {
     term: u64,
     due_queue: DueQueue,
-    /// All records before it were read.
+    /// The next queue offset to scan.
     next: u64,
-    /// Records are delivered one by one, because more were too large.
+    /// Set after a batch was too large, to limit the next one to a single record.
     is_single_record: bool,
-    /// What the queue had mended when the first record was read: a time that was damaged may have been read as a late one.
+    /// The queue's repair count when the scan started. A repair invalidates the scan, since a corrupt due
+    /// time may have been read as a late one.
     repairs: u64,
 }
 
@@ -169,7 +172,7 @@ async fn deliver_due(node: &Arc<Node>, leader_state: &mut Option<LeaderState>) {
         return;
     };
     let repairs = timer_queue(node).map_or(0, |queue| queue.repair_count());
-    // Everything is read after the term was: nothing older than it can be decided on.
+    // Read only after getting the term, so that the decision is never based on older state.
     let is_valid = |previous: &LeaderState| {
         previous.term == term && previous.repairs == repairs && !previous.due_queue.needs_refill()
     };
@@ -178,7 +181,7 @@ async fn deliver_due(node: &Arc<Node>, leader_state: &mut Option<LeaderState>) {
             timer_queue(node).map_or(0, |queue| node.group.tables().timers().first_pending(queue.max().0));
         LeaderState { term, due_queue: DueQueue::default(), next: first, is_single_record: false, repairs }
     });
-    // Only what was looked at has a time.
+    // Only observed records have a due time.
     if state.next < node.own::<TimerState>().clocks().end() {
         let (reader, due_queue, from) = (Arc::clone(node), std::mem::take(&mut state.due_queue), state.next);
         match node.platform.tasks.spawn_blocking(move || scan(&reader, due_queue, from)).await {
@@ -186,7 +189,7 @@ async fn deliver_due(node: &Arc<Node>, leader_state: &mut Option<LeaderState>) {
             Err(error) => {
                 warn!(%error, "messages with a time of delivery not read; trying again");
                 tokio::time::sleep(POLL_INTERVAL * 20).await;
-                return; // and all of it from the first one on
+                return; // the next attempt scans from the start
             }
         }
     }
@@ -194,11 +197,12 @@ async fn deliver_due(node: &Arc<Node>, leader_state: &mut Option<LeaderState>) {
     *leader_state = Some(state);
 }
 
-/// Puts the records from `next` on that wait into `due_queue`. Returns it, and where to go on.
+/// Adds the pending records from `next` onward to `due_queue`. Returns the queue and the offset at which to
+/// continue.
 fn scan(node: &Node, mut due_queue: DueQueue, mut next: u64) -> io::Result<(DueQueue, u64)> {
     let Some(queue) = timer_queue(node) else { return Ok((due_queue, next)) };
     let timers = node.group.tables().timers().clone();
-    // What no node has any more is never delivered, and must not stay the first one that waits.
+    // Purged records can never be delivered. Make them due now, so that they do not stay pending forever.
     let min = queue.min().0;
     while next < min {
         if !timers.is_completed(next) {
@@ -225,16 +229,16 @@ fn scan(node: &Node, mut due_queue: DueQueue, mut next: u64) -> io::Result<(DueQ
     Ok((due_queue, next))
 }
 
-/// What is to be proposed.
+/// The contents of one delivery proposal.
 #[derive(Default)]
 struct Batch {
     units: BytesMut,
     count: u32,
     taken: Vec<u64>,
-    /// How many messages go to each.
+    /// The number of messages for each topic.
     topics: BTreeMap<String, u64>,
-    /// Records that cannot be delivered yet, and when to look at them again. Those that are in neither list are too many for one
-    /// entry.
+    /// Records that cannot be delivered yet, with the time to try again. A record that is neither here nor in
+    /// `taken` did not fit into the entry.
     deferred: Vec<DueEntry>,
 }
 
@@ -274,11 +278,11 @@ impl LeaderState {
             Ok(proposal) => node.group.raft.propose_in_term(term, proposal).await,
             Err(error) => {
                 error!(%error, "messages with a time of delivery not delivered");
-                return false; // a mistake of ours, which the next leader may make good
+                return false; // a bug; the next leader tries again
             }
         };
         if matches!(outcome, Err(ProposeError::Unknown)) {
-            return false; // they stay claimed: the next leader knows what came of them, which may be this node again
+            return false; // keep the claims until the next term settles the outcome
         }
         node.own::<TimerState>().claims.release(term, &taken);
         match outcome {
@@ -313,7 +317,8 @@ impl LeaderState {
     }
 }
 
-/// Claims these records but for those that are taken. Returns also those that somebody else is about to take, and may not.
+/// Claims the records that are not taken yet. Returns the ones it claimed and the ones that were already
+/// claimed, which may become free again.
 fn claim(node: &Node, term: u64, due: &[DueEntry]) -> (Vec<u64>, Vec<u64>) {
     let due: Vec<_> = due.iter().map(|(_, offset)| *offset).collect();
     let tables = node.group.tables();
@@ -326,7 +331,7 @@ fn claim(node: &Node, term: u64, due: &[DueEntry]) -> (Vec<u64>, Vec<u64>) {
     (claimed, busy)
 }
 
-/// Reads these records, which are due at `now_ms`, and makes messages of them, as many as go into one entry.
+/// Reads records that are due at `now_ms` and builds as many messages as fit into one entry.
 fn build_batch(node: &Node, offsets: &[u64], now_ms: i64) -> Batch {
     let mut batch = Batch::default();
     let Some(queue) = timer_queue(node) else { return batch };
@@ -343,7 +348,8 @@ fn build_batch(node: &Node, offsets: &[u64], now_ms: i64) -> Batch {
                 continue;
             }
         };
-        // The time that is in mind was read from the queue, and may have been a damaged one.
+        // Check the due time again: the one in memory came from the consume queue, which may have been
+        // damaged.
         let due_at_ms = record
             .as_ref()
             .and_then(|record| node.own::<TimerState>().clocks().due_at_ms(*offset, record.timing));
@@ -372,7 +378,7 @@ fn log_read_error(offset: u64, error: &TimerReadError) {
     warn!(offset, %error, "a message with a time of delivery cannot be read; trying again");
 }
 
-/// Tells of a record that can never be delivered.
+/// Logs and counts a record that can never be delivered.
 pub fn set_aside(node: &Node, offset: u64, reason: &Undeliverable) {
     error!(
         offset,
@@ -383,10 +389,10 @@ pub fn set_aside(node: &Node, offset: u64, reason: &Undeliverable) {
     node.stats.counter(stat::DELAY_SET_ASIDE_NUMS, "timer").add(1);
 }
 
-/// Messages, and the records that they were made of.
+/// Builds a proposal from messages and the effect that takes their timer records.
 ///
 /// # Errors
-/// If it names too many.
+/// Fails if there are too many records for one effect.
 pub fn proposal(units: BytesMut, count: u32, taken: &[u64]) -> Result<Proposal, CodecError> {
     let effect = codec::encode(&TimersCompleted { offsets: taken.to_vec() })?;
     Ok(Proposal::units(units, count).with_effect(effect))

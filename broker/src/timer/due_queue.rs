@@ -1,25 +1,25 @@
-//! What is due next: the records that wait, in the order of their time, as many as the memory may hold.
+//! A bounded priority queue of the timer records that are due soonest.
 //!
-//! Where each record lies, and when it is due, is in the timer topic's consume queue, which is on the disk and built from the log like
-//! every other. A leader reads it through once, and keeps what comes first. Of the rest it knows only when the next one
-//! is due, and reads the queue again before that.
+//! The full index is the timer topic's consume queue, which is on disk and stores each record's due time. The
+//! leader scans it once and keeps the earliest records here. For the rest it remembers only the earliest due
+//! time, and it scans again before then.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// So many are kept when there were too many; 16 bytes each.
+/// The number of entries kept after an overflow, at 16 bytes each.
 const RETAINED: usize = 512 << 10;
-/// With more than this there are too many.
+/// The size at which the queue overflows.
 const CAPACITY: usize = 2 * RETAINED;
 
-/// Monotonic time at which a record is due, in milliseconds, and the record.
+/// A record's monotonic due time in milliseconds, and its queue offset.
 pub type DueEntry = (i64, u64);
 
-/// What waits, by its time.
+/// Pending timer records, ordered by due time.
 #[derive(Debug)]
 pub struct DueQueue {
     heap: BinaryHeap<Reverse<DueEntry>>,
-    /// From this one on more may wait than is in `heap`.
+    /// The earliest entry dropped in an overflow. The heap has nothing at or after it.
     horizon: Option<DueEntry>,
     retained: usize,
     capacity: usize,
@@ -36,7 +36,7 @@ impl DueQueue {
         Self { heap: BinaryHeap::new(), horizon: None, retained, capacity }
     }
 
-    /// A record that waits.
+    /// Adds a pending record, unless it is beyond the horizon.
     pub fn push(&mut self, due_at_ms: i64, offset: u64) {
         let due = (due_at_ms, offset);
         if self.horizon.is_some_and(|horizon| due >= horizon) {
@@ -52,7 +52,7 @@ impl DueQueue {
         }
     }
 
-    /// Takes out the next record that is due at `now_ms`.
+    /// Removes and returns the earliest record if it is due at `now_ms`.
     pub fn pop(&mut self, now_ms: i64) -> Option<DueEntry> {
         let Reverse((due_at_ms, _)) = self.heap.peek()?;
         if *due_at_ms > now_ms {
@@ -61,7 +61,8 @@ impl DueQueue {
         self.heap.pop().map(|Reverse(due)| due)
     }
 
-    /// Whether the queue has to be read again, from its first record that waits on.
+    /// Whether the heap is running low, so that the consume queue must be scanned again from its first
+    /// pending record.
     pub fn needs_refill(&self) -> bool {
         self.horizon.is_some() && self.heap.len() < self.retained / 8
     }
@@ -84,10 +85,10 @@ mod tests {
         assert_eq!(due(30), [0]);
     }
 
-    /// Reading a queue again and again with little memory gives what one with much gives.
+    /// Repeated scans with a small heap give the same order as one scan with a large heap.
     #[test]
     fn order_is_preserved_when_records_exceed_the_capacity() {
-        // A fifth of them at the same time, which are more than the memory holds.
+        // A fifth of the records share one due time, which alone exceeds the capacity.
         let times: Vec<i64> = (0..5_000).map(|n| if n % 5 == 0 { 500 } else { n * 7_919 % 1_000 }).collect();
         let mut queue = DueQueue::with_limits(64, 128);
         let (mut delivered, mut reads) = (Vec::new(), 0);

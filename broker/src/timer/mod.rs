@@ -1,19 +1,21 @@
-//! Messages that are delivered at a time of their own: any number of milliseconds from now, or a moment of the day.
+//! Timer messages, which are delivered after an arbitrary delay or at an absolute time.
 //!
-//! Such a message waits as a record in the one queue of the timer topic. That queue, as it is on the disk, is the index: it keeps when each
-//! record is due (`protocol::message::Timing`). Which records are done with is a replicated table of one bit a record. A
-//! leader reads the queue through once, keeps what comes next in memory (`due_queue.rs`), and delivers it: messages, and the
-//! effect that takes their records, are one log entry. So a million waiting messages cost sends nothing, and a new leader goes on where
-//! the last one was.
+//! A timer message waits as a record in the timer topic's only queue. That consume queue doubles as the
+//! index, because it stores each record's due time (`protocol::message::Timing`). A replicated bitmap marks
+//! the records that are *taken*: delivered, recalled or relocated.
 //!
-//! | file | has |
+//! The leader scans the queue once and keeps the earliest records in memory. It delivers a batch of messages
+//! in the same log entry as the effect that takes their records. A million pending messages therefore do not
+//! slow down sends, and a new leader resumes exactly where the old one stopped.
+//!
+//! | File | Responsibility |
 //! |---|---|
-//! | `accept.rs`, `client_clock.rs` | how long a message wants to wait |
-//! | `clocks.rs` | when that has passed, by the monotonic clock of each node |
-//! | `due_queue.rs`, `deliver.rs` | what is due next, and its delivery |
-//! | `claims.rs` | who takes a record, of those that may want to |
-//! | `recall.rs`, `requests.rs` | a producer takes a message back |
-//! | `relocate.rs` | old records move on in the log, so that it can be purged |
+//! | `accept.rs`, `client_clock.rs` | Computing the requested delay |
+//! | `clocks.rs` | Converting due times to each node's monotonic clock |
+//! | `due_queue.rs`, `deliver.rs` | Finding and delivering due records |
+//! | `claims.rs` | Making sure that a record is taken only once |
+//! | `recall.rs`, `requests.rs` | Recalling a message |
+//! | `relocate.rs` | Moving old records forward so that the log can be purged |
 
 pub mod accept;
 mod claims;
@@ -44,29 +46,30 @@ use accept::TimerLimits;
 
 /// The timer topic has one queue.
 const QUEUE: i32 = 0;
-/// So much may be known of which records are done with; then no more messages are taken in that want to wait.
+/// New timer messages are rejected while the bitmap of taken records is larger than this.
 const TABLE_BYTES_MAX: u64 = 64 << 20;
 
-/// The queue in which a message waits before it comes into its own.
+/// The system queue in which a deferred message waits until it is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HoldingQueue {
-    /// The schedule topic, or the timer topic.
+    /// The schedule topic or the timer topic.
     pub topic: &'static str,
     pub queue_id: i32,
-    /// When it is due, if it has a time of its own: by the leader's clock, in milliseconds.
+    /// The due time of a timer message, in milliseconds on the leader's wall clock.
     pub due_ms: Option<u64>,
 }
 
-/// Where a message for `queue_id` of `topic` goes first, if its properties ask for a delay level or a time of delivery; they say then
-/// where it really goes. A unit with these properties in that queue, in any entry, is all that it takes.
+/// If `properties` request a delay level or a delivery time, returns the queue in which the message waits and
+/// records its real topic and queue in them. Storing the message in that queue is all that is needed to
+/// schedule it.
 ///
-/// `client_ms` tells what the clock of the client says now that sent the message: see [`client_time_ms`]. Of a half message that is committed
-/// it is when it was born, plus the time since it was stored.
+/// `client_ms` returns the current time on the sender's clock (see [`client_time_ms`]). For a committed half
+/// message, that is its born time plus the time since it was stored.
 ///
-/// `was_accepted`: the limits of today's configuration are not for it.
+/// If `was_accepted` is set, the message was accepted earlier and the current limits do not apply.
 ///
 /// # Errors
-/// If it asks for what cannot be.
+/// Rejects an invalid delay, or a timer message that the group cannot accept now.
 pub fn defer(
     node: &Node,
     properties: &mut String,
@@ -98,7 +101,7 @@ pub fn defer(
     Ok(Some(HoldingQueue { topic: names::TIMER_TOPIC, queue_id: QUEUE, due_ms }))
 }
 
-/// What the clock of a client says now, which sent a message when it said `born_ms`.
+/// Estimates the current time on the clock of a client whose latest message was sent at `born_ms`.
 pub fn client_time_ms(node: &Node, client: SocketAddr, born_ms: i64) -> i64 {
     node.own::<TimerState>().client_clocks.time_at(client, born_ms, node.monotonic())
 }
@@ -130,13 +133,14 @@ fn check_capacity(node: &Node) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// How many messages wait for a time of their own.
+/// The number of pending timer messages.
 pub fn pending_count(node: &Node) -> u64 {
     let end = node.group.queues.next_offset(names::TIMER_TOPIC, QUEUE as u32).0;
     node.group.tables().timers().pending(end)
 }
 
-/// With what the producer can recall a message that is due at `due_ms`. Source: RocketMQ `SendMessageProcessor`, which adds one.
+/// Returns the recall handle for a message that is due at `due_ms`. The timestamp in it is one higher, as in
+/// RocketMQ's `SendMessageProcessor`.
 pub fn recall_handle(node: &Node, topic: &str, due_ms: u64, unique_key: &str) -> String {
     let handle = RecallHandle {
         topic: topic.to_owned(),
@@ -147,7 +151,7 @@ pub fn recall_handle(node: &Node, topic: &str, due_ms: u64, unique_key: &str) ->
     handle.encode()
 }
 
-/// The same from a record that waits; `None` for any other message.
+/// Returns the recall handle for a stored timer record, or `None` for any other message.
 pub fn recall_handle_of(node: &Node, record: &MessageView<'_>) -> Option<String> {
     let due_ms = record.property(properties::TIMER_OUT_MS)?.parse().ok()?;
     let (topic, unique_key) =

@@ -1,7 +1,8 @@
-//! A producer takes a message back that waits for its time.
+//! Recall of a pending timer message by its producer.
 //!
-//! The record is found by its unique key, and taken by the same effect that a delivery takes it by, without a message. Whoever
-//! comes first has it: what is on its way to its queue cannot be recalled, and what was recalled is never delivered.
+//! The record is found by its unique key. It is taken with the same effect that a delivery uses, but without
+//! a message. Whichever claims the record first wins: a message that is being delivered cannot be recalled,
+//! and a recalled message is never delivered.
 
 use std::io;
 use std::sync::Arc;
@@ -21,12 +22,12 @@ use crate::node::Node;
 use crate::timer::deliver::proposal;
 use crate::timer::state::TimerState;
 
-/// A message that is being delivered is waited for so long, to tell what came of it.
+/// How long to wait for the outcome of a concurrent delivery.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Between two looks at one.
+/// How often to check for that outcome.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Why a message is not taken back.
+/// The reason why a message was not recalled.
 #[derive(Debug, thiserror::Error)]
 pub enum RecallError {
     #[error("recall failed, the topic[{0}] not exist")]
@@ -37,13 +38,13 @@ pub enum RecallError {
     WrongTopic { in_handle: String, requested: String },
     #[error("recall failed, the handle is for broker {in_handle}, this is {local}")]
     WrongBroker { in_handle: String, local: String },
-    /// It came first.
+    /// The delivery came first.
     #[error("recall failed, the message has been delivered")]
     Delivered,
-    /// Its time is over, and there is no trace of it.
+    /// The due time has passed, and there is no trace of the message.
     #[error("recall failed, timestamp invalid: no message waits with unique key {0}")]
     NotFound(String),
-    /// It may wait or not.
+    /// It is unknown whether the message is pending.
     #[error("recall failed, the log cannot be read where the message may be")]
     Unreadable,
     #[error("recall failed, the key index cannot be read: {0}")]
@@ -52,19 +53,20 @@ pub enum RecallError {
     Effect(#[from] CodecError),
     #[error("recall failed, too many requests that read the log wait for their turn")]
     Busy,
-    /// Nothing was done.
+    /// The request had no effect.
     #[error("recall failed, this node does not lead")]
     NotLeader,
-    /// It may be taken back or not.
+    /// The message may or may not have been recalled.
     #[error("no majority has told what came of it")]
     Unsettled,
 }
 
-/// Takes the message back that `handle` names, and returns its unique key. It certainly is not delivered then, today or ever; asked again,
-/// it answers the same. What was never stored is taken back too before its time, as at RocketMQ.
+/// Recalls the message that `handle` refers to, and returns its unique key. After a successful recall the
+/// message is never delivered, and repeating the recall succeeds too. As in RocketMQ, recalling a message
+/// that was never stored succeeds until its due time.
 ///
 /// # Errors
-/// As [`RecallError`] says.
+/// See [`RecallError`].
 pub async fn recall(node: &Arc<Node>, topic: &str, handle: &str) -> Result<String, RecallError> {
     if node.group.tables().topic(topic).is_none() {
         return Err(RecallError::UnknownTopic(topic.to_owned()));
@@ -81,7 +83,7 @@ pub async fn recall(node: &Arc<Node>, topic: &str, handle: &str) -> Result<Strin
     }
     let deadline = node.monotonic() + SETTLE_TIMEOUT;
     loop {
-        // The state is read after the term was.
+        // Get the term before reading the state.
         let term = node.group.serving_term().ok_or(RecallError::NotLeader)?;
         let (reader, target) = (Arc::clone(node), handle.clone());
         let state = node.lookups.run(move || find(&reader, &target)).await.ok_or(RecallError::Busy)??;
@@ -103,7 +105,7 @@ pub async fn recall(node: &Arc<Node>, topic: &str, handle: &str) -> Result<Strin
     }
 }
 
-/// Takes these records, all or none. Returns whether it did; otherwise somebody else is about to.
+/// Takes all of these records or none. Returns `false` if the caller should try again.
 async fn take(node: &Node, term: u64, pending: &[u64]) -> Result<bool, RecallError> {
     let claimed = {
         let tables = node.group.tables();
@@ -117,7 +119,7 @@ async fn take(node: &Node, term: u64, pending: &[u64]) -> Result<bool, RecallErr
     let proposal = proposal(BytesMut::new(), 0, pending)?;
     let outcome = node.group.raft.propose_in_term(term, proposal).await;
     match outcome {
-        Err(ProposeError::Unknown) => return Err(RecallError::Unsettled), // claimed until the term is over
+        Err(ProposeError::Unknown) => return Err(RecallError::Unsettled), // claimed until the term ends
         _ => node.own::<TimerState>().claims.release(term, pending),
     }
     match outcome {
@@ -130,13 +132,13 @@ async fn take(node: &Node, term: u64, pending: &[u64]) -> Result<bool, RecallErr
     }
 }
 
-/// What there is of a message.
+/// The state of the message to be recalled.
 enum MessageState {
-    /// Its records, by their offsets: a client that sent it twice has two.
+    /// The offsets of its pending records. A message that was sent twice has two.
     Pending(Vec<u64>),
-    /// One of them is taken, and what for cannot be seen yet.
+    /// A record is taken, but it is not visible yet whether it was delivered or recalled.
     Unsettled,
-    /// Its record is taken, and the message nowhere to be found.
+    /// Its record is taken, and no delivered message exists.
     Recalled,
     Delivered,
     Absent,
@@ -172,7 +174,7 @@ fn find(node: &Node, target: &RecallHandle) -> Result<MessageState, RecallError>
         return Ok(MessageState::Pending(pending));
     }
     if taken.iter().any(|offset| node.own::<TimerState>().claims.is_claimed(*offset)) {
-        // A delivery takes its record a moment before its message can be found.
+        // A delivery takes the record shortly before its message shows up in the index.
         return Ok(MessageState::Unsettled);
     }
     match by_key(&target.topic)? {

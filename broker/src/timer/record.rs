@@ -1,4 +1,4 @@
-//! One record of a message that waits: read, and made into the message that it stands for, or into a record further on in the log.
+//! A stored timer record, and how it is turned into the delivered message or a relocated copy.
 
 use std::io;
 
@@ -12,10 +12,10 @@ use crate::node::Node;
 use crate::pull::verify::{self, QueueReadError, VerifiedEntry};
 use crate::timer::{QUEUE, accept};
 
-/// More than an effect takes in an entry, for each record that it names and for itself.
+/// An upper bound on the encoded size of an effect that takes one record.
 const EFFECT_BYTES: usize = 128;
 
-/// Why a record can never be delivered.
+/// The reason why a record can never be delivered.
 #[derive(Debug, thiserror::Error)]
 pub enum Undeliverable {
     #[error("it has no REAL_TOPIC")]
@@ -24,15 +24,15 @@ pub enum Undeliverable {
     Malformed(#[from] UnitError),
     #[error("delivered it has {bytes} bytes, an entry at most {limit}")]
     TooLarge { bytes: usize, limit: usize },
-    /// No node has it any more.
+    /// No node has an intact copy.
     #[error("it is lost")]
     Lost,
-    /// Not a fault: nobody is to get it.
+    /// Not a fault: the message was deleted with its topic.
     #[error("topic {0} was deleted")]
     TopicDeleted(String),
 }
 
-/// Why a record is not read, this time.
+/// A possibly transient error from reading a record.
 #[derive(Debug, thiserror::Error)]
 pub enum TimerReadError {
     #[error(transparent)]
@@ -41,9 +41,9 @@ pub enum TimerReadError {
     Record(#[from] QueueReadError),
 }
 
-/// A record as it is stored.
+/// A timer message as stored in the timer topic.
 pub struct TimerRecord {
-    /// Its place in the timer topic's queue.
+    /// Its offset in the timer queue.
     pub offset: u64,
     pub commitlog_offset: CommitlogOffset,
     pub timing: Timing,
@@ -51,10 +51,10 @@ pub struct TimerRecord {
 }
 
 impl TimerRecord {
-    /// Reads the record at `offset`; `None` if no node has it any more.
+    /// Reads the record at `offset`. Returns `None` if no node has it any longer.
     ///
     /// # Errors
-    /// If it cannot be read now.
+    /// Fails if the record cannot be read right now.
     pub fn read(
         node: &Node,
         queue: &ConsumeQueue,
@@ -81,8 +81,8 @@ impl TimerRecord {
         self.unit.len()
     }
 
-    /// Fails if its topic was deleted since it was stored. A consumer retry that was moved here from a delay level also
-    /// ends with the topic that it was first sent to.
+    /// Fails if the record's topic has been deleted since it was stored. A consumer retry that was moved here
+    /// from a delay level is also deleted with its original topic.
     fn check_topic(&self, node: &Node, view: &MessageView<'_>) -> Result<(), Undeliverable> {
         let topic = view.property(properties::REAL_TOPIC);
         let is_retry = topic.is_some_and(|topic| topic.starts_with(names::RETRY_PREFIX));
@@ -93,36 +93,35 @@ impl TimerRecord {
         deleted.map_or(Ok(()), |topic| Err(Undeliverable::TopicDeleted(topic.to_owned())))
     }
 
-    /// The message that it says.
+    /// Parses the stored message.
     pub fn view(&self) -> Result<MessageView<'_>, UnitError> {
         message::parse(&self.unit)
     }
 
-    /// Puts the message behind `units` that it stands for, now that it is due, and returns its topic. What is there already stays
-    /// as it is.
+    /// Appends the message to deliver to `units`, and returns its topic.
     ///
     /// # Errors
-    /// If it never can be delivered.
+    /// Fails if the record can never be delivered. `units` is then unchanged.
     pub fn deliver(&self, node: &Node, units: &mut BytesMut) -> Result<String, Undeliverable> {
         let view = self.view()?;
         let topic = view.property(properties::REAL_TOPIC).ok_or(Undeliverable::NoRealTopic)?;
         let queue_id = view.property(properties::REAL_QUEUE_ID).and_then(|id| id.parse().ok()).unwrap_or(0);
         self.check_topic(node, &view)?;
         let queue_id = readable_queue(&node.group.tables(), topic, queue_id);
-        // The other properties stay, as on RocketMQ.
+        // As in RocketMQ, the other properties are kept.
         let mut text = view.properties.clone().into_owned();
         properties::append(&mut text, properties::TIMER_DEQUEUE_MS, &node.now_ms().to_string());
         append_unit(node, &UnitFields { topic, queue_id, ..UnitFields::copy_of(&view, &text) }, units)?;
         Ok(topic.to_owned())
     }
 
-    /// Puts a copy behind `units` that is to be delivered `delay_ms` from now.
+    /// Appends a copy of the record to `units` that is due `delay_ms` from now.
     ///
     /// # Errors
-    /// If it never can be delivered either.
+    /// Fails if the record can never be delivered.
     pub fn relocate(&self, node: &Node, delay_ms: u64, units: &mut BytesMut) -> Result<(), Undeliverable> {
         let view = self.view()?;
-        // The copy gets a new offset, by which it would belong to a new topic of the same name.
+        // Check now, because at its new offset the copy would count as belonging to a recreated topic.
         self.check_topic(node, &view)?;
         let mut text = view.properties.clone().into_owned();
         accept::stamp_times(&mut text, node.now_ms(), delay_ms);

@@ -1,8 +1,11 @@
-//! Messages that wait for long keep the log from being purged, and the list of records that are done with from being forgotten. So the
-//! leader moves them on: a copy at the end of the log, and the effect that takes the old record, are one entry. RocketMQ
-//! does the same with what waits for more than two days.
+//! Relocates old timer records to the end of the log.
 //!
-//! While the disk is full `deliver.rs` is paused, and due messages of the oldest segment are delivered here instead.
+//! A message with a long delay would otherwise stop the log from being purged, and the bitmap of taken
+//! records from being trimmed. The leader writes a copy and the effect that takes the old record as one
+//! entry. RocketMQ rolls messages that wait more than two days in the same way.
+//!
+//! While the disk is full, `deliver.rs` is paused, and this task delivers the due messages of the oldest
+//! segment instead.
 
 use std::io;
 use std::sync::Arc;
@@ -25,22 +28,23 @@ use crate::timer::deliver::{proposal, set_aside};
 use crate::timer::record::{TimerRecord, Undeliverable};
 use crate::timer::state::TimerState;
 
-/// How often is looked whether something has to move.
+/// How often to check for records to relocate.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Records that are moved in one entry.
+/// Limit on the records relocated in one entry.
 const BATCH_MESSAGES: usize = 256;
-/// What is due so soon is delivered, and does not move any more.
+/// A record that is due within this time is not worth relocating.
 const DUE_SOON_MS: i64 = 1_000;
-/// So many records may be done with behind the first one that waits, and as many again for each that waits: 8 of them take a byte of
-/// memory, and a new leader reads 20 bytes of each.
+/// Pending records are relocated once more than `TAKEN_MAX` taken records follow the first pending one, plus
+/// `TAKEN_PER_PENDING` for each pending record. A taken record costs one bit of memory, and 20 bytes of
+/// reading for a new leader.
 const TAKEN_MAX: u64 = 4 << 20;
 const TAKEN_PER_PENDING: u64 = 8;
 
-/// Up to where the log may be purged if it is to be purged up to `target`: no further than to the first message that waits. Those
-/// before `target` move on, so that another time it may be.
+/// Returns how far towards `target` the log may be purged, which is up to the first pending timer record.
+/// Also requests the relocation of the records below `target`, so that a later purge can go further.
 ///
 /// # Errors
-/// If the queue cannot be read.
+/// Fails if the consume queue cannot be read.
 pub fn purge_bound(node: &Node, target: CommitlogOffset) -> io::Result<CommitlogOffset> {
     node.group.reserve.want_start(target);
     let Some(queue) = node.group.queues.get(names::TIMER_TOPIC, QUEUE as u32) else { return Ok(target) };
@@ -57,7 +61,7 @@ pub fn purge_bound(node: &Node, target: CommitlogOffset) -> io::Result<Commitlog
     Ok(unit.offset.min(target))
 }
 
-/// Moves on what has to, while this node leads, until shutdown.
+/// Runs until shutdown, and relocates records while this node is the leader.
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(POLL_INTERVAL, shutdown);
     while ticks.next().await {
@@ -69,7 +73,7 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     }
 }
 
-/// Moves some records. Returns whether more may have to.
+/// Relocates one batch. Returns whether there may be more.
 async fn relocate_batch(node: &Arc<Node>, term: u64) -> bool {
     let reader = Arc::clone(node);
     let batch = match node.platform.tasks.spawn_blocking(move || build_batch(&reader, term)).await {
@@ -93,7 +97,7 @@ async fn relocate_batch(node: &Arc<Node>, term: u64) -> bool {
             return false;
         }
     };
-    // What is not known to be moved stays claimed for this term.
+    // If the outcome is unknown, keep the claims for the rest of the term.
     if !matches!(outcome, Err(ProposeError::Unknown)) {
         node.own::<TimerState>().claims.release(term, &taken);
     }
@@ -116,7 +120,7 @@ struct Batch {
     delivered_to: Vec<String>,
 }
 
-/// The first records that wait, as long as they have to move. They are claimed.
+/// Claims the oldest records that need relocating, and builds their copies.
 fn build_batch(node: &Node, term: u64) -> io::Result<Batch> {
     let mut batch = Batch::default();
     let Some(queue) = node.group.queues.get(names::TIMER_TOPIC, QUEUE as u32) else { return Ok(batch) };
@@ -133,7 +137,7 @@ fn build_batch(node: &Node, term: u64) -> io::Result<Batch> {
         let fits =
             |record: &TimerRecord| batch.count == 0 || batch.units.len() + record.bytes() <= batch_bytes;
         let Some(record) = record.filter(fits) else {
-            skipped.push(offset); // whoever delivers it tells what is wrong with it
+            skipped.push(offset); // the delivery task reports read errors
             continue;
         };
         let due_at_ms = node.own::<TimerState>().clocks().due_at_ms(offset, record.timing);
@@ -162,7 +166,7 @@ fn build_batch(node: &Node, term: u64) -> io::Result<Batch> {
     Ok(batch)
 }
 
-/// The first records that wait and have to move or, on a full disk, may be delivered.
+/// Returns the oldest pending records that need relocating or, on a full disk, may be delivered.
 fn candidates(
     node: &Node,
     queue: &ConsumeQueue,

@@ -1,4 +1,4 @@
-//! The request that takes a message back: code 370.
+//! The handler for recalling a timer message.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::node::Node;
 use crate::request::{HandlerResult, Request, RequestError, error_response, success};
 use crate::timer::recall::{self, RecallError};
 
-/// Code 370.
+/// Handles `RECALL_MESSAGE` (370).
 pub async fn recall(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = RecallMessage::read(&request)?;
     let region = &node.config.identity.region;

@@ -1,4 +1,4 @@
-//! What a node knows of messages with a time of delivery, beside the queue that they wait in and the replicated table.
+//! A node's in-memory state for timer messages.
 
 use std::sync::{Mutex, MutexGuard};
 
@@ -8,16 +8,16 @@ use super::claims::TimerClaims;
 use super::client_clock::ClientClocks;
 use super::clocks::ClockOffsets;
 
-/// Bounds of what deliveries are late by, in milliseconds.
+/// Histogram buckets for delivery lateness.
 const LATENESS_BUCKETS_MS: [u64; 9] = [10, 25, 50, 100, 200, 500, 1_000, 5_000, 60_000];
 
-/// Nothing of it outlives the process.
+/// Timer state that is neither replicated nor persisted.
 #[derive(Debug)]
 pub struct TimerState {
     clocks: Mutex<ClockOffsets>,
     pub(super) claims: TimerClaims,
     pub(super) client_clocks: ClientClocks,
-    /// How late messages were committed to their queues, in milliseconds.
+    /// The time from a message's due time to the commit of its delivery, in milliseconds.
     pub lateness: Histogram,
 }
 
@@ -33,7 +33,7 @@ impl Default for TimerState {
 }
 
 impl TimerState {
-    /// How clocks stood to each other when records came.
+    /// Locks the clock offsets of the pending records.
     pub(super) fn clocks(&self) -> MutexGuard<'_, ClockOffsets> {
         self.clocks.lock().expect("nothing panics while it holds this lock")
     }

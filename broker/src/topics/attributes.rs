@@ -1,26 +1,27 @@
-//! Attributes of topics and groups as operators set them. The words of refusals are RocketMQ's (`AttributeUtil`).
+//! Parses and validates topic and group attributes. The error texts are those of RocketMQ's `AttributeUtil`.
 
 use std::collections::BTreeMap;
 
 use crate::state::{GroupConfig, TopicConfig, WINDOW_ATTRIBUTE};
 
-/// An attribute that a topic or a group may have.
+/// The definition of a topic or group attribute.
 pub struct Attribute {
     name: &'static str,
-    /// Whether it may be set once the topic is there.
+    /// Whether it can be changed after creation.
     is_changeable: bool,
     values: Values,
 }
 
 enum Values {
     OneOf(&'static [&'static str]),
-    /// Both ends are values.
+    /// An inclusive range.
     Range(i64, i64),
 }
 
 const DURATION_VALUES: Values = Values::Range(-1, i64::MAX);
 
-/// All of a topic. Source: RocketMQ `TopicAttributes`; the two about layout may only be set to what we have.
+/// The topic attributes, following RocketMQ's `TopicAttributes`. The two storage attributes accept only the
+/// values that this broker implements.
 pub const TOPIC_ATTRIBUTES: &[Attribute] = &[
     Attribute { name: "queue.type", is_changeable: false, values: Values::OneOf(&["SimpleCQ"]) },
     Attribute { name: "cleanup.policy", is_changeable: false, values: Values::OneOf(&["DELETE"]) },
@@ -30,29 +31,29 @@ pub const TOPIC_ATTRIBUTES: &[Attribute] = &[
         values: Values::OneOf(&["UNSPECIFIED", "TRANSACTION", "FIFO", "DELAY", "NORMAL", PRIORITY]),
     },
     Attribute { name: "reserve.time", is_changeable: true, values: DURATION_VALUES },
-    // Ours: for so many seconds a message that is sent again is stored once.
+    // A Trireme extension: the deduplication window in seconds.
     Attribute { name: WINDOW_ATTRIBUTE, is_changeable: true, values: DURATION_VALUES },
 ];
 const MESSAGE_TYPE: &str = "message.type";
 const PRIORITY: &str = "PRIORITY";
 
-/// All of a group. Source: RocketMQ 5.4 `SubscriptionGroupAttributes`.
+/// The group attributes, following `SubscriptionGroupAttributes` in RocketMQ 5.4.
 pub const GROUP_ATTRIBUTES: &[Attribute] =
     &[Attribute { name: PRIORITY_FACTOR, is_changeable: true, values: Values::Range(0, 100) }];
 const PRIORITY_FACTOR: &str = "priority.factor";
 
-/// Whether consumers pop the messages of the largest priority first.
+/// Whether pops return this topic's messages in priority order.
 pub fn has_priorities(topic: &TopicConfig) -> bool {
     topic.attributes.get(MESSAGE_TYPE).is_some_and(|kind| kind == PRIORITY)
 }
 
-/// Of a hundred pops of a group, how many go by priority.
+/// The percentage of a group's pops that go by priority.
 pub fn priority_factor(group: Option<&GroupConfig>) -> u32 {
     let factor = group.and_then(|group| group.attributes.get(PRIORITY_FACTOR));
     factor.and_then(|factor| factor.parse().ok()).unwrap_or(100)
 }
 
-/// Why attributes are not set.
+/// The reason why a change of attributes was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AttributeError {
     #[error("attribute {0} is neither +key=value nor -key")]
@@ -88,11 +89,11 @@ impl Attribute {
     }
 }
 
-/// What attributes become by `text`: `+key=value` adds or changes, `-key` removes. `known`: all that there are. `before`: those
-/// of a topic or group that exists.
+/// Applies the changes in `text`, where `+key=value` sets an attribute and `-key` removes one. `before` is
+/// `None` for a new topic or group.
 ///
 /// # Errors
-/// As [`AttributeError`] says, with the first thing that is wrong.
+/// Returns the first invalid change.
 pub fn apply_changes(
     text: &str,
     supported: &[Attribute],

@@ -1,4 +1,5 @@
-//! Making topics: committed first, then told to the name servers, then answered.
+//! Topic and group creation. A new topic is committed, then registered with the name servers, and only then
+//! acknowledged.
 
 use std::time::Duration;
 
@@ -8,14 +9,15 @@ use crate::node::Node;
 use crate::node::submit::SubmitError;
 use crate::state::{Change, GroupConfig, TopicConfig, WINDOW_ATTRIBUTE, may_have_window};
 
-/// How long an answer waits for the name servers to know a new topic: whoever asks for its route next should
-/// find it, and a name server that is down should not hold anybody up.
+/// How long a response waits for the name servers to learn of a new topic. The next route query should find
+/// the topic, but a name server that is down must not block the request.
 const REGISTER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Creates those of `groups` and `topics` that do not exist, and waits a moment until name servers know the topics.
+/// Creates the `groups` and `topics` that do not exist yet, and briefly waits for the name servers to learn
+/// of the topics.
 ///
 /// # Errors
-/// As [`SubmitError`] says.
+/// See [`SubmitError`].
 pub async fn create(
     node: &Node,
     topics: Vec<TopicConfig>,
@@ -32,7 +34,7 @@ pub async fn create(
     Ok(())
 }
 
-/// A new topic with the window that the broker gives to those that name none (`idempotentWindowSeconds`).
+/// Gives a new topic the default deduplication window (`idempotentWindowSeconds`) unless it sets its own.
 pub fn with_default_window(node: &Node, mut topic: TopicConfig) -> TopicConfig {
     let seconds = node.config.messages.idempotent_window_s;
     if seconds > 0 && may_have_window(&topic.name) && supports_dedup(node) {
@@ -41,12 +43,12 @@ pub fn with_default_window(node: &Node, mut topic: TopicConfig) -> TopicConfig {
     topic
 }
 
-/// Whether all members of the group know what a window is.
+/// Whether every member of the group supports deduplication windows.
 pub fn supports_dedup(node: &Node) -> bool {
     node.group.views.borrow().group_feature_level >= MESSAGING_SINCE
 }
 
-/// The changes that create those of `groups`, then of `topics`, that do not exist.
+/// Returns the changes that create any missing `groups`, then any missing `topics`.
 pub fn changes(
     now_ms: u64,
     topics: Vec<TopicConfig>,
@@ -57,7 +59,7 @@ pub fn changes(
     groups.into_iter().chain(topics)
 }
 
-/// Waits a moment until the name servers that answer know the newest topics.
+/// Registers the current topics with the name servers, and briefly waits for their responses.
 pub async fn publish_routes(node: &Node) {
     node.registrar.refresh(REGISTER_TIMEOUT).await;
 }

@@ -1,4 +1,4 @@
-//! Topics and groups as they are made at their first use. Pure.
+//! The default configuration of topics and groups that are created on first use.
 
 use protocol::{ResponseCode as code, names, perm};
 
@@ -19,10 +19,10 @@ pub fn retry_topic(name: &str, unit_mode: bool, queue_nums: i32) -> TopicConfig 
     }
 }
 
-/// The group that is made at its first use, if the broker grants that and the name is legal.
+/// Returns the configuration for an automatically created group.
 ///
 /// # Errors
-/// Code 26 with the reason.
+/// Returns code 26 if the name is invalid or automatic creation is disabled.
 pub fn new_group(group: &str, config: &BrokerConfig) -> Result<GroupConfig, Rejection> {
     let reject = |reason: String| {
         Err(Rejection::new(

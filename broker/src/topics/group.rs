@@ -1,4 +1,4 @@
-//! Subscription groups by command.
+//! Admin operations on subscription groups.
 
 use protocol::command::admin::{SubscriptionGroupConfig, UpdateGroupForbidden};
 use protocol::names::{self, NameError};
@@ -13,12 +13,12 @@ use crate::topics::create;
 use crate::topics::defaults;
 use crate::topics::recent_removals::RecentRemovals;
 
-/// As many as a topic may have.
+/// The most queues that a topic can have.
 const QUEUES_MAX: i32 = 65_536;
-/// A retry policy that anybody needs has some hundred bytes.
+/// A realistic retry policy takes a few hundred bytes.
 const RETRY_POLICY_BYTES_MAX: usize = 4_096;
 
-/// Why groups are not as they were asked to be.
+/// The reason why a group operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum GroupError {
     #[error(transparent)]
@@ -29,17 +29,17 @@ pub enum GroupError {
     RetryPolicyTooLong { bytes: usize },
     #[error(transparent)]
     Attributes(#[from] AttributeError),
-    /// It does not exist, and may not be made.
+    /// The group does not exist and cannot be created automatically.
     #[error(transparent)]
     Rejected(#[from] Rejection),
     #[error(transparent)]
     Submit(#[from] SubmitError),
 }
 
-/// Makes or changes groups, all of them or none.
+/// Creates or updates groups atomically.
 ///
 /// # Errors
-/// As [`GroupError`] says.
+/// See [`GroupError`].
 pub async fn update(
     node: &Node,
     ticket: Ticket,
@@ -47,7 +47,7 @@ pub async fn update(
 ) -> Result<(), GroupError> {
     groups.iter().try_for_each(validate)?;
     let groups = groups.into_iter().map(|requested| {
-        // They come as `+name` and a value, or as `-name`.
+        // The keys have the form `+name` or `-name`.
         let signed = requested.attributes.iter().map(|(name, value)| format!("{name}={value}"));
         let signed = signed.collect::<Vec<_>>().join(",");
         let group = GroupConfig::from(requested);
@@ -78,10 +78,11 @@ fn validate(group: &SubscriptionGroupConfig) -> Result<(), GroupError> {
     Ok(())
 }
 
-/// A group as it is; makes one that does not exist, as on RocketMQ. `None` where this node has not applied that yet.
+/// Returns a group, creating it if necessary as RocketMQ does. Returns `None` if this node has not applied
+/// the creation yet.
 ///
 /// # Errors
-/// `Rejected`, `Submit`.
+/// Fails if the group cannot be created.
 pub async fn get_or_create(node: &Node, name: &str) -> Result<Option<GroupConfig>, GroupError> {
     let find = || node.group.tables().group(name).cloned();
     if let Some(existing) = find() {
@@ -117,8 +118,8 @@ async fn put(
     Ok(())
 }
 
-/// S14: more retry queues want a retry topic that has as many. Fewer leave it as it is, for messages may wait in any
-/// of its queues, and consumers read those it has.
+/// Returns the retry topics that need more queues to match their group's `retryQueueNums`. They never shrink,
+/// because any queue may still hold messages.
 fn wider_retry_topics(node: &Node, groups: &[GroupConfig]) -> Vec<TopicConfig> {
     let tables = node.group.tables();
     let wider = groups.iter().filter_map(|group| {
@@ -134,10 +135,10 @@ fn wider_retry_topics(node: &Node, groups: &[GroupConfig]) -> Vec<TopicConfig> {
     wider.collect()
 }
 
-/// Deletes a group, and takes note of who wanted it.
+/// Deletes a group and records an event with the client's address.
 ///
 /// # Errors
-/// As [`SubmitError`] says.
+/// See [`SubmitError`].
 pub async fn delete(
     node: &Node,
     request: &Request,
@@ -154,10 +155,11 @@ pub async fn delete(
     Ok(())
 }
 
-/// Forbids a group to read a topic, or lets it again; without `readable` only asks. Returns whether it may.
+/// Sets whether a group may read a topic, or only queries it if `readable` is absent. Returns the resulting
+/// permission.
 ///
 /// # Errors
-/// As [`SubmitError`] says.
+/// See [`SubmitError`].
 pub async fn forbid(
     node: &Node,
     ticket: Ticket,

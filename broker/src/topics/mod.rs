@@ -1,4 +1,4 @@
-//! Topics and subscription groups: made by command or at their first use, changed, deleted.
+//! Topic and subscription group management, both by admin request and automatically on first use.
 
 pub mod attributes;
 pub mod create;

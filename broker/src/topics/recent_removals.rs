@@ -1,21 +1,22 @@
-//! Attributes that were removed a moment ago.
+//! Tolerates repeated attribute removals.
 //!
-//! Tools change a topic or a group once for each name of its broker group, in any order. So a removal comes twice, and the second
-//! time there is nothing left to remove, which is well.
+//! Admin tools send a change once per broker name, in any order. A group with a second name therefore
+//! receives each removal twice, and the repeat must not fail because the attribute is already gone.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// Both come within this time.
+/// Both copies of a change arrive within this time.
 const REPEAT_WINDOW: Duration = Duration::from_secs(5);
 
-/// Who had them, which, and when they went.
+/// Recently removed attributes: the topic or group, the key, and the time of removal.
 #[derive(Debug, Default)]
 pub struct RecentRemovals(Mutex<Vec<(String, String, Duration)>>);
 
 impl RecentRemovals {
-    /// The changes in `text` without removals that come a second time. `before`: the attributes of `owner` as they are.
+    /// Returns the changes in `text` without the repeated removals. `before` holds the current attributes of
+    /// `owner`.
     pub fn drop_repeats(
         &self,
         owner: &str,

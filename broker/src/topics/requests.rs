@@ -1,4 +1,5 @@
-//! The requests about topics (codes 17, 18, 215, 21, 351, 202, 300 and 305) and groups (200, 225, 207, 201, 352 and 353).
+//! Handlers for topic requests (codes 17, 18, 21, 202, 215, 300, 305 and 351) and group requests (200, 201,
+//! 207, 225, 352 and 353).
 
 use std::sync::Arc;
 
@@ -16,17 +17,17 @@ use crate::state::data_version;
 use crate::topics::group::{self, GroupError};
 use crate::topics::topic::{self, TopicError};
 
-/// The bit of RocketMQ's mask that stands for reading. Source: `SubscriptionGroupManager`, `PermName.INDEX_PERM_READ`.
+/// The read bit in RocketMQ's forbidden mask (`PermName.INDEX_PERM_READ`).
 const FORBIDDEN_TO_READ: i32 = 1 << 2;
 
-/// Code 17.
+/// Handles `UPDATE_AND_CREATE_TOPIC` (17).
 pub async fn update_topic(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let topic = CreateTopic::read(&request)?;
     topic::update(&node, &request, vec![topic]).await?;
     Ok(success(&request).into())
 }
 
-/// Code 18.
+/// Handles `UPDATE_AND_CREATE_TOPIC_LIST` (18).
 pub async fn update_topic_list(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let topics = CreateTopics::read(&request.body)?.topic_config_list;
     topic::update(&node, &request, topics.into_iter().map(topic::to_create_request).collect()).await?;
@@ -51,13 +52,14 @@ impl From<TopicError> for RequestError {
     }
 }
 
-/// Code 215.
+/// Handles `DELETE_TOPIC_IN_BROKER` (215).
 pub async fn delete_topic(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     topic::delete(&node, &request, TopicRequest::read(&request)?.topic).await?;
     Ok(success(&request).into())
 }
 
-/// Code 21: all topics at once; a tool that reads pages takes the total for the end.
+/// Handles `GET_ALL_TOPIC_CONFIG` (21). Returns everything in one page; a tool that paginates stops when it
+/// reaches the total.
 pub fn all_topics(node: &Arc<Node>, request: &Request) -> Response {
     let tables = node.group.tables();
     let wrapper = TopicConfigWrapper {
@@ -69,7 +71,7 @@ pub fn all_topics(node: &Arc<Node>, request: &Request) -> Response {
     success(request).with("totalTopicNum", total).with_body(wrapper.to_bytes()).into()
 }
 
-/// Code 351.
+/// Handles `GET_TOPIC_CONFIG` (351).
 pub fn topic(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let name = GetTopicConfig::read(request)?.topic;
     let topic = node.group.tables().topic(&name).map(TopicJson::from);
@@ -78,7 +80,7 @@ pub fn topic(node: &Arc<Node>, request: &Request) -> HandlerResult {
     Ok(success(request).with_body(topic.ok_or_else(missing)?.to_bytes()).into())
 }
 
-/// Code 202.
+/// Handles `GET_TOPIC_STATS_INFO` (202).
 pub fn topic_stats(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let name = TopicRequest::read(request)?.topic;
     let missing = || RequestError::rejected(code::TOPIC_NOT_EXIST, format!("topic[{name}] not exist"));
@@ -86,27 +88,27 @@ pub fn topic_stats(node: &Arc<Node>, request: &Request) -> HandlerResult {
     Ok(success(request).with_body(table.to_bytes()).into())
 }
 
-/// Code 305.
+/// Handles `GET_SYSTEM_TOPIC_LIST_FROM_BROKER` (305).
 pub fn system_topics(node: &Arc<Node>, request: &Request) -> Response {
     let topic_list = topic::system_topics(node).into_iter().collect();
     success(request).with_body(TopicList { broker_addr: None, topic_list }.to_bytes()).into()
 }
 
-/// Code 300: who consumes a topic.
+/// Handles `QUERY_TOPIC_CONSUME_BY_WHO` (300).
 pub fn topic_consumed_by(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let name = TopicRequest::read(request)?.topic;
     let group_list = topic::consumed_by(node, &name).into_iter().collect();
     Ok(success(request).with_body(GroupList { group_list }.to_bytes()).into())
 }
 
-/// Code 200.
+/// Handles `UPDATE_AND_CREATE_SUBSCRIPTIONGROUP` (200).
 pub async fn update_group(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let group = SubscriptionGroupConfig::read(&request.body)?;
     group::update(&node, request.ticket(), vec![group]).await?;
     Ok(success(&request).into())
 }
 
-/// Code 225.
+/// Handles `UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST` (225).
 pub async fn update_group_list(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     group::update(&node, request.ticket(), CreateGroups::read(&request.body)?.group_config_list).await?;
     Ok(success(&request).into())
@@ -126,14 +128,14 @@ impl From<GroupError> for RequestError {
     }
 }
 
-/// Code 207.
+/// Handles `DELETE_SUBSCRIPTIONGROUP` (207).
 pub async fn delete_group(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = DeleteGroup::read(&request)?;
     group::delete(&node, &request, header.group_name, header.clean_offset).await?;
     Ok(success(&request).into())
 }
 
-/// Code 201.
+/// Handles `GET_ALL_SUBSCRIPTIONGROUP_CONFIG` (201).
 pub fn all_groups(node: &Arc<Node>, request: &Request) -> Response {
     let tables = node.group.tables();
     let wrapper = SubscriptionGroupWrapper {
@@ -151,7 +153,7 @@ pub fn all_groups(node: &Arc<Node>, request: &Request) -> Response {
     success(request).with("totalGroupNum", total).with_body(wrapper.to_bytes()).into()
 }
 
-/// Code 352. Asking for an unknown group makes it, as on RocketMQ.
+/// Handles `GET_SUBSCRIPTIONGROUP_CONFIG` (352). As in RocketMQ, querying an unknown group creates it.
 pub async fn group(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let group = group::get_or_create(&node, &GroupRequest::read(&request)?.group).await?;
     Ok(match group {
@@ -160,7 +162,7 @@ pub async fn group(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     })
 }
 
-/// Code 353: forbids a group to read a topic, or lets it again.
+/// Handles `UPDATE_AND_GET_GROUP_FORBIDDEN` (353).
 pub async fn forbid(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = UpdateGroupForbidden::read(&request)?;
     let readable = group::forbid(&node, request.ticket(), &header).await?;

@@ -1,4 +1,4 @@
-//! Topics by command.
+//! Admin operations on topics.
 
 use std::collections::BTreeSet;
 
@@ -17,14 +17,14 @@ use crate::topics::attributes::{self, AttributeError, TOPIC_ATTRIBUTES};
 use crate::topics::create;
 use crate::topics::recent_removals::RecentRemovals;
 
-/// More than all attributes there are need.
+/// More than enough for every supported attribute.
 const ATTRIBUTES_BYTES_MAX: usize = 4_096;
-/// Permission bits that exist: 8 priority, 4 read, 2 write, 1 inherit.
+/// The defined permission bits: 8 priority, 4 read, 2 write and 1 inherit.
 const PERM_BITS: i32 = 0xf;
-/// Most queues of a topic.
+/// Limit on the queues of a topic.
 const QUEUES_MAX: i32 = 65_536;
 
-/// Why a topic is not as it was asked to be.
+/// The reason why a topic operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum TopicError {
     #[error(transparent)]
@@ -33,7 +33,7 @@ pub enum TopicError {
     Blank,
     #[error("The topic[{0}] is conflict with system topic.")]
     System(String),
-    /// `field` is the one that says it.
+    /// `field` names the queue count that is out of range.
     #[error("{field} {queues} is not in 0..={QUEUES_MAX}")]
     Queues { field: &'static str, queues: i32 },
     #[error("readQueueNums {queues} would strand the retries that wait in queue {queue_id} of {topic}")]
@@ -52,11 +52,11 @@ pub enum TopicError {
     Submit(#[from] SubmitError),
 }
 
-/// Makes or changes topics, all of them or none, and takes note of who switched what. (RocketMQ stops at the first one
-/// that is as it was.)
+/// Creates or updates topics atomically, and records an event for each changed one. RocketMQ, in contrast,
+/// stops at the first topic that is unchanged.
 ///
 /// # Errors
-/// As [`TopicError`] says.
+/// See [`TopicError`].
 pub async fn update(node: &Node, request: &Request, requested: Vec<CreateTopic>) -> Result<(), TopicError> {
     let mut topics = Vec::new();
     for requested in requested {
@@ -66,7 +66,7 @@ pub async fn update(node: &Node, request: &Request, requested: Vec<CreateTopic>)
     Ok(put(node, request, topics).await?)
 }
 
-/// A topic of one form of the request in the other one.
+/// Converts a topic from the list request to the single-topic form.
 pub fn to_create_request(config: TopicJson) -> CreateTopic {
     let attributes = config.attributes.iter().map(|(name, value)| format!("{name}={value}"));
     CreateTopic {
@@ -88,7 +88,8 @@ async fn put(node: &Node, request: &Request, topics: Vec<TopicConfig>) -> Result
     if is_unchanged {
         return Ok(());
     }
-    // New topics are not switches: a script that makes thousands of them would push everything else out of the events.
+    // Record no events for new topics. A script that creates thousands would push everything else out of the
+    // event log.
     let description: Vec<String> = {
         let tables = node.group.tables();
         topics.iter().filter_map(|topic| Some(describe_change(tables.topic(&topic.name)?, topic))).collect()
@@ -108,7 +109,7 @@ async fn put(node: &Node, request: &Request, topics: Vec<TopicConfig>) -> Result
     Ok(())
 }
 
-/// What is different of a topic, for the events; empty if nothing is.
+/// Describes a change to a topic for the event log. Returns an empty string if nothing changed.
 fn describe_change(before: &TopicConfig, after: &TopicConfig) -> String {
     let numbers = [
         ("perm", before.perm, after.perm),
@@ -182,7 +183,7 @@ fn build_config(
     Ok(if existing.is_none() { create::with_default_window(node, topic) } else { topic })
 }
 
-/// S14: a queue of a retry topic that would be read no more, though its group has not consumed all of it.
+/// Returns a retry queue with unconsumed messages that would become unreadable with `read_queue_nums` queues.
 fn stranded_retry(node: &Node, existing: &TopicConfig, read_queue_nums: i32) -> Option<i32> {
     let group = names::group_of_retry_topic(&existing.name)?;
     (read_queue_nums..existing.read_queue_nums).find(|queue_id| {
@@ -201,10 +202,10 @@ fn is_system(node: &Node, topic: &str) -> bool {
         || topic == names::reply_topic(cluster)
 }
 
-/// Deletes a topic, and takes note of who wanted it.
+/// Deletes a topic and records an event with the client's address.
 ///
 /// # Errors
-/// `Blank`, `System`, `Submit`.
+/// Fails for a blank name or a system topic, or if the change does not commit.
 pub async fn delete(node: &Node, request: &Request, topic: String) -> Result<(), TopicError> {
     if topic.trim().is_empty() {
         return Err(TopicError::Blank);
@@ -223,7 +224,8 @@ pub async fn delete(node: &Node, request: &Request, topic: String) -> Result<(),
     Ok(())
 }
 
-/// Ends and rates of a topic's queues; `None` for a topic that does not exist. Reads what may be cold.
+/// Returns the offset range of each queue and the send rate, or `None` if the topic does not exist. May block
+/// on the disk.
 pub fn stats(node: &Node, topic: &str) -> Option<TopicStatsTable> {
     let queues =
         node.group.tables().topic(topic).map(|topic| topic.read_queue_nums.max(topic.write_queue_nums))?;
@@ -240,14 +242,14 @@ pub fn stats(node: &Node, topic: &str) -> Option<TopicStatsTable> {
     Some(TopicStatsTable { offset_table, topic_put_tps })
 }
 
-/// RocketMQ's own topics, and those of them that are named after this broker.
+/// Returns RocketMQ's system topics, including the ones named after this broker and its cluster.
 pub fn system_topics(node: &Node) -> BTreeSet<String> {
     let tables = node.group.tables();
     let local = tables.topics().filter(|topic| is_system(node, &topic.name)).map(|topic| topic.name.clone());
     names::SYSTEM_TOPICS.iter().map(|topic| (*topic).to_owned()).chain(local).collect()
 }
 
-/// The groups that subscribe to a topic or have offsets on it.
+/// Returns the groups that subscribe to a topic or have offsets in it.
 pub fn consumed_by(node: &Node, topic: &str) -> BTreeSet<String> {
     let mut groups: BTreeSet<String> =
         node.group.tables().groups_consuming(topic).map(str::to_owned).collect();

@@ -1,7 +1,9 @@
-//! The leader asks producers about half messages that nobody ended, and gives up those of which nobody ever says anything.
+//! Transaction check-back. The leader queries producers about half messages that are still open, and gives up
+//! on those that are never resolved.
 //!
-//! The producer may be connected to any node. Below feature level 9 the leader knows only its own, which after a failover can take a
-//! minute to appear. A check-back that reaches no producer does not count as an attempt.
+//! The producer may be connected to any node. Below feature level 9 the leader knows only its own producers,
+//! which can take a minute to reappear after a failover. A check-back that reaches no producer does not count
+//! as an attempt.
 
 use std::io;
 use std::sync::Arc;
@@ -28,20 +30,21 @@ use crate::state::{HalfEnded, HalfSource, HalfState, HalvesChecked, TopicConfig,
 use crate::topics::create;
 use crate::transaction::HalfClaims;
 
-/// How often it is looked who has to be asked.
+/// How often to check for half messages that are due.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Half messages taken in at a time: for so long nothing else is applied.
+/// The number of new half messages scanned under one table lock, which blocks the apply path.
 const SCAN_BATCH: usize = 4_096;
-/// Half messages that are asked about in one go.
+/// Limit on the half messages checked in one batch.
 const CHECK_BATCH: usize = 256;
-/// Records read in one go.
+/// Limit on the bytes read for one batch.
 const READ_BYTES: usize = 4 << 20;
-/// Whoever is not there now, or could not be asked, is looked for again after this time.
+/// How long to wait before retrying when no producer could be reached.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
-/// And later where so many wait that looking for their producers would keep the leader busy: a second has time for 20,000.
+/// The assumed cost of one producer lookup. With many open half messages the retry delay grows, so that the
+/// leader makes at most 20,000 lookups per second.
 const PRODUCER_LOOKUP_COST: Duration = Duration::from_micros(50);
 
-/// Asks while this node leads, until shutdown.
+/// Runs until shutdown, and sends check-backs while this node is the leader.
 pub async fn run_check_backs(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let checking = async {
         let mut checker: Option<Checker> = None;
@@ -63,27 +66,27 @@ pub async fn run_check_backs(node: Arc<Node>, mut shutdown: watch::Receiver<bool
     }
 }
 
-/// What this node knows as the leader of one term.
+/// The check-back state of one leader term.
 struct Checker {
     term: u64,
     schedule: CheckSchedule,
-    /// Nobody knows what came of a proposal: the next leader does.
+    /// Set when a proposal's outcome is unknown. Checks then stop until the next term.
     is_unresolved: bool,
-    /// Counts questions, so that the clients of a group have their turns.
+    /// Rotates the checks among a group's producers.
     round_robin: usize,
 }
 
-/// What becomes of a half message whose producer has not ended it in time.
+/// What to do with a half message that is overdue.
 enum CheckAction {
-    /// Somebody of this group is to be asked.
+    /// Query a producer of its group.
     Check { source: HalfSource, checks: u32 },
-    /// Nobody is there to be asked.
+    /// Try again later, because no producer is connected.
     Wait,
-    /// It ends here.
+    /// End it without its producer.
     GiveUp { reason: GiveUpReason, source: HalfSource, checks: u32 },
 }
 
-/// Why a half message ends without its producer.
+/// The reason why the broker ends a half message itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum GiveUpReason {
     #[error("its producer was asked {0} times and never said what became of it")]
@@ -96,7 +99,7 @@ enum GiveUpReason {
     Lost,
 }
 
-/// What was read of one.
+/// A half message's offset and the result of reading it.
 type HalfRecord = (i64, Result<Bytes, RecordError>);
 
 impl Checker {
@@ -120,7 +123,7 @@ impl Checker {
         }
     }
 
-    /// Takes in the half messages that came since the last look and are still open.
+    /// Schedules the open half messages that have arrived since the last poll.
     fn schedule_new(&mut self, node: &Node) {
         let intervals = check_intervals(node);
         loop {
@@ -139,7 +142,8 @@ impl Checker {
         }
     }
 
-    /// Some of those whose time is over, and what is to be done about each but waiting. `None` if there is no more.
+    /// Returns a batch of overdue half messages with the action for each, or `None` if there are no more.
+    /// Those that can only wait are rescheduled here.
     fn next_due(&mut self, node: &Node) -> Option<Vec<(i64, CheckAction)>> {
         let now = node.monotonic();
         let retry_delay = RETRY_DELAY.max(PRODUCER_LOOKUP_COST * self.schedule.len() as u32);
@@ -157,7 +161,7 @@ impl Checker {
         Some(due)
     }
 
-    /// Asks about these, and gives up those that are to be given up.
+    /// Reads a batch of overdue half messages and carries out their actions.
     async fn process(&mut self, node: &Arc<Node>, mut due: Vec<(i64, CheckAction)>) {
         let halves: Vec<i64> = due.iter().map(|(half, _)| *half).collect();
         let reader = Arc::clone(node);
@@ -165,7 +169,7 @@ impl Checker {
         let result = tasks.spawn_blocking(move || io::Result::Ok(result(&reader, &halves))).await;
         let records = result.unwrap_or_default();
         let now = node.monotonic();
-        // What was not read has its turn at once, unless nothing could be.
+        // Records that did not fit into this batch are due again immediately, unless the whole read failed.
         let wait = if records.is_empty() { RETRY_DELAY } else { Duration::ZERO };
         for (half, _) in due.split_off(records.len()) {
             self.schedule.reschedule(half, now, wait);
@@ -196,7 +200,7 @@ impl Checker {
         }
     }
 
-    /// No record stands in the way of retention forever.
+    /// Retries an unreadable record, or gives it up if it is lost, so that it cannot block retention forever.
     async fn handle_read_error(
         &mut self,
         node: &Arc<Node>,
@@ -217,7 +221,7 @@ impl Checker {
         self.schedule.reschedule(half, node.monotonic(), RETRY_DELAY);
     }
 
-    /// Asks one client of the group, whose turn it is. Says whether one was reached.
+    /// Sends a check-back to the group's next producer. Returns whether one was reached.
     async fn send_check(&mut self, node: &Node, source: &HalfSource, record: &Bytes, checks: u32) -> bool {
         let group = &source.group;
         let request = match check_request(record, node.group.name(), checks) {
@@ -240,7 +244,7 @@ impl Checker {
         false
     }
 
-    /// Counts the questions that went out.
+    /// Replicates the new check counts of these half messages.
     async fn record_checks(&mut self, node: &Node, halves: Vec<i64>) {
         let count = halves.len();
         let effect = match codec::encode(&HalvesChecked { halves, now_ms: node.now_ms() }) {
@@ -255,7 +259,7 @@ impl Checker {
         }
     }
 
-    /// Ends a half message that nobody ended. Operators find a copy of it, if it can be read.
+    /// Ends an unresolved half message. If `record` is given, a copy is stored for operators.
     async fn give_up(
         &mut self,
         node: &Arc<Node>,
@@ -279,14 +283,14 @@ impl Checker {
         }
     }
 
-    /// Says whether it had to be ended: its producer may have been faster.
+    /// Returns `false` if the producer has ended the transaction in the meantime.
     async fn propose_end(
         &mut self,
         node: &Arc<Node>,
         half: i64,
         copy: Option<BytesMut>,
     ) -> Result<bool, EndError> {
-        // Whoever has the claim ends it. If he does not, it has its turn again.
+        // Another task is ending it. The caller reschedules it in case that fails.
         let Ok(mut claim) = node.own::<HalfClaims>().claim(self.term, half) else {
             return Err(EndError::NotLeader);
         };
@@ -326,12 +330,12 @@ fn check_intervals(node: &Node) -> CheckIntervals {
     }
 }
 
-/// After so many milliseconds a half message ends, whoever could still be asked.
+/// The age at which a half message is given up, even if check-backs remain.
 fn retention_ms(node: &Node) -> u64 {
     node.live().storage.file_reserved_hours.max(1) * 3_600_000
 }
 
-/// What is to be done about a half message whose time is over; `None` if it has ended.
+/// Decides what to do with an overdue half message. Returns `None` if it has ended.
 fn next_action(node: &Node, half: i64) -> Option<CheckAction> {
     let live = node.live();
     let tables = node.group.tables();
@@ -347,7 +351,7 @@ fn next_action(node: &Node, half: i64) -> Option<CheckAction> {
     if checks >= live.messages.transaction_checks_max {
         return give_up(GiveUpReason::TooManyChecks(checks));
     }
-    // Nothing is old by a clock that jumped.
+    // Do not trust the age after a clock jump.
     let age_ms = node.now_ms().saturating_sub(row.stored_ms.max(0) as u64);
     if age_ms > retention_ms(node) && node.clock_jumped_ms.load(Ordering::Relaxed) == 0 {
         return give_up(GiveUpReason::Expired(age_ms / 3_600_000));
@@ -360,7 +364,8 @@ fn next_action(node: &Node, half: i64) -> Option<CheckAction> {
     })
 }
 
-/// The producers of a half message's group that may be asked about it. For those at other nodes, that node decides.
+/// Returns the producers that may receive a check-back for this half message. Producers on other nodes are
+/// authorized by their own node.
 fn producers(node: &Node, source: &HalfSource) -> Vec<ClientInfo> {
     let mut clients: Vec<_> = node.clients().producers.clients(&source.group).cloned().collect();
     clients.retain(|client| {
@@ -369,7 +374,7 @@ fn producers(node: &Node, source: &HalfSource) -> Vec<ClientInfo> {
     clients
 }
 
-/// The records of the first of these, as many as fit into one go; at least one.
+/// Reads the first records of `halves`, up to [`READ_BYTES`] but at least one.
 fn result(node: &Node, halves: &[i64]) -> Vec<HalfRecord> {
     let (mut records, mut bytes) = (Vec::new(), 0);
     for half in halves {

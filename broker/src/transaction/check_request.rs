@@ -1,4 +1,4 @@
-//! The question to a producer: what became of this transaction? Request 39, one way.
+//! Builds `CHECK_TRANSACTION_STATE` (39), the one-way request that queries a producer about a transaction.
 
 use bytes::{Bytes, BytesMut};
 use protocol::command::send::CheckTransactionState;
@@ -7,11 +7,11 @@ use protocol::{Command, RequestCode, names};
 
 use super::end::stamp_check_count;
 
-/// Asks about the half message of this record, for the so-manyth time. The producer gets the message as it was sent, and says with
-/// his answer where the half message is.
+/// Builds check-back number `checks` for a half message. The body is the message as it was sent, and the
+/// header has the offsets that the producer echoes in its decision.
 ///
 /// # Errors
-/// If the record is none.
+/// Fails if the record is malformed.
 pub fn check_request(record: &Bytes, broker_name: &str, checks: u32) -> Result<Command, UnitError> {
     let half = message::parse(record)?;
     let topic = half.property(properties::REAL_TOPIC).unwrap_or_default();
@@ -49,7 +49,7 @@ mod tests {
         std::fs::read(path).unwrap()
     }
 
-    /// What a Java broker asked, and what ours asks about the same half message.
+    /// Compares our request with one recorded from a Java broker for the same half message.
     #[test]
     fn the_request_matches_that_of_a_java_broker() {
         let pushed = recorded("frames/pushed-by-broker-5.3.3.bin");
@@ -74,7 +74,7 @@ mod tests {
             (actual.topic, actual.queue_id, actual.body),
             (expected.topic, expected.queue_id, expected.body)
         );
-        // Java asks about a copy that it has stored meanwhile, and tells the first one's store time.
+        // The Java broker checks a copy that it has stored since, but reports the original's store time.
         assert_eq!(
             (actual.queue_offset, actual.physical_offset, actual.sys_flag),
             (expected.queue_offset, expected.physical_offset, expected.sys_flag)

@@ -1,11 +1,11 @@
-//! Which half messages are about to end: at most one end of each is on its way.
+//! Claims on half messages, which ensure that at most one commit or rollback is in flight for each.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot;
 
-/// The half messages whose end this node has decided in its term and does not see in its tables yet.
+/// The half messages that this node is ending in its current term, until the tables show the result.
 #[derive(Default)]
 pub struct HalfClaims(Mutex<ClaimTable>);
 
@@ -16,25 +16,25 @@ struct ClaimTable {
 }
 
 enum ClaimState {
-    /// These wait until it is done, or not done.
+    /// A task holds the claim. Dropping these senders wakes the tasks that wait for it.
     InFlight(Vec<oneshot::Sender<()>>),
-    /// Nobody knows what came of it: the next leader does, which may be this node.
+    /// The proposal's outcome is unknown until the next term.
     Unresolved,
 }
 
-/// Why a half message cannot be claimed.
+/// The reason why a half message could not be claimed.
 #[derive(Debug)]
 pub enum ClaimError {
-    /// An end of it is on its way; returns when it no longer is.
+    /// Another task holds the claim. The receiver completes when it is released.
     Busy(oneshot::Receiver<()>),
-    /// Nobody knows before the next term what came of an end that was proposed.
+    /// The outcome of an earlier proposal is unknown until the next term.
     Unresolved,
-    /// A later term has begun.
+    /// A later term has started.
     StaleTerm,
 }
 
-/// The right to end one half message. Dropped between [`HalfClaim::mark_proposed`] and [`HalfClaim::mark_settled`], it stays taken for the rest of
-/// the term.
+/// The exclusive right to end one half message. If it is dropped between [`HalfClaim::mark_proposed`] and
+/// [`HalfClaim::mark_settled`], the message stays claimed for the rest of the term.
 pub struct HalfClaim<'c> {
     claims: &'c HalfClaims,
     term: u64,
@@ -47,10 +47,11 @@ impl HalfClaims {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the right to end `half` in `term`. Whatever was decided before that term is in the tables by then, or never will be.
+    /// Claims `half` in `term`. Claims from earlier terms are dropped, because their proposals are either
+    /// applied by now or will never commit.
     ///
     /// # Errors
-    /// As [`ClaimError`] says.
+    /// See [`ClaimError`].
     pub fn claim(&self, term: u64, half: i64) -> Result<HalfClaim<'_>, ClaimError> {
         let mut table = self.table();
         if term < table.term {
@@ -75,12 +76,12 @@ impl HalfClaims {
 }
 
 impl HalfClaim<'_> {
-    /// An end is proposed from now on.
+    /// Records that a proposal is in flight.
     pub fn mark_proposed(&mut self) {
         self.is_in_flight = true;
     }
 
-    /// It is known what came of it.
+    /// Records that the proposal's outcome is known.
     pub fn mark_settled(&mut self) {
         self.is_in_flight = false;
     }
@@ -92,7 +93,7 @@ impl Drop for HalfClaim<'_> {
         if table.term != self.term {
             return;
         }
-        // Whoever waits is woken by the end of his channel.
+        // Replacing the entry drops its senders, which wakes the waiters.
         if self.is_in_flight {
             table.halves.insert(self.half, ClaimState::Unresolved);
         } else {
@@ -132,7 +133,7 @@ mod tests {
         assert!(claims.claim(4, 7).is_ok());
     }
 
-    /// The end of an old term's claim leaves the new term's alone.
+    /// Dropping a claim from an old term does not affect the new term's claim.
     #[test]
     fn dropping_a_stale_claim_releases_nothing() {
         let claims = HalfClaims::default();

@@ -1,4 +1,4 @@
-//! How a transaction ends: committed or rolled back by its producer.
+//! Commits or rolls back a transaction at its producer's request.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,22 +23,22 @@ use crate::stats::{MessageType, name as stat};
 use crate::timer;
 use crate::transaction::HalfClaims;
 
-/// What a producer says of a half message.
+/// A producer's decision about a half message.
 #[derive(Clone, Debug)]
 pub struct Decision {
-    /// It is to be delivered; else it is not.
+    /// Commit if true, roll back if false.
     pub is_commit: bool,
-    /// Who says so.
+    /// The producer group.
     pub group: String,
-    /// Where its record begins.
+    /// The commitlog offset of the half message.
     pub commitlog_offset: i64,
     /// Its offset in the half topic's queue.
     pub half: i64,
-    /// The producer was asked.
+    /// Whether this is the response to a check-back.
     pub is_check_response: bool,
 }
 
-/// A transaction did not end as its producer said.
+/// The reason why a transaction was not ended as requested.
 #[derive(Debug, thiserror::Error)]
 pub enum EndError {
     #[error("Find prepared transaction message failed")]
@@ -49,19 +49,19 @@ pub enum EndError {
     WrongHalf,
     #[error("The commit log offset wrong")]
     WrongOffset,
-    /// The first end stands.
+    /// The transaction already ended the other way. The first decision is final.
     #[error("half message {half} was {} already", ended_as(*is_commit))]
     Conflict { half: i64, is_commit: bool },
     #[error("half message {0} ended so long ago that nobody knows how")]
     Forgotten(i64),
-    /// Its own time is over: only an answer to a question ends it.
+    /// The message's immunity time has passed, so only a response to a check-back can end it.
     #[error(
         "half message {half} is {age_ms} ms old, above its {limit_ms} ms: its producer is asked about it"
     )]
     TooLate { half: i64, age_ms: u64, limit_ms: u64 },
     #[error("topic[{0}] was deleted, and the message with it")]
     TopicDeleted(String),
-    /// The user may not send to its topic, or it asks for a time of delivery that the broker does not grant now.
+    /// The user may not send to the topic, or the message requests an invalid delivery time.
     #[error(transparent)]
     Rejected(#[from] Rejection),
     #[error(transparent)]
@@ -70,10 +70,10 @@ pub enum EndError {
     Malformed(#[from] UnitError),
     #[error(transparent)]
     Encode(#[from] CodecError),
-    /// Nothing was done, or nobody knows: to be said again to whoever leads next.
+    /// The request must be sent again to the next leader.
     #[error("another node leads, or none does")]
     NotLeader,
-    /// Nothing was done.
+    /// The proposal failed.
     #[error(transparent)]
     Propose(ProposeError),
 }
@@ -82,10 +82,10 @@ fn ended_as(is_commit: bool) -> &'static str {
     if is_commit { "committed" } else { "rolled back or given up" }
 }
 
-/// Ends a transaction as its producer says, in this term or not at all. A transaction that ended so before is left as it is.
+/// Ends a transaction in `term` or not at all. Repeating an earlier decision succeeds and changes nothing.
 ///
 /// # Errors
-/// As [`EndError`] says.
+/// See [`EndError`].
 pub async fn end(
     node: &Arc<Node>,
     request: &Request,
@@ -111,12 +111,12 @@ pub async fn end(
         let mut claim = match node.own::<HalfClaims>().claim(term, decision.half) {
             Ok(claim) => claim,
             Err(ClaimError::Busy(released)) => {
-                let _ = released.await; // its channel ends when it is done
+                let _ = released.await; // the channel closes on release
                 continue;
             }
             Err(ClaimError::Unresolved | ClaimError::StaleTerm) => return Err(EndError::NotLeader),
         };
-        // After the claim: what others ended before it is in the tables.
+        // Read the state after claiming, so that it includes any earlier decision.
         let checks = match current_state(node, decision)? {
             TransactionState::Ended => return Ok(()),
             TransactionState::Open { checks } => checks,
@@ -148,11 +148,11 @@ pub async fn end(
     }
 }
 
-/// What is to be done about a half message whose producer says how it ends.
+/// The state of a half message, relative to the producer's decision.
 enum TransactionState {
-    /// Nothing: it ended so.
+    /// It has already ended the same way.
     Ended,
-    /// It waits for this.
+    /// It is still open.
     Open { checks: u32 },
     /// Its topic was deleted.
     TopicDeleted(String),
@@ -192,7 +192,7 @@ fn current_state(node: &Node, decision: &Decision) -> Result<TransactionState, E
     }
 }
 
-/// The end of a half message, with the message that goes with it, as one entry.
+/// Proposes the end of a half message and its final message, if any, as one entry.
 pub(super) async fn propose(
     node: &Node,
     term: u64,
@@ -205,17 +205,17 @@ pub(super) async fn propose(
     to_result(node.group.raft.propose_in_term(term, proposal.with_effect(effect)).await)
 }
 
-/// What came of a proposal.
+/// Converts the outcome of a proposal.
 pub(super) fn to_result(outcome: Result<raft::Receipt, ProposeError>) -> Result<(), EndError> {
     match outcome {
         Ok(_) => Ok(()),
-        // After an unknown outcome the term is over.
+        // An unknown outcome stays a `Propose` error. It always ends the term.
         Err(ProposeError::NotLeader { .. }) => Err(EndError::NotLeader),
         Err(error) => Err(EndError::Propose(error)),
     }
 }
 
-/// Whether it is known what came of a proposal.
+/// Whether it is known if the proposal committed.
 pub(super) fn is_outcome_known(outcome: &Result<(), EndError>) -> bool {
     !matches!(outcome, Err(EndError::Propose(ProposeError::Unknown)))
 }
@@ -231,15 +231,15 @@ fn record_stats(node: &Node, half: &MessageView<'_>, is_commit: bool, bytes: u64
     }
 }
 
-/// The message that a half message becomes, where it goes next: into its queue, or where the messages wait that ask for a delay
-/// level or a time of delivery. What such a message waits for counts from now on.
+/// Builds the final message of a committed transaction. It goes to its real queue, or to the schedule or
+/// timer topic if it requests a delay. The delay starts now.
 fn committed_unit(node: &Node, half: &MessageView<'_>, checks: u32) -> Result<BytesMut, EndError> {
     let topic = half.property(properties::REAL_TOPIC).unwrap_or_default();
     let queue_id = half.property(properties::REAL_QUEUE_ID).and_then(|id| id.parse().ok()).unwrap_or(0);
     let queue_id = delay::readable_queue(&node.group.tables(), topic, queue_id);
     let mut properties = half.properties.clone().into_owned();
     stamp_check_count(&mut properties, checks);
-    // What the clock of whoever sent it says now.
+    // Estimate the current time on the sender's clock.
     let age_ms = (node.now_ms() as i64).saturating_sub(half.store_timestamp_ms).max(0);
     let client_ms = half.born_timestamp_ms.saturating_add(age_ms);
     let holding = timer::defer(node, &mut properties, topic, queue_id, true, || client_ms)?;
@@ -247,7 +247,7 @@ fn committed_unit(node: &Node, half: &MessageView<'_>, checks: u32) -> Result<By
     Ok(final_unit(half, &properties, (topic, queue_id), node.config.network.store_host)?)
 }
 
-/// The unit of a committed message: everything but its place is the half message's own, as on RocketMQ.
+/// Encodes a committed message. As in RocketMQ, it is a copy of the half message with a new destination.
 fn final_unit(
     half: &MessageView<'_>,
     properties: &str,
@@ -267,7 +267,7 @@ fn final_unit(
     Ok(unit)
 }
 
-/// Says in the properties how often the producer was asked, if he was and there is room for it.
+/// Records the number of check-backs in the properties, if there were any and it fits.
 pub(super) fn stamp_check_count(properties: &mut String, checks: u32) {
     if checks == 0 {
         return;
@@ -279,7 +279,7 @@ pub(super) fn stamp_check_count(properties: &mut String, checks: u32) {
     }
 }
 
-/// A copy of a half message that nobody ended, for the topic where operators find those.
+/// Copies an abandoned half message for the topic in which operators can find it.
 pub(super) fn given_up_unit(record: &Bytes, checks: u32) -> Result<BytesMut, UnitError> {
     let half = message::parse(record)?;
     let mut properties = half.properties.clone().into_owned();
@@ -298,7 +298,7 @@ pub(super) fn given_up_unit(record: &Bytes, checks: u32) -> Result<BytesMut, Uni
 mod tests {
     use super::*;
 
-    /// Every transaction that a Java broker has stored: what ours delivers for the same half message is the same.
+    /// For every transaction recorded from a Java broker, our committed message equals the Java broker's.
     #[test]
     #[expect(clippy::disallowed_methods, reason = "a test reads recorded bytes")]
     fn committed_messages_match_those_of_a_java_broker() {

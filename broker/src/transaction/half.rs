@@ -1,4 +1,4 @@
-//! A half message as it comes: whether it is one, whether it is taken, and what is noted in it.
+//! Recognizes and validates half messages on the send path, and stamps their properties.
 
 use protocol::ResponseCode as code;
 use protocol::message::properties;
@@ -8,36 +8,37 @@ use crate::delay;
 use crate::node::Node;
 use crate::request::Rejection;
 
-/// Open half messages that the group takes: each has a row in the replicated tables, which are held in memory.
+/// Limit on open half messages. Each has a row in the replicated tables, which are kept in memory.
 const OPEN_MAX: usize = 1_000_000;
-/// What the entry that commits a half message has beside the message, and the message beside what it has now, but for its topic.
+/// An upper bound on what a commit adds to the size of a half message, apart from the topic name.
 const FINAL_BYTES: usize = 512;
 
-/// What a half message is besides its body.
+/// The parts of a half message that [`HalfMessage::stamp`] needs.
 pub struct HalfMessage<'a> {
-    /// Its properties, as sent and completed.
+    /// The message's properties.
     pub properties: &'a mut String,
-    /// Where it goes if it is committed.
+    /// The topic that it goes to on commit.
     pub topic: &'a str,
-    /// And its queue there.
+    /// The queue that it goes to on commit.
     pub queue_id: i32,
-    /// Who sends it.
+    /// The sender's producer group.
     pub producer_group: &'a str,
-    /// Its unique key.
+    /// The message's unique key, which becomes the transaction id.
     pub unique_key: &'a str,
 }
 
-/// Whether a message with these properties is a half message. What a consumer sends again later is none: it was committed.
+/// Whether a message with these properties is a half message. A consumer's delayed retry is not, because the
+/// original was already committed.
 pub fn is_half(sent: &str, reconsume_times: i32) -> bool {
     let is_prepared = properties::get(sent, properties::TRANSACTION_PREPARED)
         .is_some_and(|value| value.eq_ignore_ascii_case("true"));
     is_prepared && !(reconsume_times > 0 && delay::level(sent) > 0)
 }
 
-/// Whether a message that is sent is a half message, which this group would take.
+/// Returns whether a sent message is a half message.
 ///
 /// # Errors
-/// If it is one, and the group does not take it.
+/// Rejects a half message that the group cannot accept.
 pub fn check_half(node: &Node, sent: &str, reconsume_times: i32) -> Result<bool, Rejection> {
     if !is_half(sent, reconsume_times) {
         return Ok(false);
@@ -63,7 +64,7 @@ pub fn check_half(node: &Node, sent: &str, reconsume_times: i32) -> Result<bool,
 }
 
 impl HalfMessage<'_> {
-    /// Notes in the properties what it takes to commit the message later.
+    /// Adds the properties that a later commit needs.
     pub fn stamp(self) {
         let queue_id = self.queue_id.to_string();
         if properties::get(self.properties, properties::PRODUCER_GROUP).is_none() {
@@ -76,17 +77,17 @@ impl HalfMessage<'_> {
         ] {
             properties::set(self.properties, name, value);
         }
-        // Counted by the broker, whatever was sent.
+        // Only the broker counts check-backs, so drop any count from the client.
         if properties::get(self.properties, properties::TRANSACTION_CHECK_TIMES).is_some() {
             properties::remove(self.properties, properties::TRANSACTION_CHECK_TIMES);
         }
     }
 }
 
-/// Whether a half message of so many bytes can be committed: the entry for that has a little more.
+/// Checks that the entry that commits a half message of this size, which is slightly larger, will fit.
 ///
 /// # Errors
-/// With both numbers.
+/// Rejects the message if it will not.
 pub fn check_final_size(node: &Node, unit_bytes: usize, topic: &str) -> Result<(), Rejection> {
     let (bytes, limit) = (unit_bytes + topic.len() + FINAL_BYTES, node.group.raft.entry_bytes_max());
     if bytes > limit {

@@ -1,11 +1,13 @@
-//! Transactions: half messages, their ends, and questions about those that have none.
+//! Transactional messages: half messages, commits and rollbacks, and check-backs.
 //!
-//! A half message lies in RocketMQ's half topic, where no consumer sees it, and has a row in the replicated tables
-//! (`state/half_messages.rs`) until it ends. To commit it is one log entry: the final message and the effect that closes the row. So the
-//! first end stands, whoever leads when it is told again, and nothing is delivered twice.
+//! A half message is stored in RocketMQ's half topic, which consumers do not read, and has a row in the
+//! replicated tables until it ends. A commit is a single log entry with the final message and the effect that
+//! closes the row. The first decision is therefore final, even if it is repeated to another leader, and a
+//! message is never delivered twice.
 //!
-//! An end is decided from applied state, in one term, and at most one of each half message is on its way
-//! ([`HalfClaims`]): one that finds its row closed is a broken log, and stops applying.
+//! Each decision is made from the applied state and proposed in the same term, and at most one is in flight
+//! per half message ([`HalfClaims`]). An effect that finds its row already closed therefore means that the
+//! log is corrupt, and it halts the node.
 
 mod check_back;
 mod check_request;

@@ -1,4 +1,4 @@
-//! The record of a half message, read where it is needed again: to commit it, to ask about it, to give it up.
+//! Reads a half message back from the log, to commit it, check it or give it up.
 
 use std::io;
 
@@ -13,10 +13,10 @@ use crate::node::group::Group;
 use crate::pull::relocated::locate;
 use crate::pull::verify::{self, FRESH_BYTES, QueueReadError, VerifiedEntry};
 
-/// Why a half message cannot be read.
+/// An error from reading a half message.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
-    /// The half topic's queue.
+    /// The half topic's consume queue could not be read.
     #[error(transparent)]
     Queue(#[from] io::Error),
     #[error("the half topic's queue has nothing at {0}")]
@@ -27,11 +27,11 @@ pub enum RecordError {
     Malformed(#[from] UnitError),
 }
 
-/// What lies at a commitlog offset, wherever a client took that from; `None` if no message begins there. What was written lately is
-/// read at once.
+/// Reads the message at a commitlog offset that a client supplied. Returns `None` if no message starts there.
+/// Recent messages are read inline.
 ///
 /// # Errors
-/// If too many requests wait for their turn to read.
+/// Fails if the queue of cold reads is full.
 pub async fn read_at(
     node: &std::sync::Arc<Node>,
     commitlog_offset: i64,
@@ -47,10 +47,10 @@ pub async fn read_at(
     read.await.ok_or(TooManyReads)
 }
 
-/// The record of a half message that has been relocated, by its offset in the half topic's queue; `None` for any other.
+/// Reads a relocated half message by its queue offset. Returns `None` if it has not been relocated.
 ///
 /// # Errors
-/// If too many requests wait for their turn to read.
+/// Fails if the queue of cold reads is full.
 pub async fn read_relocated(node: &std::sync::Arc<Node>, half: i64) -> Result<Option<Bytes>, TooManyReads> {
     if node.group.tables().relocations().copies_of(names::HALF_TOPIC, 0)(half as u64).is_none() {
         return Ok(None);
@@ -59,21 +59,22 @@ pub async fn read_relocated(node: &std::sync::Arc<Node>, half: i64) -> Result<Op
     node.lookups.run(move || read_open(&reader.group, half).ok()).await.ok_or(TooManyReads)
 }
 
-/// A request was not done, because others that read old messages are in its way.
+/// The queue of cold reads is full.
 #[derive(Debug, thiserror::Error)]
 #[error("too many requests that read old messages wait for the disk")]
 pub struct TooManyReads;
 
-/// The record of an open half message, by its offset in the half topic's queue. May have to wait for the disk.
+/// Reads an open half message by its queue offset. May block on the disk.
 ///
 /// # Errors
-/// If it is not there as it was stored. The next attempt may find it mended.
+/// Fails if the record is purged or damaged. A later attempt may find it repaired.
 pub fn read_open(group: &Group, half: i64) -> Result<Bytes, RecordError> {
     let location = locate(group, names::HALF_TOPIC, 0, half as u64)?.ok_or(RecordError::NotQueued(half))?;
     Ok(location.read(group, &mut VerifiedEntry::default())?)
 }
 
-/// Whether the record of a half message is damaged on every node, so that it cannot be repaired. Locks the tables.
+/// Whether the record of a half message is damaged on every node, so that it cannot be repaired. Locks the
+/// tables.
 pub fn is_lost(group: &Group, half: i64) -> bool {
     let location = locate(group, names::HALF_TOPIC, 0, half as u64).ok().flatten();
     location.is_some_and(|location| verify::is_lost(group, &location.unit))

@@ -1,4 +1,4 @@
-//! The requests about transactions: 37 ends one, 323 has a producer asked again about one that was given up.
+//! Handlers for the transaction requests: codes 37 and 323.
 
 use std::sync::Arc;
 
@@ -14,13 +14,13 @@ use super::resume::{ResumeError, resume};
 use crate::node::Node;
 use crate::request::{HandlerResult, Request, RequestError, success};
 
-/// Ends a transaction.
+/// Handles `END_TRANSACTION` (37).
 pub async fn end(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = EndTransaction::read(&request)?;
     let is_commit = match header.commit_or_rollback {
         sys_flag::TRANSACTION_COMMIT => true,
         sys_flag::TRANSACTION_ROLLBACK => false,
-        // The producer does not know yet.
+        // The producer has not decided yet.
         sys_flag::TRANSACTION_NONE => return Err(RequestError::NoResponse),
         _ => return Err(RequestError::rejected(code::SYSTEM_ERROR, "commitOrRollback field wrong")),
     };
@@ -31,7 +31,7 @@ pub async fn end(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
         half: header.tran_state_table_offset,
         is_check_response: header.from_transaction_check,
     };
-    // Decided from applied state: only a leader that serves has all that was decided before.
+    // The decision depends on the applied state, and only a ready leader has applied all earlier decisions.
     let serving = node.group.serving_term();
     let term = serving.filter(|term| request.term == Some(*term)).ok_or(RequestError::NotLeader)?;
     end::end(&node, &request, term, &decision).await?;
@@ -42,7 +42,7 @@ impl From<EndError> for RequestError {
     fn from(error: EndError) -> Self {
         let code = match &error {
             EndError::Rejected(rejection) => rejection.code,
-            // Whoever leads next knows what came of it.
+            // The next leader can settle it.
             EndError::NotLeader => return Self::NotLeader,
             EndError::Propose(ProposeError::Unknown) => return Self::Unknown(error.to_string()),
             EndError::Propose(ProposeError::NoSpace { .. } | ProposeError::FeatureLevel { .. }) => {
@@ -57,7 +57,7 @@ impl From<EndError> for RequestError {
     }
 }
 
-/// Puts a half message back that was given up.
+/// Handles `RESUME_CHECK_HALF_MESSAGE` (323), which reopens a half message that was given up.
 pub async fn resume_check(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     match resume(&node, &request, &ResumeCheckHalfMessage::read(&request)?.msg_id).await {
         Ok(()) => Ok(success(&request).into()),

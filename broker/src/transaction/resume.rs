@@ -1,4 +1,4 @@
-//! An operator wants a producer to be asked once more about a half message that was given up.
+//! Reopens a half message that was given up, so that its producer gets check-backs again.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::node::Node;
 use crate::request::{Rejection, Request};
 use crate::state::Action;
 
-/// A half message was not put back.
+/// The reason why a half message was not reopened.
 #[derive(Debug, thiserror::Error)]
 pub enum ResumeError {
     #[error(transparent)]
@@ -30,10 +30,10 @@ pub enum ResumeError {
     Propose(#[from] ProposeError),
 }
 
-/// Makes a half message anew of the copy that has this offset id: nobody was asked about it yet.
+/// Stores the copy with this offset id as a new half message, with a check count of zero.
 ///
 /// # Errors
-/// As [`ResumeError`] says.
+/// See [`ResumeError`].
 pub async fn resume(node: &Arc<Node>, request: &Request, message_id: &str) -> Result<(), ResumeError> {
     let (_, offset) = id::parse_offset_message_id(message_id)?;
     let record = record::read_at(node, offset).await?.ok_or(ResumeError::NotFound(offset))?;

@@ -1,4 +1,4 @@
-//! When a leader looks at each open half message next: by its own monotonic clock, since wall clocks jump.
+//! Schedules check-backs on the leader's monotonic clock, because wall clocks can jump.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -6,29 +6,30 @@ use std::time::Duration;
 
 use crate::state::HalfMessage;
 
-/// Most half messages end within this time. Their places here are given back then, however late somebody would be asked.
+/// Every entry is revisited at least this often. Most transactions end sooner, so this frees their entries
+/// even if the check is far off.
 const REVISIT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How long a producer is left in peace.
+/// The waiting times between check-backs.
 #[derive(Clone, Copy, Debug)]
 pub struct CheckIntervals {
-    /// Before he is asked for the first time, unless the message says otherwise.
+    /// The time before the first check, unless the message sets its own.
     pub first: Duration,
-    /// Before he is asked again.
+    /// The time between checks.
     pub repeat: Duration,
-    /// Whatever a message says: somebody looks at it after this time.
+    /// An upper bound on any wait, whatever the message requests.
     pub max: Duration,
 }
 
-/// The open half messages of one term that nobody has to look at yet.
+/// The pending check-backs of one leader term.
 #[derive(Debug, Default)]
 pub struct CheckSchedule {
-    /// All half messages below are known.
+    /// Every half message below this offset has been scheduled.
     next_unseen: i64,
     heap: BinaryHeap<Reverse<ScheduledCheck>>,
 }
 
-/// Ordered by the time at which its place is looked at.
+/// Ordered by `visit_at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct ScheduledCheck {
     visit_at: Duration,
@@ -37,8 +38,8 @@ struct ScheduledCheck {
 }
 
 impl CheckIntervals {
-    /// How long after `now_ms`, by the wall clock, somebody has to be asked about `half`. A leader's clock may differ from the one
-    /// that the half message was stored by: nobody waits longer than he would have to from now on.
+    /// Returns the time from the wall-clock time `now_ms` until `half` is due for a check. The message may
+    /// have been stored by a leader whose clock was ahead, so the result never exceeds the full interval.
     pub fn time_until_check(&self, half: &HalfMessage, now_ms: u64) -> Duration {
         let (interval, since_ms) = match (half.checks, half.immunity_s) {
             (0, 0) => (self.first, half.stored_ms),
@@ -51,29 +52,29 @@ impl CheckIntervals {
 }
 
 impl CheckSchedule {
-    /// The first half message that is not known yet.
+    /// The offset of the first half message that has not been scheduled yet.
     pub fn next_unseen(&self) -> i64 {
         self.next_unseen
     }
 
-    /// How many wait.
+    /// The number of scheduled half messages.
     pub fn len(&self) -> usize {
         self.heap.len()
     }
 
-    /// Takes in one that is not known yet.
+    /// Schedules a new half message.
     pub fn add(&mut self, half: i64, now: Duration, wait: Duration) {
         self.next_unseen = self.next_unseen.max(half.saturating_add(1));
         self.reschedule(half, now, wait);
     }
 
-    /// `half` is looked at when `left` has passed.
+    /// Schedules a check of `half` after `wait`.
     pub fn reschedule(&mut self, half: i64, now: Duration, wait: Duration) {
         let due = now.saturating_add(wait);
         self.heap.push(Reverse(ScheduledCheck { visit_at: due.min(now + REVISIT_INTERVAL), due, half }));
     }
 
-    /// The next one that somebody has to be asked about now. Those that have ended meanwhile are forgotten.
+    /// Removes and returns the next half message that is due for a check, dropping any that have ended.
     pub fn pop_due(&mut self, now: Duration, is_open: impl Fn(i64) -> bool) -> Option<i64> {
         while let Some(Reverse(first)) =
             self.heap.peek().copied().filter(|Reverse(first)| first.visit_at <= now)
@@ -106,7 +107,7 @@ mod tests {
         Duration::from_secs(secs)
     }
 
-    /// What is left at 1,000 s for a half message stored at `stored_s`, and asked about at `checked_s`.
+    /// The time left at 1,000 s for a half message stored at `stored_s` and last checked at `checked_s`.
     fn time_left(stored_s: i64, immunity_s: u32, checked_s: Option<u64>) -> Duration {
         let mut tables = Tables::default();
         let source = HalfSource { topic: "T".into(), group: "PG".into() };
@@ -118,7 +119,6 @@ mod tests {
         INTERVALS.time_until_check(half, 1_000_000)
     }
 
-    /// Item 12: time counts from the broker's store time.
     #[test]
     fn checks_are_timed_from_the_store_time_and_then_the_last_check() {
         assert_eq!(time_left(998, 0, None), secs(4));

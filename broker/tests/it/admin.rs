@@ -1,4 +1,5 @@
-//! What operators ask: topics and groups in bulk, properties, progress of groups, questions to clients, assignments.
+//! Admin requests: topics and groups, properties, consumer progress, requests relayed to clients, and queue
+//! assignment.
 
 use std::collections::BTreeMap;
 
@@ -76,7 +77,7 @@ async fn topic_and_group_lists_are_applied_atomically() {
     peer.ok(groups(["G1", "G2"])).await;
     let all = json(&peer.ok(Command::request(code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG)).await.body);
     assert_eq!(all["subscriptionGroupTable"]["G2"]["retryMaxTimes"], value!(3));
-    // What is deleted is gone, and deleting it again is not an error.
+    // Deleting is idempotent.
     for _ in 0..2 {
         peer.ok(Command::request(code::DELETE_TOPIC_IN_BROKER).with("topic", "L1")).await;
         peer.ok(Command::request(code::DELETE_SUBSCRIPTIONGROUP)

@@ -1,4 +1,4 @@
-//! Clients come and go: heartbeats of all dialects, consumer lists, notices, queue locks.
+//! Client registration: heartbeat dialects, consumer lists, notifications and queue locks.
 
 use protocol::command::heartbeat::{ConsumerList, LockedQueues};
 use protocol::command::pull::sys_flag;
@@ -51,7 +51,7 @@ async fn a_heartbeat_of_each_dialect_is_understood() {
         assert_eq!(members(&peer, group).await, (0, vec!["c".to_owned()]), "{group}");
         let response = PullResponse(peer.ok(pull(group, "T", 0, 0, 0, 0)).await);
         assert_eq!(response.units().iter().map(|unit| unit.body).collect::<Vec<_>>(), [b"TagB"], "{group}");
-        // Its retry topic is there before the answer: it asks for that next.
+        // The retry topic must exist before the heartbeat's response, because the client queries it next.
         let retry = Command::request(code::GET_TOPIC_CONFIG).with("topic", format!("%RETRY%{group}"));
         peer.ok(retry).await;
     }
@@ -90,7 +90,7 @@ async fn members_are_notified_when_the_group_changes() {
     second.connection.close();
     first.next_push("another one's connection to break").await;
     assert_eq!(members(&first, "CG").await.1, ["c1"]);
-    // A subscription that changes is news; the same again is none.
+    // A changed subscription triggers a notification, and an unchanged one does not.
     first.heartbeat(&consumer_heartbeat("c1", "CG", "U", "*", 1)).await;
     first.next_push("a changed subscription").await;
     first.heartbeat(&consumer_heartbeat("c1", "CG", "U", "*", 1)).await;
@@ -143,7 +143,7 @@ async fn a_queue_lock_has_one_holder() {
     for code in [code::LOCK_BATCH_MQ, code::UNLOCK_BATCH_MQ] {
         assert_eq!(peer.call(Command::request(code)).await.code, ResponseCode::SYSTEM_ERROR, "no body");
     }
-    // A restarted node does not hand a held queue to somebody else.
+    // Locks survive a restart.
     let node = node.restart("").await;
     let peer = node.connect().await;
     let response = peer.ok(Command::request(code::LOCK_BATCH_MQ).with_body(body("c", &[1, 3]))).await;
@@ -152,7 +152,7 @@ async fn a_queue_lock_has_one_holder() {
     node.stop().await;
 }
 
-/// Promise G9: who lost a queue, and does not know it yet, does not lead its holder past messages, or back.
+/// A client that has lost its lock without noticing must not move the new holder's offset.
 #[tokio::test]
 async fn only_the_lock_holder_may_commit_offsets() {
     let node = Node::start("").await;
@@ -175,7 +175,8 @@ async fn only_the_lock_holder_may_commit_offsets() {
     first.call(pull("CG", "T", 0, 0, sys_flag::COMMIT_OFFSET, 0).with("commitOffset", 9)).await;
     assert_eq!(first.store_offset("CG", "T", 1, 3).await.code, 0, "a queue without a lock");
     assert_eq!(first.consumer_offset("CG", "T", 0).await, (0, Some(5)));
-    // Its holder is gone: a group that is started anew without order is heard at once.
+    // Once the holder disconnects, other clients may commit immediately, for example after a restart in
+    // unordered mode.
     second.connection.close();
     within("the holder to be gone", async { while members(&first, "CG").await.1 != ["c1"] {} }).await;
     assert_eq!(first.store_offset("CG", "T", 0, 9).await.code, 0);

@@ -1,4 +1,4 @@
-//! A disk that does not answer: who waits for it, and who does not. And what a start makes of files that are gone.
+//! Cold reads on a stalled disk, read throttling, and rebuilding missing consume queues.
 
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -12,7 +12,7 @@ use crate::support::*;
 
 const WITH_SUBSCRIPTION: i32 = 4;
 
-/// Reads of consume queues wait at it while it is shut.
+/// Blocks consume queue reads while it is closed.
 #[derive(Default)]
 struct Gate {
     is_closed: Mutex<bool>,
@@ -30,7 +30,7 @@ impl Gate {
     }
 }
 
-/// Opens the gate in the end, whatever came of the story: threads that wait there would be waited for.
+/// Opens the gate even if the test panics. Blocked threads would otherwise hang the shutdown.
 struct OpenOnDrop(Arc<Gate>);
 
 impl Drop for OpenOnDrop {
@@ -39,7 +39,7 @@ impl Drop for OpenOnDrop {
     }
 }
 
-/// A disk whose consume queues are read at a gate.
+/// A disk whose consume queue reads go through a gate.
 struct GatedDisk(Arc<Gate>);
 
 struct GatedFile(Arc<dyn DiskFile>, Arc<Gate>);
@@ -141,7 +141,8 @@ impl DiskFile for GatedFile {
     }
 }
 
-/// Old messages lie on a disk that hangs. The same connection goes on meanwhile: sends, pulls of what is new, questions.
+/// While cold reads hang on the disk, the same connection still serves sends, pulls of recent messages and
+/// queries.
 #[tokio::test]
 async fn cold_reads_do_not_block_other_requests() {
     let node = Node::start("").await;
@@ -162,14 +163,14 @@ async fn cold_reads_do_not_block_other_requests() {
         }
     })
     .await;
-    peer.pull("CG", "New", 0, 0).await; // makes the group
+    peer.pull("CG", "New", 0, 0).await; // creates the group
     gate.set(true);
     let old = pull("CG", "Old", 0, 0, WITH_SUBSCRIPTION, 0);
     let time = Command::request(code::SEARCH_OFFSET_BY_TIMESTAMP)
         .with("topic", "Old")
         .with("queueId", 0)
         .with("timestamp", 1);
-    // As many as have their turn at once, and more.
+    // More pulls than there are readers.
     let mut pulls: Vec<_> = (0..4).map(|_| Box::pin(peer.call(old.clone()))).collect();
     let mut questions: Vec<_> = (0..3).map(|_| Box::pin(peer.call(time.clone()))).collect();
     for waiting in pulls.iter_mut().chain(&mut questions) {
@@ -199,7 +200,7 @@ async fn cold_reads_do_not_block_other_requests() {
     node.stop().await;
 }
 
-/// Any growth counts as busy here, and one old message is worth many seconds of it.
+/// With these settings any log growth counts as busy, and one old message is worth many seconds of growth.
 #[tokio::test]
 async fn cold_reads_are_throttled_unless_that_is_disabled() {
     let node = Node::start("").await;
@@ -223,7 +224,7 @@ async fn cold_reads_are_throttled_unless_that_is_disabled() {
     node.stop().await;
 }
 
-/// Queues are built from the log, where the messages of a deleted topic still are.
+/// Queues are rebuilt from the log, which still contains the deleted topic's messages.
 #[tokio::test]
 async fn rebuilding_the_queues_does_not_resurrect_a_deleted_topic() {
     let node = Node::start("").await;

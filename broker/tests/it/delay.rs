@@ -1,4 +1,4 @@
-//! Messages that come later, messages sent back, and dead letters.
+//! Delayed messages, consumer retries and dead letters.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ async fn level_1_is_delivered_once_after_a_second() {
     assert_eq!((unit.property("TAGS"), unit.property("KEYS")), (Some("a"), Some("k")));
     let response = ["DELAY", "REAL_TOPIC", "REAL_QID"].map(|name| unit.property(name));
     assert_eq!(response, [Some("1"), Some("T"), Some("1")], "consumers read the level there");
-    // Its tag counts again.
+    // Tag filtering works on the delivered message.
     let tagged = pull("CG", "T", 1, 0, 4, 0).with("subscription", "a");
     assert_eq!(PullResponse(peer.ok(tagged).await).units().len(), 1);
     node.stop().await;
@@ -47,7 +47,7 @@ async fn a_delayed_message_is_delivered_once_across_a_restart() {
     let node = node.restart(LEVELS).await;
     let peer = node.connect().await;
     peer.wait_for_end("T", 0, 20).await;
-    // One more of the same level is behind all of them.
+    // A later message in the same level is delivered after all of them.
     peer.ok(send("T", 0, "DELAY\u{1}1\u{2}", "last")).await;
     peer.wait_for_end("T", 0, 21).await;
     let pulled = peer.pull("CG", "T", 0, 0).await;
@@ -58,7 +58,7 @@ async fn a_delayed_message_is_delivered_once_across_a_restart() {
     node.stop().await;
 }
 
-/// The broker started again with a shorter list of levels, and what waited in the others never came.
+/// The broker restarts with a shorter list of levels.
 #[tokio::test]
 async fn messages_in_a_removed_level_are_still_delivered() {
     let node = Node::start(LEVELS).await;
@@ -70,7 +70,7 @@ async fn messages_in_a_removed_level_are_still_delivered() {
     node.stop().await;
 }
 
-/// Old segments went with messages in them that were still to be delivered.
+/// Retention must not delete a segment with undelivered messages.
 #[tokio::test]
 async fn a_pending_message_pins_its_segment() {
     let small =
@@ -100,8 +100,8 @@ async fn a_pending_message_pins_its_segment() {
     node.stop().await;
 }
 
-/// Item 12 of what users ran into: what waits for a deleted topic holds nothing up, and is never seen in one made anew,
-/// neither by those who read the topic nor by a group that gave a message of it back.
+/// Delayed messages for a deleted topic block nothing and never appear in a recreated topic, nor in the retry
+/// topic of a group that sent one back.
 #[tokio::test]
 async fn a_recreated_topic_gets_no_old_delayed_messages() {
     let node = Node::start(LEVELS).await;
@@ -170,7 +170,7 @@ async fn invalid_send_backs_are_rejected() {
     assert_eq!(peer.call(send_back("CG", 1 << 40, 1)).await.code, ResponseCode::SYSTEM_ERROR);
     let response = peer.call(send_back("bad group!", offset, 1)).await;
     assert_eq!(response.code, ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST);
-    // At once a dead letter, if the consumer wants that.
+    // The consumer can request the dead-letter topic directly.
     peer.ok(send_back("Now", offset, -1)).await;
     assert_eq!(peer.max_offset("%DLQ%Now", 0).await, 1);
     // A group without retries drops it, as in RocketMQ.
@@ -181,7 +181,7 @@ async fn invalid_send_backs_are_rejected() {
     node.stop().await;
 }
 
-/// Clients before 5.0 send it with as many tries as there may be, not with one more.
+/// Clients before 5.0 send the maximum attempt count, where later ones send one more.
 #[tokio::test]
 async fn an_ordered_group_dead_letters_immediately() {
     let node = Node::start(LEVELS).await;
@@ -194,7 +194,7 @@ async fn an_ordered_group_dead_letters_immediately() {
     peer.ok(given_up.clone()).await;
     let dead = peer.pull("CG", "%DLQ%CG", 0, 0).await;
     assert_eq!((dead.units().len(), dead.units()[0].reconsume_times), (1, 1));
-    // A group whose locks are given back does not consume in order any more.
+    // A group that has released its locks no longer counts as ordered.
     peer.ok(Command::request(code::UNLOCK_BATCH_MQ).with_body(lock)).await;
     peer.ok(given_up).await;
     assert_eq!(peer.max_offset("%DLQ%CG", 0).await, 1);
@@ -215,7 +215,7 @@ async fn a_retry_sent_by_the_client_is_dead_lettered_after_its_attempts() {
     node.stop().await;
 }
 
-/// S12: what is accepted is delivered, and nothing stands in the way of its level.
+/// Every accepted message can be delivered, so none can block its level.
 #[tokio::test]
 async fn a_delayed_message_whose_properties_just_fit_is_delivered_and_so_is_the_next() {
     let node = Node::start(LEVELS).await;
@@ -225,11 +225,11 @@ async fn a_delayed_message_whose_properties_just_fit_is_delivered_and_so_is_the_
     let (mut fits, mut too_many) = (30_000, 32_767);
     while too_many - fits > 1 {
         let middle = usize::midpoint(fits, too_many);
-        // To a topic that is of no interest here.
+        // Sent to an unrelated topic.
         let response = peer.call(send("Probe", 0, &padded(middle), "x")).await;
         if response.code == 0 { fits = middle } else { too_many = middle }
     }
-    // Topics of the same length: with another one the rest has another length too.
+    // Use topic names of equal length, since the name counts toward the size of the properties.
     let more = "Probe".len() - "T".len();
     for pad in [fits + more, fits + more - 1, fits + more - 40] {
         peer.ok(send("T", 0, &padded(pad), "just fits")).await;
@@ -242,7 +242,7 @@ async fn a_delayed_message_whose_properties_just_fit_is_delivered_and_so_is_the_
     peer.wait_for_end("T", 0, 4).await;
     let pulled = peer.pull("CG", "T", 0, 3).await;
     assert_eq!(pulled.units()[0].body, b"next");
-    // Sent back, it has no room for what that adds: refused, and nobody waits for it.
+    // A send-back adds properties that no longer fit, so it is rejected and blocks nothing.
     let pulled = peer.pull("CG", "T", 0, 0).await;
     let response = peer.call(send_back("CG", pulled.units()[0].physical_offset, 1)).await;
     assert_eq!(response.code, ResponseCode::SYSTEM_ERROR);
@@ -261,7 +261,7 @@ async fn retry_queues(peer: &Peer) -> i64 {
     json(&peer.ok(request).await.body)["readQueueNums"].as_i64().unwrap()
 }
 
-/// S14: every retry comes into a queue that the group's consumers read.
+/// Every retry goes to a queue that the group's consumers read.
 #[tokio::test]
 async fn more_or_fewer_retry_queues_strand_no_retry() {
     let node = Node::start(LEVELS).await;
@@ -291,7 +291,7 @@ async fn more_or_fewer_retry_queues_strand_no_retry() {
         assert_eq!(there, sent);
     })
     .await;
-    // The topic's own settings strand none either.
+    // Changing the retry topic directly cannot strand retries either.
     let narrow = create_topic("%RETRY%CG", 1, 6);
     let is_needed = peer.max_offset("%RETRY%CG", 1).await + peer.max_offset("%RETRY%CG", 2).await;
     assert!(is_needed > 0, "twelve retries over four queues and none in two of them");

@@ -1,4 +1,4 @@
-//! What a node notes down for whoever asks afterwards.
+//! The event log of a node.
 
 use std::io::IoSlice;
 use std::path::Path;
@@ -8,7 +8,6 @@ use protocol::{Command, RequestCode as code};
 
 use super::support::{Node, create_topic, within};
 
-/// S25: who changed what was told nowhere.
 #[tokio::test]
 async fn configuration_changes_are_recorded_and_persisted() {
     let node = Node::start("").await;

@@ -1,4 +1,4 @@
-//! SQL92 filters: at the client's start, in heartbeats, in pulls that wait, and after a restart.
+//! SQL92 filters in configuration checks, heartbeats and long polls, and after a restart.
 
 use protocol::{Command, RequestCode as code, ResponseCode};
 
@@ -13,7 +13,7 @@ fn heartbeat(group: &str, sql: &str, version: i64) -> String {
     consumer_heartbeat("c", group, "T", sql, version).replace(r#""TAG""#, r#""SQL92""#)
 }
 
-/// A pull that goes by the group's heartbeat.
+/// A pull that uses the subscription from the group's heartbeat.
 fn by_heartbeat(group: &str, offset: i64, version: i64) -> Command {
     pull(group, "T", 0, offset, 0, 0).with("subVersion", version).with("expressionType", "SQL92")
 }
@@ -28,7 +28,7 @@ fn check(kind: &str, expression: &str) -> Command {
     Command::request(code::CHECK_CLIENT_CONFIG).with_body(body)
 }
 
-/// Messages `0..count`, each with its number and whether that is odd.
+/// Sends messages `0..count`, each with properties for its number and its parity.
 async fn send_numbers(peer: &Peer, count: i64) {
     for number in 0..count {
         let odd = number % 2 == 1;
@@ -58,7 +58,7 @@ async fn only_matching_messages_are_pulled() {
         (response.0.code, response.number("nextBeginOffset")),
         (ResponseCode::PULL_RETRY_IMMEDIATELY, 20)
     );
-    // A property that is a text where a number is needed: the message does not fit, and the pull goes on.
+    // A string property in a numeric comparison does not match, and the pull continues.
     peer.send("T", 0, "number\u{1}many\u{2}", "many").await;
     let response = PullResponse(peer.ok(with_inline_filter("number >= 19")).await);
     assert_eq!((bodies(&response), response.number("nextBeginOffset")), (vec!["19".to_owned()], 21));
@@ -83,7 +83,7 @@ async fn invalid_expressions_are_rejected_with_rocketmq_texts() {
     }
     let response = peer.call(with_inline_filter("a >")).await;
     assert_eq!(response.code, ResponseCode::SUBSCRIPTION_PARSE_FAILED);
-    // A client that heartbeats it all the same gets nothing, and is told why.
+    // A client that registers it anyway gets an error and no messages.
     peer.heartbeat(&heartbeat("CG", "a >", 7)).await;
     let response = peer.call(by_heartbeat("CG", 0, 7)).await;
     assert_eq!(response.code, ResponseCode::FILTER_DATA_NOT_EXIST);
@@ -121,7 +121,7 @@ async fn a_filter_survives_a_restart_and_an_unknown_one_matches_nothing() {
     peer.heartbeat(&heartbeat("Deleted", "number > 7", 7)).await;
     peer.ok(Command::request(code::DELETE_SUBSCRIPTIONGROUP).with("groupName", "Deleted")).await;
 
-    // Nobody has sent a heartbeat to this node yet.
+    // This node has not received a heartbeat yet.
     let node = node.restart("").await;
     let peer = node.connect().await;
     let response = PullResponse(peer.ok(by_heartbeat("CG", 0, 7)).await);
@@ -135,7 +135,7 @@ async fn a_filter_survives_a_restart_and_an_unknown_one_matches_nothing() {
     ] {
         let mut response = peer.call(by_heartbeat(group, 0, version)).await;
         while response.code == ResponseCode::SERVICE_NOT_AVAILABLE {
-            response = peer.call(by_heartbeat(group, 0, version)).await; // the group is made at its first pull
+            response = peer.call(by_heartbeat(group, 0, version)).await; // the first pull creates the group
         }
         assert_eq!(
             (response.code, response.body.len()),
@@ -143,7 +143,7 @@ async fn a_filter_survives_a_restart_and_an_unknown_one_matches_nothing() {
             "{group}: {reason}"
         );
     }
-    // What a client says now counts.
+    // A live registration overrides the replicated filter.
     peer.heartbeat(&heartbeat("CG", "number = 3", 8)).await;
     let response = PullResponse(peer.ok(by_heartbeat("CG", 0, 8)).await);
     assert_eq!(bodies(&response), ["3"]);
@@ -156,7 +156,7 @@ async fn a_pull_waits_for_a_matching_message() {
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
     send_numbers(&peer, 3).await;
-    peer.ok(with_inline_filter("odd = TRUE")).await; // makes the group, so that the next pull is held at once
+    peer.ok(with_inline_filter("odd = TRUE")).await; // creates the group, so that the next pull is held immediately
     let waiting = |offset, wait_ms| {
         pull("CG", "T", 0, offset, WITH_SUBSCRIPTION | SUSPEND, wait_ms)
             .with("subscription", "odd = TRUE")
@@ -172,7 +172,7 @@ async fn a_pull_waits_for_a_matching_message() {
     let response = PullResponse(within("the message that fits", held).await);
     assert_eq!((bodies(&response), response.number("nextBeginOffset")), (vec!["9".to_owned()], 7));
 
-    // Time is over: the client is told to go on behind what it does not want.
+    // On timeout, the next offset is past the messages that did not match.
     let mut held = Box::pin(peer.call(waiting(7, 1_000)));
     assert!(step(&mut held).await.is_none());
     peer.send("T", 0, "odd\u{1}false\u{2}", "10").await;

@@ -1,4 +1,4 @@
-//! What a node answers that does not lead, and what it tells the name servers of.
+//! Requests served by a follower, and its registration with the name servers.
 
 use protocol::{Command, RequestCode as code};
 use serde_json::Value;
@@ -7,7 +7,7 @@ use platform::PortBlock;
 
 use super::support::{NameServer, Node, consumer_heartbeat, json, within};
 
-/// Three nodes of one group in this process; the leader comes first.
+/// Starts a three-node group in this process. The leader is first in the array.
 pub async fn group() -> ([Node; 3], PortBlock) {
     let ports = PortBlock::claim().unwrap();
     let peers = [0, 1, 2].map(|n| format!("n{n}-127.0.0.1:{}", ports.port(n + 1))).join(";");
@@ -33,7 +33,7 @@ pub async fn group() -> ([Node; 3], PortBlock) {
     (nodes, ports)
 }
 
-/// S33: a follower answered with the clients that it had met itself, and consumers shared the queues out wrongly.
+/// If a follower listed only its own clients, consumers would divide the queues incorrectly.
 #[tokio::test]
 async fn every_node_lists_all_members_of_a_group() {
     let (nodes, _ports) = group().await;
@@ -60,7 +60,7 @@ async fn every_node_lists_all_members_of_a_group() {
     }
 }
 
-/// S33: a topic that was deleted at the broker kept its route, and producers went on sending to it.
+/// If a deleted topic kept its route, producers would keep sending to it.
 #[tokio::test]
 async fn a_deleted_topic_leaves_the_routes() {
     let name_server = NameServer::start().await;

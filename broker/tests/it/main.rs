@@ -1,4 +1,4 @@
-//! One broker node in this process, and clients that talk to it over real sockets.
+//! Integration tests that run brokers in this process and talk to them over real sockets.
 #![expect(clippy::unwrap_used, reason = "a story that cannot go on fails")]
 
 mod admin;

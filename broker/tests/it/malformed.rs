@@ -1,4 +1,4 @@
-//! Bytes that are not frames: the connection may be closed, the node goes on.
+//! Malformed input. It may close the connection, but must never bring down the node.
 
 use protocol::{Command, RequestCode as code};
 use serde_json::Value;
@@ -13,7 +13,7 @@ fn from_hex(text: &str) -> Vec<u8> {
     (0..text.len() / 2).map(|n| u8::from_str_radix(&text[2 * n..2 * n + 2], 16).unwrap()).collect()
 }
 
-/// Cases that we take otherwise than RocketMQ 5.3.3, and why.
+/// The cases that we handle differently from RocketMQ 5.3.3, with the reason.
 const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("length-0", "closed", "such a length can never be one: RocketMQ waits and closes at the next frame"),
     ("length-3", "closed", "as length-0"),
@@ -41,7 +41,7 @@ async fn recorded_malformed_input_is_handled_like_rocketmq() {
         let case = line["case"].as_str().unwrap();
         let mut raw = Raw::connect(&node.addr).await;
         raw.write(&from_hex(line["sent_hex"].as_str().unwrap())).await;
-        // So that a server that waits for more need not be waited for.
+        // Close our side, so that the test does not hang on a server that expects more.
         raw.finish().await;
         let ended = if raw.read().await.is_some() { "answered" } else { "closed" };
         let recorded = if line["result"] == "answered" { "answered" } else { "closed" };
@@ -61,11 +61,11 @@ async fn recorded_malformed_input_is_handled_like_rocketmq() {
     node.stop().await;
 }
 
-/// A small generator of pseudo-random numbers: xorshift of 64 bits, multiplied.
+/// A small pseudo-random generator (xorshift64*).
 struct Random(u64);
 
 impl Random {
-    /// From `SEED` if it is set, else a fixed one. Printed, so that a failure can be run again.
+    /// Seeds from `SEED` or a fixed default, and prints the seed so that a failure can be replayed.
     fn seeded() -> Self {
         let seed = std::env::var("SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(20_261_121_u64);
         println!("SEED={seed}");
@@ -91,9 +91,9 @@ async fn random_bytes_do_not_affect_the_next_request() {
     let whole = [valid_request(), send("T", 0, "TAGS\u{1}a\u{2}", "x"), pull("CG", "T", 0, 0, 4, 0)];
     for round in 0..300 {
         let bytes = match round % 3 {
-            // Anything at all.
+            // Random bytes.
             0 => random.bytes(2_000),
-            // A sound frame with some bytes changed.
+            // A valid frame with some bytes changed.
             1 => {
                 let mut frame = whole[round % whole.len()].encode().unwrap().to_vec();
                 for _ in 0..=random.next() % 8 {
@@ -102,7 +102,7 @@ async fn random_bytes_do_not_affect_the_next_request() {
                 }
                 frame
             }
-            // A sound length and header length, and anything behind.
+            // Valid length fields followed by random bytes.
             _ => {
                 let rest = random.bytes(500);
                 let header = random.next() % (rest.len() as u64 + 1);
@@ -122,7 +122,7 @@ async fn random_bytes_do_not_affect_the_next_request() {
     node.stop().await;
 }
 
-/// Sound frames, whose fields and bodies are nonsense, for every code there is.
+/// Sends valid frames with invalid fields and bodies for every request code.
 #[tokio::test]
 async fn every_code_responds_to_invalid_fields() {
     let node = Node::start("").await;
@@ -184,7 +184,7 @@ async fn every_code_responds_to_invalid_fields() {
                     request = request.with(name, values[(random.next() % 16) as usize]);
                 }
             }
-            // Held pulls are answered at their time, which is no more than a minute.
+            // Held pulls time out within a minute.
             request.ext.remove("suspendTimeoutMillis");
             let response = peer.connection.call(request, DEADLINE).await;
             assert!(response.is_ok(), "code {code}: {response:?}");

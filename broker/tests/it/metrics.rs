@@ -1,8 +1,8 @@
-//! What Prometheus is told of a node.
+//! A node's Prometheus metrics.
 
 use super::support::{Node, consumer_heartbeat, pull, within};
 
-/// Names that dashboards may use already, each with labels that it has to have.
+/// Metric names that dashboards may depend on, each with its required labels.
 const KNOWN: &[(&str, &[&str])] = &[
     ("rocketmq_raft_term", &[]),
     ("rocketmq_raft_leader", &[]),
@@ -63,13 +63,14 @@ async fn names_and_labels_are_stable_in_both_formats() {
             assert!(is_told, "{name} {labels:?} is not in\n{text}");
         }
     }
-    // A counter's type stands at its samples' name in the old form, and without the ending in the new one.
+    // A counter's `TYPE` line uses the sample name in the Prometheus format, and drops `_total` in
+    // OpenMetrics.
     assert!(old.contains("# TYPE rocketmq_messages_in_total counter\n"), "{old}");
     assert!(new.contains("# TYPE rocketmq_messages_in counter\n"), "{new}");
     node.stop().await;
 }
 
-/// S31: names that RocketMQ emits, and dashboards draw.
+/// Existing dashboards use the names that RocketMQ emits.
 #[tokio::test]
 async fn traffic_and_lag_use_rocketmq_metric_names() {
     let node = Node::start("").await;
@@ -81,7 +82,7 @@ async fn traffic_and_lag_use_rocketmq_metric_names() {
     client.send("T", 0, "__SHARDINGKEY\u{1}k\u{2}", "three").await;
     client.send("T", 0, "DELAY\u{1}18\u{2}", "in two hours").await;
     client.wait_for_end("T", 0, 3).await;
-    client.call(pull("CG", "T", 0, 3, 2, 1)).await; // waits for a message in vain
+    client.call(pull("CG", "T", 0, 3, 2, 1)).await; // a long poll that times out
     let response = async |name: &str, labels: &[&str]| node.metric(name, labels).await;
     let (topic, normal, fifo) = ("topic=\"T\"", "message_type=\"normal\"", "message_type=\"fifo\"");
     for (name, labels, value) in [
@@ -131,7 +132,7 @@ async fn traffic_and_lag_use_rocketmq_metric_names() {
         while response("rocketmq_raft_last_failover_milliseconds", &["part=\"first_ack\""]).await.is_none() {}
     })
     .await;
-    // What waits has an age; what is consumed has none.
+    // Only a backlog has an age.
     let lag = ["consumer_group=\"CG\"", topic, "is_retry=\"false\""];
     client.store_offset("CG", "T", 0, 1).await;
     within("the lag to age", async {
@@ -141,7 +142,7 @@ async fn traffic_and_lag_use_rocketmq_metric_names() {
     })
     .await;
     assert_eq!(response("rocketmq_consumer_lag_messages", &lag).await, Some(2.0));
-    // All were pulled before.
+    // All of them have already been pulled.
     assert_eq!(response("rocketmq_consumer_ready_messages", &lag).await, Some(0.0));
     assert_eq!(response("rocketmq_consumer_queueing_latency_milliseconds", &lag).await, Some(0.0));
     client.store_offset("CG", "T", 0, 3).await;

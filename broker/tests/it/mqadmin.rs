@@ -1,4 +1,4 @@
-//! What `mqadmin` shows of a broker: each test stands for a line that it printed differently from RocketMQ once.
+//! The data behind `mqadmin` output. Each test covers a line that must read as it does with RocketMQ.
 
 use protocol::{Command, RequestCode as code, ResponseCode};
 
@@ -50,7 +50,7 @@ async fn pulled_but_unconsumed_messages_are_in_flight() {
     assert_eq!(of().await, (2, 3));
     let all = Command::request(code::GET_BROKER_CONSUME_STATS).with("isOrder", false);
     assert_eq!(json(&peer.ok(all).await.body)["totalInflightDiff"], 1);
-    // Set forward by an operator, nothing is in flight any more.
+    // After an operator moves the offset forward, nothing is in flight.
     peer.store_offset("CG", "T", 0, 3).await;
     assert_eq!(of().await, (3, 3));
     peer.ok(Command::request(code::DELETE_SUBSCRIPTIONGROUP)
@@ -135,7 +135,7 @@ async fn runtime_info_reports_read_rates_and_latency() {
     let shown =
         |name: &str| table[name].as_str().unwrap_or_else(|| panic!("no {name} in {table}")).to_owned();
     assert_eq!((shown("msgPutTotalTodayNow"), shown("msgGetTotalTodayNow")), ("1".into(), "1".into()));
-    // A monitor that warns below some number of buffers must not warn where there is no pool of them.
+    // Monitors that alert on a low buffer count must stay quiet, since there is no buffer pool.
     assert_eq!(shown("remainTransientStoreBufferNumbs"), "2147483647");
     assert_eq!(
         (shown("sendThreadPoolQueueCapacity"), shown("pullThreadPoolQueueCapacity")),

@@ -1,4 +1,4 @@
-//! Consumer offsets, the ends of queues, search by time, and resets.
+//! Consumer offsets, queue offsets, search by time, and resets.
 
 use protocol::command::offset::ResetOffsetBody;
 use protocol::{Command, RequestCode as code, ResponseCode};
@@ -33,7 +33,7 @@ async fn a_stored_offset_is_read_back_at_once_and_after_a_restart() {
     let peer = node.connect().await;
     peer.create_topic("T", 2, 6).await;
     assert_eq!(peer.store_offset("Nobody", "T", 0, 1).await.code, ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST);
-    peer.pull("CG", "T", 0, 0).await; // makes the group
+    peer.pull("CG", "T", 0, 0).await; // creates the group
     assert_eq!(peer.store_offset("CG", "Nope", 0, 1).await.code, ResponseCode::TOPIC_NOT_EXIST);
     let without_offset = Command::request(code::UPDATE_CONSUMER_OFFSET)
         .with("consumerGroup", "CG")
@@ -44,7 +44,7 @@ async fn a_stored_offset_is_read_back_at_once_and_after_a_restart() {
     assert_eq!(peer.consumer_offset("CG", "T", 0).await, (0, Some(7)));
     peer.connection.oneway(update_offset("CG", "T", 0, 3).oneway()).unwrap();
     assert_eq!(peer.consumer_offset("CG", "T", 0).await, (0, Some(3)), "backwards, and read back at once");
-    // What waits for its answer takes along what came before.
+    // A two-way update also commits the one-way updates before it.
     assert_eq!(peer.store_offset("CG", "T", 1, 9).await.code, 0);
     let node = node.restart("").await;
     let peer = node.connect().await;
@@ -59,7 +59,7 @@ async fn a_stored_offset_is_read_back_at_once_and_after_a_restart() {
 async fn search_by_time_honors_the_boundary_type() {
     let node = Node::start("").await;
     let peer = node.connect().await;
-    // Until three of them have different times.
+    // Send until three messages have distinct store times.
     within("messages of three moments", async {
         loop {
             peer.send("T", 0, "", "x").await;
@@ -142,7 +142,7 @@ async fn a_reset_stays_pending_until_the_consumer_picks_it_up() {
     node.stop().await;
 }
 
-/// S33, S16: neither a negative offset nor one of a queue that there is not.
+/// Negative offsets and unknown queues are rejected.
 #[tokio::test]
 async fn invalid_offsets_are_rejected() {
     let node = Node::start("").await;
@@ -154,14 +154,14 @@ async fn invalid_offsets_are_rejected() {
         assert_eq!(response.code, ResponseCode::INVALID_PARAMETER, "queue {queue_id}, offset {offset}");
     }
     assert_eq!(peer.store_offset("CG", "T", 1, 0).await.code, 0);
-    // A topic that has fewer queues than once: what its old ones hold is still consumed.
+    // After a topic shrinks, the messages in its old queues can still be consumed.
     peer.send("T", 1, "", "x").await;
     peer.create_topic("T", 1, 6).await;
     assert_eq!(peer.store_offset("CG", "T", 1, 1).await.code, 0);
     node.stop().await;
 }
 
-/// S13: a topic that was deleted and made again is a new one to every group.
+/// A recreated topic is new to every group.
 #[tokio::test]
 async fn a_recreated_topic_is_read_from_its_first_message() {
     let node = Node::start("").await;

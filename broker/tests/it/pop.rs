@@ -1,4 +1,4 @@
-//! Popping by raw requests: what clients of RocketMQ send and expect.
+//! Pop consumption, tested with the raw requests that RocketMQ clients send.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::support::{DEADLINE, Node, Peer, create_topic, json, units, within};
 
-/// A message as a client has it after a pop.
+/// A popped message as the client sees it.
 #[derive(Clone, Debug)]
 struct Message {
     body: String,
@@ -37,7 +37,7 @@ fn request(header: &PopRequest) -> Command {
     Command::request(code::POP_MESSAGE).with_header(header)
 }
 
-/// The messages of an answer, with the handles that a Java client makes.
+/// Parses a pop response, building the handles as the Java client does.
 fn messages(response: &Command) -> Vec<Message> {
     let header = PopResponse::read(response).unwrap();
     if response.code != 0 {
@@ -92,7 +92,7 @@ async fn pop(peer: &Peer, header: &PopRequest) -> Vec<Message> {
     messages(&peer.call(request(header)).await)
 }
 
-/// Pops until there is something.
+/// Pops until it gets at least one message.
 async fn pop_some(peer: &Peer, header: &PopRequest) -> Vec<Message> {
     within("messages to pop", async {
         loop {
@@ -105,7 +105,8 @@ async fn pop_some(peer: &Peer, header: &PopRequest) -> Vec<Message> {
     .await
 }
 
-/// Waits until the group may write what popping needs: its level rises once it is founded.
+/// Starts a node and waits for the feature level that pops require, which rises shortly after the group is
+/// founded.
 async fn start_with_pop(more: &str) -> (Node, Peer) {
     let node = Node::start(more).await;
     let peer = node.connect().await;
@@ -129,7 +130,7 @@ async fn with_messages(topic: &str, queues: i32, bodies: &[&str]) -> (Node, Peer
     (node, peer)
 }
 
-/// Old segments went with messages in them that consumers had popped.
+/// Retention must not delete a segment with leased messages.
 #[tokio::test]
 async fn a_popped_message_pins_its_segment() {
     let small = "maxMessageSize=16384\nmappedFileSizeCommitLog=131072\nfileReservedTime=0";
@@ -156,7 +157,7 @@ async fn a_popped_message_pins_its_segment() {
     node.stop().await;
 }
 
-/// Clients of RocketMQ 5.5 that are stopped give back what they have not got to.
+/// RocketMQ 5.5 clients give back unprocessed messages when they shut down.
 #[tokio::test]
 async fn giving_a_message_back_does_not_count_as_an_attempt() {
     let (node, peer) = with_messages("T", 1, &["a1"]).await;
@@ -190,7 +191,7 @@ async fn only_unacknowledged_messages_are_redelivered() {
     assert_eq!(again.topic, "%RETRY%G+T");
     assert_eq!(lost.ack(&peer).await, ResponseCode::NO_MESSAGE, "its time was over");
     assert_eq!(again.ack(&peer).await, 0);
-    // What the group has done it has done, after a restart too.
+    // Acknowledgements survive a restart.
     let node = node.restart("").await;
     let peer = node.connect().await;
     assert!(pop(&peer, &pop_header("T", 700, 0)).await.is_empty());
@@ -211,7 +212,7 @@ async fn leases_survive_a_restart_and_then_expire() {
     node.stop().await;
 }
 
-/// What users of RocketMQ ran into: after a change in the millisecond of the pop the old handle ended the message.
+/// In RocketMQ, the old handle stays valid if the change happens in the same millisecond as the pop.
 #[tokio::test]
 async fn changing_the_invisible_time_invalidates_the_old_handle() {
     let (node, peer) = with_messages("T", 1, &["a1"]).await;
@@ -222,7 +223,7 @@ async fn changing_the_invisible_time_invalidates_the_old_handle() {
     assert_eq!(message.ack(&peer).await, ResponseCode::NO_MESSAGE);
     assert_eq!(peer.call(change(&message, 1)).await.code, ResponseCode::NO_MESSAGE);
     (message.handle.pop_ms, message.handle.invisible_ms) = (changed.pop_ms, changed.invisible_ms);
-    // Sooner than it would: it comes again at once.
+    // A shorter invisible time brings the redelivery forward.
     let changed = ChangeInvisibleResponse::read(&peer.ok(change(&message, 1)).await).unwrap();
     let again = pop_some(&peer, &pop_header("T", 60_000, 10_000)).await.remove(0);
     message.handle.pop_ms = changed.pop_ms;
@@ -258,7 +259,7 @@ async fn a_pop_waits_for_a_message_with_a_matching_tag() {
     node.stop().await;
 }
 
-/// The largest number first, whichever came first, unless the group does not go by it.
+/// The highest priority comes first regardless of arrival order, unless the group has turned priorities off.
 #[tokio::test]
 async fn messages_are_popped_in_priority_order() {
     let (node, peer) = start_with_pop("").await;
@@ -272,7 +273,7 @@ async fn messages_are_popped_in_priority_order() {
         bodies.extend(pop_some(&peer, &one).await.into_iter().map(|message| message.body));
     }
     assert_eq!(bodies, ["d", "d too", "c", "b", "a"]);
-    // Nothing is written to it by choice, and what comes all the same has a queue.
+    // Producers do not select this queue, but a message sent to it is still stored.
     peer.ok(create_topic("Closed", 1, 6).with("writeQueueNums", 0)).await;
     peer.send("Closed", 0, "_SYS_MSG_PRIORITY_\u{1}5\u{2}", "x").await;
     assert_eq!(peer.max_offset("Closed", 0).await, 1);
@@ -307,7 +308,7 @@ async fn an_ordered_pop_waits_for_earlier_acknowledgements() {
     node.stop().await;
 }
 
-/// As RocketMQ's own tests have it: order counts for more than an acknowledgement ahead of it.
+/// As in RocketMQ's own tests, order takes precedence over an out-of-order acknowledgement.
 #[tokio::test]
 async fn an_ordered_pop_redelivers_from_the_first_gap_and_a_reset_ends_its_leases() {
     let (node, peer) = with_messages("T", 1, &["a1", "a2", "a3", "a4"]).await;
@@ -348,7 +349,7 @@ async fn invalid_pops_are_rejected() {
         let peer = &peer;
         async move {
             let response = peer.call(request(&header)).await;
-            // Java reads the header whatever the code is.
+            // The Java client decodes the header whatever the code is.
             PopResponse::read(&response).unwrap();
             response.code
         }
@@ -420,7 +421,7 @@ async fn a_recreated_topic_inherits_no_pop_state() {
     let (node, peer) = with_messages("T", 1, &["a1", "a2"]).await;
     let popped = pop(&peer, &pop_header("T", 300, 0)).await;
     assert_eq!(popped.len(), 2);
-    // One comes again, and nobody takes it.
+    // One message is redelivered and left in the retry topic.
     let notice = Command::request(code::NOTIFICATION)
         .with("consumerGroup", "G")
         .with("topic", "T")
@@ -461,7 +462,7 @@ async fn pop_mode_is_assigned_and_lag_includes_leased_messages() {
     node.stop().await;
 }
 
-/// Many consumers at once: each message goes to one of them.
+/// With many concurrent consumers, each message goes to exactly one.
 #[tokio::test]
 async fn consumers_share_messages_one_by_one() {
     let (node, peer) = with_messages("T", 3, &[]).await;

@@ -1,4 +1,4 @@
-//! Pulling: every outcome of a look at a queue, subscriptions, filters, limits, and waiting for messages.
+//! Pulls: response codes, subscriptions, filters, limits and long polling.
 
 use std::collections::BTreeMap;
 use std::io::IoSlice;
@@ -61,7 +61,7 @@ async fn purged_messages_are_skipped() {
     for _ in 0..60 {
         peer.send("Old", 0, "", &body).await;
     }
-    // Segments go one after the other: whatever is the first message now may be gone at the next question.
+    // Segments are deleted one at a time, so the minimum offset may move again between requests.
     let min = within("old segments to go, and the first message left to be read", async {
         loop {
             peer.ok(Command::request(code::DELETE_EXPIRED_COMMITLOG)).await;
@@ -79,12 +79,12 @@ async fn purged_messages_are_skipped() {
     assert_eq!(response.0.code, ResponseCode::PULL_OFFSET_MOVED);
     assert_eq!(response.0.remark.as_deref(), Some("OFFSET_TOO_SMALL"));
     assert_eq!((response.number("nextBeginOffset"), response.number("minOffset")), (min, min));
-    // A new group does not begin at a first message that is gone.
+    // A new group does not start at a purged message.
     assert_eq!(peer.consumer_offset("New", "Old", 0).await, (ResponseCode::QUERY_NOT_FOUND, None));
     node.stop().await;
 }
 
-/// S17: the files of a consume queue have no checksum, and the log knows better.
+/// Consume queue files have no checksums, so they are validated against the log.
 #[tokio::test]
 async fn a_damaged_consume_queue_hides_no_message() {
     let node = Node::start("").await;
@@ -105,7 +105,8 @@ async fn a_damaged_consume_queue_hides_no_message() {
         }
     })
     .await;
-    // A unit that points elsewhere, one with another size, one that was never written, and one at its neighbour's message.
+    // Four kinds of damage: a wrong offset, a wrong size, an unwritten unit, and a unit that points to its
+    // neighbor's message.
     for (at, bytes) in [(10_u64, vec![0x7f; 8]), (30, vec![0; 20]), (31, vec![0; 20])] {
         file.write_all_at(&[IoSlice::new(&bytes)], at * 20).unwrap();
     }
@@ -205,12 +206,12 @@ async fn a_held_pull_is_woken_only_by_a_matching_message() {
     let node = Node::start("").await;
     let (peer, sender) = (node.connect().await, node.connect().await);
     peer.create_topic("T", 2, 6).await;
-    peer.pull("CG", "T", 0, 0).await; // makes the group, which takes its time
+    peer.pull("CG", "T", 0, 0).await; // creates the group, which takes a commit
     let waiting = pull("CG", "T", 0, 0, WITH_SUBSCRIPTION | SUSPEND, 25_000).with("subscription", "a");
     let started = Instant::now();
     let mut held = Box::pin(peer.connection.call(waiting, DEADLINE));
     assert!(step(&mut held).await.is_none());
-    // Answered behind it on the same connection: it is held by then.
+    // Once a later request on the same connection has its response, the pull is being held.
     peer.max_offset("T", 0).await;
     sender.send("T", 0, "TAGS\u{1}b\u{2}", "for somebody else").await;
     sender.send("T", 1, "TAGS\u{1}a\u{2}", "of another queue").await;
@@ -235,14 +236,14 @@ async fn a_held_pull_times_out() {
     assert_eq!(response.0.code, ResponseCode::PULL_NOT_FOUND);
     assert_eq!(response.number("nextBeginOffset"), 1);
     assert!(started.elapsed() >= Duration::from_millis(400), "after {:?}", started.elapsed());
-    // One that must not wait does not.
+    // A pull without the suspend flag returns immediately.
     let started = Instant::now();
     peer.call(pull("CG", "T", 0, 1, WITH_SUBSCRIPTION, 20_000)).await;
     assert!(started.elapsed() < Duration::from_secs(10));
     node.stop().await;
 }
 
-/// As Java clients write it, queues as names of members included.
+/// Running info as the Java client writes it, with objects as map keys.
 const RUNNING_INFO: &str = r#"{"mqPopTable":{},"mqTable":{{"brokerName":"G","queueId":0,"topic":"T"}:{"cachedMsgCount":0,"commitOffset":0}},"properties":{"PROP_CONSUME_TYPE":"CONSUME_PASSIVELY"},"statusTable":{"T":{"pullRT":0.0}},"subscriptionSet":[{"classFilterMode":false,"codeSet":[97],"expressionType":"TAG","subString":"a","subVersion":8,"tagsSet":["a"],"topic":"T"}],"userConsumerInfo":{}}"#;
 
 #[tokio::test]
@@ -260,7 +261,7 @@ async fn a_java_client_ahead_of_its_heartbeat_is_asked_for_its_subscription() {
         let request = pull("CG", "T", 0, 0, 0, 0).with("subVersion", version);
         Command { language, ..request }
     };
-    // Others than Java's do not tell.
+    // Only Java clients are queried.
     assert_eq!(peer.call(ahead(8, Language::Cpp)).await.code, ResponseCode::SUBSCRIPTION_NOT_LATEST);
     let response = PullResponse(peer.ok(ahead(8, Language::Java)).await);
     assert_eq!(
@@ -270,10 +271,10 @@ async fn a_java_client_ahead_of_its_heartbeat_is_asked_for_its_subscription() {
     );
     let pushed = peer.next_push("the question").await;
     assert_eq!((pushed.code, pushed.ext.get("clientId")), (code::GET_CONSUMER_RUNNING_INFO, Some("c")));
-    // It is known now, and nobody is asked again.
+    // The subscription is now registered, so there is no second query.
     peer.ok(ahead(8, Language::Java)).await;
     assert!(peer.pushes.try_recv().is_err());
-    // What the client does not have itself stays refused.
+    // A version that the client does not have either is still rejected.
     assert_eq!(peer.call(ahead(9, Language::Java)).await.code, ResponseCode::SUBSCRIPTION_NOT_LATEST);
     node.stop().await;
 }
@@ -289,7 +290,7 @@ async fn shutdown_ends_held_pulls() {
     assert!(step(&mut held).await.is_none());
     peer.max_offset("T", 0).await;
     node.stop().await;
-    // An answer or a closed connection, and at once.
+    // The client promptly gets either a response or a closed connection.
     let response = within("the pull to end", held).await;
     assert!(
         response.is_err() || response.is_ok_and(|response| response.code == ResponseCode::PULL_NOT_FOUND)

@@ -1,6 +1,6 @@
-//! Recorded frames of real programs and of hand-made requests, each request with the answer it got.
+//! Loads recorded requests and responses, from real clients and from scripted sessions.
 //!
-//! The bytes are those of `crates/protocol/tests/vectors`; its README tells where they come from.
+//! The bytes are in `crates/protocol/tests/vectors`, whose README describes where they come from.
 
 use std::collections::BTreeMap;
 
@@ -10,19 +10,19 @@ use serde_json::Value;
 
 /// One recorded request.
 pub struct Recorded {
-    /// Its line of the index.
+    /// Its line in the index.
     pub id: u64,
-    /// What was being done.
+    /// The scenario that it belongs to.
     pub scenario: String,
     /// The request.
     pub command: Command,
 }
 
-/// Requests in the order of recording, each with its answer if there was one; and what the server asked.
+/// The requests in recorded order with their responses, if any, and the requests that the server pushed.
 pub struct Recording {
     pub requests: Vec<(Recorded, Option<Command>)>,
     pub pushes: Vec<Recorded>,
-    /// Answers of the client to what the server asked.
+    /// The client's responses to the server's requests.
     pub response: Vec<Recorded>,
 }
 

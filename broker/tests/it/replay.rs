@@ -1,4 +1,4 @@
-//! The long hand-made session with a RocketMQ 5.3.3 broker: ours answers every request the same, but for the
+//! Replays a long scripted session recorded against RocketMQ 5.3.3. Every response must match, except for the
 //! [`DIFFERENCES`].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use crate::recording::{Recorded, Recording, recording};
 use crate::support::*;
 
-/// What of an answer differs.
+/// The part of a response that differs.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Part {
     Code,
@@ -30,8 +30,8 @@ const BATCH_MEMBERS: &str = "members of a batch are stored as they came, as by 4
 const LEGAL_GROUPS: &str = "an illegal group name is refused, as by 5.5.0; 5.3.3 stores it and lets it pull";
 const LENIENT: &str = "accepted, where Java trips over a null";
 
-/// Scenarios whose answers differ on purpose: what of the answer, and why. A scenario that ends with `*` stands for
-/// all that begin so.
+/// Scenarios whose responses differ on purpose, with the parts that differ and the reason. A trailing `*`
+/// matches any suffix.
 const DIFFERENCES: &[(&str, &[Part], &str)] = &[
     ("17-attr-batchcq", &[Code], NO_BATCH_QUEUES),
     ("310-empty-body", &[], "accepted, as by 4.9.7, where 5.3.3 trips over a null; not sent, see `send.rs`"),
@@ -102,14 +102,15 @@ const DIFFERENCES: &[(&str, &[Part], &str)] = &[
         "not sent: RocketMQ writes a record that nobody can read, see `send.rs`",
     ),
 ];
-// And everywhere, see the comparison:
-// - Ours adds `term`, `index` and `outcome` to answers of sends, `totalTopicNum` and `totalGroupNum` to lists.
-// - A success has no left-over remark; a remark may say more than RocketMQ's, and has no Java exception in it.
+// Differences that the comparison allows everywhere:
+// - We add `term`, `index` and `outcome` to send responses, and `totalTopicNum` and `totalGroupNum` to lists.
+// - A success has no leftover remark. A remark may be more detailed than RocketMQ's, and never includes a
+//   Java exception.
 
 /// Fields that RocketMQ does not have.
 const EXTENSION_FIELDS: [&str; 5] = ["term", "index", "outcome", "totalTopicNum", "totalGroupNum"];
 
-/// Members that no two runs have alike.
+/// JSON fields that differ from run to run.
 const VOLATILE: [&str; 20] = [
     "timestamp",
     "lastUpdateTimestamp",
@@ -130,9 +131,9 @@ const VOLATILE: [&str; 20] = [
     "statsDay",
     "statsHour",
     "statsMinute",
-    "pullOffset", // counts what was handed out; here what was consumed
+    "pullOffset", // RocketMQ counts delivered messages, and we count consumed ones
 ];
-/// Members of RocketMQ's that no reader reads.
+/// RocketMQ's JSON fields that no tool reads.
 const OMITTED: [&str; 8] = [
     "consumeTimeStampStr",
     "maxTimeStampStr",
@@ -144,8 +145,8 @@ const OMITTED: [&str; 8] = [
     "groupRetryPolicy",
 ];
 
-/// RocketMQ gave this message of `RawT` queue 0 an offset and no place in the queue: everything behind it stands one
-/// place lower than its own record says.
+/// RocketMQ assigned this offset in queue 0 of `RawT` but never indexed the message, so every later message
+/// sits one position lower than its record says.
 const UNREADABLE: i64 = 22;
 
 fn true_offset(topic: &str, queue_id: i32, offset: i64) -> i64 {
@@ -156,11 +157,11 @@ struct Replay {
     node: Node,
     peer: Peer,
     second: Peer,
-    /// Recorded commitlog offset to ours.
+    /// Maps recorded commitlog offsets to ours.
     offsets: BTreeMap<i64, i64>,
-    /// Recorded place in the half topic to ours.
+    /// Maps recorded half topic offsets to ours.
     halves: BTreeMap<String, String>,
-    /// Places of queues that a message of ours fills instead of one that came by something not built.
+    /// Queue positions that hold a placeholder for a message from an unsupported feature.
     stand_ins: BTreeSet<(String, i32, i64)>,
     complaints: Vec<String>,
 }
@@ -177,7 +178,7 @@ async fn the_long_handmade_session() {
             .await;
     let peer = Peer::connect(&node.addr, answers.collect()).await;
     let second = node.connect().await;
-    // What it had before.
+    // Recreate the state that the recorded broker started with.
     peer.create_topic("RawEmpty", 2, 6).await;
     peer.create_topic("RawPop", 2, 6).await;
     peer.create_topic("RawDel", 2, 6).await;
@@ -192,7 +193,7 @@ async fn the_long_handmade_session() {
     for (request, response) in recording.requests.iter().filter(|(request, _)| session(request)) {
         replayed += 1;
         if request.scenario == "11-suspend-woken" {
-            // Held until the next message comes.
+            // Held until the next message arrives.
             let command = request.command.clone();
             let connection = replay.peer.connection.clone();
             let held = tokio::spawn(async move { connection.call(command, DEADLINE).await.unwrap() });
@@ -215,16 +216,17 @@ impl Replay {
     async fn step(&mut self, request: &Recorded, expected: Option<&Command>) {
         match request.scenario.as_str() {
             "310-v6-flag-from-client" | "310-empty-body" => return,
-            // The message delayed by a second has come.
+            // Wait for the message that was delayed by a second.
             "320-ok" => self.peer.wait_for_end("RawT", 0, 9).await,
             "14-after-commit-bit" => self.store_offset(3).await,
-            // What came by a one-way request is on its way into the table, and what the client without the lock told is not.
+            // The one-way update may not be applied yet, and the update from the client without the lock is
+            // ignored.
             "14-ok" | "43" => self.store_offset(2).await,
             _ => {}
         }
         let mut command = self.translated(&request.command);
         if request.scenario == "310-timer-sec" {
-            // It would come into the midst of others; `timer.rs` has what is delivered.
+            // It would be delivered in between other messages. `timer.rs` tests the delivery.
             command.ext.insert("b", "BenchmarkTest");
         }
         if let Some(expected) = expected {
@@ -240,7 +242,7 @@ impl Replay {
             return;
         }
         let Some(expected) = expected else {
-            // Nobody answers it.
+            // There is no response.
             assert_eq!(request.scenario, "37-unknown-type");
             return;
         };
@@ -248,14 +250,15 @@ impl Replay {
         self.compare(request, expected, &ours);
     }
 
-    /// Stores the group's offset by the client that may, since one of the two takes a lock on the way.
+    /// Stores the group's offset through whichever client is allowed to, since one of the two acquires a
+    /// lock.
     async fn store_offset(&self, offset: i64) {
         if self.peer.store_offset("RawCG", "RawT", 0, offset).await.code != 0 {
             self.second.store_offset("RawCG", "RawT", 0, offset).await;
         }
     }
 
-    /// The request with our offsets and ids in the place of the recorded ones.
+    /// Returns the request with our offsets and ids in place of the recorded ones.
     fn translated(&self, recorded: &Command) -> Command {
         let mut command = recorded.clone();
         if matches!(command.code, code::VIEW_MESSAGE_BY_ID | code::CONSUMER_SEND_MSG_BACK) {
@@ -284,8 +287,8 @@ impl Replay {
         command
     }
 
-    /// Puts messages where the recorded broker had some by means that are not built here, and sends a message that
-    /// may go to any queue to the one it went to.
+    /// Adds placeholders for messages that the recorded broker stored through unsupported features, and pins
+    /// a send without a queue to the recorded queue.
     async fn fill_up(&mut self, request: &Recorded, command: &mut Command, expected: &Command) {
         let is_send =
             matches!(command.code, code::SEND_MESSAGE | code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE);
@@ -372,7 +375,7 @@ impl Replay {
                 self.offsets.insert(offset(recorded), offset(own));
             }
         }
-        // Made by the broker where the sender had none.
+        // Generated by the broker if the sender had none.
         if theirs.get("transactionId").is_some_and(|id| id.starts_with("FD00")) {
             theirs.remove("transactionId");
             if actual.remove("transactionId").is_none_or(|id| id.len() != 32) {
@@ -386,7 +389,7 @@ impl Replay {
             *offset = true_offset(topic, queue_id, offset.parse().unwrap()).to_string();
         }
         for name in ["timestamp", "indexLastUpdatePhyoffset", "indexLastUpdateTimestamp", "version"] {
-            // Ours tells how far the index is whether it found something or not.
+            // We report the index position whether or not there is a match.
             if theirs.contains_key(name) && actual.contains_key(name) {
                 theirs.remove(name);
                 actual.remove(name);
@@ -394,15 +397,15 @@ impl Replay {
         }
         let by_time = request.command.code == code::SEARCH_OFFSET_BY_TIMESTAMP;
         if by_time && !request.scenario.contains("past") && !request.scenario.contains("empty") {
-            return None; // the recorded times are not ours; `offsets.rs` has them
+            return None; // store times differ from the recording; see `offsets.rs`
         }
         if request.scenario.starts_with("310-half") {
-            // The place in the half topic, which others had used before.
+            // The half topic offset differs, because earlier sessions had used that topic.
             let places = (theirs.remove("queueOffset"), actual.remove("queueOffset"));
             self.halves.extend(places.0.zip(places.1));
         }
         if ["310-delay1", "310-timer-sec"].contains(&request.scenario.as_str()) {
-            // The place in the schedule topic or the timer topic, which others had used before, and the time.
+            // So do the time and the offset in the schedule or timer topic.
             for name in ["queueOffset", "recallHandle"] {
                 if theirs.remove(name).is_some() != actual.remove(name).is_some() {
                     return Some(format!("only one has a {name}; ours says {:?}", ours.remark));
@@ -426,7 +429,7 @@ impl Replay {
                 let names = |body: &[u8]| json(body)["table"].as_object().unwrap().keys().cloned().collect();
                 missing_names(&names(theirs), &names(actual))
             }
-            // Groups of earlier sessions with RocketMQ; `admin.rs` has it.
+            // The recording includes groups from earlier sessions. `admin.rs` tests this request.
             code::GET_BROKER_CONSUME_STATS
             | code::GET_ALL_MESSAGE_REQUEST_MODE
             | code::GET_ALL_DELAY_OFFSET => None,
@@ -459,7 +462,7 @@ impl Replay {
         Some(format!("unit\n  {}\n recorded\n  {}", collect_differences.0, collect_differences.1))
     }
 
-    /// Everything of a message that a consumer reads; `None` where ours stands in for it.
+    /// Formats the fields that a consumer sees. Returns `None` for a placeholder.
     fn unit_text(&self, unit: &MessageView<'_>, recorded: bool) -> Option<String> {
         let queue_offset = if recorded {
             true_offset(unit.topic, unit.queue_id, unit.queue_offset)
@@ -470,11 +473,11 @@ impl Replay {
             return None;
         }
         let mut all: BTreeMap<&str, &str> = properties::parse(&unit.properties).collect();
-        // Made by the broker where the sender had none.
+        // Generated by the broker if the sender had none.
         all.retain(|name, value| {
             *name != "UNIQ_KEY" || value.trim_matches(['A', 'B', 'D', 'F', '0']).is_empty()
         });
-        // A message that was delayed says here which record it fulfils.
+        // In a delivered delayed message, this field identifies the original record.
         all.remove("__DELIVERY");
         Some(format!(
             "{}/{}/{queue_offset} flag {} sys {} born {} tried {} body {:?} properties {all:?}",
@@ -488,7 +491,7 @@ impl Replay {
         ))
     }
 
-    /// Notices of changed groups: the same groups, at least as often.
+    /// We must send change notifications for the same groups, at least as often.
     fn compare_pushes(&mut self, recording: &Recording) {
         let mut ours: BTreeSet<(i32, Option<String>)> = BTreeSet::new();
         let group = |command: &Command| command.ext.get("consumerGroup").map(str::to_owned);
@@ -496,7 +499,7 @@ impl Replay {
             ours.insert((push.code, group(&push)));
         }
         for push in &recording.pushes {
-            // The request for 221 is not in the recording: `admin.rs` has it.
+            // The request that triggers 221 is not in the recording. `admin.rs` tests it.
             let skipped = ["silent", "illegal", "223"].iter().any(|part| push.scenario.contains(part));
             let is_known = ours.contains(&(push.command.code, group(&push.command)));
             if push.id < 3_000 && !skipped && !is_known {
@@ -527,7 +530,7 @@ fn remark_differs(expected: &Command, ours: &Command) -> Option<String> {
         return (said.is_empty() || said.contains("Exception")).then(|| format!("remark {said:?}"));
     }
     let leftover = ours.code == 0 && theirs != "FOUND" && theirs != "Offset has been previously reset";
-    // The client's address is ours, and a link to a web page does not help.
+    // Ignore the client address, which differs, and any link to a web page.
     let theirs = theirs.lines().next().unwrap_or_default();
     let theirs = theirs.split(" consumer:[").next().unwrap_or_default();
     let theirs = theirs.split(" TopicConfig").next().unwrap_or_default().trim_end();
@@ -543,7 +546,7 @@ fn config_names(body: &[u8]) -> BTreeSet<String> {
     text.lines().filter_map(|line| Some(line.split_once('=')?.0.to_owned())).collect()
 }
 
-/// Names that tools read, of those that RocketMQ has and we have not.
+/// Reports the names that tools read and RocketMQ returns, but we do not.
 fn missing_names(theirs: &BTreeSet<String>, ours: &BTreeSet<String>) -> Option<String> {
     const READ_BY_TOOLS: [&str; 40] = [
         "brokerClusterName",
@@ -592,7 +595,7 @@ fn missing_names(theirs: &BTreeSet<String>, ours: &BTreeSet<String>) -> Option<S
     (!missing.is_empty()).then(|| format!("{missing:?} are missing"))
 }
 
-/// Says where two bodies differ.
+/// Collects the paths at which two bodies differ.
 fn collect_differences(path: &str, actual: &Value, theirs: &Value, found: &mut Vec<String>) {
     match (actual, theirs) {
         (Value::Object(ours), Value::Object(recorded)) => {
@@ -610,7 +613,7 @@ fn collect_differences(path: &str, actual: &Value, theirs: &Value, found: &mut V
     }
 }
 
-/// Without what no two runs have alike, and of tables of everything only what this session made.
+/// Removes volatile fields, and table rows that this session did not create.
 fn comparable(value: Value, request_code: i32) -> Value {
     let table = match request_code {
         code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG => "subscriptionGroupTable",
@@ -635,7 +638,7 @@ fn plain(value: Value) -> Value {
         }
         Value::Object(members) => {
             let members = members.into_iter().filter(|(name, _)| !OMITTED.contains(&name.as_str()));
-            // An offset below 0 is none.
+            // A negative offset means no offset.
             let members = members.filter(|(_, value)| value.as_i64() != Some(-1));
             let sorted: BTreeMap<String, Value> = members
                 .map(|(name, value)| {

@@ -1,7 +1,8 @@
-//! Recorded requests of real clients in five languages: each is understood.
+//! Replays requests recorded from real clients in five languages.
 //!
-//! What a client is answered depends on what others had done on the recorded broker, so here only the kind of answer
-//! counts: success stays success where the node knows topic and group, and no request is one we do not know.
+//! The exact responses depend on the state of the recorded broker, so only their kind is compared. A request
+//! that succeeded must still succeed if the node knows its topic and group, and no request code may be
+//! unknown.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +11,12 @@ use protocol::{RequestCode as code, ResponseCode};
 use crate::recording::{Recording, recording};
 use crate::support::*;
 
-/// Codes of features that are not built.
+/// Request codes of unsupported features.
 const UNSUPPORTED: [i32; 8] = [
     code::SEND_REPLY_MESSAGE,
     code::SEND_REPLY_MESSAGE_V2,
     code::RECALL_MESSAGE,
-    // Between RocketMQ's own nodes.
+    // Internal to RocketMQ's own brokers.
     code::GET_TIMER_CHECK_POINT,
     code::GET_TIMER_METRICS,
     code::EXCHANGE_BROKER_HA_INFO,
@@ -41,7 +42,7 @@ async fn replay(recording: Recording) -> (usize, Vec<String>) {
         .filter_map(|(request, _)| topic_of(&request.command))
         .collect();
     for topic in topics {
-        // A system topic is there, and an illegal one is refused.
+        // System topics already exist, and invalid names are rejected.
         peer.call(create_topic(topic, 8, 6)).await;
     }
     let (mut complaints, mut replayed) = (Vec::new(), 0);

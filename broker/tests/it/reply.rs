@@ -1,4 +1,4 @@
-//! Request and reply: who waits for a reply gets it, wherever he is connected, and else whoever replies is told at once.
+//! Request-reply messaging. A reply either reaches its requester on any node, or fails immediately.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::support::*;
 
 const REPLY_TOPIC: &str = "VecCluster_REPLY_TOPIC";
 
-/// A client that takes what is pushed to it.
+/// A client that accepts pushed replies.
 async fn requester(node: &Node) -> Peer {
     let takes = BTreeMap::from([(code::PUSH_REPLY_MESSAGE_TO_CLIENT, Command::request(0))]);
     Peer::connect(&node.addr, takes).await
@@ -46,7 +46,7 @@ async fn a_reply_is_pushed_to_the_requester_and_stored() {
     for needed in ["CORRELATION_ID\u{1}c-1\u{2}", "MSG_TYPE\u{1}reply\u{2}", "PUSH_REPLY_TIME\u{1}"] {
         assert!(sent.contains(needed), "{sent:?}");
     }
-    // The fields that Java's client and Go's cannot do without.
+    // The Java and Go clients require these fields.
     for (name, value) in [("topic", REPLY_TOPIC), ("producerGroup", "PG"), ("sysFlag", "0"), ("queueId", "0")]
     {
         assert_eq!(push.ext.get(name), Some(value), "{name}");
@@ -65,7 +65,7 @@ async fn a_reply_is_pushed_to_the_requester_and_stored() {
     node.stop().await;
 }
 
-/// After a change of the leader a producer sends its next heartbeat up to 30 s later.
+/// After a failover, a producer's next heartbeat can be up to 30 s away.
 #[tokio::test]
 async fn a_requester_is_found_without_a_heartbeat() {
     let node = Node::start("storeReplyMessageEnable=false\n").await;
@@ -83,7 +83,7 @@ async fn a_requester_is_found_without_a_heartbeat() {
         .with("bornTimestamp", 1)
         .with("flag", 0)
         .with("properties", properties("r@1"));
-    // Go's client makes replies without a body.
+    // The Go client sends replies without a body.
     let response = replier.ok(long).await;
     assert_eq!(response.ext.get("msgId"), Some("0"), "replies are not stored here");
     assert!(waiting.next_push("the reply").await.body.is_empty());
@@ -107,7 +107,7 @@ async fn a_reply_to_a_missing_requester_fails_immediately() {
         replier.call(reply("nobody", "x")).await,
         "push reply message fail, channel of <nobody> not found.",
     );
-    // One that does not know what is pushed to it.
+    // A client that does not support pushed replies.
     let strange = BTreeMap::from([(code::PUSH_REPLY_MESSAGE_TO_CLIENT, Command::request(3))]);
     let strange = Peer::connect(&node.addr, strange).await;
     strange.heartbeat(&producer_heartbeat("strange")).await;
@@ -145,7 +145,7 @@ async fn a_reply_reaches_its_requester_on_any_node() {
             assert_eq!(response.ext.get("msgId").unwrap().len(), 32, "stored at the leader");
         }
     }
-    // A request that a follower takes tells it who waits behind its connection.
+    // A follower also registers the requester when it accepts a request.
     let mut waiting = requester(&nodes[1]).await;
     waiting.create_topic("T", 1, 6).await;
     waiting.ok(send("T", 0, &properties("quiet"), "6 * 7")).await;

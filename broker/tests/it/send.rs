@@ -1,4 +1,4 @@
-//! Sending: sizes, names, queues, batches, one-way, topics made on the way.
+//! Sends: size limits, names, queues, batches, one-way requests and automatic topic creation.
 
 use protocol::message::batch::{self, BatchItem};
 use protocol::message::properties;
@@ -86,7 +86,7 @@ async fn an_empty_body_is_a_message_too() {
     node.stop().await;
 }
 
-/// RocketMQ keeps the bits, and the record cannot be read any more.
+/// RocketMQ keeps these flags, which makes the stored record unreadable.
 #[tokio::test]
 async fn host_type_flags_from_the_client_are_ignored() {
     let node = Node::start("").await;
@@ -105,7 +105,7 @@ async fn a_one_way_request_is_never_answered() {
     let node = Node::start("").await;
     let peer = node.connect().await;
     peer.create_topic("T", 1, 6).await;
-    // Answers would come over the connection before that of the request behind them, and match no request.
+    // A stray response would arrive before that of the next request, and would match no request.
     for oneway in [
         send("T", 0, "", "a").oneway(),
         send("bad topic!", 0, "", "b").oneway(),
@@ -214,7 +214,7 @@ async fn topics_are_not_auto_created_when_that_is_disabled() {
     node.stop().await;
 }
 
-/// 6,000 half messages with a name of 28 KB each filled the tables for three days.
+/// Without a limit, 6,000 half messages with 28 KB names could fill the tables for three days.
 #[tokio::test]
 async fn a_name_that_would_stay_in_a_table_is_bounded() {
     let node = Node::start("").await;
@@ -226,7 +226,7 @@ async fn a_name_that_would_stay_in_a_table_is_bounded() {
     node.stop().await;
 }
 
-/// S15: what a single message is refused for, a batch is too, in its header and in each of its members.
+/// The checks apply to the batch header and to each message in the batch.
 #[tokio::test]
 async fn batches_are_validated_like_single_messages() {
     let node = Node::start("").await;
@@ -263,7 +263,7 @@ async fn batches_are_validated_like_single_messages() {
     node.stop().await;
 }
 
-/// S33: without automatic creation no topic serves as a template.
+/// With automatic creation disabled, no topic can serve as a template.
 #[tokio::test]
 async fn without_automatic_creation_every_template_is_closed() {
     let node = Node::start("autoCreateTopicEnable=false").await;

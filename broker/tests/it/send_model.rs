@@ -1,18 +1,18 @@
-//! A small model of ordered sends, searched in full: how a node takes sends from its clients and gets them into the
-//! log once and in order, while leaders die and streams break.
+//! An exhaustively checked model of ordered sends. A node must get its clients' sends into the log once and
+//! in order, while leaders fail and streams break.
 //!
-//! One node has a few sends, and each term has one leader. The node puts sends into frames, and writes the frames to a
-//! stream to the leader. When the stream breaks within the term, the node opens a new one and sends every frame again
-//! that has no answer. When the term ends, the node *settles*: it looks the sends up in the log and sends again what
-//! the log lacks.
+//! There is one node with a few sends, and one leader per term. The node packs sends into frames and writes
+//! them to a stream to the leader. If the stream breaks within the term, the node opens a new one and resends
+//! every frame without a response. When the term ends, the node *settles*: it looks up its sends in the log
+//! and resubmits the missing ones.
 //!
-//! A frame keeps its numbers and its `previous` when the node sends it again in the same term. The node also sends a
-//! frame again that is too old, but marks it as *given up*. A leader that has not taken these numbers counts them as
-//! taken and answers "not stored"; one that has taken them gives the answer that it remembers. If the node skipped the
-//! frame, all later frames of the term would wait for its numbers.
+//! A frame that is resent in the same term keeps its sequence numbers and its `previous`. A frame that has
+//! expired is resent too, but marked as *given up*. A leader that has not accepted those numbers consumes
+//! them and responds "not stored", and one that has repeats its earlier response. If the node skipped the
+//! frame, every later frame of the term would wait for its numbers.
 //!
-//! Each step may happen at any time or never, so every pause is among the paths. [`Limits`] says how much may fail.
-//! `TRIREME_MODEL_DEEP=1` searches with higher limits.
+//! Each step may happen at any time or never, so the search covers every pause. [`Limits`] bounds the number
+//! of failures, and `TRIREME_MODEL_DEEP=1` raises those bounds.
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
@@ -39,19 +39,19 @@ const ANSWERED: &str = "every send gets an answer once nothing more fails";
 /// A rule that the node or the leader breaks on purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    /// The node settles a term when it hears of a later one, before it has applied that one's first entry.
+    /// The node settles a term as soon as it hears of a later one, without waiting to apply an entry from it.
     SettleEarly,
-    /// The node gives new numbers to the sends that it sends again within a term.
+    /// The node assigns new sequence numbers when it resends within a term.
     Renumber,
     /// The node settles as if it had seen the entries that a snapshot skipped.
     SettleAcrossSnapshot,
-    /// The node sends in the new term while frames of the old one have no answer.
+    /// The node sends in the new term while frames of the old one are still unanswered.
     BypassSequencer,
     /// The leader proposes a refused entry again, behind a later one.
     RefusedBehindLater,
-    /// The leader takes a frame although it has not taken the frame before.
+    /// The leader accepts a frame without having accepted the previous one.
     IgnorePrevious,
-    /// The node does not send a frame again that is too old, not even as given up.
+    /// The node drops an expired frame instead of resending it as given up.
     SkipAged,
 }
 
@@ -93,7 +93,7 @@ struct Leader {
     /// Empty when the committed log contradicts it: this leader can commit nothing more.
     log: Vec<Entry>,
     taken: Numbers,
-    /// The last number of the frame that the leader took last.
+    /// The last sequence number that the leader has accepted.
     last_taken: u32,
     appended: Numbers,
     /// Entries that Raft refused. The leader holds them back.
@@ -111,7 +111,7 @@ impl Leader {
     }
 }
 
-/// What the node answers to its client.
+/// The node's response to its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Response {
     /// The leader reported the send as stored.
@@ -124,7 +124,7 @@ enum Response {
     Unknown,
 }
 
-/// A frame that the node sent and that has no answer.
+/// A frame that has been sent and has no response yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct OpenFrame {
     frame: Frame,
@@ -140,7 +140,7 @@ struct State {
     leaders: Vec<Leader>,
     /// The answer to each send. The first send has number 1.
     answers: Vec<Option<Response>>,
-    /// Sends that wait at the gate.
+    /// Sends that are queued in the sequencer.
     waiting: Numbers,
     open: Vec<OpenFrame>,
     /// The term in which the node sent last.
@@ -216,7 +216,7 @@ impl State {
     }
 }
 
-/// How much there is, and how often each thing may fail.
+/// The size of the model, and how often each failure may occur.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Limits {
     terms: u8,
@@ -241,7 +241,7 @@ impl Limits {
     }
 }
 
-/// What the leader does with the sends of a frame that it takes.
+/// What the leader does with the sends in a frame that it accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Acceptance {
     Append,
@@ -253,7 +253,7 @@ enum Acceptance {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Step {
-    /// The node sends the first sends at the gate as one frame.
+    /// The node sends the oldest queued sends as one frame.
     Send {
         term: u8,
         count: usize,
@@ -336,7 +336,7 @@ impl Sends {
         }
     }
 
-    /// What the leader answers for one number that it has taken, once it knows.
+    /// The leader's response for one accepted sequence number, once the outcome is known.
     fn answer(state: &State, term: u8, number: u32) -> Option<Response> {
         let leader = state.leader(term);
         let stored = numbers_in(state.committed.iter().filter(|entry| entry.term == term));
@@ -350,7 +350,7 @@ impl Sends {
         (!is_under_way).then_some(Response::Refused)
     }
 
-    /// Answers every frame of a term that is over, or puts its sends back to the gate.
+    /// Resolves every frame of a finished term, or returns its sends to the sequencer.
     fn settle(&self, state: &mut State) {
         let reached = self.reached(state);
         let seen = numbers_in(&state.committed[state.skipped..]);
@@ -545,7 +545,7 @@ impl Model for Sends {
                 state.leaders.push(Leader { log, ..Leader::default() });
             }
             Step::Commit => {
-                // Only an entry of the own term is committed by counting (Raft paper, 5.4.2).
+                // A leader commits by counting replicas only for entries of its own term (Raft paper, 5.4.2).
                 let newest = state.leaders.len() as u8;
                 let log = &state.leader(newest).log;
                 let next = (state.committed.len()..log.len()).find(|at| log[*at].term == newest)?;

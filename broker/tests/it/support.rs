@@ -1,4 +1,4 @@
-//! What the stories share: a node on free ports, clients that talk to it, and a name server that only takes notes.
+//! Test support: a node on free ports, clients for it, and a mock name server.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -21,10 +21,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-/// Long enough for a loaded machine; a story that works never waits for it.
+/// Long enough for a loaded machine. A passing test never waits this long.
 pub const DEADLINE: Duration = Duration::from_secs(30);
 
-/// The names that the recorded broker had.
+/// The names used by the recorded broker.
 pub const CLUSTER: &str = "VecCluster";
 pub const BROKER: &str = "broker-a";
 
@@ -32,7 +32,7 @@ pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     timeout(DEADLINE, future).await.unwrap_or_else(|_| panic!("waited in vain for {what}"))
 }
 
-/// Takes a future one step on; its outcome if that was the last one.
+/// Polls a future once, and returns its output if it is ready.
 pub async fn step<F: Future + Unpin>(future: &mut F) -> Option<F::Output> {
     tokio::select! {
         biased;
@@ -41,7 +41,7 @@ pub async fn step<F: Future + Unpin>(future: &mut F) -> Option<F::Output> {
     }
 }
 
-/// A group of one node that runs.
+/// A running broker node.
 pub struct Node {
     pub addr: String,
     http: String,
@@ -52,17 +52,17 @@ pub struct Node {
 }
 
 impl Node {
-    /// Where everything of it is.
+    /// The node's temporary directory.
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
 
-    /// With the properties `extra`, and once it has its system topics and groups.
+    /// Starts a single-node group with `extra` properties, and waits for its system topics and groups.
     pub async fn start(extra: &str) -> Self {
         Self::start_in(tempfile::tempdir().unwrap(), extra).await
     }
 
-    /// Once its group writes all that this build can, a moment later.
+    /// Like `start`, but also waits for the group to reach this build's feature level.
     pub async fn start_newest(extra: &str) -> Self {
         let node = Self::start(extra).await;
         within("the group's feature level to rise", async {
@@ -77,14 +77,14 @@ impl Node {
         node
     }
 
-    /// On what another has left.
+    /// Starts a node in an existing directory.
     pub async fn start_in(dir: tempfile::TempDir, extra: &str) -> Self {
         Self::start_on(dir, extra, Platform::os()).await
     }
 
     async fn start_on(dir: tempfile::TempDir, extra: &str, platform: Platform) -> Self {
         let ports = PortBlock::claim().unwrap();
-        // Old clients come in two below it.
+        // Old clients connect two ports lower.
         let (port, http) = (ports.port(3), ports.port(4));
         let text = format!(
             "brokerClusterName={CLUSTER}\nbrokerName={BROKER}\nbrokerIP1=127.0.0.1\nbindAddress=127.0.0.1\n\
@@ -124,12 +124,12 @@ impl Node {
         self.dir
     }
 
-    /// Stops it, and starts it again on what it has written.
+    /// Restarts the node on the same data.
     pub async fn restart(self, extra: &str) -> Self {
         Self::start_in(self.stop().await, extra).await
     }
 
-    /// Stops it, and starts it again on what it has written, with another disk, clock or network.
+    /// Restarts the node on the same data, with a different disk, clock or network.
     pub async fn restart_on(self, extra: &str, platform: Platform) -> Self {
         Self::start_on(self.stop().await, extra, platform).await
     }
@@ -138,19 +138,19 @@ impl Node {
         Peer::connect(&self.addr, BTreeMap::new()).await
     }
 
-    /// Where its store is.
+    /// The node's store directory.
     pub fn store(&self) -> std::path::PathBuf {
         self.dir.path().join("store")
     }
 
-    /// The texts of its events of a kind.
+    /// Returns the texts of the node's events of one kind.
     pub async fn events(&self, kind: &str) -> Vec<String> {
         let response: Value = serde_json::from_str(&self.http("/events", "").await.1).unwrap();
         let events = response["events"].as_array().unwrap().iter().filter(|event| event["kind"] == kind);
         events.map(|event| event["text"].as_str().unwrap().to_owned()).collect()
     }
 
-    /// Head and body of an HTTP view, asked for with the header lines `headers`.
+    /// Sends an HTTP GET with the given header lines, and returns the response head and body.
     pub async fn http(&self, path: &str, headers: &str) -> (String, String) {
         let mut socket = within("a connection", TokioNet.connect(&self.http)).await.unwrap();
         let request =
@@ -162,7 +162,7 @@ impl Node {
         (head.to_lowercase(), body.to_owned())
     }
 
-    /// The series of the metrics in Prometheus' text whose name and labels are these, the common labels left out.
+    /// Returns the value of the Prometheus series with this name and labels, ignoring the common labels.
     pub async fn metric(&self, name: &str, labels: &[&str]) -> Option<f64> {
         let (_, text) = self.http("/metrics", "").await;
         let lines =
@@ -177,12 +177,12 @@ impl Node {
 /// One connection to a broker.
 pub struct Peer {
     pub connection: Arc<Connection>,
-    /// What the broker asks on its own.
+    /// Requests pushed by the broker.
     pub pushes: mpsc::UnboundedReceiver<Command>,
     _client: Client,
 }
 
-/// Notes what the broker asks, and answers what there is an answer for.
+/// Records the broker's requests, and responds to those with a canned response.
 struct Pushes {
     seen: mpsc::UnboundedSender<Command>,
     responses: BTreeMap<i32, Command>,
@@ -194,12 +194,12 @@ impl Handler for Pushes {
             let reply = Command::response_to(&request, response.code).with_body(response.body.clone());
             responder.send(reply);
         }
-        let _ = self.seen.send(request); // the story may be over
+        let _ = self.seen.send(request); // the test may have ended
     }
 }
 
 impl Peer {
-    /// `responses`: what it says when the broker asks, by request code.
+    /// `responses` holds the canned responses to the broker's requests, by request code.
     pub async fn connect(addr: &str, responses: BTreeMap<i32, Command>) -> Self {
         let (seen, pushes) = mpsc::unbounded_channel();
         let handler = Arc::new(Pushes { seen, responses });
@@ -212,7 +212,7 @@ impl Peer {
         self.connection.call(command, DEADLINE).await.unwrap()
     }
 
-    /// Calls, and wants success.
+    /// Sends a request and asserts that it succeeds.
     pub async fn ok(&self, command: Command) -> Command {
         let request = command.code;
         let response = self.call(command).await;
@@ -224,7 +224,7 @@ impl Peer {
         within(what, self.pushes.recv()).await.unwrap()
     }
 
-    /// Makes a topic with `queues` queues.
+    /// Creates a topic with `queues` queues.
     pub async fn create_topic(&self, topic: &str, queues: i32, perm: i32) {
         self.ok(create_topic(topic, queues, perm)).await;
     }
@@ -241,7 +241,7 @@ impl Peer {
         self.ok(ask).await.ext.required_i64("offset").unwrap()
     }
 
-    /// Asks for the end of a queue until it is at least `end`.
+    /// Waits until the queue's end offset is at least `end`.
     pub async fn wait_for_end(&self, topic: &str, queue_id: i32, end: i64) {
         within(&format!("{topic}/{queue_id} to reach {end}"), async {
             while self.max_offset(topic, queue_id).await < end {}
@@ -249,7 +249,7 @@ impl Peer {
         .await;
     }
 
-    /// Has retention look, and says where the first queue of a topic begins then.
+    /// Runs retention and returns the minimum offset of the topic's first queue.
     pub async fn min_offset_after_retention(&self, topic: &str) -> i64 {
         self.ok(Command::request(code::DELETE_EXPIRED_COMMITLOG)).await;
         let ask = Command::request(code::GET_MIN_OFFSET).with("topic", topic).with("queueId", 0);
@@ -261,7 +261,7 @@ impl Peer {
         self.call(update_offset(group, topic, queue_id, offset)).await
     }
 
-    /// The code of the answer, and the offset if there is one.
+    /// Returns the response code, and the offset if there is one.
     pub async fn consumer_offset(&self, group: &str, topic: &str, queue_id: i32) -> (i32, Option<i64>) {
         let ask = Command::request(code::QUERY_CONSUMER_OFFSET)
             .with("consumerGroup", group)
@@ -271,7 +271,7 @@ impl Peer {
         (response.code, response.ext.i64("offset").unwrap())
     }
 
-    /// The messages of a queue from `offset` on, of one pull.
+    /// Pulls once from `offset`.
     pub async fn pull(&self, group: &str, topic: &str, queue_id: i32, offset: i64) -> PullResponse {
         PullResponse(self.call(pull(group, topic, queue_id, offset, 4, 0)).await)
     }
@@ -281,7 +281,7 @@ impl Peer {
     }
 }
 
-/// The answer to a pull.
+/// The response to a pull.
 pub struct PullResponse(pub Command);
 
 impl PullResponse {
@@ -361,7 +361,7 @@ pub fn json(body: &[u8]) -> Value {
     protocol::json::parse(body).unwrap()
 }
 
-/// A name server that takes every registration, and notes the topics of the last one and their permissions.
+/// A mock name server that accepts every registration and keeps the topics and permissions of the last one.
 pub struct NameServer {
     pub addr: SocketAddr,
     pub topics: Arc<Mutex<BTreeMap<String, i32>>>,
@@ -405,7 +405,7 @@ impl NameServer {
     }
 }
 
-/// A socket without a client behind it.
+/// A raw socket, for sending arbitrary bytes.
 pub struct Raw {
     socket: platform::Connection,
     read: bytes::BytesMut,
@@ -417,18 +417,18 @@ impl Raw {
         Self { socket, read: bytes::BytesMut::new() }
     }
 
-    /// Writes; the other end may have closed by then.
+    /// Writes `bytes`, ignoring errors because the other end may have closed.
     pub async fn write(&mut self, bytes: &[u8]) {
         let _ = self.socket.writer.write_all(bytes).await;
         let _ = self.socket.writer.flush().await;
     }
 
-    /// Says that nothing more comes.
+    /// Shuts down the write half.
     pub async fn finish(&mut self) {
         let _ = self.socket.writer.shutdown().await;
     }
 
-    /// The next frame; `None` if the other end closed.
+    /// Reads the next frame, or returns `None` if the other end has closed.
     pub async fn read(&mut self) -> Option<Command> {
         loop {
             if let Some(command) = protocol::frame::decode(&mut self.read).unwrap() {

@@ -1,4 +1,4 @@
-//! Messages with a time of delivery, and messages that are recalled before it.
+//! Timer messages and their recall.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ fn now_ms() -> i64 {
     OsClock::new().wall_ms() as i64
 }
 
-/// A send that was sent now.
+/// A send whose born time is now.
 fn send_now(topic: &str, queue_id: i32, properties: &str, body: &str) -> Command {
     send(topic, queue_id, properties, body.to_owned().into_bytes()).with("g", now_ms())
 }
@@ -33,7 +33,7 @@ fn recall(topic: &str, handle: &str) -> Command {
         .with("recallHandle", handle)
 }
 
-/// A node whose group has the feature level that it takes: a moment after its first start.
+/// Starts a node and waits for the feature level that timers require.
 async fn start_with_timers(more: &str) -> Node {
     let node = Node::start(more).await;
     within("the feature level", async {
@@ -81,7 +81,7 @@ async fn each_timer_property_delivers_once_and_on_time() {
         ["TAGS", "KEYS", "REAL_TOPIC", "REAL_QID", "TIMER_DELAY_MS"].map(|name| unit.property(name));
     assert_eq!(response, [Some("a"), Some("k"), Some("T"), Some("1"), Some("700")], "as on RocketMQ");
     assert!(unit.property("TIMER_DEQUEUE_MS") > unit.property("TIMER_ENQUEUE_MS"));
-    // What is due already waits for nothing, and a delay level counts more than a time.
+    // A time in the past means immediate delivery, and a delay level takes precedence over a time.
     let past = peer.ok(send_now("T", 1, "TIMER_DELIVER_MS\u{1}1000\u{2}", "now")).await;
     assert_eq!((past.ext.get("queueOffset"), past.ext.get("recallHandle")), (Some("1"), None));
     let level = peer.ok(send_now("T", 1, "DELAY\u{1}1\u{2}TIMER_DELAY_SEC\u{1}60\u{2}", "level")).await;
@@ -92,7 +92,7 @@ async fn each_timer_property_delivers_once_and_on_time() {
     node.stop().await;
 }
 
-/// The consume queue keeps the times without a checksum, and the log knows better.
+/// The due times in the consume queue have no checksum, so they are validated against the log.
 #[tokio::test]
 async fn a_corrupt_due_time_does_not_shift_the_delivery() {
     let node = start_with_timers("").await;
@@ -105,7 +105,7 @@ async fn a_corrupt_due_time_does_not_shift_the_delivery() {
     let dir = node.stop().await;
     let path = dir.path().join(format!("store/consumequeue/{TIMER_TOPIC}/0/00000000000000000000"));
     let file = OsDisk.open(&path, OpenMode::ReadWrite).unwrap();
-    // The last eight bytes of a unit: long ago, and in some thousand years.
+    // Overwrite the last eight bytes of a unit with times in the distant past and the distant future.
     for (at, time) in [(0, [0; 8]), (1, [0x3f; 8])] {
         file.write_all_at(&[IoSlice::new(&time)], at * 20 + 12).unwrap();
     }
@@ -168,7 +168,7 @@ async fn recall_and_delivery_are_mutually_exclusive() {
     let handle = |response: &Command| response.ext.get("recallHandle").unwrap().to_owned();
     let first = handle(&peer.ok(send_now("T", 0, &key("K1"), "recalled")).await);
     let second = handle(&peer.ok(send_now("T", 0, &key("K2"), "delivered")).await);
-    // Sent twice by a client that got no answer.
+    // Sent twice, as by a client that got no response.
     let third = handle(&peer.ok(send_now("T", 0, &key("K3"), "twice")).await);
     peer.ok(send_now("T", 0, &key("K3"), "twice")).await;
     for handle in [&first, &first, &third] {
@@ -181,11 +181,11 @@ async fn recall_and_delivery_are_mutually_exclusive() {
     assert_eq!(response.code, ResponseCode::ILLEGAL_OPERATION);
     assert!(response.remark.unwrap().contains("has been delivered"));
     peer.ok(recall("T", &first)).await;
-    // One that is due behind them has come: they had their time.
+    // A later message has been delivered, so the recalled ones would have been too.
     peer.ok(send_now("T", 0, &key("K4"), "last")).await;
     peer.wait_for_end("T", 0, 2).await;
     assert_eq!(bodies(&peer, "T", 0).await, ["delivered", "last"]);
-    // What nobody sent is taken back as long as it could still be due, as at RocketMQ.
+    // As in RocketMQ, recalling a message that was never sent succeeds until its due time.
     let unsent = |timestamp_ms| {
         let (topic, broker_name, unique_key) = ("T".into(), BROKER.into(), "K9".into());
         RecallHandle { topic, broker_name, timestamp_ms, unique_key }.encode()
@@ -242,7 +242,7 @@ async fn a_recreated_topic_gets_no_old_timer_messages() {
     node.stop().await;
 }
 
-/// The wall clock, and how far it was set forward, in milliseconds.
+/// The system clock, with an adjustable offset in milliseconds on its wall time.
 struct ShiftedClock(OsClock, AtomicI64);
 
 impl Clock for ShiftedClock {
@@ -255,7 +255,7 @@ impl Clock for ShiftedClock {
     }
 }
 
-/// S8: neither early nor late, whatever somebody does to the clock while messages wait, and whatever it says when they come.
+/// Delivery is on time however the wall clock is set, both when messages arrive and while they wait.
 #[tokio::test]
 async fn a_clock_step_does_not_shift_the_delivery() {
     let clock = Arc::new(ShiftedClock(OsClock::new(), AtomicI64::new(0)));
@@ -263,7 +263,7 @@ async fn a_clock_step_does_not_shift_the_delivery() {
     let node = start_with_timers("").await.restart_on("", platform).await;
     let peer = node.connect().await;
     peer.create_topic("T", 2, 6).await;
-    // Only a node that has been level with its group for a second tells when a message came by its own clock.
+    // A node times arrivals by its own clock only once it has been caught up for a second.
     peer.ok(send_now("T", 0, "TIMER_DELAY_MS\u{1}2500\u{2}", "first")).await;
     peer.wait_for_end("T", 0, 1).await;
     let mut count = 0;
@@ -284,7 +284,7 @@ async fn a_clock_step_does_not_shift_the_delivery() {
     node.stop().await;
 }
 
-/// A message that waits does not keep the log from being purged, and is not purged with it.
+/// A pending message neither blocks purging nor gets purged.
 #[tokio::test]
 async fn a_pending_message_is_relocated_when_its_segment_expires() {
     let node =
@@ -313,7 +313,7 @@ async fn a_pending_message_is_relocated_when_its_segment_expires() {
     );
     let rejected = peer.call(recall("Early", gone.ext.get("recallHandle").unwrap())).await;
     assert_eq!(rejected.code, ResponseCode::ILLEGAL_OPERATION, "{:?}", rejected.remark);
-    // A handle is good for as long as the message waits.
+    // The recall handle stays valid after relocation.
     peer.ok(recall("T", recalled.ext.get("recallHandle").unwrap())).await;
     peer.wait_for_end("T", 0, 1).await;
     assert!(start_time.elapsed() >= Duration::from_secs(12), "after {:?}", start_time.elapsed());
@@ -324,7 +324,7 @@ async fn a_pending_message_is_relocated_when_its_segment_expires() {
     node.stop().await;
 }
 
-/// In a topic with a window a repeat is known only while its first send comes to consumers, or still will.
+/// With deduplication, a resend counts as a duplicate only if the first message was or will be delivered.
 #[tokio::test]
 async fn a_recalled_or_deleted_message_can_be_sent_again() {
     let node = start_with_timers("").await;
@@ -353,14 +353,14 @@ async fn a_recalled_or_deleted_message_can_be_sent_again() {
         peer.ok(send_now("T", 0, &key, "new")).await;
         assert_eq!(peer.max_offset("T", 0).await, end + 1, "a repeat");
     }
-    // Delivered to the topic as it was before it was made anew.
+    // Delivered to the topic before it was recreated.
     let end = peer.max_offset("T", 0).await;
     peer.ok(send_now("T", 0, "UNIQ_KEY\u{1}K\u{2}", "again")).await;
     assert_eq!(peer.max_offset("T", 0).await, end + 1);
     node.stop().await;
 }
 
-/// A copy further on in the log would count as a message of the new topic, and its key would swallow the second send.
+/// A relocated copy would count as a message of the new topic, and its key would suppress the second send.
 #[tokio::test]
 async fn a_waiting_message_of_a_deleted_topic_is_not_moved_into_its_successor() {
     let node =

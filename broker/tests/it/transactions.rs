@@ -1,4 +1,4 @@
-//! Half messages, how they end, and who is asked about those that do not.
+//! Transactions: half messages, commits, rollbacks and check-backs.
 
 use protocol::command::send::{CheckTransactionState, EndTransaction};
 use protocol::{Command, RequestCode as code, ResponseCode};
@@ -7,13 +7,13 @@ use crate::support::*;
 
 const COMMIT: i32 = 8;
 const ROLLBACK: i32 = 12;
-/// Soon enough for a story, and late enough for what is not asked about.
+/// Short enough to keep tests fast, and long enough to end a transaction before its first check.
 const SOON: &str = "transactionTimeOut=300\ntransactionCheckInterval=1000\ntransactionCheckMax=2\n";
 const NEVER: &str = "transactionTimeOut=600000\n";
 const HALF_TOPIC: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
 const GIVEN_UP: &str = "TRANS_CHECK_MAX_TIME_TOPIC";
 
-/// Where a half message lies: its offset in the half topic's queue, and in the log.
+/// A half message's queue offset and commitlog offset.
 #[derive(Clone, Copy)]
 struct Half(i64, i64);
 
@@ -44,7 +44,7 @@ async fn bodies(peer: &Peer, topic: &str) -> Vec<String> {
     pulled.units().iter().map(|unit| String::from_utf8_lossy(unit.body).into_owned()).collect()
 }
 
-/// Tells the broker that this connection is a producer's.
+/// Registers this connection as a producer.
 async fn register_producer(peer: &Peer) {
     let beat = r#"{"clientID":"p","consumerDataSet":[],"producerDataSet":[{"groupName":"PG"}]}"#;
     peer.heartbeat(beat).await;
@@ -55,7 +55,7 @@ async fn half_messages(node: &Node) -> u64 {
     status["halfMessages"].as_u64().unwrap()
 }
 
-/// Item 12: the first end stands. An equal one later is answered with success and does nothing, another one is refused.
+/// Repeating a decision succeeds and changes nothing. A conflicting decision is rejected.
 #[tokio::test]
 async fn the_first_decision_is_final() {
     let node = Node::start_newest(NEVER).await;
@@ -127,14 +127,15 @@ async fn mismatched_decisions_are_rejected() {
         let response = peer.call(wrong).await;
         assert_eq!((response.code, response.remark.as_deref()), (ResponseCode::SYSTEM_ERROR, Some(remark)));
     }
-    // "I do not know" is not answered.
+    // An "unknown" decision gets no response.
     peer.connection.oneway(end(half, 0)).unwrap();
     peer.ok(end(half, COMMIT)).await;
     assert_eq!(bodies(&peer, "T").await, ["plain", "x"]);
     node.stop().await;
 }
 
-/// Item 12: decided ones are never asked about, also after a restart; a question that reaches nobody uses up no try.
+/// Ended transactions are never checked, even after a restart. A check-back that reaches no producer does not
+/// count as an attempt.
 #[tokio::test]
 async fn check_backs_repeat_until_resolved_or_given_up() {
     let node = Node::start_newest(SOON).await;
@@ -143,7 +144,7 @@ async fn check_backs_repeat_until_resolved_or_given_up() {
     let decided = begin(&peer, "T", "decided").await;
     peer.ok(end(decided, COMMIT)).await;
     let (asked, silent) = (begin(&peer, "T", "asked").await, begin(&peer, "T", "silent").await);
-    // Longer than all questions would take, and nobody is there to be asked.
+    // Wait longer than all check-backs would take, with no producer connected.
     let node = node.restart(SOON).await;
     let mut peer = node.connect().await;
     for second in 1..=3 {
@@ -189,7 +190,7 @@ async fn after_the_immunity_time_only_a_check_back_can_end_a_transaction() {
     let patient = begin_with(&peer, "T", "patient", "CHECK_IMMUNITY_TIME_IN_SECONDS\u{1}1\u{2}").await;
     begin(&peer, "T", "other").await;
     let mut order = Vec::new();
-    // The last of them comes when the other one's time is over for sure.
+    // By the time the last check arrives, the other message's immunity time has certainly passed.
     while order.len() < 3 {
         order.push(units(&peer.next_push("a question").await.body)[0].body.to_vec());
     }
@@ -220,7 +221,7 @@ async fn a_committed_message_keeps_its_delay() {
     node.stop().await;
 }
 
-/// The commit was refused, and the message lost.
+/// Rejecting the commit would lose the message.
 #[tokio::test]
 async fn lowering_the_delay_limit_does_not_affect_open_transactions() {
     let node = Node::start_newest(&format!("timerMaxDelaySec=100\n{NEVER}")).await;
@@ -235,7 +236,7 @@ async fn lowering_the_delay_limit_does_not_affect_open_transactions() {
     node.stop().await;
 }
 
-/// Item 12: it holds nothing up, and makes no ghost in a topic made anew.
+/// It neither blocks anything nor appears in a recreated topic.
 #[tokio::test]
 async fn a_half_message_ends_with_its_topic() {
     let node = Node::start_newest(SOON).await;

@@ -1,4 +1,4 @@
-//! What `/leader` and `/status` serve is what our readers of them know: nothing is lost on the way.
+//! Round-trip tests showing that our client types lose nothing from `/leader` and `/status`.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -7,7 +7,8 @@ use web::views::{Leader, Role, Status};
 use super::follower::group;
 use super::support::{Node, within};
 
-/// A view as it is read; asserts that it is served with the names and values, in the order, in which it is written.
+/// Fetches and parses a view, and asserts that serializing it again gives the same fields and values in the
+/// same order.
 async fn read<T: Serialize + DeserializeOwned>(node: &Node, path: &str) -> T {
     let (head, served) = node.http(path, "").await;
     assert!(head.starts_with("http/1.1 200"), "{path}: {head}");
@@ -42,7 +43,7 @@ async fn what_the_nodes_of_a_group_serve_reads_back_equal() {
     })
     .await;
     assert_eq!((status.peers.len(), status.members.len(), status.membership.len()), (2, 3, 3), "{status:?}");
-    // Asked at a follower, the leader asks the majority.
+    // A follower forwards the query to the leader, which confirms it with a quorum.
     let confirmed: Leader = read(&nodes[1], "/leader").await;
     assert_eq!(confirmed.leader, Some(status.node));
     assert!(confirmed.linearizable && confirmed.ready.is_none(), "{confirmed:?}");

@@ -1,4 +1,4 @@
-//! Producer, consumers and administration calls for `RocketMQ` and Trireme: the crate `trireme-client`, for programs whose
-//! manifest has `client = { git = "…" }`.
+//! Re-exports `trireme-client` under the package name `client`, for manifests that depend on
+//! `client = { git = "…" }`.
 
 pub use trireme_client::*;

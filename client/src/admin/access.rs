@@ -1,4 +1,4 @@
-//! Users, and what is allowed to them. Brokers from RocketMQ 5.3 on.
+//! User and ACL management. Requires Trireme, or RocketMQ 5.3 or later.
 
 use protocol::command::access::{AclInfo, AclRequest, DeleteAcl, ListAcls, ListUsers, UserInfo, UserRequest};
 use protocol::{Command, Header, RequestCode as code, json};
@@ -7,18 +7,18 @@ use super::{Admin, parse_body};
 use crate::error::ClientError;
 
 impl Admin {
-    /// Makes a user in one broker group.
+    /// Creates a user in one broker group.
     ///
     /// # Errors
-    /// If the node refuses: code 16 if there is another one of that name.
+    /// Fails with code 16 if the user already exists.
     pub async fn create_user_at(&self, addr: &str, user: &UserInfo) -> Result<(), ClientError> {
         self.user_call(addr, code::AUTH_CREATE_USER, user).await
     }
 
-    /// Changes what is given of a user in one broker group.
+    /// Updates the given fields of a user in one broker group.
     ///
     /// # Errors
-    /// If the node refuses: code 16 if there is no such user.
+    /// Fails with code 16 if the user does not exist.
     pub async fn update_user_at(&self, addr: &str, user: &UserInfo) -> Result<(), ClientError> {
         self.user_call(addr, code::AUTH_UPDATE_USER, user).await
     }
@@ -29,28 +29,28 @@ impl Admin {
         self.call(addr, request).await.map(drop)
     }
 
-    /// Removes a user from one broker group, with what is allowed to it.
+    /// Deletes a user and its ACL from one broker group.
     ///
     /// # Errors
-    /// If the node refuses. A user that is not there is no error.
+    /// Fails if the node rejects the request. Deleting an unknown user succeeds.
     pub async fn delete_user_at(&self, addr: &str, name: &str) -> Result<(), ClientError> {
         let header = UserRequest { username: Some(name.to_owned()) };
         self.call_with(addr, code::AUTH_DELETE_USER, &header).await.map(drop)
     }
 
-    /// One user of a broker group, if it is there.
+    /// Returns a user, or `None` if it does not exist.
     ///
     /// # Errors
-    /// If the node refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn user_at(&self, addr: &str, name: &str) -> Result<Option<UserInfo>, ClientError> {
         let header = UserRequest { username: Some(name.to_owned()) };
         self.get_optional(addr, code::AUTH_GET_USER, &header, UserInfo::read).await
     }
 
-    /// The users of a broker group whose names contain `filter`.
+    /// Lists the users whose names contain `filter`.
     ///
     /// # Errors
-    /// If the node refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn users_at(&self, addr: &str, filter: &str) -> Result<Vec<UserInfo>, ClientError> {
         let header = ListUsers { filter: Some(filter.to_owned()) };
         Ok(self
@@ -59,20 +59,21 @@ impl Admin {
             .unwrap_or_default())
     }
 
-    /// Sets what is allowed to a user in one broker group. What is set about other resources stays.
+    /// Sets ACL entries for a user in one broker group. Entries for other resources are unchanged.
     ///
     /// # Errors
-    /// If the node refuses: code 16 if there is no such user, or an entry is wrong.
+    /// Fails with code 16 if the user does not exist or an entry is invalid.
     pub async fn set_acl_at(&self, addr: &str, acl: &AclInfo) -> Result<(), ClientError> {
         let header = AclRequest { subject: acl.subject.clone() };
         let request = Command::request(code::AUTH_CREATE_ACL).with_header(&header).with_body(acl.to_bytes());
         self.call(addr, request).await.map(drop)
     }
 
-    /// Removes what is set about a resource for a user, `User:name`; about all of them without one.
+    /// Deletes the ACL entry of `subject` (`User:name`) for `resource`, or all of its entries if `resource`
+    /// is `None`.
     ///
     /// # Errors
-    /// If the node refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn delete_acl_at(
         &self,
         addr: &str,
@@ -87,19 +88,19 @@ impl Admin {
         self.call_with(addr, code::AUTH_DELETE_ACL, &header).await.map(drop)
     }
 
-    /// What is allowed to a user, `User:name`, if anything is.
+    /// Returns the ACL of `subject` (`User:name`), if it has one.
     ///
     /// # Errors
-    /// If the node refuses: code 16 if there is no such user.
+    /// Fails with code 16 if the user does not exist.
     pub async fn acl_at(&self, addr: &str, subject: &str) -> Result<Option<AclInfo>, ClientError> {
         let header = AclRequest { subject: Some(subject.to_owned()) };
         self.get_optional(addr, code::AUTH_GET_ACL, &header, AclInfo::read).await
     }
 
-    /// What is allowed to users, where subject and resource contain these texts.
+    /// Lists the ACLs whose subject and resource contain the given strings.
     ///
     /// # Errors
-    /// If the node refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn acls_at(
         &self,
         addr: &str,
@@ -111,7 +112,7 @@ impl Admin {
         Ok(self.get_optional(addr, code::AUTH_LIST_ACL, &header, json::from_slice).await?.unwrap_or_default())
     }
 
-    /// Reads an answer that has no body where there is nothing.
+    /// Sends a query whose response has an empty body if nothing was found.
     async fn get_optional<T>(
         &self,
         addr: &str,

@@ -1,4 +1,4 @@
-//! What one broker node says of itself, and its chores.
+//! Statistics, configuration and maintenance of a single broker node.
 
 use std::collections::BTreeMap;
 
@@ -12,38 +12,38 @@ use super::{Admin, parse_body};
 use crate::error::ClientError;
 
 impl Admin {
-    /// Figures of a node, by name.
+    /// Returns a node's runtime statistics, by name.
     ///
     /// # Errors
-    /// If it does not answer.
+    /// Fails if the node does not respond.
     pub async fn runtime_info_at(&self, addr: &str) -> Result<BTreeMap<String, String>, ClientError> {
         let code = RequestCode::GET_BROKER_RUNTIME_INFO;
         let response = self.call(addr, Command::request(code)).await?;
         Ok(parse_body(addr, code, &response, KvTable::read)?.table)
     }
 
-    /// The configuration in force at a node, `name=value` a line.
+    /// Returns a node's effective configuration as `name=value` lines.
     ///
     /// # Errors
-    /// If it does not answer.
+    /// Fails if the node does not respond.
     pub async fn broker_config_at(&self, addr: &str) -> Result<String, ClientError> {
         let response = self.call(addr, Command::request(RequestCode::GET_BROKER_CONFIG)).await?;
         Ok(String::from_utf8_lossy(&response.body).into_owned())
     }
 
-    /// Changes the configuration of a node; `lines` as in a property file.
+    /// Updates a node's configuration. `lines` has the format of a property file.
     ///
     /// # Errors
-    /// If it refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn update_broker_config_at(&self, addr: &str, lines: &str) -> Result<(), ClientError> {
         let request = Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body(lines.to_owned());
         self.call(addr, request).await.map(drop)
     }
 
-    /// One statistic of a node, such as `TOPIC_PUT_NUMS` of a topic.
+    /// Returns one statistic of a node, such as `TOPIC_PUT_NUMS` for a topic.
     ///
     /// # Errors
-    /// Code 1 if it was never counted.
+    /// Fails with code 1 if the statistic has never been recorded.
     pub async fn broker_stats_at(
         &self,
         addr: &str,
@@ -56,10 +56,10 @@ impl Admin {
         parse_body(addr, code, &response, BrokerStatsData::read)
     }
 
-    /// How far every consumer group of a node has come.
+    /// Returns the progress of every consumer group on a node.
     ///
     /// # Errors
-    /// If it refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn broker_consume_stats_at(
         &self,
         addr: &str,
@@ -70,36 +70,36 @@ impl Admin {
         parse_body(addr, code, &response, BrokerConsumeStats::read)
     }
 
-    /// How the copies of a node's log are.
+    /// Returns a node's replication status.
     ///
     /// # Errors
-    /// If it refuses, as brokers in DLedger mode do.
+    /// Fails if the node rejects the request, as RocketMQ does in DLedger mode.
     pub async fn ha_status_at(&self, addr: &str) -> Result<HaStatus, ClientError> {
         let code = RequestCode::GET_BROKER_HA_STATUS;
         let response = self.call(addr, Command::request(code)).await?;
         parse_body(addr, code, &response, HaStatus::read)
     }
 
-    /// Has a node drop consume queue files behind its retention.
+    /// Asks a node to delete expired consume queue files.
     ///
     /// # Errors
-    /// If it refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn clean_expired_queues_at(&self, addr: &str) -> Result<(), ClientError> {
         self.call(addr, Command::request(RequestCode::CLEAN_EXPIRED_CONSUMEQUEUE)).await.map(drop)
     }
 
-    /// Has a node drop topics that nobody uses.
+    /// Asks a node to clean up unused topics.
     ///
     /// # Errors
-    /// If it refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn clean_unused_topics_at(&self, addr: &str) -> Result<(), ClientError> {
         self.call(addr, Command::request(RequestCode::CLEAN_UNUSED_TOPIC)).await.map(drop)
     }
 
-    /// Has a node drop commitlog segments behind its retention.
+    /// Asks a node to delete expired commitlog segments.
     ///
     /// # Errors
-    /// If it refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn delete_expired_commitlog_at(&self, addr: &str) -> Result<(), ClientError> {
         self.call(addr, Command::request(RequestCode::DELETE_EXPIRED_COMMITLOG)).await.map(drop)
     }

@@ -1,4 +1,4 @@
-//! Groups: made, changed, removed, and who is in them.
+//! Management of consumer groups, and lists of connected clients.
 
 use bytes::Bytes;
 use protocol::command::admin::{
@@ -15,10 +15,10 @@ use crate::error::ClientError;
 use crate::message::validate_group;
 
 impl Admin {
-    /// Creates a consumer group in every broker group of a cluster, or changes it.
+    /// Creates or updates a consumer group in every broker group of a cluster.
     ///
     /// # Errors
-    /// The first failure; broker groups before it have done it.
+    /// Stops at the first failure, without undoing the changes made so far.
     pub async fn create_group(
         &self,
         cluster: &str,
@@ -30,10 +30,10 @@ impl Admin {
         Ok(())
     }
 
-    /// Creates a consumer group in one broker group, or changes it.
+    /// Creates or updates a consumer group in one broker group.
     ///
     /// # Errors
-    /// A bad name, a node that refuses.
+    /// Fails if the name is invalid or the node rejects the request.
     pub async fn create_group_at(
         &self,
         addr: &str,
@@ -46,11 +46,11 @@ impl Admin {
         self.call(addr, request).await.map(drop)
     }
 
-    /// Creates consumer groups in one broker group, or changes them: all of them or none. Brokers before 5.3.2 do
-    /// not know the request.
+    /// Atomically creates or updates several consumer groups in one broker group.
     ///
     /// # Errors
-    /// A bad name, a node that refuses; code 3 if it does not know the request.
+    /// Fails if a name is invalid or the node rejects the request. Brokers before 5.3.2 do not support it and
+    /// return code 3.
     pub async fn create_groups_at(
         &self,
         addr: &str,
@@ -67,11 +67,11 @@ impl Admin {
         self.call(addr, Command::request(code).with_body(list.to_bytes())).await.map(drop)
     }
 
-    /// Sets at one broker group how a consumer group gets at a topic, for members that ask the broker for their
-    /// queues.
+    /// Sets whether a consumer group pulls or pops a topic in one broker group. This affects only members
+    /// that get their queue assignment from the broker.
     ///
     /// # Errors
-    /// If the node refuses: code 17 if it does not know the topic, 29 or 1 for a mode that it does not have.
+    /// Fails with code 17 if the topic does not exist, and with code 29 or 1 if the mode is not supported.
     pub async fn set_consume_mode_at(
         &self,
         addr: &str,
@@ -81,10 +81,10 @@ impl Admin {
         self.call(addr, request).await.map(drop)
     }
 
-    /// Removes a consumer group from one broker group, with its offsets if wanted.
+    /// Deletes a consumer group from one broker group, and its offsets too if `clean_offset` is set.
     ///
     /// # Errors
-    /// If the node refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn delete_group_at(
         &self,
         addr: &str,
@@ -95,10 +95,11 @@ impl Admin {
         self.call_with(addr, RequestCode::DELETE_SUBSCRIPTIONGROUP, &header).await.map(drop)
     }
 
-    /// The configuration of a consumer group at one node. Asking makes it where groups come into being by use.
+    /// Returns a consumer group's configuration from one node. If automatic creation is enabled, this creates
+    /// the group.
     ///
     /// # Errors
-    /// If it refuses; code 26 if it does not know the group.
+    /// Fails with code 26 if the group does not exist.
     pub async fn group_config_at(
         &self,
         addr: &str,
@@ -109,20 +110,20 @@ impl Admin {
         parse_body(addr, code, &response, SubscriptionGroupConfig::read)
     }
 
-    /// All consumer groups of one node.
+    /// Lists all consumer groups on one node.
     ///
     /// # Errors
-    /// If it refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn group_configs_at(&self, addr: &str) -> Result<SubscriptionGroupWrapper, ClientError> {
         let code = RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG;
         let response = self.call(addr, Command::request(code)).await?;
         parse_body(addr, code, &response, SubscriptionGroupWrapper::read)
     }
 
-    /// The members of a consumer group and what they subscribe.
+    /// Returns the members and subscriptions of a consumer group.
     ///
     /// # Errors
-    /// Code 206 if none is online.
+    /// Fails with code 206 if no member is online.
     pub async fn consumer_connection(&self, group: &str) -> Result<ConsumerConnection, ClientError> {
         let mut all: Option<ConsumerConnection> = None;
         let mut offline = None;
@@ -145,10 +146,10 @@ impl Admin {
         }
     }
 
-    /// The members of a consumer group as one node has them.
+    /// Returns the members of a consumer group that one node knows.
     ///
     /// # Errors
-    /// Code 206 if it knows none.
+    /// Fails with code 206 if it knows none.
     pub async fn consumer_connection_at(
         &self,
         addr: &str,
@@ -160,10 +161,10 @@ impl Admin {
         parse_body(addr, code, &response, ConsumerConnection::read)
     }
 
-    /// The members of a producer group that a topic's leaders know.
+    /// Returns the members of a producer group that the leaders of `topic` know.
     ///
     /// # Errors
-    /// If a leader refuses; code 1 if it knows none.
+    /// Fails with code 1 if they know none, or if a leader rejects the request.
     pub async fn producer_connection(
         &self,
         group: &str,
@@ -189,21 +190,20 @@ impl Admin {
         }
     }
 
-    /// All producers that one node knows, by group.
+    /// Lists the producers that one node knows, by group.
     ///
     /// # Errors
-    /// If it refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn producers_at(&self, addr: &str) -> Result<ProducerTable, ClientError> {
         let code = RequestCode::GET_ALL_PRODUCER_INFO;
         let response = self.call(addr, Command::request(code)).await?;
         parse_body(addr, code, &response, ProducerTable::read)
     }
 
-    /// What one member of a consumer group says of itself: JSON as Java's clients write it, objects as keys
-    /// included.
+    /// Returns a consumer's runtime state as Java clients write it: JSON that may use objects as keys.
     ///
     /// # Errors
-    /// If it is not online, or does not answer the broker.
+    /// Fails if the consumer is offline or does not respond to the broker.
     pub async fn consumer_running_info(
         &self,
         group: &str,
@@ -226,10 +226,10 @@ impl Admin {
         Err(last)
     }
 
-    /// The topics that a consumer group subscribes or has offsets of, as one node knows them.
+    /// Lists the topics that a consumer group subscribes to or has offsets for, according to one node.
     ///
     /// # Errors
-    /// If it refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn topics_of_group_at(&self, addr: &str, group: &str) -> Result<Vec<String>, ClientError> {
         let code = RequestCode::QUERY_TOPICS_BY_CONSUMER;
         let response = self.call_with(addr, code, &GroupRequest { group: group.to_owned() }).await?;
@@ -237,7 +237,7 @@ impl Admin {
     }
 }
 
-/// Adds what another broker group knows; a client connected to both counts once.
+/// Merges in another broker group's response. A client connected to both is listed once.
 fn merge(all: &mut ConsumerConnection, one: ConsumerConnection) {
     for connection in one.connection_set {
         if all.connection_set.iter().all(|known| known.client_id != connection.client_id) {

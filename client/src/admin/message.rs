@@ -1,4 +1,4 @@
-//! Messages looked up by where they are, and by what they are called.
+//! Message lookup by offset, id and key.
 
 use bytes::Bytes;
 use protocol::command::admin::ConsumeMessageDirectly;
@@ -14,12 +14,12 @@ use crate::transport::invalid_response;
 
 pub use protocol::message::id::IdError;
 
-/// When a message was stored, in milliseconds since the epoch, both ends inclusive.
+/// An inclusive range of store times, in milliseconds since the epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeRange {
-    /// Not before.
+    /// The earliest store time.
     pub from_ms: i64,
-    /// Not after.
+    /// The latest store time.
     pub to_ms: i64,
 }
 
@@ -28,19 +28,19 @@ impl TimeRange {
     pub const ALL: Self = Self { from_ms: 0, to_ms: i64::MAX };
 }
 
-/// What a message is looked up by.
+/// The key to search for.
 enum QueryKey<'a> {
-    /// One of its keys.
+    /// One of the keys that the application set.
     User(&'a str),
     /// Its unique key.
     Unique(&'a str),
 }
 
 impl Admin {
-    /// The message at a commitlog offset of one node.
+    /// Returns the message at a commitlog offset on one node.
     ///
     /// # Errors
-    /// Code 1 if none begins there.
+    /// Fails with code 1 if no message starts there.
     pub async fn view_message_at(
         &self,
         addr: &str,
@@ -54,13 +54,14 @@ impl Admin {
         messages.into_iter().next().ok_or_else(|| invalid_response(addr, code, "message", "there is none"))
     }
 
-    /// The message of an offset message id, which names a node and a commitlog offset. If that node does not
-    /// answer, or knows nothing of it, every other node of the cluster is asked: a broker group has the same
-    /// message at the same offset on every node. The last resort is the group's `groupAddress`, for callers that cannot
-    /// reach the nodes.
+    /// Returns the message with an offset message id, which encodes a node and a commitlog offset.
+    ///
+    /// If that node is unreachable or does not have the message, this tries the other nodes of its broker
+    /// group, which store the same messages at the same offsets. The last resort is the group's
+    /// `groupAddress`, for callers that cannot reach the nodes directly.
     ///
     /// # Errors
-    /// [`ClientError::Id`] if `msg_id` is not such an id.
+    /// Returns [`ClientError::Id`] if `msg_id` is not an offset message id.
     pub async fn message_by_offset_id(&self, msg_id: &str) -> Result<ReceivedMessage, ClientError> {
         let (addr, offset) = id::parse_offset_message_id(msg_id)
             .map_err(|source| ClientError::Id { id: msg_id.to_owned(), source })?;
@@ -87,11 +88,11 @@ impl Admin {
         Err(error)
     }
 
-    /// The broker group that a node belongs to. It may have left the route; with one group there is no doubt which
-    /// it belonged to.
+    /// Finds the broker group of a node. If there is only one group, it is returned even if the node is no
+    /// longer registered.
     ///
     /// # Errors
-    /// If no name server answers.
+    /// Fails if no name server responds.
     pub async fn group_of_node(&self, addr: &str) -> Result<Option<BrokerData>, ClientError> {
         let mut groups = self.cluster_info().await?.broker_addr_table;
         let is_only_group = groups.len() == 1;
@@ -102,11 +103,12 @@ impl Admin {
         Ok(name.and_then(|name| groups.remove(&name)))
     }
 
-    /// Has one member of a consumer group consume a message that is stored, once more and at once, and returns what
-    /// it says of that: JSON as Java's clients write it. No consumer offset moves.
+    /// Makes one member of a consumer group consume a stored message immediately, without moving any offset.
+    /// Returns the member's result as JSON, in the Java client's format.
     ///
     /// # Errors
-    /// Code 1 if the member is not online, 207 if it does not answer the broker in time.
+    /// Fails with code 1 if the member is offline, and with code 207 if it does not respond to the broker in
+    /// time.
     pub async fn consume_directly(
         &self,
         group: &str,
@@ -114,8 +116,7 @@ impl Admin {
         message: &ReceivedMessage,
     ) -> Result<Bytes, ClientError> {
         let stored_at = message.store_host.to_string();
-        // A broker group has the message at the same offset on every node, and a consumer is connected to them all
-        // or to the leader only.
+        // Every node has the message at the same offset, but a consumer may be connected only to the leader.
         let addr = match self.group_of_node(&stored_at).await? {
             Some(nodes) => nodes.leader_addr().map_or(stored_at, str::to_owned),
             None => stored_at,
@@ -130,11 +131,11 @@ impl Admin {
         Ok(self.call_with(&addr, RequestCode::CONSUME_MESSAGE_DIRECTLY, &header).await?.body)
     }
 
-    /// A look into a consume queue of one node: `count` units from `queue_offset` on, and whether the filter of
-    /// `group` lets them pass. Returns JSON as brokers write it.
+    /// Reads `count` consume queue entries from one node, starting at `queue_offset`, and evaluates the
+    /// filter of `group` on each. Returns the broker's JSON.
     ///
     /// # Errors
-    /// Code 1 if there is no such queue.
+    /// Fails with code 1 if the queue does not exist.
     pub async fn consume_queue_at(
         &self,
         addr: &str,
@@ -154,10 +155,10 @@ impl Admin {
         Ok(self.call_with(addr, RequestCode::QUERY_CONSUME_QUEUE, &header).await?.body)
     }
 
-    /// Messages that have `key` among their keys, the oldest first, at most `messages_max` a broker group.
+    /// Finds messages by key, oldest first. Each broker group returns at most `messages_max`.
     ///
     /// # Errors
-    /// If a leader cannot be asked. Finding nothing is not an error.
+    /// Fails if a leader cannot be reached. An empty result is not an error.
     pub async fn messages_by_key(
         &self,
         topic: &str,
@@ -168,10 +169,10 @@ impl Admin {
         self.query(topic, &QueryKey::User(key), messages_max, range).await
     }
 
-    /// Messages with this unique key: more than one if a send was repeated.
+    /// Finds messages by unique key. There can be several if a send was retried.
     ///
     /// # Errors
-    /// If a leader cannot be asked. Finding nothing is not an error.
+    /// Fails if a leader cannot be reached. An empty result is not an error.
     pub async fn messages_by_unique_key(
         &self,
         topic: &str,
@@ -224,10 +225,10 @@ impl Admin {
     }
 }
 
-/// Brokers answer as many as this to a question for a unique key. Java: `defaultQueryMaxNum`.
+/// The number of messages that brokers return for a unique key. Java: `defaultQueryMaxNum`.
 const UNIQUE_MESSAGES_MAX: i32 = 32;
 
-/// Whether a message found by the hash of a key really has it.
+/// Filters out hash collisions.
 fn has_key(message: &ReceivedMessage, key: &QueryKey<'_>) -> bool {
     match key {
         QueryKey::User(key) => message.keys().any(|one| one == *key),

@@ -1,4 +1,4 @@
-//! Calls for operators: what `mqadmin` does, as functions.
+//! The admin client, a programmatic equivalent of `mqadmin`.
 
 mod access;
 mod broker;
@@ -24,13 +24,13 @@ use crate::transport::invalid_response;
 pub use message::{IdError, TimeRange};
 pub use offset::ResetTo;
 
-/// Pause before the name server is asked again for a leader that it did not know.
+/// How often the name server is polled while a group has no leader.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Asks and sets what operators want to know and set.
+/// A client for administering topics, groups, offsets, users and brokers.
 ///
-/// Functions that end in `_at` go to one node, whose address is given; the others find their way through a name
-/// server. Bodies are the types of [`protocol`], as they travel.
+/// Methods that end in `_at` talk to the node at the given address. The others find their targets through a
+/// name server. Arguments and results use the wire types from [`protocol`].
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), client::ClientError> {
@@ -45,8 +45,8 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 ///     ..TopicConfig::default()
 /// };
 /// admin.create_topic("DefaultCluster", &config).await?;
-/// for (queue, ends) in admin.topic_stats("TopicTest").await?.offset_table {
-///     println!("{}/{}: {} to {}", queue.broker_name, queue.queue_id, ends.min_offset, ends.max_offset);
+/// for (queue, range) in admin.topic_stats("TopicTest").await?.offset_table {
+///     println!("{}/{}: {} to {}", queue.broker_name, queue.queue_id, range.min_offset, range.max_offset);
 /// }
 /// admin.shutdown().await;
 /// # Ok(())
@@ -57,19 +57,20 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Starts; nothing needs to be up. The cluster is given as name servers, `host:port` separated by `;`, or as
-    /// a whole [`ClientConfig`].
+    /// Creates an admin client. The cluster does not need to be running.
+    ///
+    /// `config` is a [`ClientConfig`], or a list of name servers (`host:port`, separated by `;`).
     ///
     /// # Errors
-    /// If the configuration names no name server.
+    /// Fails if no name server is configured.
     pub async fn start(config: impl Into<ClientConfig>) -> Result<Self, ClientError> {
         Ok(Self { core: ClientCore::start(config.into(), None, None).await? })
     }
 
-    /// The same as a user, for brokers that want to know who asks.
+    /// Like [`Admin::start`], but signs every request with `credentials`.
     ///
     /// # Errors
-    /// If the configuration names no name server.
+    /// Fails if no name server is configured.
     pub async fn start_as(
         config: impl Into<ClientConfig>,
         credentials: Credentials,
@@ -77,20 +78,20 @@ impl Admin {
         Ok(Self { core: ClientCore::start(config.into(), Some(credentials), None).await? })
     }
 
-    /// The name servers, as configured.
+    /// The configured name servers.
     pub fn namesrv_addrs(&self) -> &[String] {
         self.core.routes.namesrv().addrs()
     }
 
-    /// The configuration in force.
+    /// The client's configuration.
     pub fn config(&self) -> &ClientConfig {
         &self.core.config
     }
 
-    /// Sends any request to any node and returns the answer, whatever its code.
+    /// Sends a raw request to a node and returns the response, whatever its code.
     ///
     /// # Errors
-    /// If there is none.
+    /// Fails if no response arrives.
     pub async fn ask_at(&self, addr: &str, request: Command) -> Result<Command, ClientError> {
         self.core.transport.response(addr, request, self.core.config.call_timeout).await
     }
@@ -100,10 +101,11 @@ impl Admin {
         self.core.shutdown().await;
     }
 
-    /// The leader of each broker group of a cluster, by name. Waits for a group that has none at the moment.
+    /// Returns the name and leader address of each broker group in a cluster, waiting for any election to
+    /// finish.
     ///
     /// # Errors
-    /// If the cluster is not known, or a group has no leader in time.
+    /// Fails if the cluster is unknown, or a group has no leader within the call timeout.
     pub async fn leaders_of_cluster(&self, cluster: &str) -> Result<Vec<(String, String)>, ClientError> {
         self.wait_for_leaders(async || {
             let info = self.cluster_info().await?;
@@ -119,10 +121,10 @@ impl Admin {
         .await
     }
 
-    /// Every node of a cluster: broker group, broker id, address.
+    /// Returns the broker group, broker id and address of every node in a cluster.
     ///
     /// # Errors
-    /// If the cluster is not known.
+    /// Fails if the cluster is unknown.
     pub async fn nodes_of_cluster(&self, cluster: &str) -> Result<Vec<(String, i64, String)>, ClientError> {
         let info = self.cluster_info().await?;
         let mut nodes = Vec::new();
@@ -134,11 +136,14 @@ impl Admin {
         Ok(nodes)
     }
 
-    /// The leader of each broker group that has the topic, by name. Waits for a group that has none at the moment.
-    /// A group with a `groupAddress` is listed with that address; [`Admin::leaders_of_cluster`] returns the node's own.
+    /// Returns the name and leader address of each broker group that hosts a topic, waiting for any election
+    /// to finish.
+    ///
+    /// A group with a `groupAddress` is listed with that address; [`Admin::leaders_of_cluster`] returns the
+    /// node's own.
     ///
     /// # Errors
-    /// If the topic has no route, or a group has no leader in time.
+    /// Fails if the topic has no route, or a group has no leader within the call timeout.
     pub async fn leaders_of_topic(&self, topic: &str) -> Result<Vec<(String, String)>, ClientError> {
         self.wait_for_leaders(async || {
             let route = self.topic_route(topic).await?;
@@ -174,7 +179,7 @@ impl Admin {
         self.core.transport.call(addr, request, self.core.config.call_timeout).await
     }
 
-    /// The same for a request that is a typed header and nothing else.
+    /// Like [`Self::call`], for a request that consists only of a typed header.
     async fn call_with(&self, addr: &str, code: i32, header: &impl Header) -> Result<Command, ClientError> {
         self.call(addr, Command::request(code).with_header(header)).await
     }
@@ -188,7 +193,7 @@ fn groups_of(info: &ClusterInfo, cluster: &str) -> Result<Vec<String>, ClientErr
         .ok_or_else(|| ClientError::NoCluster { cluster: cluster.to_owned() })
 }
 
-/// Reads the body of an answer.
+/// Parses the body of a response.
 fn parse_body<T>(
     addr: &str,
     code: i32,

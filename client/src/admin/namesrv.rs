@@ -1,4 +1,4 @@
-//! What name servers know and keep.
+//! Name server administration: clusters, routes, key-value configuration and write permissions.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,11 @@ use crate::error::ClientError;
 use crate::transport::{invalid_response, rejection_error};
 
 impl Admin {
-    /// All clusters, broker groups and nodes. A group's second name is left out: it leads to the same nodes.
+    /// Returns all clusters, broker groups and nodes. Second names are omitted, because they refer to the
+    /// same nodes.
     ///
     /// # Errors
-    /// If no name server answers.
+    /// Fails if no name server responds.
     pub async fn cluster_info(&self) -> Result<ClusterInfo, ClientError> {
         let (response, code) =
             self.call_any_namesrv(Command::request(RequestCode::GET_BROKER_CLUSTER_INFO)).await?;
@@ -28,29 +29,29 @@ impl Admin {
         Ok(info)
     }
 
-    /// The route of a topic.
+    /// Returns the route of a topic.
     ///
     /// # Errors
-    /// [`ClientError::NoRoute`] if it has none.
+    /// Returns [`ClientError::NoRoute`] if the topic has none.
     pub async fn topic_route(&self, topic: &str) -> Result<TopicRouteData, ClientError> {
         let route = self.core.routes.namesrv().route(topic).await?;
         route.ok_or_else(|| ClientError::NoRoute { topic: topic.to_owned() })
     }
 
-    /// All topics, those of the system too.
+    /// Lists all topics, including system topics.
     ///
     /// # Errors
-    /// If no name server answers.
+    /// Fails if no name server responds.
     pub async fn topics(&self) -> Result<Vec<String>, ClientError> {
         let request = Command::request(RequestCode::GET_ALL_TOPIC_LIST_FROM_NAMESERVER);
         let (response, code) = self.call_any_namesrv(request).await?;
         Ok(parse_body(&self.namesrv_list(), code, &response, TopicList::read)?.topic_list)
     }
 
-    /// The topics that have a queue in a cluster.
+    /// Lists the topics that have queues in a cluster.
     ///
     /// # Errors
-    /// If no name server answers.
+    /// Fails if no name server responds.
     pub async fn topics_of_cluster(&self, cluster: &str) -> Result<Vec<String>, ClientError> {
         let header = GetTopicsByCluster { cluster: cluster.to_owned() };
         let request = Command::request(RequestCode::GET_TOPICS_BY_CLUSTER).with_header(&header);
@@ -58,10 +59,10 @@ impl Admin {
         Ok(parse_body(&self.namesrv_list(), code, &response, TopicList::read)?.topic_list)
     }
 
-    /// Removes a topic from every name server; with a cluster, only what that cluster has of it.
+    /// Deletes a topic's route from every name server. If `cluster` is given, only its queues are removed.
     ///
     /// # Errors
-    /// The first failure; name servers before it have done it.
+    /// Stops at the first failure, without undoing the changes made so far.
     pub async fn delete_topic_in_namesrv(
         &self,
         topic: &str,
@@ -72,20 +73,20 @@ impl Admin {
         self.update_every_namesrv(RequestCode::DELETE_TOPIC_IN_NAMESRV, &header).await
     }
 
-    /// Puts a value into the key-value store of every name server.
+    /// Stores a key-value pair on every name server.
     ///
     /// # Errors
-    /// The first failure; name servers before it have done it.
+    /// Stops at the first failure, without undoing the changes made so far.
     pub async fn put_kv(&self, namespace: &str, key: &str, value: &str) -> Result<(), ClientError> {
         let header =
             PutKvConfig { namespace: namespace.to_owned(), key: key.to_owned(), value: value.to_owned() };
         self.update_every_namesrv(RequestCode::PUT_KV_CONFIG, &header).await
     }
 
-    /// A value of the key-value store; `None` if there is none.
+    /// Returns a value from the key-value store, or `None` if the key is not set.
     ///
     /// # Errors
-    /// If no name server answers.
+    /// Fails if no name server responds.
     pub async fn get_kv(&self, namespace: &str, key: &str) -> Result<Option<String>, ClientError> {
         let header = GetKvConfig { namespace: namespace.to_owned(), key: key.to_owned() };
         let request = Command::request(RequestCode::GET_KV_CONFIG).with_header(&header);
@@ -98,19 +99,19 @@ impl Admin {
         }
     }
 
-    /// Removes a value from the key-value store of every name server.
+    /// Deletes a key from every name server.
     ///
     /// # Errors
-    /// The first failure; name servers before it have done it.
+    /// Stops at the first failure, without undoing the changes made so far.
     pub async fn delete_kv(&self, namespace: &str, key: &str) -> Result<(), ClientError> {
         let header = DeleteKvConfig { namespace: namespace.to_owned(), key: key.to_owned() };
         self.update_every_namesrv(RequestCode::DELETE_KV_CONFIG, &header).await
     }
 
-    /// All values of a namespace of the key-value store.
+    /// Returns all keys and values in a namespace.
     ///
     /// # Errors
-    /// If no name server answers.
+    /// Fails if no name server responds.
     pub async fn list_kv(&self, namespace: &str) -> Result<BTreeMap<String, String>, ClientError> {
         let header = GetKvList { namespace: namespace.to_owned() };
         let request = Command::request(RequestCode::GET_KVLIST_BY_NAMESPACE).with_header(&header);
@@ -123,11 +124,11 @@ impl Admin {
         }
     }
 
-    /// Takes the write permission of a broker group's queues away, at every name server: producers go elsewhere,
-    /// consumers read on. Returns how many topics that concerned, by name server.
+    /// Revokes write permission for a broker group's queues on every name server, so that producers go
+    /// elsewhere while consumers keep reading. Returns the number of topics changed on each name server.
     ///
     /// # Errors
-    /// The first failure; name servers before it have done it.
+    /// Stops at the first failure, without undoing the changes made so far.
     pub async fn wipe_write_perm(&self, broker_name: &str) -> Result<Vec<(String, i32)>, ClientError> {
         let header = WritePerm { broker_name: broker_name.to_owned() };
         let code = RequestCode::WIPE_WRITE_PERM_OF_BROKER;
@@ -140,10 +141,11 @@ impl Admin {
         Ok(counts)
     }
 
-    /// Gives the permission back. Returns how many topics that concerned, by name server.
+    /// Restores the permission that [`Admin::wipe_write_perm`] revoked. Returns the number of topics changed
+    /// on each name server.
     ///
     /// # Errors
-    /// The first failure; name servers before it have done it.
+    /// Stops at the first failure, without undoing the changes made so far.
     pub async fn add_write_perm(&self, broker_name: &str) -> Result<Vec<(String, i32)>, ClientError> {
         let header = WritePerm { broker_name: broker_name.to_owned() };
         let code = RequestCode::ADD_WRITE_PERM_OF_BROKER;
@@ -156,19 +158,19 @@ impl Admin {
         Ok(counts)
     }
 
-    /// The configuration of one name server, `name=value` a line.
+    /// Returns a name server's configuration as `name=value` lines.
     ///
     /// # Errors
-    /// If it does not answer.
+    /// Fails if it does not respond.
     pub async fn namesrv_config_at(&self, addr: &str) -> Result<String, ClientError> {
         let response = self.call(addr, Command::request(RequestCode::GET_NAMESRV_CONFIG)).await?;
         Ok(String::from_utf8_lossy(&response.body).into_owned())
     }
 
-    /// Changes the configuration of one name server; `lines` as in a property file.
+    /// Updates a name server's configuration. `lines` has the format of a property file.
     ///
     /// # Errors
-    /// If it refuses or does not answer.
+    /// Fails if it rejects the request or does not respond.
     pub async fn update_namesrv_config_at(&self, addr: &str, lines: &str) -> Result<(), ClientError> {
         let request = Command::request(RequestCode::UPDATE_NAMESRV_CONFIG).with_body(lines.to_owned());
         self.call(addr, request).await.map(drop)

@@ -1,4 +1,4 @@
-//! How far groups have come, and moving them.
+//! Querying and resetting consumer offsets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,19 +11,19 @@ use super::{Admin, parse_body};
 use crate::error::ClientError;
 use crate::queue::MessageQueue;
 
-/// Time to store one offset.
+/// The timeout for storing one offset.
 const STORE_OFFSET_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where a reset leads.
+/// The target of an offset reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResetTo {
-    /// Behind the last message.
+    /// The end of each queue.
     End,
-    /// To the first message stored at this time or later, in milliseconds since the epoch.
+    /// The first message stored at or after this time, in milliseconds since the epoch.
     Time(i64),
-    /// One queue to one offset.
+    /// A specific offset in one queue.
     Offset {
-        /// The queue's number.
+        /// The queue id.
         queue_id: i32,
         /// The next message to consume.
         offset: i64,
@@ -31,13 +31,13 @@ pub enum ResetTo {
 }
 
 impl Admin {
-    /// How far a consumer group has come in each queue of `topic`, or of all its topics.
+    /// Returns a consumer group's progress in each queue of `topic`, or of all its topics.
     ///
     /// # Errors
-    /// If a leader cannot be asked.
+    /// Fails if the leader is unreachable or rejects the request.
     pub async fn consume_stats(&self, group: &str, topic: Option<&str>) -> Result<ConsumeStats, ClientError> {
-        // The group's retry topic stands for where the group is known; it may be missing for groups that never had
-        // a push consumer.
+        // The route of the retry topic shows which brokers know the group. It may not exist if the group
+        // never had a push consumer.
         let retry_topic = names::retry_topic(group);
         let leaders = match (self.leaders_of_topic(&retry_topic).await, topic) {
             (Err(ClientError::NoRoute { .. }), Some(topic)) => self.leaders_of_topic(topic).await?,
@@ -52,10 +52,10 @@ impl Admin {
         Ok(all)
     }
 
-    /// The same as one node knows it.
+    /// Like [`Admin::consume_stats`], for one node.
     ///
     /// # Errors
-    /// If it refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn consume_stats_at(
         &self,
         addr: &str,
@@ -72,11 +72,13 @@ impl Admin {
         parse_body(addr, code, &response, ConsumeStats::read)
     }
 
-    /// Moves a consumer group, members online or not: they go on from there with their next pull. Returns the new
-    /// offset of each queue. With `is_force` also forward; brokers before 5.2 otherwise only move back.
+    /// Resets a consumer group's offsets and returns the new offset of each queue. Online members continue
+    /// from there with their next pull.
+    ///
+    /// Brokers before 5.2 move offsets forward only if `is_force` is set.
     ///
     /// # Errors
-    /// The first failure; broker groups before it have done it.
+    /// Stops at the first failure, without undoing the changes made so far.
     pub async fn reset_offset(
         &self,
         topic: &str,
@@ -91,10 +93,10 @@ impl Admin {
         Ok(offsets)
     }
 
-    /// The same in one broker group.
+    /// Like [`Admin::reset_offset`], for one broker group.
     ///
     /// # Errors
-    /// If the node refuses: code 17 or 26 if it does not know the topic or the group, 1 for an offset out of range.
+    /// Fails with code 17 for an unknown topic, 26 for an unknown group, and 1 for an offset out of range.
     pub async fn reset_offset_at(
         &self,
         addr: &str,
@@ -122,10 +124,10 @@ impl Admin {
         Ok(table.into_iter().map(|(queue, offset)| (queue.into(), offset)).collect())
     }
 
-    /// Stores a consumer group's offset of one queue, as its members do. Members online store their own over it.
+    /// Stores a consumer group's offset for one queue. Online members will overwrite it with their own.
     ///
     /// # Errors
-    /// If the leader could not be told.
+    /// Fails if the leader is unreachable or rejects the request.
     pub async fn store_offset(
         &self,
         group: &str,
@@ -135,42 +137,44 @@ impl Admin {
         self.core.store_offset(group, queue, offset, STORE_OFFSET_TIMEOUT).await
     }
 
-    /// A consumer group's offset of one queue; `None` if none is stored.
+    /// Returns a consumer group's offset for one queue, or `None` if none is stored.
     ///
     /// # Errors
-    /// If the leader could not be asked.
+    /// Fails if the leader is unreachable or rejects the request.
     pub async fn stored_offset(&self, group: &str, queue: &MessageQueue) -> Result<Option<i64>, ClientError> {
         self.core.stored_offset(group, queue).await
     }
 
-    /// The end of a queue, exclusive.
+    /// Returns the offset after the last message in a queue.
     ///
     /// # Errors
-    /// If the leader could not be asked.
+    /// Fails if the leader is unreachable or rejects the request.
     pub async fn max_offset(&self, queue: &MessageQueue) -> Result<i64, ClientError> {
         self.core.max_offset(queue).await
     }
 
-    /// The first message of a queue that is still there.
+    /// Returns the offset of the oldest retained message in a queue.
     ///
     /// # Errors
-    /// If the leader could not be asked.
+    /// Fails if the leader is unreachable or rejects the request.
     pub async fn min_offset(&self, queue: &MessageQueue) -> Result<i64, ClientError> {
         self.core.min_offset(queue).await
     }
 
-    /// The first message stored at `timestamp_ms` or later; the end of the queue if there is none.
+    /// Returns the offset of the first message stored at or after `timestamp_ms`, or the end of the queue if
+    /// there is none.
     ///
     /// # Errors
-    /// If the leader could not be asked.
+    /// Fails if the leader is unreachable or rejects the request.
     pub async fn offset_at(&self, queue: &MessageQueue, timestamp_ms: i64) -> Result<i64, ClientError> {
         self.core.offset_at(queue, timestamp_ms).await
     }
 
-    /// When the first message of a queue was stored, milliseconds since the epoch; `None` if it is empty.
+    /// Returns the store time of a queue's first message in milliseconds since the epoch, or `None` if the
+    /// queue is empty.
     ///
     /// # Errors
-    /// If the leader could not be asked.
+    /// Fails if the leader is unreachable or rejects the request.
     pub async fn earliest_store_time(&self, queue: &MessageQueue) -> Result<Option<i64>, ClientError> {
         self.core.earliest_store_time(queue).await
     }

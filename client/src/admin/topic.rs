@@ -1,4 +1,4 @@
-//! Topics: made, changed, removed, looked at.
+//! Topic management.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use crate::error::ClientError;
 use crate::message::validate_topic;
 
 impl Admin {
-    /// Creates a topic in every broker group of a cluster, or changes it.
+    /// Creates or updates a topic in every broker group of a cluster.
     ///
     /// # Errors
-    /// The first failure; groups before it have done it.
+    /// Stops at the first failure, without undoing the changes made so far.
     pub async fn create_topic(&self, cluster: &str, config: &TopicConfig) -> Result<(), ClientError> {
         for (_, addr) in self.leaders_of_cluster(cluster).await? {
             self.create_topic_at(&addr, config).await?;
@@ -24,10 +24,10 @@ impl Admin {
         Ok(())
     }
 
-    /// Creates a topic in one broker group, or changes it.
+    /// Creates or updates a topic in one broker group.
     ///
     /// # Errors
-    /// A bad name or permission, a node that refuses.
+    /// Fails if the name or permission is invalid, or the node rejects the request.
     pub async fn create_topic_at(&self, addr: &str, config: &TopicConfig) -> Result<(), ClientError> {
         validate_topic(&config.topic_name)?;
         let attributes: Vec<String> =
@@ -46,11 +46,11 @@ impl Admin {
         self.call_with(addr, RequestCode::UPDATE_AND_CREATE_TOPIC, &header).await.map(drop)
     }
 
-    /// Creates topics in one broker group, or changes them: all of them or none. Brokers before 5.3.2 do not know
-    /// the request.
+    /// Atomically creates or updates several topics in one broker group.
     ///
     /// # Errors
-    /// A bad name, a node that refuses; code 3 if it does not know the request.
+    /// Fails if a name is invalid or the node rejects the request. Brokers before 5.3.2 do not support it and
+    /// return code 3.
     pub async fn create_topics_at(&self, addr: &str, configs: &[TopicConfig]) -> Result<(), ClientError> {
         for config in configs {
             validate_topic(&config.topic_name)?;
@@ -63,10 +63,10 @@ impl Admin {
         self.call(addr, Command::request(code).with_body(list.to_bytes())).await.map(drop)
     }
 
-    /// Removes a topic with its messages from every broker group of a cluster and from all name servers.
+    /// Deletes a topic and its messages from every broker group of a cluster, and from all name servers.
     ///
     /// # Errors
-    /// The first failure; what came before it is done.
+    /// Stops at the first failure, without undoing the changes made so far.
     pub async fn delete_topic(&self, cluster: &str, topic: &str) -> Result<(), ClientError> {
         for (_, addr) in self.leaders_of_cluster(cluster).await? {
             self.delete_topic_at(&addr, topic).await?;
@@ -75,19 +75,19 @@ impl Admin {
         self.delete_kv(names::ORDER_TOPIC_NAMESPACE, topic).await
     }
 
-    /// Removes a topic with its messages from one broker group.
+    /// Deletes a topic and its messages from one broker group.
     ///
     /// # Errors
-    /// If the node refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn delete_topic_at(&self, addr: &str, topic: &str) -> Result<(), ClientError> {
         let header = TopicRequest { topic: topic.to_owned() };
         self.call_with(addr, RequestCode::DELETE_TOPIC_IN_BROKER, &header).await.map(drop)
     }
 
-    /// The ends of all queues of a topic, in all broker groups.
+    /// Returns the offset range of every queue of a topic, across all broker groups.
     ///
     /// # Errors
-    /// If a leader cannot be asked.
+    /// Fails if the leader is unreachable or rejects the request.
     pub async fn topic_stats(&self, topic: &str) -> Result<TopicStatsTable, ClientError> {
         let mut all = TopicStatsTable::default();
         for (_, addr) in self.leaders_of_topic(topic).await? {
@@ -98,20 +98,20 @@ impl Admin {
         Ok(all)
     }
 
-    /// The ends of the queues of a topic at one node.
+    /// Returns the offset ranges of a topic's queues on one node.
     ///
     /// # Errors
-    /// If it refuses; code 17 if it does not know the topic.
+    /// Fails with code 17 if the topic does not exist.
     pub async fn topic_stats_at(&self, addr: &str, topic: &str) -> Result<TopicStatsTable, ClientError> {
         let code = RequestCode::GET_TOPIC_STATS_INFO;
         let response = self.call_with(addr, code, &TopicRequest { topic: topic.to_owned() }).await?;
         parse_body(addr, code, &response, TopicStatsTable::read)
     }
 
-    /// The configuration of a topic at one node.
+    /// Returns a topic's configuration from one node.
     ///
     /// # Errors
-    /// If it refuses; code 17 if it does not know the topic.
+    /// Fails with code 17 if the topic does not exist.
     pub async fn topic_config_at(&self, addr: &str, topic: &str) -> Result<TopicConfig, ClientError> {
         let code = RequestCode::GET_TOPIC_CONFIG;
         let header = GetTopicConfig { topic: topic.to_owned(), is_logical: true };
@@ -119,30 +119,30 @@ impl Admin {
         parse_body(addr, code, &response, TopicConfig::read)
     }
 
-    /// All topics of one node.
+    /// Lists all topics on one node.
     ///
     /// # Errors
-    /// If it refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn topic_configs_at(&self, addr: &str) -> Result<TopicConfigWrapper, ClientError> {
         let code = RequestCode::GET_ALL_TOPIC_CONFIG;
         let response = self.call(addr, Command::request(code)).await?;
         parse_body(addr, code, &response, TopicConfigWrapper::read)
     }
 
-    /// The topics that one node has for itself.
+    /// Lists the system topics of one node.
     ///
     /// # Errors
-    /// If it refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn system_topics_at(&self, addr: &str) -> Result<Vec<String>, ClientError> {
         let code = RequestCode::GET_SYSTEM_TOPIC_LIST_FROM_BROKER;
         let response = self.call(addr, Command::request(code)).await?;
         Ok(parse_body(addr, code, &response, TopicList::read)?.topic_list)
     }
 
-    /// The consumer groups that subscribe a topic or have offsets of it.
+    /// Lists the consumer groups that subscribe to a topic or have offsets for it.
     ///
     /// # Errors
-    /// If a leader cannot be asked.
+    /// Fails if the leader is unreachable or rejects the request.
     pub async fn groups_of_topic(&self, topic: &str) -> Result<Vec<String>, ClientError> {
         let code = RequestCode::QUERY_TOPIC_CONSUME_BY_WHO;
         let mut groups = Vec::new();
@@ -156,12 +156,12 @@ impl Admin {
     }
 }
 
-/// Brokers want to be told whether an attribute is set or removed; what has a sign keeps it.
+/// Formats an attribute as `+key=value` to set it, unless the key is `-key`, which removes it.
 fn format_attribute(key: &str, value: &str) -> String {
     if key.starts_with('-') { key.to_owned() } else { format!("+{}={value}", key.trim_start_matches('+')) }
 }
 
-/// Attributes as brokers want them in JSON; one without a sign is to be set.
+/// Prefixes attribute names with `+` (set) unless they already have a sign, as JSON bodies require.
 pub(super) fn with_signs(attributes: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let sign = |key: &str| if key.starts_with(['+', '-']) { "" } else { "+" };
     attributes.iter().map(|(key, value)| (format!("{}{key}", sign(key)), value.clone())).collect()

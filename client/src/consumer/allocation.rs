@@ -1,4 +1,4 @@
-//! Who consumes which queue: the decision every member of a group makes for itself. Pure.
+//! Queue allocation, which every member of a group computes independently.
 
 use std::collections::BTreeSet;
 
@@ -6,8 +6,8 @@ use protocol::allocate::Strategy;
 
 use crate::queue::MessageQueue;
 
-/// The queues of the member `client_id`; `None` if the list of members does not name it, which is not a reason to give
-/// anything up.
+/// Returns the queues allocated to `client_id`, or `None` if it is missing from `members`. In that case the
+/// caller keeps its current queues.
 pub(crate) fn allocate(
     strategy: Strategy,
     client_id: &str,
@@ -22,7 +22,7 @@ pub(crate) fn allocate(
     Some(strategy.allocate(client_id, &queues, &members).into_iter().cloned().collect())
 }
 
-/// What changes from one assignment to the next: queues to take up, queues to give up.
+/// Returns the queues to acquire and the queues to release.
 pub(crate) fn difference(
     current: &BTreeSet<MessageQueue>,
     wanted: &BTreeSet<MessageQueue>,

@@ -1,4 +1,4 @@
-//! One queue while it belongs to this consumer.
+//! The state of a queue while it is assigned to this consumer.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -10,23 +10,23 @@ use super::process_queue::ProcessQueue;
 use crate::queue::MessageQueue;
 use crate::received::ReceivedMessage;
 
-/// What the pulling and the handing-out task of one queue share.
+/// State shared by a queue's pull task and its dispatch task.
 pub(super) struct AssignedQueue {
     pub(super) queue: MessageQueue,
     process: Mutex<ProcessQueue>,
-    /// Told when messages were put in.
+    /// Notified when messages are added.
     arrived: Notify,
-    /// Told when messages were consumed.
+    /// Notified when a message has been consumed.
     consumed: Notify,
-    /// True once the queue is given up.
+    /// True once the queue has been revoked.
     revoked: watch::Sender<bool>,
-    /// Until when the broker's lock on the queue is ours, on the monotonic clock; for ordered consumption.
+    /// When our broker-side lock expires, on the monotonic clock. Used for ordered consumption.
     locked_until: watch::Sender<Duration>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
     pub(super) activity: Activity,
 }
 
-/// When something last happened, wall clock in milliseconds; for people who ask.
+/// Wall-clock times of the last pull and consumption, in milliseconds, for diagnostics.
 #[derive(Default)]
 pub(super) struct Activity {
     pub(super) pulled_ms: std::sync::atomic::AtomicI64,
@@ -51,7 +51,7 @@ impl AssignedQueue {
         self.process.lock().expect("no panic while it is held")
     }
 
-    /// Takes in what was pulled. Returns how far the queue is consumed now.
+    /// Adds pulled messages and returns the offset up to which the queue is consumed.
     pub(super) fn put(&self, messages: Vec<ReceivedMessage>, next_pull: i64) -> i64 {
         let consumed_to = {
             let mut process = self.process();
@@ -62,8 +62,7 @@ impl AssignedQueue {
         consumed_to
     }
 
-    /// Resolves when there is a message to hand out. It is not taken yet: whoever waits for something else as well
-    /// may give up waiting without losing a message.
+    /// Waits for a message without taking it, so that the wait can be canceled without losing one.
     pub(super) async fn wait_for_message(&self) {
         loop {
             let arrived = self.arrived.notified();
@@ -79,14 +78,14 @@ impl AssignedQueue {
         self.process().take()
     }
 
-    /// A message is consumed. Returns how far the queue is consumed now.
+    /// Marks a message as consumed and returns the offset up to which the queue is consumed.
     pub(super) fn mark_consumed(&self, message: &ReceivedMessage) -> i64 {
         let consumed_to = self.process().mark_consumed(message.queue_offset);
         self.consumed.notify_one();
         consumed_to
     }
 
-    /// Resolves when there is room for more.
+    /// Waits until the buffer is below both limits.
     pub(super) async fn wait_for_capacity(&self, messages_max: usize, bytes_max: usize) {
         loop {
             let consumed = self.consumed.notified();
@@ -97,7 +96,7 @@ impl AssignedQueue {
         }
     }
 
-    /// Ends pulling and handing out; what is being handled goes on to its end.
+    /// Stops pulling and dispatching. Handlers that are already running finish.
     pub(super) fn revoke(&self) {
         self.revoked.send_replace(true);
     }
@@ -106,9 +105,9 @@ impl AssignedQueue {
         *self.revoked.borrow()
     }
 
-    /// Resolves when the queue is given up.
+    /// Waits until the queue is revoked.
     pub(super) async fn wait_until_revoked(&self) {
-        // The sender lives in `self`, so it cannot be gone.
+        // Cannot fail, because `self` owns the sender.
         let _ = self.revoked.subscribe().wait_for(|revoked| *revoked).await;
     }
 
@@ -120,7 +119,7 @@ impl AssignedQueue {
         *self.locked_until.borrow()
     }
 
-    /// Resolves when the lock is ours beyond `now`.
+    /// Waits until we hold an unexpired lock.
     pub(super) async fn wait_for_lock(&self, now: impl Fn() -> Duration) {
         let _ = self.locked_until.subscribe().wait_for(|until| *until > now()).await;
     }
@@ -129,13 +128,13 @@ impl AssignedQueue {
         self.tasks.lock().expect("no panic while it is held").push(task);
     }
 
-    /// Waits until the tasks of the queue have ended, at most `timeout`; then they are ended.
+    /// Waits for the queue's tasks, and aborts any that are still running after `timeout`.
     pub(super) async fn join_tasks(&self, timeout: Duration) {
         let tasks = std::mem::take(&mut *self.tasks.lock().expect("no panic while it is held"));
         let aborts: Vec<_> = tasks.iter().map(JoinHandle::abort_handle).collect();
         let all = async {
             for task in tasks {
-                // A task that panicked has said so already.
+                // A panic has already been reported by the panic hook.
                 let _ = task.await;
             }
         };

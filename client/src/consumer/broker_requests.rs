@@ -1,4 +1,5 @@
-//! What brokers ask of a consumer: look at the division of queues, reset offsets, tell how it is, try a message.
+//! Requests that brokers send to a consumer: rebalance, reset offsets, report status, and consume a message
+//! directly.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,7 +53,7 @@ impl RequestReceiver for Rebalancer {
 }
 
 impl Rebalancer {
-    /// Goes on at the offsets that an operator wants, in the queues in hand.
+    /// Restarts the assigned queues at the offsets that an operator has set.
     fn reset_offsets(self: &Arc<Self>, request: &Command) {
         match parse_reset(&request.body) {
             Ok(offsets) => {
@@ -69,13 +70,13 @@ impl Rebalancer {
         }
     }
 
-    /// Body of the answer to code 221.
+    /// The body of the response to request 221.
     fn offsets_body(&self) -> Bytes {
         let table = self.member.offsets().iter().map(|(queue, offset)| (queue.into(), offset)).collect();
         ConsumerStatusBody { message_queue_table: table, ..ConsumerStatusBody::default() }.to_bytes()
     }
 
-    /// Body of the answer to code 307. Source: Java `ConsumerRunningInfo`.
+    /// The body of the response to request 307. Source: Java's `ConsumerRunningInfo`.
     fn running_info(&self) -> String {
         let queues: Vec<(protocol::route::MessageQueue, Value)> =
             self.assigned().iter().map(|a| ((&a.queue).into(), queue_info(a))).collect();
@@ -103,7 +104,7 @@ impl Rebalancer {
         body
     }
 
-    /// Handles one message that an operator sends straight to this consumer. It counts for no queue.
+    /// Runs the handler on a message that an operator sent directly. No offset moves.
     async fn consume_directly(&self, request: &Command) -> Command {
         let broker_name = request.ext.get("brokerName").unwrap_or_default();
         let message = match ReceivedMessage::decode_all(&request.body, broker_name) {
@@ -149,7 +150,7 @@ fn queue_info(assigned: &super::assigned_queue::AssignedQueue) -> Value {
     })
 }
 
-/// Reads the map form of the order; what is not in it is left alone.
+/// Parses the map form of a reset request. Queues that it omits are left alone.
 fn parse_reset(body: &[u8]) -> Result<Vec<(MessageQueue, i64)>, json::JsonError> {
     let body = ResetOffsetBody::read(body)?;
     Ok(body.offset_table.into_iter().map(|(queue, offset)| (queue.into(), offset)).collect())

@@ -1,4 +1,4 @@
-//! Handing messages to the application, and what becomes of those it does not take.
+//! Dispatching messages to the application, and retrying those that it fails to consume.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use super::sink::{Consume, PolledMessage};
 use crate::error::ClientError;
 use crate::received::ReceivedMessage;
 
-/// Time for a broker to take a message back. Java: 5 s.
+/// The timeout for sending a message back to the broker. Java: 5 s.
 const SEND_BACK_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause before a message that no broker took back is delivered again here. Java: 5 s.
+/// The delay before a message is retried locally if sending it back failed. Java: 5 s.
 const LOCAL_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Hands the messages of one queue over in their order, as fast as they are polled, until the queue is given up.
+/// Forwards a queue's messages to the poller in order, until the queue is revoked.
 pub(super) async fn forward_to_poller(assigned: Arc<AssignedQueue>, sender: mpsc::Sender<PolledMessage>) {
     loop {
         let slot = async {
@@ -31,20 +31,20 @@ pub(super) async fn forward_to_poller(assigned: Arc<AssignedQueue>, sender: mpsc
             () = assigned.wait_until_revoked() => return,
             slot = slot => slot,
         };
-        let Ok(slot) = slot else { return }; // nobody polls any more
+        let Ok(slot) = slot else { return }; // the poller is gone
         if let Some(message) = assigned.next() {
             slot.send(PolledMessage { assigned: assigned.clone(), message });
         }
     }
 }
 
-/// Hands out the messages of one queue, many at a time, until the queue is given up; then waits for those being
-/// handled.
+/// Runs the handler on a queue's messages concurrently until the queue is revoked, then waits for the running
+/// handlers.
 pub(super) async fn run_concurrently(member: Arc<Member>, assigned: Arc<AssignedQueue>) {
     let mut running = JoinSet::new();
     loop {
-        // No place is taken while there is nothing to hand out, and no message before there is a place for it:
-        // either wait may be cut short by the other branches.
+        // Wait for a message before taking a permit, and take the message only once we have the permit,
+        // because the other branches can cancel either wait.
         let slot = async {
             assigned.wait_for_message().await;
             member.acquire_permit().await
@@ -63,7 +63,7 @@ pub(super) async fn run_concurrently(member: Arc<Member>, assigned: Arc<Assigned
     while running.join_next().await.is_some() {}
 }
 
-/// One message until it is consumed or taken back.
+/// Retries one message until it is consumed or sent back.
 async fn handle(
     member: Arc<Member>,
     assigned: Arc<AssignedQueue>,
@@ -83,7 +83,7 @@ async fn handle(
             return;
         }
         tokio::select! {
-            () = assigned.wait_until_revoked() => return, // whoever has the queue next begins with this message
+            () = assigned.wait_until_revoked() => return, // the queue's next owner starts with this message
             () = tokio::time::sleep(LOCAL_RETRY_DELAY) => {}
         }
         let retry = ReceivedMessage { reconsume_times: message.reconsume_times + 1, ..(*message).clone() };
@@ -92,7 +92,7 @@ async fn handle(
     }
 }
 
-/// Hands out the messages of one queue one after the other, as long as its lock is ours.
+/// Runs the handler on a queue's messages one at a time, while we hold its lock.
 pub(super) async fn run_in_order(member: Arc<Member>, assigned: Arc<AssignedQueue>) {
     loop {
         let slot = async {
@@ -106,7 +106,7 @@ pub(super) async fn run_in_order(member: Arc<Member>, assigned: Arc<AssignedQueu
             permit = slot => permit,
         };
         if assigned.locked_until() <= member.core.now() {
-            continue; // the lock ran out while we waited for a place
+            continue; // the lock expired while we waited for a permit
         }
         let Some(mut message) = assigned.next() else { continue };
         let outcome = member.consume(&assigned, message.clone()).await;
@@ -125,8 +125,9 @@ pub(super) async fn run_in_order(member: Arc<Member>, assigned: Arc<AssignedQueu
     }
 }
 
-/// Gives a message back to its broker, which delivers it again after a delay that grows with each time:
-/// `delay_level` 0 for that, negative for the dead letters at once. Whether the broker took it.
+/// Sends a message back for later redelivery, and returns whether the broker accepted it.
+///
+/// A `delay_level` of 0 means a delay that grows with each retry. A negative level dead-letters the message.
 async fn try_send_back(
     member: &Member,
     assigned: &AssignedQueue,
@@ -152,7 +153,8 @@ async fn try_send_back(
     }
 }
 
-/// In order mode a message is tried forever, unless a bound is set; beyond it the queue goes on without it.
+/// In ordered mode, a message is retried forever unless a limit is set. Past the limit, it is dead-lettered
+/// and the queue moves on.
 async fn dead_letter_if_exhausted(
     member: &Member,
     assigned: &AssignedQueue,

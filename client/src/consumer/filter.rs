@@ -1,4 +1,4 @@
-//! Which messages of a topic a consumer wants: by tag, or by what their properties say.
+//! Message selection by tag or SQL92 expression.
 
 use protocol::command::heartbeat::CheckClientConfig;
 use protocol::subscription::{SQL92, SubscriptionData};
@@ -9,17 +9,19 @@ use crate::error::ClientError;
 use crate::received::ReceivedMessage;
 use crate::route_cache::MissingTopic;
 
-/// Which messages of a topic are wanted. A text stands for tags: `"*"` for all messages, or `"TagA || TagB"`.
+/// Selects which messages of a topic to consume. A string converts to a tag expression: `"*"` for all
+/// messages, or `"TagA || TagB"`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Selector {
     /// `*`, or tags separated by `||`.
     Tags(String),
-    /// SQL92 over the properties of messages: `region = 'hangzhou' AND amount BETWEEN 5 AND 10`. The broker evaluates it.
+    /// An SQL92 expression over message properties, evaluated by the broker:
+    /// `region = 'hangzhou' AND amount BETWEEN 5 AND 10`.
     Sql(String),
 }
 
 impl Selector {
-    /// Messages whose properties fulfil an expression.
+    /// Selects the messages whose properties match an SQL92 expression.
     pub fn sql(expression: impl Into<String>) -> Self {
         Self::Sql(expression.into())
     }
@@ -31,17 +33,17 @@ impl<T: Into<String>> From<T> for Selector {
     }
 }
 
-/// What a broker says to SQL that is none, and to all of it if it does not filter so.
+/// The codes with which a broker rejects invalid SQL, or any SQL if it has the feature disabled.
 const SQL_REJECTION_CODES: [i32; 2] = [ResponseCode::SUBSCRIPTION_PARSE_FAILED, ResponseCode::SYSTEM_ERROR];
 
-/// A subscription.
+/// A parsed subscription to one topic.
 ///
-/// Brokers filter by the hash of the tag; two tags may share one. The consumer looks again at the tag itself.
+/// Brokers filter by tag hash, and hashes can collide, so the consumer checks the tag again.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Filter(SubscriptionData);
 
 impl Filter {
-    /// Reads the expression of a subscription to `topic`.
+    /// Parses the selector of a subscription to `topic`.
     pub(crate) fn new(topic: &str, selector: &Selector) -> Result<Self, ClientError> {
         let (Selector::Tags(expression) | Selector::Sql(expression)) = selector;
         let invalid = |reason: &str| ClientError::Subscription {
@@ -68,7 +70,7 @@ impl Filter {
         Ok(Self(data))
     }
 
-    /// The expression as it is sent.
+    /// The expression as sent to the broker.
     pub(crate) fn expression(&self) -> &str {
         self.0.expression()
     }
@@ -78,10 +80,10 @@ impl Filter {
         &self.0.expression_type
     }
 
-    /// Has a broker read the expression, if it is SQL and one can be asked: what is wrong with it shows at the start then.
+    /// Asks a broker to validate an SQL expression, so that mistakes surface at startup.
     ///
     /// # Errors
-    /// If a broker refuses it. One that does not answer has not.
+    /// Fails only if a broker rejects the expression, not if none can be reached.
     pub(crate) async fn validate_with_broker(
         &self,
         core: &ClientCore,
@@ -108,13 +110,13 @@ impl Filter {
         }
     }
 
-    /// Whether the consumer wants the message.
+    /// Whether the message has one of the subscribed tags.
     pub(crate) fn matches(&self, message: &ReceivedMessage) -> bool {
         let tags = &self.0.tags_set;
         tags.is_empty() || message.tag().is_some_and(|tag| tags.iter().any(|wanted| wanted == tag))
     }
 
-    /// The subscription as a heartbeat has it.
+    /// Converts the subscription for a heartbeat.
     pub(crate) fn to_subscription_data(&self, sub_version: i64) -> SubscriptionData {
         SubscriptionData { sub_version, ..self.0.clone() }
     }
@@ -132,7 +134,7 @@ mod tests {
         assert!(filter.matches(&tagged(0, "x", "TagB")));
         assert!(!filter.matches(&tagged(0, "x", "TagC")));
         assert!(!filter.matches(&tagged(0, "x", "")));
-        // Two texts with one hash code.
+        // These two tags have the same hash code.
         let collision = Filter::new("T", &"Aa".into()).unwrap();
         assert!(!collision.matches(&tagged(0, "x", "BB")));
     }

@@ -1,4 +1,4 @@
-//! The lite pull consumer: a member of a group like the push consumer, with the application fetching.
+//! The lite pull consumer: a group member that the application polls.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,14 +11,14 @@ use crate::error::ClientError;
 use crate::queue::MessageQueue;
 use crate::received::ReceivedMessage;
 
-/// At most this many messages come from one poll.
+/// The maximum number of messages per poll.
 const POLL_MESSAGES_MAX: usize = 32;
 
-/// Receives messages as one member of a group, when the application asks for them.
+/// A consumer group member from which the application polls messages.
 ///
-/// The members divide the queues among themselves, as those of push consumers do. Messages of one queue come in
-/// order. What [`poll`](Self::poll) returned counts as consumed with the next `poll` or with
-/// [`commit`](Self::commit); what is not consumed comes again, to this member or another.
+/// As with a push consumer, the group's members divide the queues among themselves, and each queue's messages
+/// arrive in order. Messages returned by [`poll`](Self::poll) count as consumed on the next `poll` or
+/// [`commit`](Self::commit). Any others are redelivered, to this member or another.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -41,7 +41,7 @@ const POLL_MESSAGES_MAX: usize = 32;
 pub struct LitePullConsumer {
     consumer: PushConsumer,
     messages: mpsc::Receiver<PolledMessage>,
-    /// Returned and not consumed.
+    /// Messages returned by `poll` but not yet marked as consumed.
     uncommitted: Vec<PolledMessage>,
     auto_commit: bool,
 }
@@ -51,15 +51,15 @@ impl LitePullConsumer {
         Self { consumer, messages, uncommitted: Vec::new(), auto_commit: true }
     }
 
-    /// Whether a poll counts what the one before returned as consumed. It does, unless this turns it off.
+    /// Sets whether each poll marks the previous poll's messages as consumed. Enabled by default.
     pub fn set_auto_commit(&mut self, auto_commit: bool) {
         self.auto_commit = auto_commit;
     }
 
-    /// The next messages, at most 32; none if nothing came within `wait`.
+    /// Returns up to 32 messages, or none if nothing arrives within `wait`.
     ///
     /// # Errors
-    /// If the consumer was shut down.
+    /// Fails if the consumer has been shut down.
     pub async fn poll(&mut self, wait: Duration) -> Result<Vec<Arc<ReceivedMessage>>, ClientError> {
         if self.auto_commit {
             self.mark_polled_consumed();
@@ -69,7 +69,7 @@ impl LitePullConsumer {
             match tokio::time::timeout_at(deadline, self.messages.recv()).await {
                 Err(_) => return Ok(Vec::new()),
                 Ok(None) => return Err(ClientError::Stopped),
-                // A queue that another member has by now: the message is that one's.
+                // The queue has been revoked, so the message belongs to its new owner.
                 Ok(Some(polled)) if polled.assigned.is_revoked() => {}
                 Ok(Some(polled)) => break polled,
             }
@@ -86,21 +86,20 @@ impl LitePullConsumer {
         Ok(self.uncommitted[from..].iter().map(|polled| polled.message.clone()).collect())
     }
 
-    /// Everything that was returned is consumed; stores the offsets at the broker.
+    /// Marks all polled messages as consumed and stores the offsets on the broker.
     ///
     /// # Errors
-    /// The first failure; the other queues were tried all the same, and all that failed are tried again every 5 s and
-    /// at the end.
+    /// Tries every queue and returns the first error. Failed offsets are retried every 5 s and at shutdown.
     pub async fn commit(&mut self) -> Result<(), ClientError> {
         self.mark_polled_consumed();
         self.consumer.store_offsets().await
     }
 
-    /// Goes on at `offset` in one of this member's queues, and stores that. What was polled of the queue and not
-    /// committed does not count.
+    /// Moves one of this member's queues to `offset` and stores that offset. Uncommitted messages from the
+    /// queue are forgotten.
     ///
     /// # Errors
-    /// If the queue is another member's.
+    /// Fails if the queue is not assigned to this member.
     pub async fn seek(&mut self, queue: &MessageQueue, offset: i64) -> Result<(), ClientError> {
         if self.consumer.rebalancer.clone().restart(queue.clone(), offset).await {
             Ok(())
@@ -109,18 +108,18 @@ impl LitePullConsumer {
         }
     }
 
-    /// The queues that are this member's at the moment, each with the next message to consume.
+    /// The queues currently assigned to this member, each with the next offset to consume.
     pub fn queues(&self) -> Vec<(MessageQueue, i64)> {
         self.consumer.queues()
     }
 
-    /// How brokers know this consumer.
+    /// The id by which brokers identify this consumer.
     pub fn client_id(&self) -> &str {
         self.consumer.client_id()
     }
 
-    /// Stores the offsets, unregisters at the brokers and closes all connections. What was returned and not
-    /// committed comes again.
+    /// Stores the offsets, unregisters from the brokers and closes all connections. Uncommitted messages will
+    /// be redelivered.
     pub async fn shutdown(&mut self) {
         self.messages.close();
         self.consumer.shutdown().await;

@@ -1,4 +1,4 @@
-//! Offsets of a broadcasting consumer, in a file of its own.
+//! The offset file of a broadcasting consumer.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -10,21 +10,22 @@ use platform::{Disk, DiskLock, OpenMode};
 use crate::error::ClientError;
 use crate::queue::MessageQueue;
 
-/// Every consumer of a broadcasting group reads all queues, so its offsets are its own business: a small JSON
-/// file, written to a temporary one and renamed. Two consumers with one file would take each other's messages for
-/// consumed, so it is locked.
+/// A JSON file of offsets, replaced atomically by a rename.
+///
+/// Each member of a broadcasting group reads every queue, so it tracks its own offsets. The file is locked,
+/// because two consumers that shared it would skip each other's messages.
 pub(crate) struct LocalOffsets {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    /// Gone once released. Also held while the file is read and written anew.
+    /// `None` once released. The mutex also serializes updates to the file.
     lock: Mutex<Option<Box<dyn DiskLock>>>,
 }
 
 impl LocalOffsets {
-    /// The file of `group` under `dir`.
+    /// Opens and locks the offset file of `group` under `dir`.
     ///
     /// # Errors
-    /// If another consumer has it, or it cannot be made.
+    /// Fails if another consumer holds the lock, or the directory cannot be created.
     pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path, group: &str) -> Result<Self, ClientError> {
         let dir = dir.join(group.replace(['/', '\\'], "_"));
         let path = dir.join("offsets.json");
@@ -36,12 +37,12 @@ impl LocalOffsets {
         }
     }
 
-    /// Another consumer may have the file now; nothing is stored any more.
+    /// Unlocks the file. Later calls to `store` fail.
     pub(crate) fn release(&self) {
         self.lock.lock().expect("no panic while it is held").take();
     }
 
-    /// What was stored; nothing if there is no file yet.
+    /// Loads the offsets, which are empty if the file does not exist yet.
     pub(crate) fn load(&self) -> Result<BTreeMap<MessageQueue, i64>, ClientError> {
         if !self.disk.exists(&self.path) {
             return Ok(BTreeMap::new());
@@ -49,7 +50,7 @@ impl LocalOffsets {
         self.read().map_err(|source| ClientError::OffsetFile { path: self.path.clone(), source })
     }
 
-    /// Stores `offsets`; those of other queues stay. Writes only if anything is new.
+    /// Merges `offsets` into the file, writing it only if something changed.
     pub(crate) fn store(
         &self,
         offsets: impl IntoIterator<Item = (MessageQueue, i64)>,

@@ -1,4 +1,4 @@
-//! Locks on queues at their brokers, under which a queue has one consumer at a time.
+//! Broker-side queue locks, which give each queue a single consumer in ordered mode.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use crate::error::ClientError;
 use crate::queue::MessageQueue;
 use crate::transport::invalid_response;
 
-/// Time to give one lock back.
+/// The timeout for releasing a lock.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Member {
-    /// Renews the locks of the queues in hand.
+    /// Renews the locks of the assigned queues.
     pub(super) async fn renew_locks(&self, assigned_queues: Vec<Arc<AssignedQueue>>) {
         let mut by_group: BTreeMap<String, Vec<Arc<AssignedQueue>>> = BTreeMap::new();
         for assigned in assigned_queues {
@@ -38,7 +38,7 @@ impl Member {
                         });
                     }
                 }
-                // What was locked stays so until its time is over.
+                // Existing locks stay valid until they expire.
                 Err(error) => {
                     tracing::warn!(
                         broker_name,
@@ -50,7 +50,7 @@ impl Member {
         }
     }
 
-    /// Asks for the locks of queues of one broker group; returns those that are ours now.
+    /// Requests locks on queues of one broker group, and returns the queues that we now hold.
     pub(super) async fn lock_queues(
         &self,
         broker_name: &str,

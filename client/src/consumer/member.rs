@@ -1,4 +1,4 @@
-//! One member of a consumer group: what it is, and what the tasks of its queues share.
+//! The state of one consumer group member.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::Ordering;
@@ -19,20 +19,20 @@ use crate::heartbeat::Membership;
 use crate::inbound::InboundRouter;
 use crate::received::ReceivedMessage;
 
-/// What all tasks of one consumer share; which queues it has is the engine's business.
+/// State shared by all tasks of a consumer. The rebalancer owns its set of queues.
 pub(super) struct Member {
     pub(super) core: Arc<ClientCore>,
     pub(super) inbound: Arc<InboundRouter>,
     pub(super) group: String,
     pub(super) settings: Settings,
-    /// The topics wanted, the group's retry topic among them. They may change.
+    /// The current subscriptions, including the group's retry topic.
     pub(super) subscriptions: watch::Sender<Arc<Subscriptions>>,
-    /// Wall clock.
+    /// The start time, by the wall clock.
     pub(super) started_ms: i64,
     pub(super) sink: MessageSink,
-    /// As many as messages may be handled at the same time.
+    /// Limits the number of concurrent handlers.
     permits: Arc<Semaphore>,
-    /// Of a broadcasting consumer, which keeps its offsets in a file.
+    /// The offset file, for a broadcasting consumer.
     pub(super) local: Option<Arc<LocalOffsets>>,
     offsets: Mutex<OffsetTable>,
 }
@@ -67,12 +67,12 @@ impl Member {
         self.offsets.lock().expect("no panic while it is held")
     }
 
-    /// What this consumer wants at the moment.
+    /// The current subscriptions.
     pub(super) fn subscribed(&self) -> Arc<Subscriptions> {
         self.subscriptions.borrow().clone()
     }
 
-    /// This consumer as brokers should know it.
+    /// Describes this consumer for a heartbeat.
     pub(super) fn membership(&self) -> Membership {
         let subscription_data_set = self.subscribed().to_subscription_data();
         Membership::Consumer(ConsumerData {
@@ -88,24 +88,24 @@ impl Member {
         })
     }
 
-    /// Has a heartbeat sent now.
+    /// Triggers an immediate heartbeat.
     pub(super) fn request_heartbeat(&self) {
         self.inbound.opened.notify_one();
     }
 
-    /// A place among those that may be handled at the same time.
+    /// Waits until another handler may run.
     pub(super) async fn acquire_permit(&self) -> OwnedSemaphorePermit {
         self.permits.clone().acquire_owned().await.expect("the semaphore is never closed")
     }
 
-    /// Lets the application handle a message.
+    /// Runs the handler on a message from an assigned queue.
     pub(super) async fn consume(&self, assigned: &AssignedQueue, message: Arc<ReceivedMessage>) -> Consume {
         let outcome = self.run_handler(message).await;
         assigned.activity.consumed_ms.store(self.core.wall_ms(), Ordering::Relaxed);
         outcome
     }
 
-    /// The same for a message of no queue in hand. Without a handler nothing is consumed so.
+    /// Runs the handler. A panic, a timeout, or the lack of a handler counts as [`Consume::Later`].
     pub(super) async fn run_handler(&self, message: Arc<ReceivedMessage>) -> Consume {
         let (queue, queue_offset) = (message.queue.to_string(), message.queue_offset);
         let MessageSink::Handler(handler) = &self.sink else { return Consume::Later };
@@ -130,7 +130,7 @@ impl Member {
         }
     }
 
-    /// A message is done with.
+    /// Marks a message as consumed and advances its queue's offset.
     pub(super) fn mark_consumed(&self, assigned: &AssignedQueue, message: &ReceivedMessage) {
         let consumed_to = assigned.mark_consumed(message);
         if !assigned.is_revoked() {

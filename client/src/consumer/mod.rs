@@ -1,4 +1,4 @@
-//! Consumers: pull, where the application leads, and push, where this crate does.
+//! The push, lite pull, pull and pop consumers.
 
 mod allocation;
 mod assigned_queue;

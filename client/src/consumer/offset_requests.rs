@@ -1,4 +1,4 @@
-//! Questions and orders about one queue that every consumer has for its leader.
+//! Requests to a queue's leader for consumer offsets and queue offsets.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::error::ClientError;
 use crate::queue::MessageQueue;
 
 impl ClientCore {
-    /// The consumer offset that the broker has for a group; `None` if it has none.
+    /// Fetches a group's consumer offset, or `None` if none is stored.
     pub(crate) async fn stored_offset(
         &self,
         group: &str,
@@ -37,17 +37,17 @@ impl ClientCore {
         self.call_leader(&queue.topic, &queue.broker_name, request, timeout).await.map(drop)
     }
 
-    /// The end of a queue, exclusive.
+    /// Fetches the offset after the last message.
     pub(crate) async fn max_offset(&self, queue: &MessageQueue) -> Result<i64, ClientError> {
         self.query_i64(queue, queue_request(RequestCode::GET_MAX_OFFSET, queue), "offset").await
     }
 
-    /// The first message of a queue that is still there.
+    /// Fetches the offset of the oldest retained message.
     pub(crate) async fn min_offset(&self, queue: &MessageQueue) -> Result<i64, ClientError> {
         self.query_i64(queue, queue_request(RequestCode::GET_MIN_OFFSET, queue), "offset").await
     }
 
-    /// The first message stored at `timestamp_ms` or later; the end of the queue if there is none.
+    /// Fetches the offset of the first message stored at or after `timestamp_ms`, or the end of the queue.
     pub(crate) async fn offset_at(
         &self,
         queue: &MessageQueue,
@@ -59,7 +59,7 @@ impl ClientCore {
         self.query_i64(queue, request, "offset").await
     }
 
-    /// When the first message of a queue was stored, milliseconds since the epoch; `None` if it is empty.
+    /// Fetches the store time of the first message, or `None` if the queue is empty.
     pub(crate) async fn earliest_store_time(&self, queue: &MessageQueue) -> Result<Option<i64>, ClientError> {
         let request = queue_request(RequestCode::GET_EARLIEST_MSG_STORETIME, queue);
         let time = self.query_i64(queue, request, "timestamp").await?;

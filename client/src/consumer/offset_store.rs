@@ -1,4 +1,4 @@
-//! Storing how far the queues of a member are consumed: at the broker, or in the file of a broadcasting consumer.
+//! Persisting a member's consumer offsets, on the broker or in a broadcasting consumer's file.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use super::member::Member;
 use crate::error::ClientError;
 use crate::queue::MessageQueue;
 
-/// Time to store the offset of one queue.
+/// The timeout for storing one offset.
 const STORE_OFFSET_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Member {
-    /// What is stored for a queue.
+    /// Loads the stored offset of a queue.
     pub(super) async fn stored_offset(&self, queue: &MessageQueue) -> Result<Option<i64>, ClientError> {
         match &self.local {
             Some(local) => Ok(load_locally(local).await?.get(queue).copied()),
@@ -24,7 +24,7 @@ impl Member {
         }
     }
 
-    /// Stores how far a queue is consumed, for the last time.
+    /// Stores the offset of a queue that is being released.
     pub(super) async fn store_final_offset(&self, assigned: &AssignedQueue) {
         let consumed_to = assigned.process().consumed_to();
         let unstored = {
@@ -33,12 +33,12 @@ impl Member {
             offsets.remove(&assigned.queue)
         };
         if let Some(offset) = unstored {
-            // It was told; there is no later round for this queue.
+            // The error has been logged, and this queue gets no further attempt.
             let _ = self.store_offset(&assigned.queue, offset).await;
         }
     }
 
-    /// Stores all offsets that have moved. The error is the first of those that could not be stored.
+    /// Stores all offsets that have changed, and returns the first error.
     pub(super) async fn store_offsets(self: &Arc<Self>) -> Result<(), ClientError> {
         if let Some(local) = &self.local {
             let table: Vec<_> =
@@ -59,7 +59,7 @@ impl Member {
         first_error.map_or(Ok(()), Err)
     }
 
-    /// Stores one offset. A failure is logged, and mended by the next round.
+    /// Stores one offset. A failure is logged, and the next periodic store retries it.
     pub(super) async fn store_offset(&self, queue: &MessageQueue, offset: i64) -> Result<(), ClientError> {
         if let Some(local) = &self.local {
             return store_locally(local, vec![(queue.clone(), offset)]).await;
@@ -83,7 +83,7 @@ impl Member {
 
 async fn load_locally(local: &Arc<LocalOffsets>) -> Result<BTreeMap<MessageQueue, i64>, ClientError> {
     let local = local.clone();
-    // An error here: the runtime is going down.
+    // A join error means that the runtime is shutting down.
     tokio::task::spawn_blocking(move || local.load()).await.unwrap_or(Err(ClientError::Stopped))
 }
 

@@ -1,10 +1,10 @@
-//! How far each queue is consumed, as known here, and what of it the broker has not been told yet. Pure.
+//! The in-memory table of consumer offsets, which tracks the ones that still need to be stored.
 
 use std::collections::BTreeMap;
 
 use crate::queue::MessageQueue;
 
-/// Consumer offsets of the queues in hand.
+/// The consumer offsets of the assigned queues.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetTable {
     table: BTreeMap<MessageQueue, Entry>,
@@ -14,25 +14,25 @@ pub(crate) struct OffsetTable {
 struct Entry {
     /// The next message to consume: everything below is consumed.
     offset: i64,
-    /// What the broker has, as far as we know.
+    /// The offset that we last stored on, or loaded from, the broker.
     stored: Option<i64>,
 }
 
 impl OffsetTable {
-    /// Begins with what the broker has for a queue, or with nothing stored yet.
+    /// Starts tracking a queue.
     pub(crate) fn insert(&mut self, queue: MessageQueue, offset: i64, stored: Option<i64>) {
         self.table.insert(queue, Entry { offset, stored });
     }
 
-    /// Moves a queue to `offset`, forward only: handlers end in any order, an older end must not take it back.
-    /// A queue not in hand any more is left alone.
+    /// Moves a queue's offset forward, but never back, since handlers can finish in any order. Unassigned
+    /// queues are ignored.
     pub(crate) fn advance(&mut self, queue: &MessageQueue, offset: i64) {
         if let Some(entry) = self.table.get_mut(queue) {
             entry.offset = entry.offset.max(offset);
         }
     }
 
-    /// What the broker has to be told.
+    /// The offsets that differ from the stored ones.
     pub(crate) fn unstored(&self) -> Vec<(MessageQueue, i64)> {
         self.table
             .iter()
@@ -41,20 +41,20 @@ impl OffsetTable {
             .collect()
     }
 
-    /// The broker has `offset` for the queue.
+    /// Records that the broker has stored `offset`.
     pub(crate) fn mark_stored(&mut self, queue: &MessageQueue, offset: i64) {
         if let Some(entry) = self.table.get_mut(queue) {
             entry.stored = Some(offset);
         }
     }
 
-    /// Forgets a queue, and tells what is still to be stored of it.
+    /// Stops tracking a queue, and returns its offset if that still needs to be stored.
     pub(crate) fn remove(&mut self, queue: &MessageQueue) -> Option<i64> {
         let entry = self.table.remove(queue)?;
         (entry.stored != Some(entry.offset)).then_some(entry.offset)
     }
 
-    /// All queues in hand with their offsets.
+    /// Iterates over the queues and their offsets.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&MessageQueue, i64)> {
         self.table.iter().map(|(queue, entry)| (queue, entry.offset))
     }

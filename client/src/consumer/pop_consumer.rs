@@ -1,4 +1,4 @@
-//! The pop consumer: the broker shares messages out one by one, and the application says of each that it is done.
+//! The pop consumer, which leases individual messages from the broker and acknowledges each one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,15 +23,15 @@ use crate::received::ReceivedMessage;
 use crate::route_cache::MissingTopic;
 use crate::transport::{invalid_response, rejection_error};
 
-/// What the broker gives a consumer for a message unless it says otherwise.
+/// How long a popped message stays invisible by default.
 const DEFAULT_INVISIBLE_TIME: Duration = Duration::from_secs(60);
-/// How much longer than the broker may hold a pop its answer is waited for.
+/// How long to wait for a response beyond the time for which the broker may hold the pop.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(10);
 
-/// One queue's part of one pop: topic, queue, origin, time, and where it began.
+/// Identifies one queue's share of one pop: topic, queue id, origin, pop time and start offset.
 type BatchAckKey<'a> = (&'a str, i32, &'a str, i64, i64);
 
-/// Settings of a pop consumer that is not started yet.
+/// Configures and starts a [`PopConsumer`].
 pub struct PopConsumerBuilder {
     group: String,
     config: ClientConfig,
@@ -42,10 +42,11 @@ pub struct PopConsumerBuilder {
     consume_from: ConsumeFrom,
 }
 
-/// Takes messages of any queue, each for a time. What is not acknowledged within it comes again, to any member of the group.
+/// A consumer that leases messages from any queue of a topic. A message that is not acknowledged within its
+/// invisible time is redelivered, to any member of the group.
 ///
-/// No queue belongs to anybody: members come and go without the group dividing its queues anew, and a slow one holds up
-/// nobody else.
+/// Queues are not assigned to members, so members can join and leave without a rebalance, and a slow member
+/// does not block the others.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -71,7 +72,7 @@ pub struct PopConsumer {
     tasks: Tasks,
 }
 
-/// A message that the consumer has for a time.
+/// A message that is leased to this consumer until its invisible time expires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PoppedMessage {
     message: ReceivedMessage,
@@ -87,45 +88,45 @@ impl std::ops::Deref for PoppedMessage {
 }
 
 impl PopConsumerBuilder {
-    /// Signs all requests as this user, for brokers that want to know who asks.
+    /// Signs every request with these credentials, for brokers that require authentication.
     #[must_use]
     pub fn credentials(mut self, credentials: impl Into<Option<Credentials>>) -> Self {
         self.credentials = credentials.into();
         self
     }
 
-    /// Which messages are wanted: tags (`*`, `TagA || TagB`), or [`Selector::sql`].
+    /// Selects messages by tags (`*`, `TagA || TagB`) or with [`Selector::sql`].
     #[must_use]
     pub fn selector(mut self, selector: impl Into<Selector>) -> Self {
         self.selector = selector.into();
         self
     }
 
-    /// At most this many messages a pop; brokers give 32 at most.
+    /// Sets the maximum number of messages per pop. Brokers return at most 32.
     #[must_use]
     pub fn messages_max(mut self, messages: i32) -> Self {
         self.messages_max = messages;
         self
     }
 
-    /// How long the consumer has for each message. One minute unless told otherwise.
+    /// Sets how long the consumer has to acknowledge each message. The default is one minute.
     #[must_use]
     pub fn invisible_for(mut self, time: Duration) -> Self {
         self.invisible = time;
         self
     }
 
-    /// Where the group begins in a queue that it was never at.
+    /// Sets where the group starts in a queue that it has never consumed.
     #[must_use]
     pub fn consume_from(mut self, from: ConsumeFrom) -> Self {
         self.consume_from = from;
         self
     }
 
-    /// Starts the consumer. No broker needs to be up.
+    /// Starts the consumer. The cluster does not need to be running.
     ///
     /// # Errors
-    /// A bad group name or expression, or no name server in the configuration.
+    /// Fails if the group name or selector is invalid, or no name server is configured.
     pub async fn start(self) -> Result<PopConsumer, ClientError> {
         let Self { group, config, credentials, selector, messages_max, invisible, consume_from } = self;
         validate_group(&group)?;
@@ -137,8 +138,9 @@ impl PopConsumerBuilder {
 }
 
 impl PopConsumer {
-    /// Settings for a consumer of `group`; the cluster is given as name servers, `host:port` separated by `;`,
-    /// or as a whole [`ClientConfig`].
+    /// Returns a builder for a consumer in `group`.
+    ///
+    /// `config` is a [`ClientConfig`], or a list of name servers (`host:port`, separated by `;`).
     pub fn builder(group: impl Into<String>, config: impl Into<ClientConfig>) -> PopConsumerBuilder {
         PopConsumerBuilder {
             group: group.into(),
@@ -151,12 +153,12 @@ impl PopConsumer {
         }
     }
 
-    /// Takes messages of a topic; waits up to `hold` for the first one, and returns none if there is none. Of several broker
-    /// groups each is asked in its turn.
+    /// Pops messages from a topic, waiting up to `hold` for the first one. Returns an empty list if none
+    /// arrives. Successive calls rotate through the topic's broker groups.
     ///
     /// # Errors
-    /// If the leader could not be asked or refused. The next call asks whoever leads then; messages whose answer was lost come
-    /// again in time.
+    /// Fails if the leader is unreachable or rejects the request; the next call uses a refreshed route. If a
+    /// response was lost, its messages are redelivered after their invisible time.
     pub async fn pop(&self, topic: &str, hold: Duration) -> Result<Vec<PoppedMessage>, ClientError> {
         let filter = Filter::new(topic, &self.selector)?;
         let route = self.core.route(topic).await?;
@@ -179,7 +181,7 @@ impl PopConsumer {
         let messages = match result {
             Ok(messages) => messages,
             Err(error) => {
-                // The error of the pop is the one to tell.
+                // Report the pop's error, not the refresh's.
                 let missing = MissingTopic::Fail;
                 let _ = self.core.routes.refresh_after_failure(topic, &broker_name, &node, missing).await;
                 return Err(error);
@@ -187,7 +189,7 @@ impl PopConsumer {
         };
         let (wanted, collisions): (Vec<_>, Vec<_>) =
             messages.into_iter().partition(|message: &PoppedMessage| filter.matches(message));
-        // Their tags only have the hash of a wanted one: they are nobody's, and must not come again.
+        // These matched only by a tag hash collision. Acknowledge them so that they are not redelivered.
         self.ack_all(&collisions).await?;
         Ok(wanted)
     }
@@ -224,10 +226,10 @@ impl PopConsumer {
         }
     }
 
-    /// The message is done. On return it never comes again.
+    /// Acknowledges a message. Once this succeeds, the message is never redelivered.
     ///
     /// # Errors
-    /// If the leader could not be told, or the time for the message was over: then it comes again.
+    /// Fails if the leader is unreachable or the invisible time has expired. The message is then redelivered.
     pub async fn ack(&self, message: &PoppedMessage) -> Result<(), ClientError> {
         let header = AckRequest {
             consumer_group: self.group.clone(),
@@ -241,11 +243,13 @@ impl PopConsumer {
         self.core.call_leader(topic, &message.handle.broker_name, request, timeout).await.map(drop)
     }
 
-    /// All of these messages are done, told in one request a broker group. It is much faster than one by one, but nobody says
-    /// which of them came too late: these come again.
+    /// Acknowledges messages with one request per broker group.
+    ///
+    /// This is much faster than [`PopConsumer::ack`], but does not report which messages had already expired.
+    /// Those are redelivered.
     ///
     /// # Errors
-    /// If a leader could not be told. Those of other broker groups may be done then.
+    /// Fails if a leader is unreachable. Messages from other broker groups may have been acknowledged.
     pub async fn ack_all(&self, messages: &[PoppedMessage]) -> Result<(), ClientError> {
         let mut requests: BTreeMap<&str, BTreeMap<BatchAckKey<'_>, BatchAck>> = BTreeMap::new();
         for message in messages {
@@ -273,7 +277,7 @@ impl PopConsumer {
         Ok(())
     }
 
-    /// Of the part of a pop that `message` is from, without any message yet.
+    /// Creates an empty acknowledgment for the pop and queue that `message` came from.
     fn batch_ack(&self, message: &PoppedMessage) -> BatchAck {
         let handle = &message.handle;
         BatchAck {
@@ -289,10 +293,11 @@ impl PopConsumer {
         }
     }
 
-    /// The message comes again after `time` from now, unless it is acknowledged: sooner than it would, or later.
+    /// Changes a message's invisible time, so that it is redelivered `time` from now unless it is
+    /// acknowledged. This can shorten or extend the lease.
     ///
     /// # Errors
-    /// As for [`PopConsumer::ack`].
+    /// Fails like [`PopConsumer::ack`].
     pub async fn postpone(&self, message: &mut PoppedMessage, time: Duration) -> Result<(), ClientError> {
         let header = ChangeInvisibleRequest {
             consumer_group: self.group.clone(),
@@ -310,7 +315,7 @@ impl PopConsumer {
         let (node, response) = self.core.call_leader(topic, broker_name, request, timeout).await?;
         let changed = ChangeInvisibleResponse::read(&response);
         let changed = changed.map_err(|error| invalid_response(&node, code, "header", error))?;
-        // The old handle is worth nothing from now on.
+        // The old handle is no longer valid.
         message.handle.pop_ms = changed.pop_ms;
         message.handle.invisible_ms = changed.invisible_ms;
         message.handle.revive_queue_id = changed.revive_queue_id;
@@ -321,7 +326,7 @@ impl PopConsumer {
         message.handle.origin.real_topic(&self.group, &message.topic)
     }
 
-    /// Ends the consumer. What it has and did not acknowledge comes again in time.
+    /// Stops the consumer. Unacknowledged messages are redelivered after their invisible time.
     pub async fn shutdown(self) {
         self.core.shutdown().await;
         self.tasks.join().await;
@@ -335,8 +340,8 @@ impl Drop for PopConsumer {
     }
 }
 
-/// The messages of an answer of `node` with their handles: of those that come again the broker writes it, of the others it is
-/// made of what stands beside them.
+/// Parses the messages of a pop response. A redelivered message carries its handle in a property. For the
+/// others, the handle is built from the response header.
 fn parse_response(
     response: &Command,
     node: &str,

@@ -1,32 +1,32 @@
-//! What was pulled of one queue and is not consumed yet. Pure.
+//! The buffer of messages that have been pulled from one queue but not yet consumed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use crate::received::ReceivedMessage;
 
-/// Messages of one queue between pull and the end of their handling.
+/// Tracks a queue's messages from the pull until their handler finishes.
 ///
-/// Invariant: everything below [`ProcessQueue::consumed_to`] is consumed or was filtered out; `next_pull` is
-/// exclusive and never below it.
+/// Invariant: every message below [`ProcessQueue::consumed_to`] has been consumed or filtered out, and
+/// `next_pull` is never below that offset.
 #[derive(Debug)]
 pub(crate) struct ProcessQueue {
-    /// Pulled and not consumed: queue offset to bytes.
+    /// The body size of each unconsumed message, by queue offset.
     pending: BTreeMap<i64, usize>,
     pending_bytes: usize,
-    /// Pulled and not handed out yet, in order.
+    /// Messages that have not been dispatched yet, in order.
     undispatched: VecDeque<Arc<ReceivedMessage>>,
-    /// The first queue offset that was not pulled.
+    /// The first queue offset that has not been pulled.
     next_pull: i64,
 }
 
 impl ProcessQueue {
-    /// Nothing pulled yet; the first pull asks for `next_pull`.
+    /// Creates an empty buffer whose first pull starts at `next_pull`.
     pub(crate) fn new(next_pull: i64) -> Self {
         Self { pending: BTreeMap::new(), pending_bytes: 0, undispatched: VecDeque::new(), next_pull }
     }
 
-    /// Takes in the messages of one pull, those that pass the filter, and where the next pull begins.
+    /// Adds the messages of a pull that passed the filter, and records where the next pull starts.
     pub(crate) fn put(&mut self, messages: impl IntoIterator<Item = Arc<ReceivedMessage>>, next_pull: i64) {
         for message in messages {
             let bytes = message.body.len();
@@ -38,23 +38,23 @@ impl ProcessQueue {
         self.next_pull = self.next_pull.max(next_pull);
     }
 
-    /// Whether there is a message to hand out.
+    /// Whether there is a message to dispatch.
     pub(crate) fn has_next(&self) -> bool {
         !self.undispatched.is_empty()
     }
 
-    /// The next message to hand out, in order.
+    /// Takes the next message to dispatch.
     pub(crate) fn take(&mut self) -> Option<Arc<ReceivedMessage>> {
         self.undispatched.pop_front()
     }
 
-    /// Hands a message out again before all others, as ordered consumption wants after a failure.
+    /// Returns a message to the front, for an ordered retry.
     pub(crate) fn put_back(&mut self, message: Arc<ReceivedMessage>) {
         assert!(self.pending.contains_key(&message.queue_offset), "only an open message can be put back");
         self.undispatched.push_front(message);
     }
 
-    /// The message at this queue offset is consumed. Returns how far the queue is consumed now.
+    /// Marks a message as consumed and returns [`Self::consumed_to`].
     pub(crate) fn mark_consumed(&mut self, queue_offset: i64) -> i64 {
         if let Some(bytes) = self.pending.remove(&queue_offset) {
             self.pending_bytes -= bytes;
@@ -62,32 +62,32 @@ impl ProcessQueue {
         self.consumed_to()
     }
 
-    /// Everything below is consumed: the lowest open offset, or what comes next if none is open.
+    /// The offset below which everything is consumed: the lowest pending offset, or else `next_pull`.
     pub(crate) fn consumed_to(&self) -> i64 {
         self.pending.keys().next().copied().unwrap_or(self.next_pull)
     }
 
-    /// Where the next pull begins.
+    /// The offset at which the next pull starts.
     pub(crate) fn next_pull(&self) -> i64 {
         self.next_pull
     }
 
-    /// Whether so much is open that pulling should pause.
+    /// Whether pulling should pause.
     pub(crate) fn is_full(&self, messages_max: usize, bytes_max: usize) -> bool {
         self.pending.len() >= messages_max || self.pending_bytes >= bytes_max
     }
 
-    /// How many messages are open.
+    /// The number of pending messages.
     pub(crate) fn pending_count(&self) -> usize {
         self.pending.len()
     }
 
-    /// Bytes of the open messages' bodies.
+    /// The total body size of the pending messages.
     pub(crate) fn pending_bytes(&self) -> usize {
         self.pending_bytes
     }
 
-    /// The lowest and the highest open offset.
+    /// The lowest and highest pending offsets.
     pub(crate) fn pending_range(&self) -> Option<(i64, i64)> {
         Some((*self.pending.keys().next()?, *self.pending.keys().next_back()?))
     }

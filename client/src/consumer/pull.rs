@@ -1,4 +1,4 @@
-//! One pull: request, answer, and what the answer says.
+//! A single pull request and its result.
 
 use std::time::Duration;
 
@@ -12,56 +12,57 @@ use crate::queue::MessageQueue;
 use crate::received::ReceivedMessage;
 use crate::transport::{invalid_response, rejection_error};
 
-/// How much longer than the broker may hold a pull its answer is waited for: brokers look at held pulls every 5 s.
+/// How long to wait for a response beyond the hold time. RocketMQ checks held pulls only every 5 s.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(10);
 
-/// What came of a pull.
+/// The outcome of a pull.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PullStatus {
-    /// There are messages.
+    /// Messages were found.
     Found,
-    /// Nothing was stored from the offset on, so far.
+    /// There are no messages at or after the offset yet.
     NoNewMessage,
-    /// What was stored does not match the subscription; go on at `next_offset`.
+    /// No message matched the subscription. Continue from `next_offset`.
     NoMatchedMessage,
-    /// The offset is outside the queue; go on at `next_offset`.
+    /// The offset is out of range. Continue from `next_offset`.
     OffsetMoved,
 }
 
-/// The answer to a pull.
+/// The result of a pull.
 #[derive(Clone, Debug)]
 pub struct PullResult {
-    /// What came of it.
+    /// The outcome.
     pub status: PullStatus,
-    /// Messages by queue offset, matching the subscription.
+    /// The messages that match the subscription, in queue order.
     pub messages: Vec<ReceivedMessage>,
-    /// Where the next pull should begin.
+    /// The offset for the next pull.
     pub next_offset: i64,
-    /// The queue's first message.
+    /// The offset of the queue's oldest message.
     pub min_offset: i64,
-    /// The queue's end, exclusive.
+    /// The offset after the queue's last message.
     pub max_offset: i64,
-    /// The node that answered.
+    /// The node that responded.
     pub node: String,
-    /// Id of the node that should be asked next; 0 is the leader.
+    /// The broker id to pull from next; 0 is the leader.
     pub(crate) suggested_node: i64,
 }
 
-/// What to pull.
+/// The parameters of one pull.
 pub(crate) struct Pull<'a> {
     pub(crate) group: &'a str,
     pub(crate) queue: &'a MessageQueue,
     pub(crate) offset: i64,
     pub(crate) messages_max: i32,
-    /// The subscription, sent along so that a broker which has just started need not know us.
+    /// The subscription. Sending it with each pull lets a restarted broker serve us before our next
+    /// heartbeat.
     pub(crate) filter: &'a Filter,
     pub(crate) sub_version: i64,
-    /// How long the broker may hold the request while there is nothing; zero for an answer at once.
+    /// How long the broker may hold the request while the queue has no messages. Zero disables long polling.
     pub(crate) hold: Duration,
 }
 
 impl Pull<'_> {
-    /// Asks one node.
+    /// Sends the pull to `node`.
     pub(crate) async fn send(&self, core: &ClientCore, node: &str) -> Result<PullResult, ClientError> {
         let header = PullRequest {
             consumer_group: self.group.to_owned(),

@@ -1,4 +1,4 @@
-//! The pull consumer: the application says which queues, from where, and how far it has come.
+//! The pull consumer, which leaves the choice of queues and offsets to the application.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,23 +18,23 @@ use crate::message::validate_group;
 use crate::queue::MessageQueue;
 use crate::received::ReceivedMessage;
 
-/// Pause after a pull that failed, before the next one of the same queue.
+/// The delay before a queue is pulled again after a failure.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long a broker may hold a pull of [`PullConsumer::poll`].
 const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time to store one offset.
+/// The timeout for storing one offset.
 const STORE_OFFSET_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How one pull differs from the usual.
+/// Options for a single [`PullConsumer::pull`].
 #[derive(Clone, Debug)]
 pub struct PullOptions {
-    /// What is wanted: `*`, `TagA || TagB`, or [`Selector::sql`].
+    /// The messages to select: `*`, `TagA || TagB`, or [`Selector::sql`].
     pub wanted: Selector,
-    /// At most this many messages; brokers have a bound of their own, mostly 32.
+    /// The maximum number of messages. Brokers apply their own limit, usually 32.
     pub messages_max: i32,
-    /// How long the broker may hold the pull while there is nothing. Zero: it answers at once.
+    /// How long the broker may hold the pull while there are no messages. With zero, it responds immediately.
     pub hold: Duration,
-    /// Asks this node instead of the leader.
+    /// Pulls from this node instead of the leader.
     pub via: Option<String>,
 }
 
@@ -45,7 +45,7 @@ impl Default for PullOptions {
     }
 }
 
-/// Settings of a pull consumer that is not started yet.
+/// Configures and starts a [`PullConsumer`].
 pub struct PullConsumerBuilder {
     group: String,
     config: ClientConfig,
@@ -55,10 +55,10 @@ pub struct PullConsumerBuilder {
     consume_from: ConsumeFrom,
 }
 
-/// Pulls from queues that the application chooses.
+/// A consumer that reads from queues of the application's choice.
 ///
-/// Either queue by queue with [`pull`](Self::pull), where the application keeps all offsets, or over a set of
-/// assigned queues with [`poll`](Self::poll), where this consumer keeps the position of each.
+/// Use [`pull`](Self::pull) to read one queue at an offset that you track yourself. Or
+/// [`assign`](Self::assign) a set of queues and call [`poll`](Self::poll), which tracks the position in each.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -84,7 +84,7 @@ pub struct PullConsumer {
     messages_max: i32,
     consume_from: ConsumeFrom,
     assigned: BTreeMap<MessageQueue, Position>,
-    /// One pull for each assigned queue at most.
+    /// At most one pull per assigned queue.
     pulls: JoinSet<CompletedPull>,
     tasks: Tasks,
 }
@@ -93,7 +93,7 @@ pub struct PullConsumer {
 struct Position {
     /// The next message to return.
     next: i64,
-    /// Changes with each seek, so that a pull begun before it is not taken for one after it.
+    /// Changes on every seek, so that the results of earlier pulls can be discarded.
     generation: u64,
     is_pulling: bool,
 }
@@ -105,14 +105,14 @@ struct CompletedPull {
 }
 
 impl PullConsumerBuilder {
-    /// Signs all requests as this user, for brokers that want to know who asks.
+    /// Signs every request with these credentials, for brokers that require authentication.
     #[must_use]
     pub fn credentials(mut self, credentials: impl Into<Option<Credentials>>) -> Self {
         self.credentials = credentials.into();
         self
     }
 
-    /// What [`PullConsumer::poll`] wants: `*`, `TagA || TagB`, or [`Selector::sql`].
+    /// Selects the messages that [`PullConsumer::poll`] returns: `*`, `TagA || TagB`, or [`Selector::sql`].
     #[must_use]
     pub fn wanted(mut self, wanted: impl Into<Selector>) -> Self {
         self.wanted = wanted.into();
@@ -126,24 +126,24 @@ impl PullConsumerBuilder {
         self.wanted(expression.into())
     }
 
-    /// At most this many messages a pull.
+    /// Sets the maximum number of messages per pull.
     #[must_use]
     pub fn messages_max(mut self, messages: i32) -> Self {
         self.messages_max = messages;
         self
     }
 
-    /// Where an assigned queue begins for which the group has no offset stored.
+    /// Sets where an assigned queue starts if the group has no stored offset for it.
     #[must_use]
     pub fn consume_from(mut self, from: ConsumeFrom) -> Self {
         self.consume_from = from;
         self
     }
 
-    /// Starts the consumer. No broker needs to be up.
+    /// Starts the consumer. The cluster does not need to be running.
     ///
     /// # Errors
-    /// A bad group name or expression, or no name server in the configuration.
+    /// Fails if the group name or selector is invalid, or no name server is configured.
     pub async fn start(self) -> Result<PullConsumer, ClientError> {
         validate_group(&self.group)?;
         let filter = Filter::new("", &self.wanted)?;
@@ -163,8 +163,9 @@ impl PullConsumerBuilder {
 }
 
 impl PullConsumer {
-    /// Settings for a consumer of `group`; the cluster is given as name servers, `host:port` separated by `;`,
-    /// or as a whole [`ClientConfig`].
+    /// Returns a builder for a consumer in `group`.
+    ///
+    /// `config` is a [`ClientConfig`], or a list of name servers (`host:port`, separated by `;`).
     pub fn builder(group: impl Into<String>, config: impl Into<ClientConfig>) -> PullConsumerBuilder {
         PullConsumerBuilder {
             group: group.into(),
@@ -176,19 +177,19 @@ impl PullConsumer {
         }
     }
 
-    /// The queues of a topic that can be read, in order, as a name server tells them now.
+    /// Fetches the topic's route and returns its readable queues, sorted.
     ///
     /// # Errors
-    /// If there is no route.
+    /// Fails if the topic has no route.
     pub async fn queues(&self, topic: &str) -> Result<Vec<MessageQueue>, ClientError> {
         let route = self.core.routes.refresh(topic, crate::route_cache::MissingTopic::Fail).await?;
         Ok(route.read_queues(topic))
     }
 
-    /// Pulls once from one queue. Does not touch positions or stored offsets.
+    /// Pulls once from one queue, without changing any position or stored offset.
     ///
     /// # Errors
-    /// If the node could not be asked or refused. The next call asks whoever leads then.
+    /// Fails if the node is unreachable or rejects the request. The next call uses a refreshed route.
     pub async fn pull(
         &self,
         queue: &MessageQueue,
@@ -199,51 +200,54 @@ impl PullConsumer {
         pull_once(&self.core, &self.group, queue, offset, &filter, options).await
     }
 
-    /// The group's stored offset of a queue; `None` if there is none.
+    /// Returns the group's stored offset for a queue, or `None` if there is none.
     ///
     /// # Errors
-    /// If the leader could not be asked.
+    /// Fails if the leader is unreachable or rejects the request.
     pub async fn committed(&self, queue: &MessageQueue) -> Result<Option<i64>, ClientError> {
         self.core.stored_offset(&self.group, queue).await
     }
 
-    /// Stores the group's offset of a queue: the next message to consume.
+    /// Stores the group's offset for a queue. `offset` is the next message to consume.
     ///
     /// # Errors
-    /// If the leader could not be told.
+    /// Fails if the leader is unreachable or rejects the request.
     pub async fn commit_offset(&self, queue: &MessageQueue, offset: i64) -> Result<(), ClientError> {
         self.core.store_offset(&self.group, queue, offset, STORE_OFFSET_TIMEOUT).await
     }
 
-    /// The end of a queue, exclusive.
+    /// Returns the offset after the last message in a queue.
     ///
     /// # Errors
-    /// If the leader could not be asked.
+    /// Fails if the leader is unreachable or rejects the request.
     pub async fn max_offset(&self, queue: &MessageQueue) -> Result<i64, ClientError> {
         self.core.max_offset(queue).await
     }
 
-    /// The first message of a queue that is still there.
+    /// Returns the offset of the oldest retained message in a queue.
     ///
     /// # Errors
-    /// If the leader could not be asked.
+    /// Fails if the leader is unreachable or rejects the request.
     pub async fn min_offset(&self, queue: &MessageQueue) -> Result<i64, ClientError> {
         self.core.min_offset(queue).await
     }
 
-    /// The first message stored at `timestamp_ms` (since the epoch) or later; the end if there is none.
+    /// Returns the offset of the first message stored at or after `timestamp_ms` (since the epoch), or the
+    /// end of the queue if there is none.
     ///
     /// # Errors
-    /// If the leader could not be asked.
+    /// Fails if the leader is unreachable or rejects the request.
     pub async fn offset_at(&self, queue: &MessageQueue, timestamp_ms: i64) -> Result<i64, ClientError> {
         self.core.offset_at(queue, timestamp_ms).await
     }
 
-    /// Reads from these queues from now on, and no others. A queue that stays keeps its position; a new one
-    /// begins at the group's stored offset, or where [`PullConsumerBuilder::consume_from`] says.
+    /// Replaces the set of queues that [`poll`](Self::poll) reads.
+    ///
+    /// A queue that was already assigned keeps its position. A new one starts at the group's stored offset,
+    /// or else according to [`PullConsumerBuilder::consume_from`].
     ///
     /// # Errors
-    /// If a beginning could not be found. Nothing has changed then.
+    /// Fails if a start offset cannot be determined, leaving the assignment unchanged.
     pub async fn assign(
         &mut self,
         queues: impl IntoIterator<Item = MessageQueue>,
@@ -272,15 +276,15 @@ impl PullConsumer {
         self.assigned.keys()
     }
 
-    /// The next message that [`poll`](Self::poll) will return of an assigned queue.
+    /// The offset of the next message that [`poll`](Self::poll) will return from an assigned queue.
     pub fn position(&self, queue: &MessageQueue) -> Option<i64> {
         self.assigned.get(queue).map(|position| position.next)
     }
 
-    /// Goes on at `offset` in an assigned queue.
+    /// Moves an assigned queue to `offset`.
     ///
     /// # Errors
-    /// If the queue is not assigned.
+    /// Fails if the queue is not assigned.
     pub fn seek(&mut self, queue: &MessageQueue, offset: i64) -> Result<(), ClientError> {
         let generation = self.core.next_id();
         let Some(position) = self.assigned.get_mut(queue) else {
@@ -290,11 +294,13 @@ impl PullConsumer {
         Ok(())
     }
 
-    /// The next messages of any assigned queue, in order within each queue; none if nothing came within `wait`.
-    /// Positions move behind what is returned. While a broker group has no leader this waits for the next one.
+    /// Returns the next messages from the assigned queues, or none if nothing arrives within `wait`.
+    ///
+    /// Each queue's messages are in order, and its position moves past them. During an election, this waits
+    /// for the new leader.
     ///
     /// # Errors
-    /// If the client was shut down. A queue that cannot be read is tried again and again.
+    /// Fails if the consumer has been shut down. Failed pulls are retried indefinitely.
     pub async fn poll(&mut self, wait: Duration) -> Result<Vec<ReceivedMessage>, ClientError> {
         let deadline = tokio::time::Instant::now() + wait;
         loop {
@@ -321,7 +327,7 @@ impl PullConsumer {
     /// Stores the positions of all assigned queues as the group's offsets.
     ///
     /// # Errors
-    /// The first failure; the other queues were tried all the same.
+    /// Tries every queue and returns the first error.
     pub async fn commit(&mut self) -> Result<(), ClientError> {
         let mut first_error = None;
         for (queue, position) in &self.assigned {
@@ -334,7 +340,7 @@ impl PullConsumer {
         first_error.map_or(Ok(()), Err)
     }
 
-    /// Closes all connections. Stores nothing.
+    /// Closes all connections without storing any offsets.
     pub async fn shutdown(&mut self) {
         self.core.stop();
         self.pulls.shutdown().await;
@@ -352,7 +358,7 @@ impl PullConsumer {
         }
     }
 
-    /// Sees to it that every assigned queue has a pull under way.
+    /// Starts a pull for each assigned queue that has none in flight.
     fn start_pulls(&mut self) {
         for (queue, position) in &mut self.assigned {
             if position.is_pulling {
@@ -380,7 +386,7 @@ impl PullConsumer {
         let Some(position) =
             self.assigned.get_mut(&pulled.queue).filter(|position| position.generation == pulled.generation)
         else {
-            return Vec::new(); // unassigned or moved in the meantime
+            return Vec::new(); // the queue was unassigned or seeked in the meantime
         };
         position.is_pulling = false;
         match pulled.result {
@@ -404,7 +410,8 @@ impl Drop for PullConsumer {
     }
 }
 
-/// One pull from the leader, or from `options.via`. After a failure the route is asked anew before it is told.
+/// Pulls once from the leader, or from `options.via`. On failure, refreshes the route before returning the
+/// error.
 async fn pull_once(
     core: &ClientCore,
     group: &str,
@@ -430,7 +437,7 @@ async fn pull_once(
         sub_version: 0,
         hold: options.hold,
     };
-    // A node of the caller's own choice need not lead.
+    // A node that the caller chose does not have to be the leader.
     let may_be_deposed = options.via.is_none() && !options.hold.is_zero();
     let outcome = tokio::select! {
         biased;
@@ -446,7 +453,7 @@ async fn pull_once(
         }
         Err(error) => {
             let missing = crate::route_cache::MissingTopic::Fail;
-            // The error of the pull is the one to tell.
+            // Report the pull's error, not the refresh's.
             let _ = core.routes.refresh_after_failure(&queue.topic, &queue.broker_name, &node, missing).await;
             Err(error)
         }

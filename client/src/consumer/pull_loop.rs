@@ -1,4 +1,4 @@
-//! Pulling one queue again and again, from the leader while there is one.
+//! The task that keeps pulling one assigned queue.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,26 +11,27 @@ use super::pull::{Pull, PullResult, PullStatus};
 use crate::error::ClientError;
 use crate::route_cache::MissingTopic;
 
-/// Pause after a failed pull; doubles up to the second one.
+/// The first backoff after a failed pull. It doubles with each further failure.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// The longest pause while an election may explain the failures: what is waited beyond it is a pause in consuming
-/// that the client makes itself.
+/// The longest backoff while the failures may be due to an election. Waiting longer would only prolong the
+/// outage.
 const ELECTION_BACKOFF_MAX: Duration = Duration::from_millis(80);
-/// An election may explain this many failures: with the pauses between them and a broker's own waiting for a leader,
-/// some 3 s at least.
+/// The number of failures that an election can explain. With backoff and the broker's own wait for a leader,
+/// they span at least 3 s.
 const ELECTION_FAILURES: u32 = 40;
 
-/// What one pull leaves for the next.
+/// State carried from one pull to the next.
 #[derive(Default)]
 struct PullState {
-    /// Id of the node that the broker wants us to ask; 0 is the leader.
+    /// The broker id that the last response suggested; 0 is the leader.
     node_id: i64,
     failed_node: Option<String>,
     failures: u32,
 }
 
-/// Pulls until the queue is given up, or until the broker wants us to go on at another offset: at which.
+/// Pulls until the queue is revoked, or until the broker corrects the offset, in which case it returns the
+/// new one.
 pub(super) async fn run(member: &Member, assigned: &AssignedQueue) -> Option<i64> {
     let mut state = PullState::default();
     loop {
@@ -46,7 +47,7 @@ pub(super) async fn run(member: &Member, assigned: &AssignedQueue) -> Option<i64
     }
 }
 
-/// One pull and what it brings; the offset to go on at if the broker moved it.
+/// Pulls once and buffers the messages. Returns the new offset if the broker corrected it.
 async fn step(member: &Member, assigned: &AssignedQueue, state: &mut PullState) -> Option<i64> {
     assigned.wait_for_capacity(member.settings.cached_messages_max, member.settings.cached_bytes_max).await;
     if member.settings.locks_queues() {
@@ -76,7 +77,7 @@ async fn step(member: &Member, assigned: &AssignedQueue, state: &mut PullState) 
     }
 }
 
-/// One pull; `None` if it was given up because the subscription has changed.
+/// Pulls once. Returns `None` if a subscription change canceled the pull.
 async fn pull(
     member: &Member,
     assigned: &AssignedQueue,
@@ -98,7 +99,7 @@ async fn pull(
     let mut subscriptions = member.subscriptions.subscribe();
     let subscribed = subscriptions.borrow_and_update().clone();
     let Some(filter) = subscribed.filter(&queue.topic) else {
-        return std::future::pending().await; // the queue is about to be given up
+        return std::future::pending().await; // the queue is about to be revoked
     };
     let offset = assigned.process().next_pull();
     let pull = Pull {
@@ -131,7 +132,7 @@ async fn pull(
     if is_unknown_subscription(&error) {
         member.request_heartbeat();
     }
-    // The error of the pull is the one to tell.
+    // Report the pull's error, not the refresh's.
     let _ = member
         .core
         .routes
@@ -141,7 +142,7 @@ async fn pull(
     Err(error)
 }
 
-/// Whether the broker refused because it does not know this consumer, or an older self of it.
+/// Whether the broker rejected the pull because its copy of our subscription is missing or stale.
 fn is_unknown_subscription(error: &ClientError) -> bool {
     matches!(error.code(), Some(ResponseCode::SUBSCRIPTION_NOT_EXIST | ResponseCode::SUBSCRIPTION_NOT_LATEST))
 }

@@ -1,4 +1,4 @@
-//! The push consumer: messages come to the application as they arrive.
+//! The push consumer, which calls the application's handler as messages arrive.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +16,11 @@ use crate::message::validate_topic;
 use crate::queue::MessageQueue;
 use crate::route_cache::MissingTopic;
 
-/// Receives messages of the subscribed topics, as one member of a group.
+/// A consumer group member that passes messages to a handler.
 ///
-/// The members divide the queues among themselves, and again whenever one comes or goes. Messages of one queue
-/// are pulled in order; by default many are handled at the same time, [`start_in_order`] handles those of one
-/// queue one after the other. How far each queue is consumed is stored at the broker every 5 s and at the end.
+/// The members divide the queues among themselves, and rebalance whenever one joins or leaves. Messages are
+/// handled concurrently by default; [`start_in_order`] handles each queue's messages one at a time. Offsets
+/// are stored on the broker every 5 s and at shutdown.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -35,7 +35,7 @@ use crate::route_cache::MissingTopic;
 ///         Consume::Success
 ///     })
 ///     .await?;
-/// // … for as long as the program runs …
+/// // … run the application …
 /// consumer.shutdown().await;
 /// # Ok(())
 /// # }
@@ -55,22 +55,23 @@ impl PushConsumer {
         Self { tasks: Tasks::new(spawn_tasks(&rebalancer)), rebalancer }
     }
 
-    /// The queues that are this member's at the moment, those of the retry topic included, each with the next
-    /// message to consume.
+    /// The queues currently assigned to this member, including those of the retry topic, each with the next
+    /// offset to consume.
     pub fn queues(&self) -> Vec<(MessageQueue, i64)> {
         self.rebalancer.assigned().iter().map(|a| (a.queue.clone(), a.process().consumed_to())).collect()
     }
 
-    /// How brokers know this consumer.
+    /// The id by which brokers identify this consumer.
     pub fn client_id(&self) -> &str {
         &self.rebalancer.member.core.client_id
     }
 
-    /// From now on also wants messages of `topic`, or others of it than before. What was pulled already is still handed
-    /// out. All members of a group must do the same.
+    /// Adds or replaces the subscription to `topic`. Messages that have already been pulled are still
+    /// delivered. All members of a group must make the same change.
     ///
     /// # Errors
-    /// A bad name or expression; nothing has changed then. What is wrong with SQL only a broker knows, and the log tells.
+    /// Fails if the topic name or tag expression is invalid, leaving the subscriptions unchanged. Only a
+    /// broker can validate SQL, so those errors appear in the log.
     pub fn subscribe(&self, topic: &str, wanted: impl Into<Selector>) -> Result<(), ClientError> {
         validate_topic(topic)?;
         let filter = Filter::new(topic, &wanted.into())?;
@@ -79,22 +80,21 @@ impl PushConsumer {
         Ok(())
     }
 
-    /// From now on wants nothing of `topic`. Its queues are given up, their offsets stored.
+    /// Unsubscribes from `topic`, releasing its queues and storing their offsets.
     pub fn unsubscribe(&self, topic: &str) {
         self.rebalancer.update_subscriptions(|current, now_ms| current.without(topic, now_ms));
     }
 
-    /// Stores the consumer offsets now, not only at the next interval.
+    /// Stores the consumer offsets now, without waiting for the next interval.
     ///
     /// # Errors
-    /// The first failure; the other queues were tried all the same, and those that failed are tried again with the
-    /// next interval.
+    /// Tries every queue and returns the first error. Failed offsets are retried at the next interval.
     pub async fn store_offsets(&self) -> Result<(), ClientError> {
         self.rebalancer.member.store_offsets().await
     }
 
-    /// Hands out no more messages, waits up to 10 s for those being handled, stores the offsets, unregisters at
-    /// the brokers and closes all connections.
+    /// Stops dispatching, waits up to 10 s for running handlers, stores the offsets, unregisters from the
+    /// brokers and closes all connections.
     pub async fn shutdown(&self) {
         let core = self.rebalancer.member.core.clone();
         core.stop();
@@ -116,7 +116,7 @@ impl Drop for PushConsumer {
     }
 }
 
-/// How long a shutdown waits for the messages being handled.
+/// How long a shutdown waits for running handlers.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn spawn_tasks(rebalancer: &Arc<Rebalancer>) -> Vec<JoinHandle<()>> {
@@ -134,7 +134,7 @@ fn spawn_tasks(rebalancer: &Arc<Rebalancer>) -> Vec<JoinHandle<()>> {
     tasks.push(core.spawn_periodic(rebalancer.member.settings.store_interval, move || {
         let rebalancer = storing.clone();
         async move {
-            // What failed was logged, and is tried again in the next round.
+            // Failures are logged, and retried at the next interval.
             let _ = rebalancer.member.store_offsets().await;
         }
     }));
@@ -148,11 +148,11 @@ fn spawn_tasks(rebalancer: &Arc<Rebalancer>) -> Vec<JoinHandle<()>> {
     tasks
 }
 
-/// Tells the brokers of this consumer before its queues are divided: they make the retry topic of a new group
-/// with the first heartbeat.
+/// Sends a heartbeat before the first rebalance, because that is when brokers create a new group's retry
+/// topic.
 async fn start_up(rebalancer: Arc<Rebalancer>) {
     for topic in rebalancer.member.subscribed().topics() {
-        // A topic that is not there yet is looked for again by the rebalancing.
+        // If the topic does not exist yet, rebalancing looks it up again.
         let _ = rebalancer.member.core.routes.get(topic, MissingTopic::Fail).await;
     }
     let current = rebalancer.member.membership();

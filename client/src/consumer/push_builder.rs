@@ -1,4 +1,4 @@
-//! Settings of a member of a consumer group that is not started yet.
+//! The builder for push and lite pull consumers.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ use crate::error::ClientError;
 use crate::inbound::InboundRouter;
 use crate::message::{validate_group, validate_topic};
 
-/// Settings of a push consumer that is not started yet.
+/// Configures and starts a [`PushConsumer`] or a [`LitePullConsumer`].
 pub struct PushConsumerBuilder {
     group: String,
     config: ClientConfig,
@@ -34,8 +34,9 @@ pub struct PushConsumerBuilder {
 }
 
 impl PushConsumer {
-    /// Settings for a consumer of `group`; the cluster is given as name servers, `host:port` separated by `;`,
-    /// or as a whole [`ClientConfig`].
+    /// Returns a builder for a consumer in `group`.
+    ///
+    /// `config` is a [`ClientConfig`], or a list of name servers (`host:port`, separated by `;`).
     pub fn builder(group: impl Into<String>, config: impl Into<ClientConfig>) -> PushConsumerBuilder {
         PushConsumerBuilder {
             group: group.into(),
@@ -49,7 +50,7 @@ impl PushConsumer {
 }
 
 impl LitePullConsumer {
-    /// Settings, the same as for a push consumer; to be started with
+    /// Returns the same builder as [`PushConsumer::builder`]. Finish it with
     /// [`start_polled`](PushConsumerBuilder::start_polled).
     pub fn builder(group: impl Into<String>, config: impl Into<ClientConfig>) -> PushConsumerBuilder {
         PushConsumer::builder(group, config)
@@ -57,57 +58,58 @@ impl LitePullConsumer {
 }
 
 impl PushConsumerBuilder {
-    /// Signs all requests as this user, for brokers that want to know who asks.
+    /// Signs every request with these credentials, for brokers that require authentication.
     #[must_use]
     pub fn credentials(mut self, credentials: impl Into<Option<Credentials>>) -> Self {
         self.credentials = credentials.into();
         self
     }
 
-    /// Subscribes a topic: `*` for all messages, tags, `TagA || TagB`, or [`Selector::sql`]. All members of a group must
-    /// subscribe the same.
+    /// Subscribes to a topic with `*` for all messages, tags such as `TagA || TagB`, or [`Selector::sql`].
+    /// All members of a group must have the same subscriptions.
     #[must_use]
     pub fn subscribe(mut self, topic: impl Into<String>, wanted: impl Into<Selector>) -> Self {
         self.subscriptions.insert(topic.into(), wanted.into());
         self
     }
 
-    /// Where the group begins in a queue for which it has no offset stored.
+    /// Sets where the group starts in a queue for which it has no stored offset.
     #[must_use]
     pub fn consume_from(mut self, from: ConsumeFrom) -> Self {
         self.settings.consume_from = from;
         self
     }
 
-    /// Who gets a message.
+    /// Chooses between clustering (the default) and broadcasting.
     #[must_use]
     pub fn model(mut self, model: MessageModel) -> Self {
         self.settings.model = model;
         self
     }
 
-    /// How queues are divided; the same for all members.
+    /// Sets how queues are allocated. All members must use the same strategy.
     #[must_use]
     pub fn strategy(mut self, strategy: Strategy) -> Self {
         self.settings.strategy = strategy;
         self
     }
 
-    /// At most this many messages are handled at the same time.
+    /// Sets the maximum number of messages handled concurrently. The default is 20.
     #[must_use]
     pub fn concurrency(mut self, messages: usize) -> Self {
         self.settings.concurrency = messages.max(1);
         self
     }
 
-    /// At most this many messages a pull; brokers have a bound of their own, mostly 32.
+    /// Sets the maximum number of messages per pull. Brokers apply their own limit, usually 32.
     #[must_use]
     pub fn pull_messages_max(mut self, messages: i32) -> Self {
         self.settings.pull_messages_max = messages.max(1);
         self
     }
 
-    /// Pulling of a queue pauses while this many of its messages, or bytes of bodies, are not consumed.
+    /// Pauses pulling a queue while this many of its messages, or body bytes, are unconsumed. The defaults
+    /// are 1,000 and 100 MiB.
     #[must_use]
     pub fn cached_max(mut self, messages: usize, bytes: usize) -> Self {
         self.settings.cached_messages_max = messages.max(1);
@@ -115,83 +117,88 @@ impl PushConsumerBuilder {
         self
     }
 
-    /// A message comes again at most this often; then it goes to the group's dead letters, `%DLQ%` and the group's
-    /// name. Without this 16 times, in order mode forever.
+    /// Sets how often a message is redelivered before it moves to the dead letter topic, `%DLQ%` followed by
+    /// the group name. The default is 16, or unlimited in ordered mode.
     #[must_use]
     pub fn reconsume_max(mut self, times: i32) -> Self {
         self.settings.reconsume_max = Some(times);
         self
     }
 
-    /// A handler may take this long for one message, 15 minutes without this; then it is dropped where it waits, and the
-    /// message comes again as if it had said [`Consume::Later`](crate::Consume::Later). Without a bound, one handler
-    /// that never ends would hold back the offset of its queue forever.
+    /// Sets how long a handler may take for one message. The default is 15 minutes.
+    ///
+    /// On timeout, the handler's future is dropped and the message is treated as
+    /// [`Consume::Later`](crate::Consume::Later). Without a limit, one stuck handler would hold back its
+    /// queue's offset forever.
     #[must_use]
     pub fn consume_timeout(mut self, timeout: Duration) -> Self {
         self.settings.consume_timeout = timeout;
         self
     }
 
-    /// Pause before a message comes again in order mode.
+    /// Sets the delay before a retry in ordered mode. The default is 1 s.
     #[must_use]
     pub fn order_pause(mut self, pause: Duration) -> Self {
         self.settings.order_pause = pause;
         self
     }
 
-    /// How often the division of the queues is looked at without a cause.
+    /// Sets the interval between periodic rebalances. The default is 20 s.
     #[must_use]
     pub fn rebalance_interval(mut self, interval: Duration) -> Self {
         self.settings.rebalance_interval = interval;
         self
     }
 
-    /// How often consumer offsets are stored.
+    /// Sets how often consumer offsets are stored. The default is 5 s.
     #[must_use]
     pub fn store_interval(mut self, interval: Duration) -> Self {
         self.settings.store_interval = interval;
         self
     }
 
-    /// Tells this consumer from others of its group on this machine; the same as [`ClientConfig::instance_name`].
+    /// Sets [`ClientConfig::instance_name`], which distinguishes this consumer from others on the same host.
     #[must_use]
     pub fn instance_name(mut self, name: impl Into<String>) -> Self {
         self.config.instance_name = name.into();
         self
     }
 
-    /// Where a broadcasting consumer keeps its offsets; `.rocketmq_offsets` in the home directory if not set. Below it
-    /// each instance name and each group has a directory. Two consumers of one group on one machine need an
-    /// [instance name](Self::instance_name) or a directory each; the second one refuses to start otherwise.
+    /// Sets where a broadcasting consumer stores its offsets, in a subdirectory per instance name and group.
+    /// The default is `~/.rocketmq_offsets`.
+    ///
+    /// Two consumers of one group on the same host need different [instance names](Self::instance_name) or
+    /// directories. Otherwise the second one fails to start.
     #[must_use]
     pub fn offsets_dir(mut self, dir: impl AsRef<Path>) -> Self {
         self.offsets_dir = Some(dir.as_ref().to_owned());
         self
     }
 
-    /// Starts consuming, many messages at the same time. No broker needs to be up.
+    /// Starts consuming messages concurrently. The cluster does not need to be running.
     ///
     /// # Errors
-    /// A bad name or expression, or no name server in the configuration. SQL is read by a broker, if one can be asked.
+    /// Fails if a name or selector is invalid, or no name server is configured. SQL is validated only if a
+    /// broker is reachable.
     pub async fn start(self, handler: impl Handler) -> Result<PushConsumer, ClientError> {
         self.launch(MessageSink::Handler(Box::new(handler))).await
     }
 
-    /// Starts consuming, one message of a queue after the other: none before its predecessor is consumed, and
-    /// none by two members at once.
+    /// Starts consuming in order. A queue's next message is handled only after the previous one is consumed,
+    /// and never by two members at once.
     ///
     /// # Errors
-    /// As [`start`](Self::start).
+    /// Fails like [`start`](Self::start).
     pub async fn start_in_order(mut self, handler: impl Handler) -> Result<PushConsumer, ClientError> {
         self.settings.in_order = true;
         self.launch(MessageSink::Handler(Box::new(handler))).await
     }
 
-    /// Starts a member of the group whose messages the application fetches itself: RocketMQ's lite pull consumer.
-    /// There are no retries and no dead letters then: what is not committed comes again.
+    /// Starts a group member that the application polls, which RocketMQ calls a lite pull consumer. It has no
+    /// retry or dead letter topic; uncommitted messages are simply redelivered.
     ///
     /// # Errors
-    /// As [`start`](Self::start).
+    /// Fails like [`start`](Self::start).
     pub async fn start_polled(self) -> Result<LitePullConsumer, ClientError> {
         let (sink, messages) = mpsc::channel(self.settings.pull_messages_max as usize);
         Ok(LitePullConsumer::new(self.launch(MessageSink::Polled(sink)).await?, messages))

@@ -1,4 +1,4 @@
-//! The push consumer's inside: which queues are ours, and how they come and go.
+//! Rebalancing: acquiring and releasing the queues of a group member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -22,13 +22,13 @@ use crate::route::TopicRoute;
 use crate::route_cache::MissingTopic;
 use crate::transport::invalid_response;
 
-/// How long a queue that is given up waits for the messages being handled.
+/// How long releasing a queue waits for its running handlers.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The queues of one member, and the division of a topic's queues among all members.
+/// Owns a member's assigned queues and keeps them in line with the group's allocation.
 pub(super) struct Rebalancer {
     pub(super) member: Arc<Member>,
     queues: Mutex<Queues>,
-    /// Told when the division of the queues should be looked at.
+    /// Notified to trigger a rebalance.
     pub(super) trigger: Notify,
     releases: Mutex<JoinSet<()>>,
 }
@@ -36,7 +36,7 @@ pub(super) struct Rebalancer {
 #[derive(Default)]
 struct Queues {
     assigned: BTreeMap<MessageQueue, Arc<AssignedQueue>>,
-    /// Given up, with messages still being handled. They are not taken up again before that has ended.
+    /// Revoked queues whose handlers are still running. They cannot be acquired again until those finish.
     releasing: BTreeSet<MessageQueue>,
 }
 
@@ -50,13 +50,13 @@ impl Rebalancer {
         self.queues.lock().expect("no panic while it is held")
     }
 
-    /// The queues in hand.
+    /// The currently assigned queues.
     pub(super) fn assigned(&self) -> Vec<Arc<AssignedQueue>> {
         self.queues().assigned.values().cloned().collect()
     }
 
-    /// From now on this consumer wants something else. Pulls under way are begun anew: what they filter out by the
-    /// old subscription would be lost for the new one.
+    /// Changes the subscriptions. In-flight pulls are restarted, because they could filter out messages that
+    /// the new subscription wants.
     pub(super) fn update_subscriptions(&self, change: impl FnOnce(&Subscriptions, i64) -> Subscriptions) {
         let now_ms = self.member.core.wall_ms();
         self.member.subscriptions.send_modify(|current| *current = Arc::new(change(current, now_ms)));
@@ -64,7 +64,7 @@ impl Rebalancer {
         self.trigger.notify_one();
     }
 
-    /// Divides the queues anew whenever that is due.
+    /// Rebalances periodically and whenever triggered.
     pub(super) async fn rebalance_loop(self: Arc<Self>) {
         loop {
             let is_complete = self.rebalance().await;
@@ -81,7 +81,7 @@ impl Rebalancer {
         }
     }
 
-    /// Looks at every topic once. Whether all was as it should be at the end.
+    /// Rebalances every topic once. Returns whether the assignment is complete.
     async fn rebalance(self: &Arc<Self>) -> bool {
         let mut is_complete = true;
         let subscribed = self.member.subscribed();
@@ -155,7 +155,7 @@ impl Rebalancer {
         Ok(is_complete)
     }
 
-    /// The client ids of the group, as one broker of the topic has them.
+    /// Fetches the group's client ids from one of the topic's brokers.
     async fn fetch_members(&self, topic: &str, route: &TopicRoute) -> Result<Vec<String>, ClientError> {
         let code = RequestCode::GET_CONSUMER_LIST_BY_GROUP;
         let broker_name = route
@@ -170,7 +170,7 @@ impl Rebalancer {
             .call_leader(topic, broker_name, request, self.member.core.config.call_timeout)
             .await;
         let (node, response) = match result {
-            // "No consumer for this group": the broker has not heard of us.
+            // "No consumer for this group": the broker has not seen our heartbeat yet.
             Err(error) if error.code() == Some(protocol::ResponseCode::SYSTEM_ERROR) => return Ok(Vec::new()),
             other => other?,
         };
@@ -179,7 +179,7 @@ impl Rebalancer {
         Ok(list.consumer_id_list)
     }
 
-    /// Makes a queue ours. False if it has to wait: its lock belongs to another, or it is still being left.
+    /// Acquires a queue. Returns false if another member holds its lock, or we are still releasing it.
     async fn acquire(self: &Arc<Self>, queue: MessageQueue) -> Result<bool, ClientError> {
         if self.queues().releasing.contains(&queue) {
             return Ok(false);
@@ -201,7 +201,7 @@ impl Rebalancer {
         Ok(true)
     }
 
-    /// Where to begin in a queue, and what of that the broker has stored.
+    /// Returns the offset to start from, and the stored offset if there is one.
     async fn start_offset(&self, queue: &MessageQueue) -> Result<(i64, Option<i64>), ClientError> {
         let stored = self.member.stored_offset(queue).await?;
         let is_retry = queue.topic.starts_with(names::RETRY_PREFIX);
@@ -234,7 +234,7 @@ impl Rebalancer {
         let (rebalancer, pulled) = (self.clone(), assigned.clone());
         assigned.add_task(tokio::spawn(async move {
             if let Some(offset) = pull_loop::run(&rebalancer.member, &pulled).await {
-                // A task of its own: going on elsewhere ends this one.
+                // Needs its own task, because restarting the queue ends this one.
                 tokio::spawn(rebalancer.restart(pulled.queue.clone(), offset));
             }
         }));
@@ -251,8 +251,8 @@ impl Rebalancer {
         assigned
     }
 
-    /// Gives a queue up in the background: no new message is handed out, what is being handled may end, the offset
-    /// is stored, the lock released.
+    /// Releases a queue in the background: stops dispatching, lets running handlers finish, stores the offset
+    /// and unlocks the queue.
     fn release(self: &Arc<Self>, queue: &MessageQueue) {
         if let Some(assigned) = self.start_release(queue) {
             let rebalancer = self.clone();
@@ -260,8 +260,8 @@ impl Rebalancer {
             while releases.try_join_next().is_some() {}
             releases.spawn(async move {
                 if !rebalancer.member.settings.locks_queues() {
-                    // The next member may have begun already: it must find the offset now, and not find its own
-                    // overwritten later.
+                    // The next owner may have started already. It must see our offset now, and we must not
+                    // overwrite its offset later.
                     rebalancer.member.store_final_offset(&assigned).await;
                 }
                 rebalancer.finish_release(&assigned, RELEASE_TIMEOUT).await;
@@ -288,26 +288,26 @@ impl Rebalancer {
         self.trigger.notify_one();
     }
 
-    /// Goes on at `offset` in a queue in hand, whatever was consumed of it: the broker, an operator or the application
-    /// wants it so. Whether it was in hand.
+    /// Restarts a queue at `offset` regardless of its progress, for a seek, a reset or a correction by the
+    /// broker. Returns false if the queue is not assigned.
     pub(super) async fn restart(self: Arc<Self>, queue: MessageQueue, offset: i64) -> bool {
         let Some(assigned) = self.start_release(&queue) else { return false };
         let locked_until = assigned.locked_until();
-        self.member.offsets().remove(&queue); // what is still being handled no longer counts
+        self.member.offsets().remove(&queue); // running handlers must no longer advance the offset
         assigned.join_tasks(RELEASE_TIMEOUT).await;
-        // What is not stored now is with the next round.
+        // If this fails, the next periodic store retries it.
         let _ = self.member.store_offset(&queue, offset).await;
         if self.member.core.is_stopped() {
             self.queues().releasing.remove(&queue);
             return true;
         }
-        // Until here the queue counted as being left, so that nobody else took it up.
+        // Until now the queue was marked as releasing, which kept a rebalance from acquiring it.
         self.start_queue(queue, offset, None).lock_until(locked_until);
-        self.trigger.notify_one(); // it may belong to another member by now
+        self.trigger.notify_one(); // the queue may belong to another member by now
         true
     }
 
-    /// Gives all queues up, waiting for what is being handled.
+    /// Releases all queues, waiting for running handlers.
     pub(super) async fn release_all(self: &Arc<Self>, timeout: Duration) {
         let mut releases = std::mem::take(&mut *self.releases.lock().expect("no panic while it is held"));
         for queue in self.assigned().iter().map(|assigned| assigned.queue.clone()) {
@@ -319,7 +319,7 @@ impl Rebalancer {
         while releases.join_next().await.is_some() {}
     }
 
-    /// Ends the tasks of all queues without a word to anyone.
+    /// Stops the tasks of all queues without storing offsets or notifying the broker.
     pub(super) fn abandon(&self) {
         for assigned in self.assigned() {
             assigned.revoke();

@@ -1,4 +1,4 @@
-//! How a push consumer behaves.
+//! Settings of push and lite pull consumers.
 
 use std::time::Duration;
 
@@ -7,18 +7,18 @@ use protocol::command::heartbeat;
 
 use super::start::ConsumeFrom;
 
-/// Who gets a message.
+/// Which members of a group receive each message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum MessageModel {
     /// One member of the group; the queues are divided among them.
     #[default]
     Clustering,
-    /// Every member. Offsets are kept in a file of each, and there are no retries.
+    /// Every member. Each stores its offsets in a local file, and failed messages are not retried.
     Broadcasting,
 }
 
 impl MessageModel {
-    /// As a heartbeat has it.
+    /// Converts the model for a heartbeat.
     pub(super) fn to_wire(self) -> heartbeat::MessageModel {
         match self {
             Self::Clustering => heartbeat::MessageModel::Clustering,
@@ -27,34 +27,34 @@ impl MessageModel {
     }
 }
 
-/// How a push consumer behaves; defaults are Java's.
+/// Consumer settings. The defaults match the Java client's.
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
     pub(super) model: MessageModel,
     pub(super) consume_from: ConsumeFrom,
     pub(super) strategy: Strategy,
     pub(super) in_order: bool,
-    /// Messages handled at the same time, over all queues.
+    /// The maximum number of concurrent handlers, across all queues.
     pub(super) concurrency: usize,
-    /// Messages asked for in one pull.
+    /// The maximum number of messages per pull.
     pub(super) pull_messages_max: i32,
-    /// Pulled and not consumed, a queue.
+    /// The maximum number of unconsumed messages per queue.
     pub(super) cached_messages_max: usize,
     pub(super) cached_bytes_max: usize,
-    /// How long a broker may hold a pull while there is nothing.
+    /// How long a broker may hold a pull while the queue has no messages.
     pub(super) hold: Duration,
-    /// How long the application may handle one message.
+    /// How long a handler may take for one message.
     pub(super) consume_timeout: Duration,
-    /// How often a message comes again; the broker's own bound if `None`, in order mode forever.
+    /// The retry limit. `None` means the broker's limit, or unlimited in ordered mode.
     pub(super) reconsume_max: Option<i32>,
-    /// Pause before a message comes again in order mode.
+    /// The delay before a retry in ordered mode.
     pub(super) order_pause: Duration,
     pub(super) rebalance_interval: Duration,
-    /// Pause before another look when not all was settled.
+    /// The delay before an incomplete rebalance is retried.
     pub(super) rebalance_retry: Duration,
     pub(super) store_interval: Duration,
     pub(super) lock_interval: Duration,
-    /// How long after the last renewal the lock counts as ours; less than the broker's 60 s.
+    /// How long we rely on a lock after renewing it. Must be less than the broker's 60 s.
     pub(super) lock_lifetime: Duration,
 }
 
@@ -87,7 +87,7 @@ impl Settings {
         self.model == MessageModel::Broadcasting
     }
 
-    /// Whether a queue must be locked at its broker: where members take turns and order matters.
+    /// Whether queues must be locked on the broker, which ordered consumption needs in clustering mode.
     pub(super) fn locks_queues(&self) -> bool {
         self.in_order && !self.is_broadcasting()
     }

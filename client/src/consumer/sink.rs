@@ -1,4 +1,4 @@
-//! Where the messages of a consumer go: to the application's handler, or to whoever polls.
+//! The destination of a consumer's messages: the application's handler, or a poller.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -8,31 +8,32 @@ use tokio::sync::mpsc;
 use super::assigned_queue::AssignedQueue;
 use crate::received::ReceivedMessage;
 
-/// What became of a message.
+/// The result of handling a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consume {
-    /// It is consumed.
+    /// The message was consumed.
     Success,
-    /// Not now: it comes again, later each time, and in the end goes to the group's dead letters. In order mode
-    /// its queue waits for it.
+    /// Redeliver the message, with a delay that grows on each retry, until it is dead-lettered. In ordered
+    /// mode, the queue waits for it.
     Later,
-    /// As [`Later`](Self::Later), but after the delay of this level: 1 is a second, 18 two hours, by the broker's
-    /// `messageDelayLevel`. In order mode the level has no effect.
+    /// Like [`Later`](Self::Later), but with an explicit delay level. With the broker's default
+    /// `messageDelayLevel`, 1 is one second and 18 is two hours. Ordered mode ignores the level.
     LaterAt {
-        /// From 1 on.
+        /// The delay level, starting at 1.
         delay_level: u32,
     },
 }
 
-/// Consumes messages. Implemented by async closures over [`Arc<ReceivedMessage>`].
+/// Consumes messages. Implemented for async closures that take an [`Arc<ReceivedMessage>`].
 ///
-/// A message may come more than once, after a crash or a change of members: handling should not mind. A handler
-/// that panics counts as [`Consume::Later`]. So does one that takes longer than
-/// [`consume_timeout`](crate::PushConsumerBuilder::consume_timeout); it is dropped where it waits. One that blocks
-/// its thread instead of waiting can be neither stopped nor timed out: such work belongs into
+/// Handlers should be idempotent, because a message can be redelivered after a crash or a rebalance.
+///
+/// A panic counts as [`Consume::Later`]. So does exceeding
+/// [`consume_timeout`](crate::PushConsumerBuilder::consume_timeout), which drops the handler's future. A
+/// handler that blocks its thread cannot be canceled or timed out, so move blocking work to
 /// `tokio::task::spawn_blocking`.
 pub trait Handler: Send + Sync + 'static {
-    /// Takes one message.
+    /// Handles one message.
     fn consume(&self, message: Arc<ReceivedMessage>) -> impl Future<Output = Consume> + Send;
 }
 
@@ -46,7 +47,7 @@ where
     }
 }
 
-/// [`Handler`] behind a pointer.
+/// A dyn-compatible [`Handler`].
 pub(super) trait DynHandler: Send + Sync {
     fn consume_boxed(
         &self,
@@ -63,15 +64,15 @@ impl<H: Handler> DynHandler for H {
     }
 }
 
-/// Where the messages of an engine go.
+/// Where a consumer delivers its messages.
 pub(super) enum MessageSink {
-    /// To a handler, which says what became of each.
+    /// A handler, which returns a result for each message.
     Handler(Box<dyn DynHandler>),
-    /// To whoever polls, who says later.
+    /// A poller, which commits its messages later.
     Polled(mpsc::Sender<PolledMessage>),
 }
 
-/// A message that was handed over and is not consumed yet.
+/// A message that has been passed to the poller but not yet consumed.
 pub(super) struct PolledMessage {
     pub(super) assigned: Arc<AssignedQueue>,
     pub(super) message: Arc<ReceivedMessage>,

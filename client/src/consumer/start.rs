@@ -1,38 +1,39 @@
-//! Where a consumer begins in a queue that has just become its own. Pure.
+//! Choosing the start offset of a newly assigned queue.
 
 use protocol::command::heartbeat::ConsumeFromWhere;
 
-/// Where a group begins that has no offset stored for a queue.
+/// Where a group starts in a queue for which it has no stored offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum ConsumeFrom {
-    /// At the end: only messages sent from now on. Brokers start a group they have never seen at the beginning
-    /// all the same, as long as the queue still has its first message.
+    /// At the end, so that only new messages are consumed. However, brokers start a group that they have
+    /// never seen at the beginning, as long as the queue still has its first message.
     #[default]
     Last,
-    /// At the oldest message there is.
+    /// At the oldest retained message.
     First,
-    /// At the first message stored at this time or later, in milliseconds since the epoch. What is said of
-    /// [`Last`](Self::Last) and new groups is true of this one too.
+    /// At the first message stored at or after this time, in milliseconds since the epoch. The caveat about
+    /// new groups under [`Last`](Self::Last) applies here too.
     Timestamp(i64),
 }
 
-/// How to find the offset to begin at.
+/// A start position, which may still need to be resolved by the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StartAt {
-    /// Here.
+    /// This offset.
     Offset(i64),
-    /// At the queue's end, to be asked for.
+    /// The end of the queue.
     Max,
-    /// At this store time, to be asked for.
+    /// The first message at or after this store time.
     Time(i64),
 }
 
 impl ConsumeFrom {
-    /// Decides from what the broker has stored for the group. Source: Java `RebalancePushImpl.computePullFromWhere`.
+    /// Chooses the start position, given the group's stored offset. Source: Java's
+    /// `RebalancePushImpl.computePullFromWhere`.
     pub(crate) fn start(self, stored: Option<i64>, is_retry_topic: bool) -> StartAt {
         match (stored, self) {
             (Some(offset), _) => StartAt::Offset(offset.max(0)),
-            // Retry messages are this group's own: none of them may be skipped.
+            // Retry messages belong to this group, so none may be skipped.
             (None, _) if is_retry_topic => StartAt::Offset(0),
             (None, Self::First) => StartAt::Offset(0),
             (None, Self::Last) => StartAt::Max,
@@ -40,7 +41,7 @@ impl ConsumeFrom {
         }
     }
 
-    /// As a heartbeat has it.
+    /// Converts the setting for a heartbeat.
     pub(crate) fn to_wire(self) -> ConsumeFromWhere {
         match self {
             Self::Last => ConsumeFromWhere::LastOffset,

@@ -1,4 +1,4 @@
-//! Everything that a consumer wants at one time. Pure.
+//! An immutable, versioned set of subscriptions.
 
 use std::collections::BTreeMap;
 
@@ -7,21 +7,21 @@ use protocol::subscription::SubscriptionData;
 
 use super::filter::Filter;
 
-/// What a consumer wants of each topic, the retry topic of its group among them.
+/// A consumer's filter for each topic, including its group's retry topic.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Subscriptions {
     filters: BTreeMap<String, Filter>,
-    /// Grows with every change, and from one life of a consumer to the next: brokers keep the highest.
+    /// Increases with every change and across restarts, because brokers keep the highest version.
     version: i64,
 }
 
 impl Subscriptions {
-    /// The first ones, as of `now_ms`.
+    /// Creates the initial set, with `now_ms` as its version.
     pub(super) fn new(filters: BTreeMap<String, Filter>, now_ms: i64) -> Self {
         Self { filters, version: now_ms }
     }
 
-    /// The same with another filter for `topic`, or with the topic if it was not there.
+    /// Returns a copy with the filter for `topic` added or replaced.
     pub(super) fn with(&self, topic: String, filter: Filter, now_ms: i64) -> Self {
         let mut next = self.clone();
         next.filters.insert(topic, filter);
@@ -29,7 +29,7 @@ impl Subscriptions {
         next
     }
 
-    /// The same without `topic`. The retry topic stays: what it holds is of this group alone.
+    /// Returns a copy without `topic`. The retry topic is never removed, because no other group consumes it.
     pub(super) fn without(&self, topic: &str, now_ms: i64) -> Self {
         let mut next = self.clone();
         if !topic.starts_with(names::RETRY_PREFIX) && next.filters.remove(topic).is_some() {
@@ -50,7 +50,7 @@ impl Subscriptions {
         self.version
     }
 
-    /// As a heartbeat has them.
+    /// Converts the subscriptions for a heartbeat.
     pub(super) fn to_subscription_data(&self) -> Vec<SubscriptionData> {
         self.filters.values().map(|filter| filter.to_subscription_data(self.version)).collect()
     }

@@ -1,4 +1,4 @@
-//! One send from its first attempt to its last.
+//! The send loop: choosing a target, retrying, and following leader changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,38 +16,39 @@ use crate::queue::MessageQueue;
 use crate::retry::{self, RetryDecision, RetryPolicy};
 use crate::route::TopicRoute;
 
-/// A send unanswered for this long makes the producer ask whether the leader is still the same.
+/// How long a send waits for a response before it checks whether the leader has changed.
 const LEADER_CHECK_DELAY: Duration = Duration::from_millis(250);
-/// A leader that lives, and hands the lead over, answers within this time of the handover.
+/// A live leader that transfers leadership responds to its pending sends within this time.
 const TRANSFER_GRACE_PERIOD: Duration = Duration::from_millis(50);
 
-/// After a failure the next leader is waited for this long, from the beginning of the send on, before nodes are tried
-/// that do not lead.
+/// After a failure, how long to wait for a new leader before trying followers. Measured from the start of the
+/// send.
 const ELECTION_WAIT: Duration = Duration::from_millis(1_200);
-/// How often name servers are asked for it meanwhile: soon at first, for the next leader of one that died is there in no
-/// time.
+/// The first intervals for polling the name servers during that wait. They are short because a crashed leader
+/// is replaced almost immediately.
 const FIRST_POLL_DELAYS_MS: [u64; 4] = [5, 10, 15, 20];
 const ROUTE_POLL_INTERVAL: Duration = Duration::from_millis(30);
 
-/// The queue of the last attempt, and its node if that is of no use for the moment.
+/// The queue of the last attempt, and its node if that should be avoided.
 struct FailedAttempt {
     queue: MessageQueue,
     node: Option<String>,
 }
 
-/// Where one attempt goes.
+/// The destination of one attempt.
 struct Target {
     queue: MessageQueue,
     node: String,
-    /// The leader in the route that the target was chosen by.
+    /// The leader according to the route that was used.
     leader: Option<String>,
-    /// The route had no leader, or was only borrowed: the next send should have a better one.
+    /// The route had no usable leader, or came from the template topic, so it should be refreshed before the
+    /// next send.
     is_provisional: bool,
 }
 
 impl Target {
-    /// What the next attempt should know of this one. A node that answered is no worse for it, unless it said
-    /// that it cannot serve; nor is one for which too much is queued here.
+    /// Records a failure for the next attempt. The node is avoided unless it responded with a code other than
+    /// `SERVICE_NOT_AVAILABLE`, or our own queue for it was full.
     fn into_failure(self, error: &ClientError) -> FailedAttempt {
         let is_alive = match error {
             ClientError::NotSent { source: NotSent::Overloaded { .. }, .. } => true,
@@ -57,16 +58,16 @@ impl Target {
     }
 }
 
-/// What a send came to.
+/// The result of a successful attempt.
 #[expect(clippy::large_enum_variant, reason = "it is looked at where it is made, and never kept")]
 enum Delivery {
-    /// The broker has answered.
+    /// The broker acknowledged the message.
     Stored(SendResult),
-    /// It is on its way, and nobody will answer.
+    /// A oneway message was queued for the connection.
     Queued,
 }
 
-/// Whether a send waits for its answer.
+/// Whether a send waits for a response.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SendMode {
     AwaitResponse,
@@ -86,7 +87,7 @@ impl Sender {
         }
     }
 
-    /// Queues the message for a connection, trying again while it certainly was not.
+    /// Queues a oneway message for a connection, retrying as long as it has certainly not been sent.
     pub(super) async fn deliver_oneway(
         &self,
         prepared: PreparedSend,
@@ -120,7 +121,7 @@ impl Sender {
             };
             outcome = retry::combine_outcomes(outcome, error.outcome());
             let elapsed = self.core.now().saturating_sub(start);
-            // A requester that is gone does not come back by being asked for again.
+            // Retrying a reply cannot bring back a requester that has disconnected.
             let is_requester_gone = prepared.is_reply && error.code() == Some(ResponseCode::SYSTEM_ERROR);
             let next = if self.core.is_stopped() || is_requester_gone {
                 RetryDecision::GiveUp
@@ -129,7 +130,7 @@ impl Sender {
             };
             let remaining = policy.deadline.saturating_sub(elapsed);
             self.refresh_route_after(&prepared.topic, failed.as_ref(), &error, next, remaining).await;
-            // A node that refuses lives, and may serve again in a moment.
+            // A node that rejected the send is alive, and may serve again shortly.
             let is_dead = matches!(error, ClientError::NotSent { .. } | ClientError::NoAnswer { .. });
             if is_dead && matches!(next, RetryDecision::Retry { .. }) {
                 let max_wait = ELECTION_WAIT.saturating_sub(elapsed).min(remaining);
@@ -149,7 +150,7 @@ impl Sender {
         }
     }
 
-    /// Aims and sends once. `failed` is what the attempt before left, and then what this one leaves.
+    /// Makes one attempt. `failed` describes the previous attempt, and is updated if this one fails.
     async fn try_once(
         &self,
         prepared: &PreparedSend,
@@ -173,7 +174,7 @@ impl Sender {
         sent.inspect_err(|error| *failed = Some(target.into_failure(error)))
     }
 
-    /// Chooses queue and node. Asks for the route if there is none, within `time`.
+    /// Chooses the queue and node, fetching the route within `timeout` if it is not cached.
     async fn choose_target(
         &self,
         topic: &str,
@@ -212,7 +213,7 @@ impl Sender {
         }
     }
 
-    /// One request and its answer.
+    /// Sends one request and waits for its response.
     async fn send_and_wait(
         &self,
         prepared: &PreparedSend,
@@ -224,8 +225,8 @@ impl Sender {
         let request = self.build_request(prepared, &target.queue);
         let code = request.code;
         let call = self.core.transport.response(&target.node, request, timeout);
-        // A node that does not lead forwards: it will find the new leader itself, and leaving it would only store
-        // the message twice.
+        // A follower forwards the send and finds the new leader itself. Abandoning it would only store the
+        // message twice.
         let is_leader = target.leader.as_ref() == Some(&target.node);
         let response = if policy.retries_max == Some(0) || !is_leader {
             call.await?
@@ -248,15 +249,15 @@ impl Sender {
         result::parse_response(&response, code, &target.node, &target.queue, &prepared.msg_id, attempt)
     }
 
-    /// Resolves when another node has led for [`TRANSFER_GRACE_PERIOD`]: what an old leader has not answered by then it may never
-    /// answer, and waiting for it would lengthen the outage.
+    /// Waits until another node has led for [`TRANSFER_GRACE_PERIOD`]. The old leader may never respond after
+    /// that, and waiting for it would prolong the outage.
     async fn wait_until_deposed(&self, topic: &str, target: &Target) -> Duration {
         let start = self.core.now();
         let (mut pause, mut deposed_at) = (LEADER_CHECK_DELAY, None);
         loop {
             tokio::time::sleep(pause).await;
             pause = ROUTE_POLL_INTERVAL;
-            // Many sends may wait like this one; together they ask no more often than one.
+            // Concurrent sends share one refresh.
             let lookup =
                 self.core.routes.recent(topic, ROUTE_POLL_INTERVAL / 2, self.missing_topic_policy()).await;
             let Ok(route) = lookup else { continue };
@@ -274,7 +275,8 @@ impl Sender {
         }
     }
 
-    /// Asks for the route anew, now: before the next attempt, or for whoever sends next.
+    /// Refreshes the route after a retryable error: before the next attempt, or else in the background for
+    /// the next send.
     async fn refresh_route_after(
         &self,
         topic: &str,
@@ -305,9 +307,11 @@ impl Sender {
         }
     }
 
-    /// Waits until the broker group that has just failed has another leader, or its old one again. Asking a node that
-    /// does not lead would be no faster, for it has to wait as well, and slower where it still waits for the dead one.
-    /// Goes on without a leader when `max_wait` is over, or another broker group will do, or no name server answers.
+    /// Waits until the broker group that just failed has a new leader, or its old one returns.
+    ///
+    /// Sending to a follower would be no faster, since it has to wait too, and is slower if it is still
+    /// waiting for the dead leader. Returns early if `max_wait` expires, another broker group can take the
+    /// message, or no name server responds.
     async fn await_leader(
         &self,
         topic: &str,
@@ -330,7 +334,7 @@ impl Sender {
                 // A `groupAddress`, or a standalone node: a new leader would not show in the route.
                 Some(_) if route.nodes(&queue.broker_name).len() == 1 => return,
                 Some(_) if was_leaderless => {
-                    *failed = None; // it has come back
+                    *failed = None; // the old leader is back
                     return;
                 }
                 leader => was_leaderless |= leader.is_none(),

@@ -1,4 +1,4 @@
-//! Settings of a producer that is not started yet.
+//! The producer's builder.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -18,16 +18,16 @@ use crate::inbound::{InboundRouter, RequestReceiver};
 use crate::message::{BODY_BYTES_MAX, validate_group};
 use crate::retry::RetryPolicy;
 
-/// Bodies of this size and above are compressed. Java: `compressMsgBodyOverHowmuch`.
+/// The default body size at which compression starts. Java: `compressMsgBodyOverHowmuch`.
 const COMPRESS_ABOVE: usize = 4_096;
-/// Queues of a topic that a send creates. Java: `defaultTopicQueueNums`.
+/// The default queue count for a topic that a send creates. Java: `defaultTopicQueueNums`.
 const NEW_TOPIC_QUEUES: i32 = 4;
-/// Asynchronous sends under way. Java: `backPressureForAsyncSendNum`, 10,000 there.
+/// The default limit on asynchronous sends in flight. Java: `backPressureForAsyncSendNum`, which is 10,000.
 const ASYNC_SENDS_MAX: u32 = 1_024;
-/// Bytes of their bodies. Java: `backPressureForAsyncSendSize`, 100 MiB there.
+/// The default limit on their total body size. Java: `backPressureForAsyncSendSize`, which is 100 MiB.
 const ASYNC_BYTES_MAX: u32 = 64 << 20;
 
-/// Settings of a producer that is not started yet. From [`Producer::builder`].
+/// Configures and starts a [`Producer`]. Created by [`Producer::builder`].
 pub struct ProducerBuilder {
     group: String,
     config: ClientConfig,
@@ -43,8 +43,9 @@ pub struct ProducerBuilder {
 }
 
 impl Producer {
-    /// Settings for a producer of `group`; the cluster is given as name servers, `host:port` separated by `;`,
-    /// or as a whole [`ClientConfig`].
+    /// Returns a builder for a producer in `group`.
+    ///
+    /// `config` is a [`ClientConfig`], or a list of name servers (`host:port`, separated by `;`).
     pub fn builder(group: impl Into<String>, config: impl Into<ClientConfig>) -> ProducerBuilder {
         ProducerBuilder::new(group.into(), config.into())
     }
@@ -67,65 +68,65 @@ impl ProducerBuilder {
         }
     }
 
-    /// Signs all requests as this user, for brokers that want to know who asks.
+    /// Signs every request with these credentials, for brokers that require authentication.
     #[must_use]
     pub fn credentials(mut self, credentials: impl Into<Option<Credentials>>) -> Self {
         self.credentials = credentials.into();
         self
     }
 
-    /// How often and how long a send is tried.
+    /// Sets the retry policy for sends.
     #[must_use]
     pub fn retry(mut self, retry: RetryPolicy) -> Self {
         self.retry = retry;
         self
     }
 
-    /// Attempts after the first; 0 for exactly one attempt.
+    /// Sets the number of attempts after the first. Use 0 to disable retries.
     #[must_use]
     pub fn retries(mut self, retries: u32) -> Self {
         self.retry.retries_max = Some(retries);
         self
     }
 
-    /// Time for a send with all its attempts.
+    /// Sets the deadline for a send, including its retries. The default is 3 s.
     #[must_use]
     pub fn send_timeout(mut self, deadline: Duration) -> Self {
         self.retry.deadline = deadline;
         self
     }
 
-    /// How bodies are compressed; zlib without this. Consumers find out by themselves.
+    /// Sets the compression algorithm. The default is zlib. Consumers detect it automatically.
     #[must_use]
     pub fn compression(mut self, compression: Compression) -> Self {
         self.compression = compression;
         self
     }
 
-    /// Compresses bodies of this many bytes and more, 4,096 without this; `None` never. Batches are never
-    /// compressed.
+    /// Compresses bodies of at least this many bytes; `None` disables compression. The default is 4,096.
+    /// Batches are never compressed.
     #[must_use]
     pub fn compress_above(mut self, bytes: Option<usize>) -> Self {
         self.compress_above = bytes;
         self
     }
 
-    /// Refuses bodies above this size, before compression. The brokers have a limit of their own.
+    /// Rejects bodies larger than this before compression. Brokers also apply their own limit.
     #[must_use]
     pub fn body_bytes_max(mut self, bytes: usize) -> Self {
         self.body_bytes_max = bytes;
         self
     }
 
-    /// How many queues a topic gets that comes into being by sending to it.
+    /// Sets the queue count for topics that are created by sending to them. The default is 4.
     #[must_use]
     pub fn new_topic_queues(mut self, queues: i32) -> Self {
         self.new_topic_queues = queues;
         self
     }
 
-    /// At most this many [asynchronous sends](Producer::send_async), with this many bytes of bodies, are under way;
-    /// the next one waits. 1,024 and 64 MiB without this.
+    /// Limits the number and total body size of [asynchronous sends](Producer::send_async) in flight. Further
+    /// sends wait. The defaults are 1,024 and 64 MiB.
     #[must_use]
     pub fn async_max(mut self, sends: u32, bytes: u32) -> Self {
         self.async_sends_max = sends.max(1);
@@ -133,22 +134,23 @@ impl ProducerBuilder {
         self
     }
 
-    /// Whether brokers are told that this producer exists. They need not know to take its messages.
+    /// Sets whether the producer sends heartbeats, which it does by default. Ordinary sends work without
+    /// them.
     #[must_use]
     pub fn heartbeats(mut self, heartbeats: bool) -> Self {
         self.heartbeats = heartbeats;
         self
     }
 
-    /// Starts the producer. No broker needs to be up.
+    /// Starts the producer. The cluster does not need to be running.
     ///
     /// # Errors
-    /// A bad group name, or no name server in the configuration.
+    /// Fails if the group name is invalid or no name server is configured.
     pub async fn start(self) -> Result<Producer, ClientError> {
         self.launch().await.map(|(producer, _)| producer)
     }
 
-    /// The producer, and where it hears what brokers ask.
+    /// Starts the producer, and also returns the router for requests from brokers.
     pub(super) async fn launch(self) -> Result<(Producer, Arc<InboundRouter>), ClientError> {
         validate_group(&self.group)?;
         let inbound = InboundRouter::new();

@@ -1,4 +1,4 @@
-//! Making bodies smaller before they are sent.
+//! Compression of message bodies.
 
 use std::io::Write;
 
@@ -9,20 +9,20 @@ use protocol::message::sys_flag;
 /// Zstandard's own default level, which Java's client uses as well.
 const ZSTD_LEVEL: i32 = 3;
 
-/// How a body is compressed. Every consumer of RocketMQ 4 reads zlib; the other two need one of 5.0 or later.
+/// A compression algorithm. All consumers support zlib; the others require RocketMQ 5.0 clients or later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Compression {
-    /// Reads everywhere.
+    /// Supported by every client.
     #[default]
     Zlib,
-    /// Fastest, and compresses least.
+    /// The fastest, with the lowest compression ratio.
     Lz4,
-    /// Faster than zlib, and compresses as well or better.
+    /// Faster than zlib, with a similar or better ratio.
     Zstd,
 }
 
 impl Compression {
-    /// The bits that tell a reader how to read it. Source: Java `CompressionType`.
+    /// The system flag bits that identify the algorithm. Source: Java's `CompressionType`.
     pub(super) fn sys_flag(self) -> i32 {
         sys_flag::COMPRESSED
             | match self {
@@ -32,7 +32,7 @@ impl Compression {
             }
     }
 
-    /// The body compressed; `None` if that does not make it smaller.
+    /// Compresses a body, or returns `None` if that would not make it smaller.
     pub(super) fn compress(self, body: &[u8]) -> Option<Bytes> {
         let compressed = match self {
             Self::Zlib => compression::deflate(body),
@@ -43,7 +43,7 @@ impl Compression {
     }
 }
 
-/// One LZ4 frame of independent blocks, as Java's reader wants it.
+/// Writes one LZ4 frame of independent blocks, as Java's reader requires.
 fn lz4(body: &[u8]) -> Vec<u8> {
     let mut encoder = lz4_flex::frame::FrameEncoder::new(Vec::new());
     encoder.write_all(body).expect("writing into memory never fails");

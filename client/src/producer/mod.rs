@@ -1,4 +1,4 @@
-//! The producer: sends that wait for their answer, that do not, in batches, in order.
+//! The producer: synchronous, asynchronous, oneway, batched and ordered sends.
 
 mod attempt;
 mod builder;
@@ -38,23 +38,23 @@ pub use select::QueueChoice;
 pub use transaction::{Decision, Transaction, TransactionProducer};
 pub use window::Sending;
 
-/// How one send differs from the producer's settings.
+/// Per-send overrides of the producer's settings.
 #[derive(Clone, Debug, Default)]
 pub struct SendOptions {
-    /// Which queue.
+    /// How the queue is chosen.
     pub queue: QueueChoice,
-    /// How often and how long to try; the producer's own policy if `None`.
+    /// The retry policy, or `None` for the producer's.
     pub retry: Option<RetryPolicy>,
-    /// Sends to this node instead of the leader, every time. A node that does not lead forwards; for tests of
-    /// that.
+    /// Sends every attempt to this node instead of the leader. Useful for testing that followers forward
+    /// sends.
     pub via: Option<String>,
 }
 
 /// Sends messages.
 ///
-/// All methods may be called from many tasks at once. When a send fails, the route is asked anew *at once* and
-/// the message goes to whoever leads then, within the send's own deadline: while a broker group elects a new
-/// leader, sends wait for the election and for nothing else.
+/// A producer can be shared by many tasks. When an attempt fails, it refreshes the route immediately and
+/// retries on the current leader until the send's deadline, so a failover delays sends only for as long as
+/// the election takes.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -68,7 +68,7 @@ pub struct SendOptions {
 /// # }
 /// ```
 ///
-/// A failed send says whether the message may have been stored all the same:
+/// The error from a failed send says whether the message may have been stored anyway:
 ///
 /// ```no_run
 /// # async fn example(producer: client::Producer) {
@@ -88,12 +88,12 @@ pub struct Producer {
     tasks: Tasks,
 }
 
-/// What a send needs, shared with the tasks of asynchronous ones.
+/// The state needed to send, shared with the tasks of asynchronous sends.
 struct Sender {
     core: Arc<ClientCore>,
     group: String,
     retry: RetryPolicy,
-    /// How, and from how many bytes on.
+    /// The algorithm, and the minimum body size to compress.
     compression: Option<(Compression, usize)>,
     body_bytes_max: usize,
     new_topic_queues: i32,
@@ -102,19 +102,21 @@ struct Sender {
 }
 
 impl Producer {
-    /// Sends a message, round robin over the topic's queues, and waits until it is stored. Giving the wait up, by
-    /// dropping the future, leaves it open whether it was.
+    /// Sends a message and waits until it is stored. Queues are chosen round-robin.
+    ///
+    /// If the future is dropped, the message may or may not be stored.
     ///
     /// # Errors
-    /// After the last attempt; [`SendError::outcome`] tells whether the message may have been stored.
+    /// Fails after the last attempt. [`SendError::outcome`] says whether the message may have been stored.
     pub async fn send(&self, message: Message) -> Result<SendResult, SendError> {
         self.send_with(message, SendOptions::default()).await
     }
 
-    /// Sends to the queue that belongs to `key`: messages of one key, sent one after the other, stay in order.
+    /// Sends to the queue that `key` hashes to. Messages with the same key stay in order if each is sent
+    /// after the previous one completes.
     ///
     /// # Errors
-    /// As [`Producer::send`].
+    /// Fails like [`Producer::send`].
     pub async fn send_by_key(
         &self,
         message: Message,
@@ -124,37 +126,37 @@ impl Producer {
         self.send_with(message, options).await
     }
 
-    /// Sends to one certain queue.
+    /// Sends to a specific queue.
     ///
     /// # Errors
-    /// As [`Producer::send`].
+    /// Fails like [`Producer::send`].
     pub async fn send_to(&self, message: Message, queue: MessageQueue) -> Result<SendResult, SendError> {
         let options = SendOptions { queue: QueueChoice::Queue(queue), ..SendOptions::default() };
         self.send_with(message, options).await
     }
 
-    /// Sends with options of its own.
+    /// Like [`Producer::send`], with per-send options.
     ///
     /// # Errors
-    /// As [`Producer::send`].
+    /// Fails like [`Producer::send`].
     pub async fn send_with(&self, message: Message, options: SendOptions) -> Result<SendResult, SendError> {
         let prepared = self.sender.prepare(message)?;
         self.sender.deliver(prepared, &options).await
     }
 
-    /// Sends several messages of one topic as one request: all of them are stored, in order in one queue, or
-    /// none.
+    /// Sends several messages for one topic in a single request. They are stored atomically, in order, in one
+    /// queue.
     ///
     /// # Errors
-    /// As [`Producer::send`]; also messages that cannot share a batch.
+    /// Fails like [`Producer::send`], or if the messages cannot be batched together.
     pub async fn send_batch(&self, messages: Vec<Message>) -> Result<SendResult, SendError> {
         self.send_batch_with(messages, SendOptions::default()).await
     }
 
-    /// Sends a batch with options of its own.
+    /// Like [`Producer::send_batch`], with per-send options.
     ///
     /// # Errors
-    /// As [`Producer::send_batch`].
+    /// Fails like [`Producer::send_batch`].
     pub async fn send_batch_with(
         &self,
         messages: Vec<Message>,
@@ -164,21 +166,21 @@ impl Producer {
         self.sender.deliver(prepared, &options).await
     }
 
-    /// Begins a send and does not wait for its answer: what comes back can be waited for, now or later, or be
-    /// dropped. Sends begun one after the other may be stored in any order; where order matters, wait for each.
+    /// Starts a send and returns a future for its result, which can be awaited or dropped.
     ///
-    /// Waits while too many are under way, see [`ProducerBuilder::async_max`], so that one may call this as fast as
-    /// one can.
+    /// Asynchronous sends may be stored in any order. If order matters, wait for each one before starting the
+    /// next. This method waits while too many sends are in flight (see [`ProducerBuilder::async_max`]), so it
+    /// is safe to call in a tight loop.
     ///
     /// ```no_run
     /// # async fn example(producer: client::Producer) -> Result<(), client::SendError> {
     /// use client::Message;
     ///
-    /// let mut under_way = Vec::new();
+    /// let mut in_flight = Vec::new();
     /// for number in 0..1_000 {
-    ///     under_way.push(producer.send_async(Message::new("TopicTest", format!("Hello {number}"))).await?);
+    ///     in_flight.push(producer.send_async(Message::new("TopicTest", format!("Hello {number}"))).await?);
     /// }
-    /// for sending in under_way {
+    /// for sending in in_flight {
     ///     println!("{} is stored", sending.await?.msg_id);
     /// }
     /// # Ok(())
@@ -186,15 +188,15 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// A message that no broker would take, or a producer that is shut down.
+    /// Fails if the message is invalid or the producer has been shut down.
     pub async fn send_async(&self, message: Message) -> Result<Sending, SendError> {
         self.send_async_with(message, SendOptions::default()).await
     }
 
-    /// Begins a send with options of its own.
+    /// Like [`Producer::send_async`], with per-send options.
     ///
     /// # Errors
-    /// As [`Producer::send_async`].
+    /// Fails like [`Producer::send_async`].
     pub async fn send_async_with(
         &self,
         message: Message,
@@ -208,32 +210,32 @@ impl Producer {
         let sending = Sending::new(prepared.msg_id.clone(), result_rx);
         let sender = self.sender.clone();
         tokio::spawn(async move {
-            // Whether anybody wants to know is not our business.
+            // The caller may have dropped the future.
             let _ = result_tx.send(sender.deliver(prepared, &options).await);
             drop(permit);
         });
         Ok(sending)
     }
 
-    /// Waits until every asynchronous send begun before has ended, well or not. Each one does within its own
+    /// Waits until all earlier asynchronous sends have succeeded or failed. Each is bounded by its own
     /// deadline.
     pub async fn flush(&self) {
         self.window.drained().await;
     }
 
-    /// Sends without waiting for an answer: on return the message is on its way, and nobody will ever tell
-    /// whether it arrived. Returns its unique key.
+    /// Sends a message without an acknowledgment, and returns its unique key. The producer never learns
+    /// whether it arrived.
     ///
     /// # Errors
-    /// If it could not even be queued for a connection.
+    /// Fails if the message could not be queued for a connection.
     pub async fn send_oneway(&self, message: Message) -> Result<String, SendError> {
         self.send_oneway_with(message, SendOptions::default()).await
     }
 
-    /// Sends without waiting for an answer, with options of its own.
+    /// Like [`Producer::send_oneway`], with per-send options.
     ///
     /// # Errors
-    /// As [`Producer::send_oneway`].
+    /// Fails like [`Producer::send_oneway`].
     pub async fn send_oneway_with(
         &self,
         message: Message,
@@ -243,18 +245,18 @@ impl Producer {
         self.sender.deliver_oneway(prepared, &options).await
     }
 
-    /// The queues that a topic can be sent to, in order.
+    /// Returns the topic's writable queues, sorted.
     ///
     /// # Errors
-    /// If there is no route.
+    /// Fails if the topic has no route.
     pub async fn queues(&self, topic: &str) -> Result<Vec<MessageQueue>, ClientError> {
         Ok(self.sender.core.routes.get(topic, self.sender.missing_topic_policy()).await?.write_queues(topic))
     }
 
-    /// The leader of each broker group of the topic, as a name server tells it now.
+    /// Fetches the topic's route and returns the leader of each broker group.
     ///
     /// # Errors
-    /// If there is no route.
+    /// Fails if the topic has no route.
     pub async fn leaders(&self, topic: &str) -> Result<Vec<(String, Option<String>)>, ClientError> {
         let route = self.sender.core.routes.refresh(topic, self.sender.missing_topic_policy()).await?;
         Ok(route
@@ -263,15 +265,15 @@ impl Producer {
             .collect())
     }
 
-    /// How brokers know this producer.
+    /// The id by which brokers identify this producer.
     pub fn client_id(&self) -> &str {
         &self.sender.core.client_id
     }
 
-    /// Lets the asynchronous sends under way end, unregisters at the brokers and closes all connections. One-way
-    /// messages have left by then. A send that another task is waiting for fails.
+    /// Waits for asynchronous sends, flushes oneway messages, unregisters from the brokers and closes all
+    /// connections. Synchronous sends that are still pending in other tasks fail.
     ///
-    /// Dropping a producer without this abandons what is under way.
+    /// Dropping a producer without calling this abandons the sends in flight.
     pub async fn shutdown(&self) {
         self.window.drained().await;
         self.window.close();
@@ -314,7 +316,7 @@ impl Sender {
     }
 }
 
-/// The error for a message that was refused before it left.
+/// The error for a message that was rejected before any attempt.
 fn unsent_error(error: ClientError) -> SendError {
     SendError { attempts: 0, outcome: Outcome::Failed, msg_id: String::new(), source: Box::new(error) }
 }

@@ -1,4 +1,4 @@
-//! From the application's message to what goes over the wire: id, properties, compression, batch body.
+//! Encoding messages for sending: ids, properties, compression and batch bodies.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ use super::reply::REPLY;
 use crate::error::MessageError;
 use crate::message::Message;
 
-/// One send request but for its queue.
+/// An encoded message or batch, ready to be sent to any queue.
 #[derive(Debug)]
 pub(crate) struct PreparedSend {
     pub(crate) topic: String,
@@ -20,14 +20,14 @@ pub(crate) struct PreparedSend {
     pub(crate) sys_flag: i32,
     pub(crate) properties: String,
     pub(crate) is_batch: bool,
-    /// Whether it answers a request, and goes to whoever waits for it.
+    /// Whether this is a reply, which the broker delivers to the waiting requester.
     pub(crate) is_reply: bool,
-    /// The unique key; those of all members of a batch, joined by commas.
+    /// The unique key. For a batch, the keys of all messages, separated by commas.
     pub(crate) msg_id: String,
 }
 
-/// Makes one message ready. It gets `unique_key` unless it has one. A body is compressed from this many bytes on, if
-/// that makes it smaller.
+/// Encodes one message, assigning `unique_key` unless it has one. The body is compressed if it reaches the
+/// threshold and gets smaller.
 pub(crate) fn encode_single(
     mut message: Message,
     unique_key: impl FnOnce() -> String,
@@ -54,7 +54,7 @@ pub(crate) fn encode_single(
     })
 }
 
-/// Makes several messages of one topic ready to be stored together.
+/// Encodes several messages for one topic as a batch.
 pub(crate) fn encode_batch(
     messages: Vec<Message>,
     mut unique_key: impl FnMut() -> String,
@@ -78,7 +78,7 @@ pub(crate) fn encode_batch(
             BatchItem { flag: message.flag, body: &message.body, properties: Cow::Borrowed(&properties) };
         batch::encode(&item, &mut body).expect("body and properties were checked against tighter limits");
     }
-    // The batch has a key of its own, which comes back as the transaction id.
+    // The batch has its own key, which the broker returns as the transaction id.
     let properties =
         format!("{}\u{1}{}\u{2}{}\u{1}true\u{2}", properties::UNIQ_KEY, unique_key(), properties::WAIT);
     Ok(PreparedSend {

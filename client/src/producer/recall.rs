@@ -1,4 +1,4 @@
-//! Taking back a message that is not delivered yet.
+//! Recalling a delayed message before it is delivered.
 
 use protocol::command::recall::{RecallHandle, RecallMessage};
 use protocol::{Command, Header, RequestCode, ResponseCode};
@@ -6,18 +6,18 @@ use protocol::{Command, Header, RequestCode, ResponseCode};
 use super::Producer;
 use crate::error::ClientError;
 
-/// What came of a recall.
+/// The result of a recall.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recalled {
-    /// The message is never delivered.
+    /// The message will never be delivered.
     Yes,
-    /// It was too late, or there is no such message.
+    /// It was too late, or the message does not exist.
     No,
 }
 
 impl Producer {
-    /// Takes back a message that waits for its time; `handle` is the
-    /// [`recall_handle`](crate::SendResult::recall_handle) of its send. May be asked again after an error.
+    /// Cancels a delayed message, given the [`recall_handle`](crate::SendResult::recall_handle) from its
+    /// send. It is safe to retry after an error.
     ///
     /// ```no_run
     /// # async fn example(producer: client::Producer) -> Result<(), Box<dyn std::error::Error>> {
@@ -29,14 +29,14 @@ impl Producer {
     /// if let Some(handle) = sent.recall_handle
     ///     && producer.recall("TopicTest", &handle).await? == Recalled::Yes
     /// {
-    ///     println!("nobody will hear of it");
+    ///     println!("recalled");
     /// }
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// If it is not known whether the message is delivered: nobody answered, or the handle is none.
+    /// Fails if the handle is invalid or no broker responds. The message may then still be delivered.
     pub async fn recall(&self, topic: &str, handle: &str) -> Result<Recalled, ClientError> {
         let broker_name = RecallHandle::decode(handle)?.broker_name;
         let header = RecallMessage {

@@ -1,4 +1,4 @@
-//! Replies: how one is made, and how it finds who waits for it.
+//! Building replies, and matching incoming replies to their requests.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
@@ -15,25 +15,25 @@ use crate::inbound::RequestReceiver;
 use crate::message::Message;
 use crate::received::{DECOMPRESSED_BYTES_MAX, ReceivedMessage};
 
-/// How a reply is marked.
+/// The `MSG_TYPE` of a reply.
 pub(super) const REPLY: &str = "reply";
 
-/// What a consumer answered to a request.
+/// A consumer's reply to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
-    /// What it says, decompressed. May be empty.
+    /// The decompressed body, which may be empty.
     pub body: Bytes,
-    /// By name, those of the system too.
+    /// The properties, including system properties.
     pub properties: BTreeMap<String, String>,
-    /// The number that its sender gave it.
+    /// The application-defined flag.
     pub flag: i32,
-    /// Who replied, `ip:port`.
+    /// The replier's `ip:port`.
     pub born_host: String,
-    /// When it was sent, milliseconds since the epoch by the sender's clock.
+    /// The send time, in milliseconds since the epoch by the replier's clock.
     pub born_timestamp_ms: i64,
 }
 
-/// The reply to `request`, as any producer may send it.
+/// Builds the reply to `request`, which any producer can send.
 pub(super) fn reply_to(request: &ReceivedMessage, body: impl Into<Bytes>) -> Result<Message, MessageError> {
     let required = |name: &'static str| {
         request
@@ -48,11 +48,11 @@ pub(super) fn reply_to(request: &ReceivedMessage, body: impl Into<Bytes>) -> Res
     Ok(reply.with_property(properties::MESSAGE_TTL, ttl))
 }
 
-/// The requests of one producer that wait for their replies, by correlation id.
+/// A producer's outstanding requests, by correlation id.
 #[derive(Default)]
 pub(super) struct PendingReplies(Mutex<HashMap<String, oneshot::Sender<Reply>>>);
 
-/// One of them, for as long as somebody waits for it.
+/// An outstanding request, which is unregistered when dropped.
 pub(super) struct PendingReply<'a> {
     replies: &'a PendingReplies,
     correlation_id: String,
@@ -78,7 +78,7 @@ impl RequestReceiver for PendingReplies {
         code == RequestCode::PUSH_REPLY_MESSAGE_TO_CLIENT
     }
 
-    /// A reply that nobody waits for any more is taken all the same, as by other clients: it came too late, or is the second.
+    /// Like other clients, acknowledges a late or duplicate reply even though nobody is waiting for it.
     fn handle(self: Arc<Self>, request: Command, responder: Responder) {
         let response = match parse_reply(&request) {
             Ok((correlation_id, reply)) => {
@@ -96,7 +96,7 @@ impl RequestReceiver for PendingReplies {
     }
 }
 
-/// Why a pushed reply cannot be read.
+/// An error parsing a pushed reply.
 #[derive(Debug, thiserror::Error)]
 enum ReplyError {
     #[error(transparent)]

@@ -1,4 +1,4 @@
-//! Request and reply: a message whose sender waits until a consumer answers it.
+//! Request-reply messaging.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use crate::received::ReceivedMessage;
 use crate::retry::RetryPolicy;
 
 impl Producer {
-    /// Sends a message, and waits until a consumer has [replied](Producer::reply) to it. `timeout` is for both; the consumer
-    /// is told of it.
+    /// Sends a message and waits for a consumer to [reply](Producer::reply). `timeout` covers both steps, and
+    /// is passed on to the consumer.
     ///
-    /// A request may come to the consumer more than once, as any message may. The first reply counts.
+    /// Like any message, a request may be delivered more than once. The first reply wins.
     ///
     /// ```no_run
     /// # async fn example(producer: client::Producer) -> Result<(), client::RequestError> {
@@ -30,7 +30,8 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// `NotSent` if the request could not be sent, `NoReply` if it was and nobody replied in time.
+    /// Returns [`RequestError::NotSent`] if the send fails, and [`RequestError::NoReply`] if no reply arrives
+    /// in time.
     pub async fn request(&self, message: Message, timeout: Duration) -> Result<Reply, RequestError> {
         let start = self.sender.core.now();
         let correlation_id = self.sender.unique_key();
@@ -53,11 +54,12 @@ impl Producer {
         }
     }
 
-    /// Replies to a message that was sent with [`Producer::request`], by this client or another. On return the requester has
-    /// the reply.
+    /// Replies to a message that any client sent with [`Producer::request`]. Returns once the requester has
+    /// received the reply.
     ///
     /// # Errors
-    /// As [`Producer::send`]; a message that asks for no reply; code 1 if the requester is gone.
+    /// Fails like [`Producer::send`], if the message is not a request, or with code 1 if the requester has
+    /// disconnected.
     pub async fn reply(
         &self,
         request: &ReceivedMessage,

@@ -1,4 +1,4 @@
-//! What a send comes back with.
+//! The result of a send.
 
 use protocol::command::send::{RECALL_HANDLE, SendResponse};
 use protocol::{Command, ResponseCode};
@@ -7,49 +7,49 @@ use crate::error::ClientError;
 use crate::queue::MessageQueue;
 use crate::transport::invalid_response;
 
-/// How sure the broker is of a message that it took.
+/// The durability of a message that the broker accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SendStatus {
-    /// Stored as the broker promises.
+    /// Stored with the broker's configured durability.
     Ok,
-    /// Stored; the disk did not confirm in time.
+    /// Stored, but the flush timed out.
     FlushDiskTimeout,
-    /// Stored; the copy was not confirmed in time. Not given by broker groups with an election.
+    /// Stored, but replication timed out. Raft groups never return this.
     FlushSlaveTimeout,
-    /// Stored; there is no copy. Not given by broker groups with an election.
+    /// Stored, but no replica was available. Raft groups never return this.
     SlaveNotAvailable,
 }
 
 /// Where a message was stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SendResult {
-    /// Anything but [`SendStatus::Ok`] may still be lost.
+    /// With any status other than [`SendStatus::Ok`], the message may still be lost.
     pub status: SendStatus,
-    /// The unique key that the client gave it; of a batch those of all messages, joined by commas.
+    /// The client-assigned unique key. For a batch, the keys of all messages, separated by commas.
     pub msg_id: String,
-    /// The broker's own id, with the address and the commitlog offset in it; of a batch those of all, joined by
-    /// commas.
+    /// The broker-assigned id, which encodes its address and the commitlog offset. For a batch, the ids of
+    /// all messages, separated by commas.
     pub offset_msg_id: String,
-    /// The queue it stands in.
+    /// The queue that stores the message.
     pub queue: MessageQueue,
-    /// Its place there; of a batch that of the first message, the others follow.
+    /// The queue offset. For a batch, that of the first message; the rest follow consecutively.
     pub queue_offset: i64,
-    /// The id of the transaction, as far as there is one.
+    /// The transaction id, if any.
     pub transaction_id: Option<String>,
-    /// With what the message can be [recalled](crate::Producer::recall), if it is to be delivered later.
+    /// For a delayed message, the handle to [recall](crate::Producer::recall) it with.
     pub recall_handle: Option<String>,
-    /// The Raft term in which it was committed, where the broker tells.
+    /// The Raft term in which it was committed, if the broker reports it.
     pub term: Option<u64>,
-    /// The Raft log index of its entry, where the broker tells.
+    /// The Raft log index of its entry, if the broker reports it.
     pub log_index: Option<u64>,
-    /// The node that answered.
+    /// The node that responded.
     pub node: String,
-    /// Requests it took.
+    /// The number of attempts made.
     pub attempts: u32,
 }
 
 impl SendResult {
-    /// The commitlog offset, of a batch that of its first message.
+    /// The commitlog offset of the message, or of the first message of a batch.
     pub fn commitlog_offset(&self) -> Option<u64> {
         let first = self.offset_msg_id.split(',').next()?;
         protocol::message::id::parse_offset_message_id(first)
@@ -58,7 +58,7 @@ impl SendResult {
     }
 }
 
-/// The status that a response code stands for; `None` for those that say the message was not taken.
+/// Maps a response code to a status, or to `None` if the message was rejected.
 fn status_of(code: i32) -> Option<SendStatus> {
     match code {
         ResponseCode::SUCCESS => Some(SendStatus::Ok),
@@ -69,7 +69,7 @@ fn status_of(code: i32) -> Option<SendStatus> {
     }
 }
 
-/// Reads the answer to a send.
+/// Parses the response to a send.
 pub(super) fn parse_response(
     response: &Command,
     request: i32,

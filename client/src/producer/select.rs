@@ -1,25 +1,25 @@
-//! Which queue a message goes to. Pure.
+//! Queue selection for sends.
 
 use protocol::message::java_hash_code;
 
 use crate::queue::MessageQueue;
 use crate::route::TopicRoute;
 
-/// How the queue of a message is found.
+/// How a message's queue is chosen.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub enum QueueChoice {
-    /// One queue after the other; a retry takes the next one, of another broker group if there is one.
+    /// Round-robin. A retry moves to the next queue, in another broker group if possible.
     #[default]
     RoundRobin,
-    /// Always the same queue for the same text, as long as the number of queues stays: what must stay in order
-    /// shares a key.
+    /// By the hash of a key. Equal keys map to the same queue as long as the queue count is unchanged, so use
+    /// one key for messages that must stay in order.
     Key(String),
-    /// This queue and no other.
+    /// A specific queue.
     Queue(MessageQueue),
 }
 
-/// Picks by turn. Skips broker groups without a leader and the group that has just failed, as long as any other
-/// is left.
+/// Picks a queue round-robin. If possible, skips broker groups that have no leader and the group that just
+/// failed.
 pub(crate) fn round_robin<'a>(
     queues: &'a [MessageQueue],
     route: &TopicRoute,
@@ -34,7 +34,7 @@ pub(crate) fn round_robin<'a>(
         .or_else(|| in_turn().next())
 }
 
-/// Picks by key. Source: Java `SelectMessageQueueByHash`, `Math.abs(hash % size)`.
+/// Picks by key. Source: Java's `SelectMessageQueueByHash`, `Math.abs(hash % size)`.
 pub(crate) fn by_key<'a>(queues: &'a [MessageQueue], key: &str) -> Option<&'a MessageQueue> {
     let count = i32::try_from(queues.len()).ok().filter(|count| *count > 0)?;
     let index = (java_hash_code(key) % count).unsigned_abs();
@@ -85,7 +85,7 @@ mod tests {
             assert_eq!(by_key(&queues, key), by_key(&queues, key));
             assert!(by_key(&queues, key).is_some());
         }
-        // The hash of this text is Java's smallest integer, whose absolute value does not exist.
+        // This string hashes to `i32::MIN`, whose absolute value overflows.
         assert_eq!(java_hash_code("polygenelubricants"), i32::MIN);
         assert!(by_key(&[], "x").is_none());
     }

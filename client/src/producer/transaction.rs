@@ -1,4 +1,4 @@
-//! Transactions: a message that consumers see once its sender has done something else, or never.
+//! Transactional messages, which are delivered only if the producer's local transaction commits.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -16,14 +16,14 @@ use crate::inbound::RequestReceiver;
 use crate::message::Message;
 use crate::received::ReceivedMessage;
 
-/// What became of a transaction, as its producer knows it.
+/// The outcome of a local transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Consumers get the message.
+    /// Deliver the message.
     Commit,
-    /// They never do.
+    /// Discard the message.
     Rollback,
-    /// Not known yet: the broker asks again.
+    /// Not known yet. The broker will check again.
     Unknown,
 }
 
@@ -37,7 +37,7 @@ impl Decision {
     }
 }
 
-/// Sends messages that are decided on later. From [`ProducerBuilder::start_transactional`].
+/// Sends transactional messages. Created by [`ProducerBuilder::start_transactional`].
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -46,7 +46,7 @@ impl Decision {
 /// # fn order_is_paid(_: &str) -> bool { true }
 /// # fn pay(_: &str) -> bool { true }
 /// let producer = Producer::builder("my_orders", "127.0.0.1:9876")
-///     // Asked where this process, or another one of the group, died before it said how a transaction ended.
+///     // Called if a member of the group died before it reported the outcome of a transaction.
 ///     .start_transactional(|message: ReceivedMessage| async move {
 ///         let order = message.keys().next().unwrap_or_default();
 ///         if order_is_paid(order) { Decision::Commit } else { Decision::Rollback }
@@ -67,9 +67,10 @@ pub struct TransactionProducer {
     _checker: Arc<TransactionChecker>,
 }
 
-/// A message that is stored, and that no consumer sees before it is committed.
+/// A half message: stored, but invisible to consumers until it is committed.
 ///
-/// Dropped without a decision, it is asked about: the handler given to [`ProducerBuilder::start_transactional`] decides then.
+/// If this is dropped without a decision, the broker checks back, and the callback given to
+/// [`ProducerBuilder::start_transactional`] decides.
 #[must_use = "nothing is delivered before `commit`"]
 pub struct Transaction {
     sender: Arc<Sender>,
@@ -78,18 +79,21 @@ pub struct Transaction {
 
 type DecisionFuture = Pin<Box<dyn Future<Output = Decision> + Send>>;
 
-/// Answers what brokers ask about transactions.
+/// Responds to the brokers' transaction checks.
 struct TransactionChecker {
     group: String,
     check: Box<dyn Fn(ReceivedMessage) -> DecisionFuture + Send + Sync>,
 }
 
 impl ProducerBuilder {
-    /// Starts a producer of transactions. `answer` says what became of one that a broker asks about: of this process, or of
-    /// another one of its group that died. It needs [heartbeats](Self::heartbeats), by which brokers know whom to ask.
+    /// Starts a transactional producer.
+    ///
+    /// Brokers call `check` to resolve undecided transactions, whether from this process or from another
+    /// member of the group that has died. They find producers through [heartbeats](Self::heartbeats), so
+    /// leave those enabled.
     ///
     /// # Errors
-    /// As [`ProducerBuilder::start`].
+    /// Fails like [`ProducerBuilder::start`].
     pub async fn start_transactional<F, A>(self, check: F) -> Result<TransactionProducer, ClientError>
     where
         F: Fn(ReceivedMessage) -> A + Send + Sync + 'static,
@@ -105,21 +109,23 @@ impl ProducerBuilder {
 }
 
 impl TransactionProducer {
-    /// Stores a message that consumers do not see yet.
+    /// Stores a half message, which consumers cannot see yet.
     ///
-    /// With retries a half message may be stored twice, if an answer is lost: then brokers ask about the other one, and a message
-    /// that is committed there too is delivered twice. [`ProducerBuilder::retries`] of 0 prevents it.
+    /// If a response is lost, a retry can store the half message twice. The broker then checks back on the
+    /// extra copy, and committing that one too delivers the message twice. Set [`ProducerBuilder::retries`]
+    /// to 0 to prevent this.
     ///
     /// # Errors
-    /// As [`Producer::send`]. Of an unknown outcome brokers ask, as of every transaction without an end.
+    /// Fails like [`Producer::send`]. If the message was stored despite the error, the broker checks back on
+    /// it like any undecided transaction.
     pub async fn begin(&self, message: Message) -> Result<Transaction, SendError> {
         self.begin_with(message, SendOptions::default()).await
     }
 
-    /// The same with options of its own.
+    /// Like [`TransactionProducer::begin`], with per-send options.
     ///
     /// # Errors
-    /// As [`TransactionProducer::begin`].
+    /// Fails like [`TransactionProducer::begin`].
     pub async fn begin_with(&self, message: Message, options: SendOptions) -> Result<Transaction, SendError> {
         let sender = &self.producer.sender;
         let half = message
@@ -131,38 +137,39 @@ impl TransactionProducer {
         Ok(Transaction { sender: sender.clone(), sent })
     }
 
-    /// The same producer for messages outside of transactions.
+    /// The underlying producer, for non-transactional messages.
     pub fn producer(&self) -> &Producer {
         &self.producer
     }
 
-    /// As [`Producer::shutdown`]. Transactions without an end are asked about at another member of the group.
+    /// Like [`Producer::shutdown`]. Brokers check undecided transactions with another member of the group.
     pub async fn shutdown(&self) {
         self.producer.shutdown().await;
     }
 }
 
 impl Transaction {
-    /// Where the message waits: its place is not the one that consumers will see.
+    /// The result of storing the half message. Consumers will see a different offset.
     pub fn sent(&self) -> &SendResult {
         &self.sent
     }
 
-    /// Has the message delivered. On return it is, at brokers that answer (all of Trireme's, and RocketMQ's).
+    /// Commits the transaction, and waits for the broker to confirm that the message is deliverable.
     ///
-    /// It may be called again after an error: at Trireme the first end of a transaction stands, and the same one again changes
-    /// nothing. RocketMQ delivers a message twice that is committed twice.
+    /// With Trireme it is safe to retry after an error: the first decision is final, and repeating it has no
+    /// effect. RocketMQ delivers a message twice if it is committed twice.
     ///
     /// # Errors
-    /// After the last attempt within the producer's deadline; a refusal, if the transaction ended otherwise before.
+    /// Fails if no attempt succeeds within the producer's deadline, or if the transaction has already ended
+    /// differently.
     pub async fn commit(&self) -> Result<(), ClientError> {
         self.end(Decision::Commit).await
     }
 
-    /// Has the message never delivered.
+    /// Rolls the transaction back, so that the message is never delivered.
     ///
     /// # Errors
-    /// As [`Transaction::commit`].
+    /// Fails like [`Transaction::commit`].
     pub async fn rollback(&self) -> Result<(), ClientError> {
         self.end(Decision::Rollback).await
     }
@@ -194,7 +201,7 @@ impl RequestReceiver for TransactionChecker {
 
     fn handle(self: Arc<Self>, request: Command, responder: Responder) {
         tokio::spawn(async move {
-            // Held until the answer is given: so the broker cannot ask for more than this process can bear.
+            // Holding the responder until the check is done applies backpressure to the broker.
             let connection = responder.connection();
             if let Some(end_request) = self.end_request(&request).await
                 && let Err(error) = connection.oneway(end_request)
@@ -206,7 +213,7 @@ impl RequestReceiver for TransactionChecker {
 }
 
 impl TransactionChecker {
-    /// The end of the transaction that was asked about; `None` if the question cannot be read.
+    /// Runs the callback and builds the `END_TRANSACTION` request. Returns `None` if the check is malformed.
     async fn end_request(&self, request: &Command) -> Option<Command> {
         let check_request = protocol::command::send::CheckTransactionState::read(request).ok()?;
         let broker_name = request.ext.get("bname").unwrap_or_default();
@@ -233,7 +240,7 @@ mod tests {
 
     use super::*;
 
-    /// What a Java broker asks is understood, and answered with the place of the half message.
+    /// Uses a check request recorded from a Java broker.
     #[tokio::test]
     async fn a_check_is_answered_with_the_applications_decision() {
         let path = concat!(

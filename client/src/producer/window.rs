@@ -1,4 +1,4 @@
-//! Sends under way that nobody waits for right now: how many there may be, and how each one ends.
+//! Asynchronous sends: the future for their result, and the limit on how many are in flight.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,8 +9,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use super::result::SendResult;
 use crate::error::{ClientError, Outcome, SendError};
 
-/// A send under way, from [`Producer::send_async`](super::Producer::send_async). Waiting for it gives what came of
-/// the send; dropping it does not take the message back.
+/// The pending result of [`Producer::send_async`](super::Producer::send_async). Dropping it does not cancel
+/// the send.
 #[derive(Debug)]
 #[must_use = "without waiting for it nobody learns whether the message was stored"]
 pub struct Sending {
@@ -34,7 +34,7 @@ impl Future for Sending {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         Pin::new(&mut self.result).poll(context).map(|result| {
-            // Nobody answers: the runtime ended the send's task.
+            // The runtime dropped the send's task.
             result.unwrap_or_else(|_| {
                 Err(SendError {
                     attempts: 0,
@@ -47,7 +47,7 @@ impl Future for Sending {
     }
 }
 
-/// Bounds what is under way, by number and by bytes of bodies. First come, first served.
+/// Limits the sends in flight by count and by body size. Waiters are served in order.
 #[derive(Debug)]
 pub(super) struct SendWindow {
     sends: Arc<Semaphore>,
@@ -56,7 +56,7 @@ pub(super) struct SendWindow {
     bytes_max: u32,
 }
 
-/// A place in a [`SendWindow`], free again when dropped.
+/// A slot in a [`SendWindow`], released when dropped.
 #[derive(Debug)]
 pub(super) struct WindowPermit {
     _send: OwnedSemaphorePermit,
@@ -74,8 +74,8 @@ impl SendWindow {
         }
     }
 
-    /// Waits for a place for a body of this many bytes; one that is bigger than the window goes alone. `None` once
-    /// the window is closed.
+    /// Waits for a slot for a body of `bytes`. A body larger than the window is sent alone. Returns `None`
+    /// once the window is closed.
     pub(super) async fn acquire(&self, bytes: usize) -> Option<WindowPermit> {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes_max);
         let send = self.sends.clone().acquire_owned().await.ok()?;
@@ -83,13 +83,13 @@ impl SendWindow {
         Some(WindowPermit { _send: send, _bytes: bytes })
     }
 
-    /// Resolves when everything that entered before has left.
+    /// Waits until all earlier permits have been released.
     pub(super) async fn drained(&self) {
-        // Closed: it was drained before.
+        // An error means that the window was already drained and closed.
         drop(self.sends.acquire_many(self.sends_max).await);
     }
 
-    /// Lets nobody in any more.
+    /// Rejects all further sends.
     pub(super) fn close(&self) {
         self.sends.close();
         self.bytes.close();

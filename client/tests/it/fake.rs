@@ -1,4 +1,4 @@
-//! A name server and broker nodes behind real sockets, answering from one table that the test changes.
+//! A fake name server and fake broker nodes on real sockets, driven by state that the test controls.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -18,19 +18,19 @@ use remoting::{Connection, Handler, Responder, Server, ServerConfig};
 pub enum OnSend {
     /// Stores it.
     Store,
-    /// Answers with this code.
+    /// Rejects it with this code.
     Refuse(i32),
-    /// Never answers.
+    /// Never responds.
     Silent,
 }
 
-/// What all nodes and the name server know.
+/// The state shared by all nodes and the name server.
 #[derive(Default)]
 pub struct World {
-    /// Broker id to address, as the name server tells it.
+    /// The route's addresses, by broker id.
     pub addrs: BTreeMap<i64, String>,
     pub queues: i32,
-    /// Topics that exist. Others are made by the first send.
+    /// The existing topics. A send creates any other.
     pub topics: Vec<String>,
     /// By node address.
     pub on_send: BTreeMap<String, OnSend>,
@@ -38,15 +38,15 @@ pub struct World {
     pub stored: BTreeMap<(String, i32), Vec<bytes::BytesMut>>,
     /// By group, topic and queue.
     pub offsets: BTreeMap<(String, String, i32), i64>,
-    /// Client ids of consumers, and where to reach them.
+    /// Consumer connections, by client id.
     pub consumers: BTreeMap<String, Arc<Connection>>,
-    /// Codes of requests, in the order they came in, with the node.
+    /// The node and code of each request, in arrival order.
     pub seen: Vec<(String, i32)>,
     /// Held pulls, with the node that holds them.
     held: Vec<(String, Command, Responder)>,
     /// Open connections to nodes.
     pub connections: usize,
-    /// Nodes that take everything in and say nothing.
+    /// Nodes that accept requests but never respond.
     frozen: BTreeSet<String>,
 }
 
@@ -88,7 +88,7 @@ impl Handler for Namesrv {
     }
 }
 
-/// Takes everything in and says nothing.
+/// Accepts requests but never responds.
 #[derive(Default)]
 struct BlackHole(Mutex<Vec<Responder>>);
 
@@ -98,7 +98,7 @@ impl Handler for BlackHole {
     }
 }
 
-/// A server that answers nothing.
+/// Starts a server that never responds.
 pub async fn silent_server() -> Server {
     let any: SocketAddr = "127.0.0.1:0".parse().unwrap();
     let handler = Arc::new(BlackHole::default());
@@ -238,7 +238,7 @@ fn store(world: &mut World, request: &Command) -> Command {
         .with("queueOffset", queue_offset)
 }
 
-/// The answer to a pull; `None` if it should be held.
+/// The response to a pull; `None` if it should be held.
 fn pull(world: &World, request: &Command) -> Option<Command> {
     if request.code != RequestCode::PULL_MESSAGE {
         return None;
@@ -307,14 +307,14 @@ impl Cluster {
         ClientConfig::new(&self.namesrv)
     }
 
-    /// The process of a node dies: its connections close, its port refuses, the name server forgets it.
+    /// Simulates a crash: the node's connections and port close, and the name server drops it.
     pub async fn kill(&mut self, node: usize) {
         self.servers[node].take().unwrap().shutdown().await;
         let addr = self.nodes[node].clone();
         lock(&self.world).addrs.retain(|_, known| *known != addr);
     }
 
-    /// A node registers as the leader.
+    /// Registers a node as the leader.
     pub fn elect(&self, node: usize) {
         let addr = self.nodes[node].clone();
         let mut world = lock(&self.world);
@@ -322,7 +322,7 @@ impl Cluster {
         world.addrs.insert(0, addr);
     }
 
-    /// From now on a node takes everything in and says nothing, its connections stay.
+    /// Makes a node stop responding while its connections stay open.
     pub fn freeze(&self, node: usize) {
         lock(&self.world).frozen.insert(self.nodes[node].clone());
     }
@@ -347,7 +347,7 @@ impl Cluster {
     }
 }
 
-/// Looks again until `check` finds something; after 10 s the test fails with what it waited for.
+/// Polls `check` until it returns a value. Panics after 10 s.
 pub async fn wait_for<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     let poll = async {
         loop {

@@ -1,4 +1,4 @@
-//! What keeps moving when something else stands still: sends under way, silent leaders, handlers that never end.
+//! Tests of backpressure and progress: asynchronous sends, unresponsive leaders and stuck handlers.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -21,7 +21,7 @@ async fn asynchronous_sends_are_bounded_and_flush_waits_for_them() {
     producer.send(message(0)).await.unwrap();
     cluster.on_send(0, OnSend::Silent);
     let first = producer.send_async(message(1)).await.unwrap();
-    drop(producer.send_async(message(2)).await.unwrap()); // goes on all the same
+    drop(producer.send_async(message(2)).await.unwrap()); // the send continues anyway
     let third = producer.send_async(message(3));
     tokio::pin!(third);
     assert!(tokio::time::timeout(Duration::from_millis(50), &mut third).await.is_err(), "three of two");
@@ -75,11 +75,11 @@ async fn a_pull_held_by_a_silent_leader_moves_to_the_new_leader() {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let consumer = collect_bodies(&cluster, "*", &seen).await;
     wait_for("the first message", || (seen.lock().unwrap().len() == 1).then_some(())).await;
-    // Its connections stay open, and nothing comes any more.
+    // The leader's connections stay open, but it stops responding.
     cluster.freeze(0);
     cluster.elect(1);
     producer.send(message(1)).await.unwrap();
-    // The pull alone would be waited for for 25 s.
+    // The pull's own timeout would take 25 s.
     wait_for("the second message", || (seen.lock().unwrap().len() == 2).then_some(())).await;
     consumer.shutdown().await;
     producer.shutdown().await;

@@ -1,4 +1,4 @@
-//! The client against brokers and name servers of one process, which do what the test tells them.
+//! Tests of the client against in-process fake brokers and name servers.
 
 #![expect(clippy::unwrap_used, reason = "a test says by its panic where it failed")]
 

@@ -1,4 +1,4 @@
-//! The producer through leader changes, refusals and silence.
+//! Producer tests: leader changes, rejections and timeouts.
 
 use std::time::Duration;
 
@@ -38,11 +38,11 @@ async fn a_send_resumes_as_soon_as_a_leader_is_elected() {
     cluster.kill(0).await;
     let send = producer.send(message());
     tokio::pin!(send);
-    // The election takes its time; the send does not give up.
+    // The send keeps retrying during the election.
     assert!(tokio::time::timeout(Duration::from_millis(300), &mut send).await.is_err());
     cluster.on_send(2, OnSend::Store);
     cluster.elect(2);
-    // Well below the 30 s of the route poll and the pauses of other clients.
+    // Well below the 30 s route refresh interval and other clients' backoffs.
     let sent = tokio::time::timeout(Duration::from_millis(500), send).await.unwrap().unwrap();
     assert_eq!(sent.node, cluster.nodes[2]);
     assert!(sent.attempts > 1);
@@ -77,7 +77,7 @@ async fn without_retries_there_is_one_attempt_and_the_next_send_finds_the_new_le
     let error = producer.send(message()).await.unwrap_err();
     assert_eq!((error.attempts, error.outcome), (1, Outcome::Failed), "{error:?}");
     let sent = loop {
-        // The refresh runs beside us.
+        // The route is refreshed in the background.
         if let Ok(sent) = producer.send(message()).await {
             break sent;
         }
@@ -103,7 +103,8 @@ async fn an_unanswered_send_has_an_unknown_outcome() {
     cluster.stop().await;
 }
 
-/// Behind a `groupAddress` the route never changes, so waiting for another leader would only use up the deadline.
+/// Behind a `groupAddress` the route never changes, so waiting for another leader would only use up the
+/// deadline.
 #[tokio::test]
 async fn the_only_address_of_a_group_is_retried_without_waiting_for_an_election() {
     let cluster = Cluster::start(1, 1).await;
@@ -179,7 +180,7 @@ async fn a_silent_name_server_does_not_prolong_an_outage() {
     producer.send(message()).await.unwrap();
     cluster.kill(0).await;
     cluster.elect(1);
-    // One question to the silent one would take a second.
+    // A single request to the silent name server would take a second.
     let sent = tokio::time::timeout(Duration::from_millis(700), producer.send(message())).await;
     assert_eq!(sent.unwrap().unwrap().node, cluster.nodes[1]);
     producer.shutdown().await;

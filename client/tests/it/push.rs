@@ -1,4 +1,4 @@
-//! The push consumer: division of queues, offsets, retries, leader changes.
+//! Consumer tests: rebalancing, offsets, retries and leader changes.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -73,7 +73,7 @@ async fn matching_messages_are_delivered_once_and_offsets_are_stored() {
         }
         assert!(world.consumers.is_empty(), "it took its leave");
     }
-    // A second consumer begins behind the first.
+    // A second consumer starts where the first one stopped.
     let later = Bodies::default();
     let consumer = start(&cluster, &later).await;
     send(&producer, 0, 1).await;
@@ -150,7 +150,7 @@ async fn members_divide_the_queues_and_take_over_from_one_that_leaves() {
     wait_for("all messages", || (one.lock().unwrap().len() + two.lock().unwrap().len() == 16).then_some(()))
         .await;
     second.shutdown().await;
-    // No broker of this test tells the others, so that the next look at the members does it.
+    // The fake broker does not announce departures, so trigger the rebalance here.
     lock(&cluster.world).consumers.values().for_each(|consumer| {
         let notice = client::protocol::Command::request(RequestCode::NOTIFY_CONSUMER_IDS_CHANGED);
         consumer.oneway(notice.with("consumerGroup", "cg").oneway()).unwrap();
@@ -321,7 +321,7 @@ async fn a_pull_consumer_reads_what_it_is_assigned_and_seeks() {
         got.extend(messages.iter().map(|message| String::from_utf8_lossy(&message.body).into_owned()));
     }
     assert_eq!(got, all_of(10));
-    // What was filtered out moves the position too, but is not returned.
+    // Filtered messages advance the position too, but are not returned.
     let end_of = |queue: &client::MessageQueue| {
         lock(&cluster.world).stored[&("T".to_owned(), queue.queue_id)].len() as i64
     };

@@ -1,5 +1,7 @@
-//! Programs written against earlier mains compile: each function uses what its main had, all fields and variants included.
-//! A change that breaks one breaks the programs of users.
+//! API compatibility: code written against earlier releases must still compile.
+//!
+//! Each function uses the API of one release, including all of its fields and variants. A change that breaks
+//! one breaks users' programs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +11,8 @@ use client::{
     QueueChoice, Recalled, RetryPolicy, Selector, SendOptions,
 };
 
-/// Written against 3afdf5b. Its field `PullOptions::expression` became `wanted`, and cannot be both.
+/// Written against 3afdf5b. Its field `PullOptions::expression` was renamed to `wanted`, and a field cannot
+/// have an alias.
 #[expect(deprecated, reason = "it uses the former names")]
 async fn of_3afdf5b() -> Result<&'static str, ClientError> {
     let producer = Producer::builder("G", "127.0.0.1:9876").start().await?;

@@ -1,4 +1,4 @@
-//! Users and what they may do, at every node of a group and over a change of its leader.
+//! Access control: users and ACLs at every node, and across a failover.
 
 mod pushes;
 mod tools;
@@ -22,7 +22,7 @@ use web::views::Access;
 use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 
 const SUBJECT: &str = "User:app";
-/// Longer than a pull waits here.
+/// Longer than any pull in these tests is held.
 const CALL_TIMEOUT: Duration = Duration::from_secs(40);
 
 async fn admin(cluster: &Cluster, user: Option<(&str, &str)>) -> Admin {
@@ -79,7 +79,7 @@ fn pop(hold: Duration) -> Command {
     })
 }
 
-/// Waits until `addr` gives this answer to a pull.
+/// Waits until a pull at `addr` returns the expected code.
 async fn wait_for_pull_code(admin: &Admin, addr: &str, expected: i32) {
     let (mut tick, deadline) = (interval(Duration::from_millis(20)), Instant::now() + WAIT_TIMEOUT);
     loop {
@@ -306,7 +306,7 @@ async fn pipelined_sends_are_authorized_individually() {
     group.cluster.finish().await.unwrap();
 }
 
-/// Such a one could be as long as its sender likes, and so take along what others stored behind it.
+/// A forged message could claim any length, and so expose the messages that are stored after it.
 #[tokio::test]
 async fn a_message_embedded_in_a_body_cannot_be_read_by_offset() {
     let (group, root, app) = start_guarded(ClusterOptions::new("access-forged"), "enforce").await;
@@ -397,7 +397,7 @@ async fn wait_for_held(cluster: &Cluster) {
     }
 }
 
-/// Every request there is, without a user and by one who may consume only.
+/// Sends every known request, both anonymously and as a user who may only consume.
 async fn assert_all_rejected(anonymous: &Admin, app: &Admin, addr: &str) {
     // They name neither topic nor group here, which old clients may leave out.
     let may_name_none = [

@@ -1,4 +1,4 @@
-//! Nodes that are not caught up: they serve no client, say why, and are not counted on by health checks.
+//! Nodes that have not caught up: they reject clients with a reason, and health checks do not count them.
 
 use std::time::Duration;
 

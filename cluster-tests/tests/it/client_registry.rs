@@ -1,4 +1,5 @@
-//! The shared client registry: any node serves a client for the whole group, and a client that moves causes no rebalance.
+//! The shared client registry: any node serves a client for the whole group, and a client that moves causes
+//! no rebalance.
 
 use std::time::Duration;
 

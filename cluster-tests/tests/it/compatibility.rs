@@ -1,8 +1,8 @@
 //! The public interface of this build, compared with that of the last release.
 //!
-//! The same probes run against both binaries. Whatever the release offers must still be there, unchanged: verbs, flags,
-//! properties and their defaults, exit codes, table columns, JSON fields and their types, HTTP routes, metrics and their
-//! labels. Additions are free.
+//! The same probes run against both binaries. Whatever the release offers must still be there, unchanged:
+//! verbs, flags, properties and their defaults, exit codes, table columns, JSON fields and their types, HTTP
+//! routes, metrics and their labels. Additions are free.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,8 @@ use serde_json::Value;
 
 use crate::fixture::{REQUEST_TIMEOUT, permit};
 
-/// Facts of the last release that have changed on purpose. Each needs a line in the changelog. Empty it at a release.
+/// Facts of the last release that have changed on purpose. Each needs a line in the changelog. Empty it at a
+/// release.
 const INTENDED_CHANGES: &[&str] = &["admin consumerProgress: column Given out/s"];
 
 /// Command lines that need no group.
@@ -44,7 +45,8 @@ const STANDALONE: &[&str] = &[
     "bench --no-such-flag",
 ];
 
-/// Admin verbs that set up the group, in order. `CLUSTER`, `BROKER` and `LEADER` stand for names and an address.
+/// Admin verbs that set up the group, in order. `CLUSTER`, `BROKER` and `LEADER` stand for names and an
+/// address.
 const SET_UP: &[&str] = &[
     "updateTopic -c CLUSTER -t T -r 1 -w 1",
     "updateTopic -c CLUSTER -t %RETRY%G -r 1 -w 1",

@@ -1,5 +1,5 @@
-//! Bits that change in the files of a log. What is intact on any node is served by all of them again; what is damaged on
-//! every node is refused with a sentence, and nobody ends.
+//! Corruption in the log. An entry that is intact on any node is repaired on all of them; one that is damaged
+//! on every node is reported, and no node exits.
 
 use std::time::Duration;
 
@@ -11,9 +11,8 @@ use platform::{Disk, OsDisk};
 
 use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 
-/// Where in an entry: its checksum, its term, its payload.
+/// Offsets within an entry: in its checksum, its term and its payload.
 const ENTRY_OFFSETS: [u64; 3] = [9, 30, 100];
-/// How long mending may take.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until `is_met` for the status of every node.
@@ -42,8 +41,8 @@ fn is_damaged_everywhere(status: &Status) -> bool {
     matches!(&status.damaged[..], [damage] if damage.everywhere)
 }
 
-/// G15: each node has lost other entries of one stretch, headers among them; they were killed, so nothing of it is in a
-/// checkpoint.
+/// Each node has different entries of one range damaged, including headers. The nodes were killed, so no
+/// checkpoint covers the range.
 #[tokio::test]
 async fn nodes_with_different_damage_repair_each_other() {
     let mut group = TestGroup::start("damaged-each").await;
@@ -59,7 +58,7 @@ async fn nodes_with_different_damage_repair_each_other() {
         for (n, at) in ENTRY_OFFSETS.iter().enumerate() {
             group.cluster.damage_entry(node, entries - 30 + 9 * n + 3 * node, *at).unwrap();
         }
-        // Two neighbours.
+        // Two adjacent entries.
         group.cluster.damage_entry(node, entries - 40 + 2 * node, 9).unwrap();
         group.cluster.damage_entry(node, entries - 39 + 2 * node, 9).unwrap();
     }
@@ -72,7 +71,6 @@ async fn nodes_with_different_damage_repair_each_other() {
     group.verify().await;
 }
 
-/// S17: a running node, the leader first, and then each of them in turn.
 #[tokio::test]
 async fn running_nodes_repair_damage_while_they_serve() {
     let mut group = TestGroup::start("damaged-running").await;
@@ -82,7 +80,7 @@ async fn running_nodes_repair_damage_while_they_serve() {
     group.cluster.kill(absent).await.unwrap();
     let before = group.cluster.count_entries(leader).unwrap();
     group.send_some("b").await;
-    // What the follower that was away has to be sent.
+    // Damage the entries that the absent follower will need.
     for (n, at) in ENTRY_OFFSETS.iter().enumerate() {
         group.cluster.damage_entry(leader, before + 3 * n, *at).unwrap();
     }
@@ -94,7 +92,7 @@ async fn running_nodes_repair_damage_while_they_serve() {
     group.verify().await;
 }
 
-/// A consumer was told `amount=900`, since what lies in the segment that is being written was taken for what is in memory.
+/// Reads from the active segment must be verified too, or a consumer would see `amount=900`.
 #[tokio::test]
 async fn a_corrupt_property_is_never_served() {
     let group = TestGroup::start("damaged-property").await;
@@ -114,7 +112,8 @@ async fn a_corrupt_property_is_never_served() {
     group.verify().await;
 }
 
-/// Queues that have to be built over a damaged stretch: the node starts, fetches it, and builds them then.
+/// The node must rebuild its queues across a damaged range, so it starts, fetches the range from a peer, and
+/// then rebuilds.
 #[tokio::test]
 async fn queues_are_rebuilt_once_the_damage_is_repaired() {
     let mut group = TestGroup::start("damaged-rebuild").await;
@@ -126,7 +125,7 @@ async fn queues_are_rebuilt_once_the_damage_is_repaired() {
     OsDisk.remove_dir_all(&group.cluster.store_dir(leader).join("consumequeue")).unwrap();
     let entries = group.cluster.count_entries(leader).unwrap();
     group.cluster.damage_entry(leader, entries - 10, 100).unwrap();
-    // Alone it waits, and says for what.
+    // Without peers, it waits and reports why.
     for other in &others {
         group.cluster.kill(*other).await.unwrap();
     }
@@ -151,7 +150,7 @@ async fn queues_are_rebuilt_once_the_damage_is_repaired() {
     group.verify().await;
 }
 
-/// One entry is damaged on every node, and their queues are gone: it is refused, and the rest is served.
+/// One entry is damaged on every node, and the queues are deleted. Everything else is still served.
 #[tokio::test]
 async fn an_entry_damaged_on_every_node_does_not_block_the_rest() {
     let mut group = TestGroup::start("damaged-everywhere").await;
@@ -178,7 +177,7 @@ async fn an_entry_damaged_on_every_node_does_not_block_the_rest() {
     group.cluster.finish().await.unwrap();
 }
 
-/// The same near the end of the log, above every checkpoint, where it is still to be applied.
+/// The same near the end of the log, after every checkpoint, where the entry has yet to be applied.
 #[tokio::test]
 async fn an_unapplied_entry_damaged_on_every_node_does_not_halt_the_group() {
     let mut group = TestGroup::start("damaged-before-applied").await;
@@ -188,7 +187,7 @@ async fn an_unapplied_entry_damaged_on_every_node_does_not_halt_the_group() {
     group.cluster.kill_together(&[0, 1, 2]).await.unwrap();
     let entries = group.cluster.count_entries(0).unwrap();
     for node in 0..3 {
-        // The body of a message: its head is as long again as the entry's.
+        // This offset is in the message body, after the entry header and the message header.
         group.cluster.damage_entry(node, entries - 20, 160).unwrap();
         group.cluster.start_node(node).await.unwrap();
     }
@@ -201,7 +200,8 @@ async fn an_unapplied_entry_damaged_on_every_node_does_not_halt_the_group() {
     group.cluster.finish().await.unwrap();
 }
 
-/// A sync that fails ends the node, with a sentence; what it left in the cache is written again at the next start.
+/// A failed sync makes the node exit with an error message. Its next start rewrites whatever was left in the
+/// page cache.
 #[tokio::test]
 async fn a_failed_sync_stops_the_node_and_loses_nothing() {
     let mut group =

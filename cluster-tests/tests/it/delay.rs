@@ -1,4 +1,4 @@
-//! Delayed messages through everything that can happen to a leader while they come due.
+//! Delayed messages across failovers and clock jumps.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -47,7 +47,8 @@ impl Later {
         }
     }
 
-    /// Ends them, and waits for what they sent: each acknowledged message comes once, no other one twice, none early.
+    /// Ends them, and waits for what they sent: each acknowledged message comes once, no other one twice,
+    /// none early.
     pub async fn end(self, group: &TestGroup) {
         let Self { topic, loads } = self;
         let mut attempts = BTreeMap::new();
@@ -157,7 +158,8 @@ async fn delayed_messages_are_delivered_once_and_on_time_across_twenty_failovers
     group.verify().await;
 }
 
-/// One wall clock that moves on against the monotonic ones was set; so it is if all are, and messages must not come early then.
+/// A wall clock that moves against the monotonic clock has been set, even if all nodes agree on it, so no
+/// message may be delivered early.
 #[tokio::test]
 async fn a_delayed_message_is_not_early_when_all_wall_clocks_jump() {
     let options = ClusterOptions { has_clock_shim: true, ..ClusterOptions::new("clocks-set") };
@@ -165,7 +167,7 @@ async fn a_delayed_message_is_not_early_when_all_wall_clocks_jump() {
     let topic = "not-yet";
     let leader = group.leader_addr().await;
     group.client.create_topic(&leader, topic, QUEUES, REQUEST_TIMEOUT).await.unwrap();
-    // A minute. A node that has just joined goes by wall clocks for a second.
+    // Level 5 is a minute. A node that has just joined relies on wall clocks for a second.
     let load =
         Load::start(&group.client, vec![leader.clone()], spec("a".to_owned(), topic, 1, Delay::Level(5)));
     load.wait_for_acks(200).await;

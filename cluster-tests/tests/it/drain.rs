@@ -1,4 +1,4 @@
-//! Nodes that are about to be stopped, and where consumers pull meanwhile.
+//! Draining a node before a shutdown, and where its consumers are redirected.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use crate::fixture::TestGroup;
 
 const PULL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The broker id of a node that does not lead.
+/// The broker ID of a follower.
 fn follower_broker_id(node: usize) -> u64 {
     node as u64 + 1
 }
 
-/// Where each queue is to be pulled from next, as a node says.
+/// The broker ID that `node` suggests for the next pull of each queue.
 async fn next_nodes(group: &TestGroup, node: usize) -> Vec<u64> {
     let mut next = Vec::new();
     for queue in TestGroup::queues() {
@@ -25,7 +25,8 @@ async fn next_nodes(group: &TestGroup, node: usize) -> Vec<u64> {
     next
 }
 
-/// Clients that know its address alone, and never try a second time, notice nothing. It takes no lead back.
+/// Clients that know only the draining node's address and never retry see no errors. The node does not accept
+/// leadership again.
 #[tokio::test]
 async fn a_draining_node_transfers_leadership_and_keeps_serving() {
     let options = ClusterOptions::new("drain").with("pullFromFollowers", true);
@@ -75,7 +76,7 @@ async fn a_draining_node_transfers_leadership_and_keeps_serving() {
     group.verify().await;
 }
 
-/// All nodes are told to stop at once: none waits for clients that nobody could serve.
+/// When all nodes stop at once, none waits for its clients to move, since they have nowhere to go.
 #[tokio::test]
 async fn a_group_that_drains_all_nodes_on_stop_exits_promptly() {
     let group = TestGroup::start_with(ClusterOptions::new("drain-all").with("drainOnStop", true)).await;

@@ -1,4 +1,4 @@
-//! A group finds its first leader, and says the same of it everywhere.
+//! The first election of a new group, and a group of one node.
 
 use harness::views::{Consistency, Role};
 use harness::{ClusterOptions, ClusterView, node_name};

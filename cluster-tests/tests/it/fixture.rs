@@ -1,4 +1,5 @@
-//! What all stories share: a turn, a group with a topic, load, and the audit at the end.
+//! The fixture that the cluster tests share: a running group with a topic, load generation, and a final check
+//! of all messages.
 
 use std::time::Duration;
 
@@ -11,22 +12,21 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// How long one request may take.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// The topic of every story.
+/// The topic that every test group has.
 pub const TOPIC: &str = "story";
-/// The group of every story's client.
+/// The producer and consumer group of the test's client.
 pub const GROUP: &str = "story";
 const QUEUES: u32 = 3;
 
 static SERIAL: Semaphore = Semaphore::const_new(1);
 
-/// Waits until no other story runs.
+/// Waits until no other cluster test is running.
 pub async fn permit() -> SemaphorePermit<'static> {
     SERIAL.acquire().await.unwrap()
 }
 
-/// A group at work.
+/// A running group under test.
 pub struct TestGroup {
     pub cluster: Cluster,
     pub client: RawClient,
@@ -36,12 +36,12 @@ pub struct TestGroup {
 }
 
 impl TestGroup {
-    /// A group of three behind proxies, with a topic.
+    /// Starts three nodes behind relays, and creates [`TOPIC`].
     pub async fn start(name: &str) -> Self {
         Self::start_with(ClusterOptions::new(name)).await
     }
 
-    /// The same as `options` say.
+    /// Like [`Self::start`], with explicit options.
     pub async fn start_with(options: ClusterOptions) -> Self {
         let permit = permit().await;
         println!("story {}", options.name);
@@ -53,17 +53,17 @@ impl TestGroup {
         group
     }
 
-    /// The queues of the story's topic.
+    /// The queues of [`TOPIC`].
     pub fn queues() -> Vec<Queue> {
         (0..QUEUES).map(|queue_id| Queue { topic: TOPIC.into(), queue_id }).collect()
     }
 
-    /// Waits for a leader, and gives back its number.
+    /// Waits for a leader, and returns its index.
     pub async fn leader(&self) -> usize {
         self.cluster.wait_for("a leader", ClusterView::leader).await
     }
 
-    /// Waits for a leader, and gives back where it serves clients.
+    /// Waits for a leader, and returns its client address.
     pub async fn leader_addr(&self) -> String {
         self.cluster.broker_addr(self.leader().await)
     }
@@ -74,12 +74,12 @@ impl TestGroup {
         if self.rng.random() { [one, other] } else { [other, one] }
     }
 
-    /// Waits until somebody else than `old` leads.
+    /// Waits until a node other than `old` is the leader.
     pub async fn wait_for_new_leader(&self, old: usize) -> usize {
         self.cluster.wait_for("another leader", |view| view.leader().filter(|leader| *leader != old)).await
     }
 
-    /// Waits until all nodes follow one leader.
+    /// Waits until all nodes follow one leader, and returns it.
     pub async fn wait_for_convergence(&self) -> usize {
         self.cluster.wait_for("all nodes to follow one leader", ClusterView::converged).await
     }

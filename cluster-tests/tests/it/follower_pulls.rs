@@ -1,4 +1,4 @@
-//! Consumers that go back and forth between the leader and its followers.
+//! Consumers that alternate between the leader and its followers.
 
 use harness::ClusterOptions;
 use protocol::{Command, RequestCode, ResponseCode as code};

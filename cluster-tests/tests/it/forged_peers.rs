@@ -1,4 +1,5 @@
-//! A stranger at the peer port of a group with a `peerSecret` is refused and logged.
+//! Peer authentication: a group with a `peerSecret` rejects and logs unauthenticated connections to its peer
+//! port.
 
 use harness::{ClusterOptions, PeerNetwork, WAIT_TIMEOUT, eventually, files};
 use platform::{Connection, Listener, Net as _, Platform, TokioNet};
@@ -8,16 +9,16 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use crate::fixture::TestGroup;
 use crate::tls::{addr_of_n0, logged};
 
-/// Of a frame between nodes: see `raft/src/network/frame.rs`.
+/// The layout of a peer frame; see `raft/src/network/frame.rs`.
 const HEAD_BYTES: usize = 20;
 const KIND_AT: usize = 4;
 const REFUSAL: u8 = 3;
 const APP_CALL: u8 = 8;
 const PROOF: u8 = 12;
-/// A caller that has written more than this is past its proof.
+/// A peer that has written more than this has finished authenticating.
 const HANDSHAKE_BYTES_MAX: usize = 4096;
 
-/// Sits where n1 looks for n0.
+/// Listens at the address that n1 has for n0.
 struct Attacker {
     group: TestGroup,
     listener: Box<dyn Listener>,
@@ -58,14 +59,14 @@ async fn next_frame(from: &mut Connection) -> Option<Vec<u8>> {
     Some(frame)
 }
 
-/// Writes a frame and returns the answer; `None` if the other side hangs up.
+/// Writes a frame and returns the response, or `None` if the connection closes.
 async fn exchange(with: &mut Connection, frame: &[u8]) -> Option<Vec<u8>> {
     with.writer.write_all(frame).await.ok()?;
     with.writer.flush().await.ok()?;
     next_frame(with).await
 }
 
-/// Copies a caller's bytes until it is past its proof, and returns them.
+/// Forwards a peer's bytes until it has authenticated, and returns them.
 async fn record(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) -> Option<Vec<u8>> {
     let mut recorded = Vec::new();
     while recorded.len() <= HANDSHAKE_BYTES_MAX {
@@ -117,7 +118,7 @@ async fn a_replayed_handshake_is_rejected() {
             relays.spawn(record(n1.reader, n0.writer));
         }
     };
-    // A leader has enough to write.
+    // Only a leader writes enough data.
     let lead = eventually("n1 to lead", WAIT_TIMEOUT, async || {
         let leader = attacker.group.wait_for_convergence().await;
         (leader == 1 || cluster.transfer_leader(leader, 1).await.is_ok()).then_some(())

@@ -1,4 +1,5 @@
-//! Sends that a follower forwards: when the leader dies or hangs, and in which order and frames they reach it.
+//! Requests that a follower forwards: their outcome when the leader dies or hangs, and their order and
+//! framing.
 
 use std::time::Duration;
 
@@ -12,8 +13,8 @@ use tokio::time::{interval, timeout};
 
 use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 
-/// What came of each is found out, and the next leader gets those of which nothing came: the client sees neither an error nor
-/// a message twice.
+/// The follower resolves each send and resubmits those that were not applied, so the client sees neither
+/// errors nor duplicates.
 #[tokio::test]
 async fn sends_forwarded_to_a_dead_or_hung_leader_are_stored_once() {
     let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("forward") };
@@ -49,7 +50,7 @@ async fn sends_forwarded_to_a_dead_or_hung_leader_are_stored_once() {
     group.verify().await;
 }
 
-/// Tools that change topics at a follower were told "outcome unknown" when the leader died meanwhile.
+/// A tool that changes topics at a follower must not get an unknown outcome when the leader dies.
 #[tokio::test]
 async fn topic_changes_forwarded_to_a_dead_leader_succeed() {
     let mut group = TestGroup::start("forward-changes").await;

@@ -1,10 +1,10 @@
-//! A broker that answers nobody while Raft, on a thread of its own, keeps its heartbeats going.
+//! A broker runtime that hangs while Raft, on its own thread, keeps sending heartbeats.
 
 use harness::views::Role;
 
 use crate::fixture::TestGroup;
 
-/// S23: no follower would ever ask for votes, so the group would be out of service for as long as it lasts.
+/// No follower would start an election, so the leader has to step down on its own.
 #[tokio::test]
 async fn a_leader_whose_broker_hangs_steps_down_and_later_follows() {
     let mut group = TestGroup::start("hang-leader").await;

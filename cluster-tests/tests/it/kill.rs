@@ -1,4 +1,4 @@
-//! Nodes die by `kill -9`, alone and together.
+//! Nodes that are killed with SIGKILL, alone or together.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use crate::fixture::TestGroup;
 
 const KILLS: usize = 20;
 
-/// Also prints the figure that people ask for first: from the kill to the next acknowledged send.
+/// Also prints the failover time, from the kill to the next acknowledged send.
 #[tokio::test]
 async fn the_leader_is_killed_again_and_again_under_load() {
-    // Without proxies, which would accept connections for a node that is not there.
+    // No relays, because they would accept connections for a dead node.
     let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("kill-leader") };
     let mut group = TestGroup::start_with(options).await;
     let load = group.load("a");
@@ -38,7 +38,7 @@ async fn the_leader_is_killed_again_and_again_under_load() {
     group.verify().await;
 }
 
-/// As a supervisor does that is quick: followers may be refused, or find another process of the leader, or both.
+/// As under a fast supervisor: followers may see a refused connection, the leader's new process, or both.
 #[tokio::test]
 async fn a_leader_that_is_killed_and_restarted_immediately_loses_nothing() {
     let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("kill-start") };
@@ -60,7 +60,7 @@ async fn a_leader_that_is_killed_and_restarted_immediately_loses_nothing() {
     group.verify().await;
 }
 
-/// A disk that stands still for half a second at each sync, on every node: it costs time, and nobody the lead.
+/// Every sync on every node takes an extra half second. That adds latency, but must not change the leader.
 #[tokio::test]
 async fn stalled_syncs_cause_no_election() {
     let mut options = ClusterOptions::new("sync-stall");
@@ -87,7 +87,8 @@ async fn stalled_syncs_cause_no_election() {
     group.verify().await;
 }
 
-/// A vote is on disk before it is given, so that an election takes several syncs: longer here than any election timeout.
+/// Votes are synced before they are granted, so an election takes several syncs, which here exceeds any
+/// election timeout.
 #[tokio::test]
 async fn a_leader_that_dies_while_syncs_stall_is_replaced() {
     let mut options = ClusterOptions::new("sync-stall-kill");

@@ -1,8 +1,8 @@
-//! Stories over real processes: arrange, fault, wait, assert. Each begins a group of its own, and ends by
-//! counting every acknowledged message at every node.
+//! Tests against real processes. Each one starts its own group, injects faults, waits for conditions, and
+//! usually ends by checking every acknowledged message on every node.
 //!
-//! One story at a time: three nodes and their load are enough for a small machine. Nothing here depends on
-//! how fast anything is; waits have deadlines far above what a healthy group needs.
+//! The tests run one at a time, because three nodes under load are enough for a small machine. They do not
+//! depend on timing: every wait has a timeout far above what a healthy group needs.
 
 #![expect(clippy::unwrap_used, reason = "tests may panic, their helpers too")]
 

@@ -1,6 +1,7 @@
 //! The commands of the manual, as they stand there, against a group of three.
 //!
-//! What runs on another machine there (`ssh n1 …`) runs here; `systemctl` starts and stops the nodes of the test.
+//! What runs on another machine there (`ssh n1 …`) runs here; `systemctl` starts and stops the nodes of the
+//! test.
 
 use std::path::Path;
 use std::process::Stdio;

@@ -1,4 +1,4 @@
-//! Builds of two feature levels in one group, as during a rolling upgrade.
+//! Groups that mix builds of two feature levels, as during a rolling upgrade.
 
 use harness::ClusterOptions;
 
@@ -12,14 +12,14 @@ const RELEASED: u16 = 8;
 /// An older one, at which sends have no sequence numbers.
 const OLDER: u16 = 5;
 
-/// Whose feature level.
+/// Which of a node's two feature levels to read.
 #[derive(Clone, Copy)]
 enum LevelKind {
     Build,
     Group,
 }
 
-/// What a node says of feature levels.
+/// A feature level from a node's status.
 async fn level(group: &TestGroup, node: usize, kind: LevelKind) -> Option<u16> {
     let level = group.cluster.status(node).await.ok()?.feature_level;
     Some(match kind {
@@ -28,7 +28,7 @@ async fn level(group: &TestGroup, node: usize, kind: LevelKind) -> Option<u16> {
     })
 }
 
-/// Waits until every node says that the group has this level.
+/// Waits until every node reports this level for the group.
 async fn wait_for_group_level(group: &TestGroup, expected: u16) {
     let mut tick = tokio::time::interval(std::time::Duration::from_millis(100));
     let deadline = tokio::time::Instant::now() + harness::WAIT_TIMEOUT;
@@ -45,7 +45,8 @@ async fn wait_for_group_level(group: &TestGroup, expected: u16) {
     }
 }
 
-/// The old node reads all that the group writes, the group's level rises once it is gone, and then it cannot come back.
+/// The old node can read everything that the group writes. Once it is upgraded the group's level rises, and
+/// it cannot be downgraded.
 #[tokio::test]
 async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
     let mut options = ClusterOptions::new("mixed");
@@ -72,7 +73,7 @@ async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
     group.wait_for_convergence().await;
     wait_for_group_level(&group, NEWEST).await;
     load.wait_for_acks(50).await;
-    // Delivered in the old form and in the new one.
+    // Covers delivery in both the old and the new format.
     later.end(&group).await;
     // From now on the members' addresses are in the log.
     group.cluster.wait_for("every node to apply everything", harness::ClusterView::converged).await;
@@ -86,7 +87,7 @@ async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
         }
         assert!(tokio::time::Instant::now() < deadline, "{membership:?}");
     }
-    // An old build cannot go back: it says so and ends, and the others go on.
+    // An old build exits with an error, and the other nodes continue.
     group.cluster.stop(2).await.unwrap();
     group.cluster.set_feature_level_max(2, Some(OLDER));
     group.cluster.start_node(2).await.unwrap();
@@ -104,7 +105,7 @@ async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
     group.verify().await;
 }
 
-/// Sends begin to have numbers while others are on their way without: none is lost, and none is stored twice.
+/// Sends with and without sequence numbers are in flight together; none may be lost or duplicated.
 #[tokio::test]
 async fn a_rolling_upgrade_loses_and_duplicates_nothing() {
     let mut options = ClusterOptions::new("upgrade");
@@ -123,7 +124,7 @@ async fn an_upgrade_from_the_released_program_loses_and_doubles_nothing() {
     upgrade(options, RELEASED, |group, node| group.cluster.set_binary(node, current.clone())).await;
 }
 
-/// Begins with old nodes, and makes one after the other new while clients of all of them send.
+/// Starts old nodes, and upgrades them one by one while clients send to all of them.
 async fn upgrade(options: ClusterOptions, old_level: u16, upgrade_node: impl Fn(&TestGroup, usize)) {
     let mut group = TestGroup::start_with(options).await;
     let nodes = (0..3).map(|node| group.cluster.broker_addr(node)).collect();

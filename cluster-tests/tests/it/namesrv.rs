@@ -1,4 +1,4 @@
-//! The name server is only a hint: it may die, and it learns again.
+//! Name server failures: sends do not depend on it, and it relearns the route after a restart.
 
 use harness::{WAIT_TIMEOUT, eventually};
 
@@ -27,7 +27,7 @@ async fn a_name_server_that_comes_back_empty_learns_the_route_again() {
     group.verify().await;
 }
 
-/// Waits until the route of the story's topic has that node as broker id 0, which is where clients send.
+/// Waits until the topic's route has `leader` as broker ID 0, which is where clients send.
 async fn wait_for_route(group: &TestGroup, leader: usize) {
     let expected = group.cluster.broker_addr(leader);
     let namesrv = group.cluster.namesrv_addr();

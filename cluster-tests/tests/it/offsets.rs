@@ -1,4 +1,4 @@
-//! Everything acknowledged as made is there after the failover that follows at once: not only messages.
+//! Acknowledged consumer offsets, topics and groups survive a failover that follows immediately.
 
 use harness::raw_client::Queue;
 

@@ -1,7 +1,8 @@
-//! Stores that released builds wrote, opened by this one: all that their clients were acknowledged is there, at each node.
+//! Stores written by released builds: this build opens them, and every node serves everything that was
+//! acknowledged.
 //!
-//! `tests/stores/<commit>-<how it ended>.tar.zst` has the directories of three nodes and `expected.json`. They stay as they are: a build
-//! that cannot read one needs a reader for what it changed.
+//! `tests/stores/<commit>-<shutdown>.tar.zst` contains the stores of three nodes and `expected.json`. Never
+//! regenerate these archives: a build that cannot read one needs a reader for the old format.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -48,7 +49,7 @@ async fn a_store_of_3afdf5b_opens_after_migration() {
     assert_opens(include_bytes!("../stores/3afdf5b-stopped.tar.zst"), Conversion::Migrated).await;
 }
 
-/// Each refusal says what to do, and leaves the store as it was.
+/// Each error says what to do, and leaves the store unchanged.
 #[tokio::test]
 async fn a_store_of_3afdf5b_is_rejected_with_instructions() {
     let _permit = permit().await;
@@ -64,7 +65,7 @@ async fn a_store_of_3afdf5b_is_rejected_with_instructions() {
     cluster.finish().await.unwrap();
 }
 
-/// How a build gets at an old store.
+/// How an old store is prepared for this build.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Conversion {
     None,
@@ -99,7 +100,7 @@ async fn assert_opens(archive: &[u8], conversion: Conversion) {
     for id in 0..cluster.size() {
         assert_contents(&cluster, id, &expected).await;
     }
-    // A node that is emptied gets all of it from the others.
+    // A wiped node recovers all of it from the others.
     cluster.kill(2).await.unwrap();
     OsDisk.remove_dir_all(&cluster.store_dir(2)).unwrap();
     cluster.start_node(2).await.unwrap();
@@ -121,7 +122,7 @@ fn migrate(old: &Path, new: &Path) -> Result<()> {
     trireme(&["migrate", old.to_str().unwrap(), new.to_str().unwrap()])
 }
 
-/// Runs the program to its end. What it said on its standard error, if that was a failure.
+/// Runs the binary to completion. If it fails, the error is its stderr.
 fn trireme(args: &[&str]) -> Result<()> {
     let output = Process::new(harness::binary::built()?).args(args).output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -182,7 +183,8 @@ async fn body(client: &RawClient, addr: &str, request: Command) -> String {
     String::from_utf8(response.body.to_vec()).unwrap()
 }
 
-/// Those of a list in `expected.json`. `waits_in`: the topic that they lie in until their time comes.
+/// The messages of a list in `expected.json`. `waits_in` is the system topic that holds them until they are
+/// due.
 fn messages_of(list: &Value, waits_in: Option<&str>) -> Messages {
     let text = |value: &Value| value.as_str().map(|text| text.as_bytes().to_vec());
     let message = |(n, one): (usize, &Value)| {
@@ -199,7 +201,7 @@ fn messages_of(list: &Value, waits_in: Option<&str>) -> Messages {
     list.as_array().into_iter().flatten().enumerate().map(message).collect()
 }
 
-/// A queue from its beginning to its end.
+/// Reads a whole queue.
 async fn read(client: &RawClient, addr: &str, topic: &str, queue_id: u32) -> Messages {
     let queue = Queue { topic: Arc::from(topic), queue_id };
     let end = client.max_offset(addr, &queue, REQUEST_TIMEOUT).await.unwrap();
@@ -216,7 +218,7 @@ async fn read(client: &RawClient, addr: &str, topic: &str, queue_id: u32) -> Mes
             .with("suspendTimeoutMillis", 0)
             .with("subscription", "*")
             .with("subVersion", 0);
-        // The first pull of a group makes it, which other nodes hear a moment later.
+        // A group's first pull creates it, and the other nodes learn of it a moment later.
         let fetch = async || client.call_ok(addr, pull.clone(), REQUEST_TIMEOUT).await.ok();
         let page = harness::eventually("a page", harness::WAIT_TIMEOUT, fetch).await;
         for unit in message::walk(&page.body) {

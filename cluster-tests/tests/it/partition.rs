@@ -1,4 +1,4 @@
-//! Links are cut: clients still reach every node, nodes do not reach each other.
+//! Network partitions between the nodes. Clients can still reach every node.
 
 use harness::outcome::Outcome;
 use harness::{ClusterView, ProcessState};
@@ -33,7 +33,7 @@ async fn an_isolated_leader_acknowledges_nothing_and_is_replaced() {
     group.verify().await;
 }
 
-/// Writes that only the cut-off leader has are in nobody's way: its log is cut back to what the others have.
+/// Entries that only the isolated leader has are truncated when it rejoins.
 #[tokio::test]
 async fn a_conflicting_tail_is_truncated() {
     let mut group = TestGroup::start("conflict").await;
@@ -125,7 +125,7 @@ async fn an_isolated_follower_rejoins_without_an_election() {
     group.verify().await;
 }
 
-/// Connections break and come back without anybody being cut off.
+/// Connections are reset, but no link is cut.
 #[tokio::test]
 async fn broken_connections_are_reestablished() {
     let mut group = TestGroup::start("resets").await;

@@ -1,4 +1,4 @@
-//! A node stands still and does not know that time went on.
+//! Nodes that are paused, and resume without knowing how much time has passed.
 
 use std::time::Duration;
 
@@ -69,20 +69,22 @@ async fn a_follower_does_not_wait_for_a_leader_that_hangs_once_another_one_leads
     load.wait_for_acks(50).await;
     group.cluster.resume(old).await.unwrap();
     let ledger = group.stop(load).await;
-    // What was on its way to the sleeper too: its answers never came, and the next leader got what it had not stored.
+    // This includes the sends that were in flight to the paused leader: the next leader got those that had
+    // not been stored.
     assert!(ledger.not_acked().is_empty(), "{:?}", ledger.not_acked());
     group.wait_for_convergence().await;
     group.verify().await;
 }
 
-/// S9: requests that waited in the socket of a stopped leader are answered when it goes on, before it hears of the
-/// new term. What it knows is from the past then, and it must know that.
+/// A resumed leader reads the requests in its sockets before it learns of the new term. It must notice that
+/// its state is stale.
 #[tokio::test]
 async fn a_leader_paused_past_its_lease_serves_no_stale_read() {
     assert_no_stale_reads(TestGroup::start("pause-stale").await, false).await;
 }
 
-/// The monotonic clock of a virtual machine stands still with it, so a lease measured by it alone had not run out.
+/// A virtual machine's monotonic clock stops while it is suspended, so that clock alone would not show that
+/// the lease has expired.
 #[tokio::test]
 async fn a_leader_whose_machine_was_suspended_serves_no_stale_read() {
     let options = ClusterOptions { has_clock_shim: true, ..ClusterOptions::new("suspend-stale") };
@@ -97,7 +99,7 @@ async fn assert_no_stale_reads(mut group: TestGroup, is_suspended: bool) {
     for round in 0..6 {
         let old = group.wait_for_convergence().await;
         let paused_addr = group.cluster.broker_addr(old);
-        // Its connection is open, and it has something to remember wrongly.
+        // Open the connection, and give the leader state that will become stale.
         group.send_some(&format!("a{round}")).await;
         let end = group.client.max_offset(&paused_addr, &queue, REQUEST_TIMEOUT).await.unwrap();
         group.client.store_offset(&paused_addr, &queue, end, REQUEST_TIMEOUT).await.unwrap();
@@ -125,7 +127,7 @@ async fn assert_no_stale_reads(mut group: TestGroup, is_suspended: bool) {
             })
         };
         let queries = ["maximum", "consumer offset", "place to go on"].map(|what| (what, query(what)));
-        // So that the questions are written before it wakes.
+        // This round trip ensures that the queries are written before the node resumes.
         group.client.max_offset(&live_addr, &queue, REQUEST_TIMEOUT).await.unwrap();
         if is_suspended {
             suspended[old] += paused.elapsed();
@@ -133,7 +135,7 @@ async fn assert_no_stale_reads(mut group: TestGroup, is_suspended: bool) {
         }
         group.cluster.resume(old).await.unwrap();
         for (what, queries) in queries {
-            // Giving no answer is not a lie.
+            // An error is acceptable; only a stale value is not.
             if let Ok(value) = queries.await.unwrap() {
                 assert!(
                     value >= current,
@@ -145,8 +147,8 @@ async fn assert_no_stale_reads(mut group: TestGroup, is_suspended: bool) {
     group.verify().await;
 }
 
-/// A topic was deleted by a request that had waited in the socket of a node that stood still: its operator had given up on it, and others
-/// used the topic again.
+/// An operator gives up on a request to a paused node, and others keep using the topic. The request must not
+/// delete it when the node resumes.
 #[tokio::test]
 async fn requests_left_in_the_sockets_of_a_paused_node_are_dropped() {
     let options = ClusterOptions::new("pause-old-request").with("secondName", true);
@@ -169,7 +171,8 @@ async fn requests_left_in_the_sockets_of_a_paused_node_are_dropped() {
     assert!(deleted.is_err() && widened.is_err(), "a sleeper answers");
     group.cluster.resume(follower).await.unwrap();
     group.wait_for_convergence().await;
-    // What was read before this is done by now. The node may end the connection while the first try is on its way.
+    // Everything that the node read earlier is finished by now. It may close the connection during the first
+    // attempt.
     let deadline = tokio::time::Instant::now() + harness::WAIT_TIMEOUT;
     while let Err(error) = group.client.create_topic(&paused_addr, "Last", 1, REQUEST_TIMEOUT).await {
         assert!(tokio::time::Instant::now() < deadline, "{error}");

@@ -361,7 +361,8 @@ async fn a_short_lapse_of_the_lease_moves_no_connection() {
         let pulled = socket.call(&group.client.pull_request(&queue(), offset, 1)).await;
         Some(message::parse(&pulled.body).ok()?.born_host)
     };
-    // An attempt does not count if the followers hold an election afterwards, or if a busy machine makes the lapse long.
+    // An attempt does not count if the followers hold an election afterwards, or if a busy machine makes the
+    // lapse long.
     eventually("a connection to outlast a lapse", 3 * WAIT_TIMEOUT, async || {
         let leader = group.wait_for_convergence().await;
         let (before, followers) = (upstream().await?, [(leader + 1) % 3, (leader + 2) % 3]);

@@ -1,4 +1,5 @@
-//! Failovers behind `trireme proxy`: a client keeps its connection, and its sends are stored once and in order.
+//! Failovers behind `trireme proxy`: a client keeps its connection, and its sends are stored once and in
+//! order.
 
 mod pipeline;
 mod relay;
@@ -302,8 +303,9 @@ async fn send_half_message(group: &TestGroup, wire: &mut Wire, queue: &Queue, va
         .with("msgId", value)
 }
 
-/// These nodes have no sessions, so open sends end with an unknown outcome. Nothing fences a node that was paused or cut
-/// off: it may still forward such a send to the next leader, which then stores it late, but only once.
+/// These nodes have no sessions, so open sends end with an unknown outcome. Nothing fences a node that was
+/// paused or cut off: it may still forward such a send to the next leader, which then stores it late, but
+/// only once.
 #[tokio::test]
 #[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]
 async fn nodes_of_the_last_release_fail_over_and_are_upgraded_behind_the_proxy() {

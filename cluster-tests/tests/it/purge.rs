@@ -1,4 +1,4 @@
-//! Deleting old segments: on all nodes alike, and past a node that is away.
+//! Retention: all nodes delete the same segments, even if one of them is down.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn options(name: &str) -> ClusterOptions {
         .with("fileReservedTime", 0)
 }
 
-/// The command used to delete at one node only. After a restart that node moved consumers past messages that both others had.
+/// If only one node deleted, it would move consumers past messages that the other two still have.
 #[tokio::test]
 async fn deleting_at_one_node_moves_the_min_offset_on_all_nodes() {
     let mut group = TestGroup::start_with(options("delete-at-one")).await;

@@ -1,4 +1,4 @@
-//! Nodes come back: stopped in order, or with the end of their log torn by a crash.
+//! Restarts, after a clean shutdown or with a torn write at the end of the log.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -23,8 +23,8 @@ async fn a_rolling_restart_under_load_loses_nothing() {
     group.verify().await;
 }
 
-/// A crash in the middle of an append leaves a part of an entry behind the last whole one. It was never
-/// acknowledged by this node, so it goes, and the node is as good as before.
+/// A crash during an append leaves a partial entry after the last complete one. The node never acknowledged
+/// it, so recovery truncates it.
 #[tokio::test]
 async fn a_torn_entry_at_the_end_of_the_log_is_truncated() {
     let mut group = TestGroup::start("torn-tail").await;
@@ -44,8 +44,8 @@ async fn a_torn_entry_at_the_end_of_the_log_is_truncated() {
     group.verify().await;
 }
 
-/// Writes the beginning of the log's first entry again at its end: a header that looks right, and less
-/// than it announces.
+/// Copies the start of the log's first entry to its end: a valid header, followed by less data than it
+/// announces.
 fn tear(group: &TestGroup, node: usize, end: u64, torn_bytes: usize) {
     let segment = first_segment(&group.cluster.store_dir(node).join("commitlog"));
     let file = OsDisk.open(&segment, OpenMode::ReadWrite).unwrap();
@@ -54,7 +54,7 @@ fn tear(group: &TestGroup, node: usize, end: u64, torn_bytes: usize) {
     file.write_all_at(&[IoSlice::new(&entry)], end).unwrap();
 }
 
-/// The first file of a log, which is named by 20 zeros, wherever below `dir` it is.
+/// Finds the log's first segment anywhere below `dir`.
 fn first_segment(dir: &Path) -> PathBuf {
     let mut dirs = vec![dir.to_owned()];
     while let Some(dir) = dirs.pop() {

@@ -1,4 +1,4 @@
-//! The group's second name: producers that know both have one that works whichever node dies.
+//! The group's second name: whichever node dies, producers that know both names still have one that works.
 
 mod migration;
 
@@ -41,7 +41,7 @@ fn update_topic(permission: i32) -> Command {
         .with("order", false)
 }
 
-/// Where the second name is, and what the name server says of the topic's queues there.
+/// The address and the queue data of the second name in the topic's route.
 async fn second_name_route(group: &TestGroup) -> Option<(String, Value)> {
     let queues = TestGroup::queues();
     let route =
@@ -76,7 +76,7 @@ async fn the_second_name_is_at_a_follower_and_moves_when_that_dies_or_leads() {
     assert_ne!(holder, leader);
     assert_eq!((queues["perm"].as_i64(), queues["writeQueueNums"].as_i64()), (Some(2), Some(3)));
     assert_eq!(queues["readQueueNums"], queues["writeQueueNums"], "else clients cut the template to none");
-    // Each node is one to our own tools.
+    // Our own tools count each node once.
     let trireme = tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap();
     let health = std::process::Command::new(trireme)
         .args(["admin", "health", "-n", &group.cluster.namesrv_addr()])
@@ -99,7 +99,7 @@ async fn the_second_name_is_at_a_follower_and_moves_when_that_dies_or_leads() {
         }
     }
 
-    // Whoever has the name takes sends while the leader is dead, and goes on when it leads itself.
+    // The holder of the second name accepts sends while the leader is dead, even if it is elected itself.
     let load = group.load_to("second", vec![addr.clone()]);
     load.wait_for_acks(50).await;
     group.cluster.kill(leader).await.unwrap();

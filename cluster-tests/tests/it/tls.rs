@@ -1,4 +1,4 @@
-//! TLS with certificates of the operator: between the nodes, and for clients.
+//! TLS with the operator's certificates, between the nodes and for clients.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::fixture::{TOPIC, TestGroup};
 
-/// Who signs the certificates of a group, and where its files are.
+/// A certificate authority and the directory with its files.
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
     dir: tempfile::TempDir,
@@ -31,7 +31,7 @@ impl Authority {
         self.dir.path().join(name)
     }
 
-    /// Puts a new certificate where the last one was.
+    /// Issues a new certificate, replacing the previous files.
     fn sign(&self) {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(["node".to_owned()]).unwrap();
@@ -40,12 +40,12 @@ impl Authority {
     }
 }
 
-/// How often a node has logged this.
+/// How many times a node has logged `text`.
 pub(crate) fn logged(dir: &Path, node: &str, text: &str) -> usize {
     files::read(&dir.join(format!("{node}.1.log"))).unwrap().matches(text).count()
 }
 
-/// Where `node` finds the peer port of n0.
+/// The address that `node` has for the peer port of n0.
 pub(crate) fn addr_of_n0(dir: &Path, node: &str) -> String {
     let config = files::read(&dir.join(format!("broker-{node}.conf"))).unwrap();
     let peers = config.lines().find_map(|line| line.strip_prefix("dLegerPeers = n0-")).unwrap();
@@ -76,7 +76,7 @@ async fn a_port_that_requires_a_certificate_takes_only_those_of_its_authority() 
     group.cluster.finish().await.unwrap();
 }
 
-/// `SWAPS=150` goes on for five minutes or more.
+/// Set `SWAPS=150` to run this for five minutes or more.
 #[tokio::test]
 async fn nodes_and_clients_speak_tls_and_new_certificates_disturb_nobody() {
     let authority = Authority::new();
@@ -113,7 +113,7 @@ async fn nodes_and_clients_speak_tls_and_new_certificates_disturb_nobody() {
         }
     }
 
-    // Whoever comes back shows the new one.
+    // A restarted node presents the new certificate.
     let leader = group.wait_for_convergence().await;
     cluster.kill(leader).await.unwrap();
     cluster.start_node(leader).await.unwrap();

@@ -1,4 +1,4 @@
-//! Leadership changes hands on purpose.
+//! Planned leadership transfers.
 
 use crate::fixture::TestGroup;
 

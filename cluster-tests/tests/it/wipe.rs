@@ -1,11 +1,12 @@
-//! Files are gone: all of a node's, as after a change of its disk, or those that can be built again.
+//! Lost files: a node's whole store, as after a disk replacement, or only the files that are derived from the
+//! log.
 
 use platform::{Disk, OsDisk};
 
 use crate::fixture::TestGroup;
 
-/// A node with a new disk has forgotten what it acknowledged and whom it voted for. It must not unseat or stop
-/// the leader, and has no vote before it has everything again; then it may lead.
+/// A node with a new disk has forgotten its acknowledgements and votes. It must not disrupt the leader, and
+/// may not vote until it has caught up.
 #[tokio::test]
 async fn a_node_with_a_new_disk_rejoins_and_recovers_everything() {
     let mut group = TestGroup::start("new-disk").await;
@@ -21,7 +22,7 @@ async fn a_node_with_a_new_disk_rejoins_and_recovers_everything() {
     load.wait_for_acks(50).await;
     group.stop(load).await;
     group.cluster.wait_until_idle().await;
-    // It counts again: the group lives on with it when another one dies.
+    // The node counts toward the quorum again, so the group survives the loss of another one.
     group.cluster.kill(other).await.unwrap();
     group.send_some("b").await;
     group.cluster.start_node(other).await.unwrap();
@@ -29,7 +30,7 @@ async fn a_node_with_a_new_disk_rejoins_and_recovers_everything() {
     group.verify().await;
 }
 
-/// Consume queues and key index are computed from the log, and computed again when they are gone.
+/// Consume queues and the key index are derived from the log, and are rebuilt if they are missing.
 #[tokio::test]
 async fn deleted_queues_and_index_are_rebuilt() {
     let mut group = TestGroup::start("derived-files").await;
@@ -49,6 +50,6 @@ async fn deleted_queues_and_index_are_rebuilt() {
         group.wait_for_convergence().await;
         group.send_some(&format!("after{node}")).await;
     }
-    // The end compares the digest of every queue on all nodes.
+    // The final check compares the digest of every queue across the nodes.
     group.verify().await;
 }

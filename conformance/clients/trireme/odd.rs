@@ -1,4 +1,5 @@
-//! What the other roles leave out: odd sizes and names, batches, compression, order, queries, members of a group.
+//! What the other roles leave out: odd sizes and names, batches, compression, order, queries, members of a
+//! group.
 
 mod groups;
 

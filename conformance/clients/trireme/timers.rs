@@ -1,5 +1,5 @@
-//! Messages with a time of delivery: each comes once and none early, also when the leader dies while they wait; and none that was
-//! recalled.
+//! Messages with a time of delivery: each comes once and none early, also when the leader dies while they
+//! wait; and none that was recalled.
 
 use std::collections::BTreeMap;
 use std::error::Error;

@@ -1,5 +1,6 @@
-//! Transactions: of four messages one is committed at once, one rolled back, and two are dropped without a decision, which are
-//! committed and rolled back when the broker asks. What was never begun is rolled back when it is asked about.
+//! Transactions: of four messages one is committed at once, one rolled back, and two are dropped without a
+//! decision, which are committed and rolled back when the broker asks. What was never begun is rolled back
+//! when it is asked about.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -48,7 +49,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Returns once everything has come that was committed, and everything was asked about that was not decided.
+    /// Returns once everything has come that was committed, and everything was asked about that was not
+    /// decided.
     async fn settled(&self, first: u64, end: u64) -> Done {
         let begun = |keep: fn(u64) -> bool| -> BTreeSet<u64> {
             self.books().begun.range(first..end).copied().filter(|number| keep(*number)).collect()

@@ -1,4 +1,4 @@
-//! The command line as a program of its own: `cargo run -p trireme-admin --example mqadmin -- clusterList`.
+//! The admin tool as a standalone binary: `cargo run -p trireme-admin --example mqadmin -- clusterList`.
 
 use std::process::ExitCode;
 

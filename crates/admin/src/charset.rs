@@ -1,17 +1,17 @@
-//! How a body is read as text.
+//! Character sets for printing message bodies.
 
 use std::fmt::Write;
 use std::str::FromStr;
 
-/// The encodings that need no tables.
+/// The supported encodings: those that need no lookup tables.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Charset {
-    /// UTF-8, and ASCII with it.
+    /// UTF-8, which includes ASCII.
     #[default]
     Utf8,
-    /// ISO-8859-1: a character a byte.
+    /// ISO-8859-1: one byte per character.
     Latin1,
-    /// UTF-16, big-endian unless a mark in front says otherwise.
+    /// UTF-16, big-endian unless a byte order mark says otherwise.
     Utf16,
     /// UTF-16, little-endian.
     Utf16Le,
@@ -32,7 +32,7 @@ impl FromStr for Charset {
 }
 
 impl Charset {
-    /// The body as text; one that is not text in this encoding as hexadecimal digits.
+    /// Decodes the body, falling back to hexadecimal if it is not valid in this encoding.
     pub(crate) fn decode(self, body: &[u8]) -> String {
         let text = match self {
             Self::Utf8 => std::str::from_utf8(body).ok().map(str::to_owned),
@@ -56,7 +56,6 @@ fn utf16(body: &[u8], unit: impl Fn([u8; 2]) -> u16) -> Option<String> {
     char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect::<Result<_, _>>().ok()
 }
 
-/// Little-endian, as the name of the encoding says.
 fn little_endian(pair: [u8; 2]) -> u16 {
     u16::from_be_bytes(pair).swap_bytes()
 }

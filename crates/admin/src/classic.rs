@@ -1,14 +1,14 @@
-//! What `mqadmin` prints: the words and columns of RocketMQ 5.3's own tool, which people's scripts read.
+//! `mqadmin` output: the exact text and columns of RocketMQ 5.3's tool, which existing scripts parse.
 //!
-//! Made from what a verb reports as JSON, so that verbs need not know. `trireme admin` has tables of its own. Source of every
-//! format: RocketMQ `tools/command`.
+//! It is rendered from a command's JSON report, so the commands need not know about it. `trireme admin`
+//! prints its own tables instead. Every format comes from RocketMQ's `tools/command`.
 
 use serde_json::Value;
 
 use crate::printf::printf;
 use crate::report::{Report, or_null, plain};
 
-/// What `verb` reports, as RocketMQ's own tool prints it.
+/// Renders a command's report as RocketMQ's tool would.
 pub(crate) fn render(verb: &str, report: &Report) -> String {
     let text = match report {
         Report::Silence => Some(String::new()),
@@ -18,7 +18,7 @@ pub(crate) fn render(verb: &str, report: &Report) -> String {
     text.unwrap_or_else(|| report.to_text())
 }
 
-/// The text of `verb` for what it reports; `None` where RocketMQ has no such verb, or nobody reads its words.
+/// Returns `None` if RocketMQ has no such command, or if scripts do not depend on its output.
 fn render_value(verb: &str, value: &Value) -> Option<String> {
     let lines = match verb {
         "topicList" | "topicClusterList" => topics(value),
@@ -49,7 +49,7 @@ fn render_value(verb: &str, value: &Value) -> Option<String> {
     Some(lines.join("\n"))
 }
 
-/// One fact as text; nothing for what is not there.
+/// A field as text; empty if it is missing.
 fn field(object: &Value, name: &str) -> String {
     plain(&object[name])
 }
@@ -62,7 +62,7 @@ fn rows(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
-/// A heading and a line for each row.
+/// A header line, then one line per row.
 fn table<const N: usize>(
     (header, format): (&str, &str),
     columns: [(&str, &str); N],
@@ -73,7 +73,7 @@ fn table<const N: usize>(
     std::iter::once(header).chain(rows.map(|row| line(row.borrow()))).collect()
 }
 
-/// With other facts in a row.
+/// A copy of `row` with some fields replaced.
 fn with_fields(row: &Value, changes: impl IntoIterator<Item = (&'static str, String)>) -> Value {
     let mut row = row.clone();
     for (name, value) in changes {
@@ -82,12 +82,12 @@ fn with_fields(row: &Value, changes: impl IntoIterator<Item = (&'static str, Str
     row
 }
 
-/// `2026-11-21 11:23:02` of a time with milliseconds.
+/// Truncates a time with milliseconds to `2026-11-21 11:23:02`.
 fn strip_millis(time: &str) -> String {
     time.split('.').next().unwrap_or_default().to_owned()
 }
 
-/// A number with two places.
+/// A number with two decimal places.
 fn two_decimals(number: &Value) -> String {
     format!("{:.2}", number.as_f64().unwrap_or(0.0))
 }
@@ -103,7 +103,7 @@ fn topics(value: &Value) -> Vec<String> {
     table(formats, columns, rows(value))
 }
 
-/// What is not there is `null` in Java.
+/// Java prints a missing value as `null`.
 fn empty_as_null(row: &Value, names: &[&str]) -> Value {
     let changes = names.iter().filter(|name| field(row, name).is_empty());
     let mut row = row.clone();
@@ -143,7 +143,7 @@ fn acls(value: &Value) -> Vec<String> {
 }
 
 fn cluster(value: &Value) -> Vec<String> {
-    // A node that is not registered has no id, and is not in RocketMQ's list.
+    // An unregistered node has no id and does not appear in RocketMQ's list.
     let nodes = || rows(value).filter(|node| !node["brokerId"].is_null());
     if nodes().any(|node| node.get("inTotalYesterday").is_some()) {
         let format = "%-16s  %-32s %14s %14s %14s %14s";
@@ -277,7 +277,7 @@ fn topic_status(value: &Value) -> Vec<String> {
     let queue =
         |row: &Value| with_fields(row, [("lastUpdated", field(row, "lastUpdated").replace('.', ","))]);
     let mut lines = table(formats, columns, rows(&value["queues"]).map(queue));
-    // As Java writes a number with a point.
+    // Java always prints a decimal point.
     let tps = value["total"]["topicPutTps"].as_f64().unwrap_or(0.0);
     lines.extend([String::new(), format!("Topic Put TPS: {tps:?}")]);
     lines
@@ -303,7 +303,7 @@ fn consume_stats(value: &Value) -> Vec<String> {
     lines
 }
 
-/// Names and values, less the address that tells nodes apart.
+/// The node's address, and all other names and values.
 fn pairs(value: &Value) -> (Option<String>, Vec<(&String, &Value)>) {
     let addr = value.get("addr").map(plain);
     (addr, value.as_object().into_iter().flatten().filter(|(name, _)| *name != "addr").collect())
@@ -416,7 +416,7 @@ fn messages_by_key(value: &Value) -> Vec<String> {
     )
 }
 
-/// `{KEYS=a, WAIT=true}`, as Java writes a map.
+/// `{KEYS=a, WAIT=true}`, as Java prints a map.
 fn java_map(value: &Value) -> String {
     let pairs = value.as_object().into_iter().flatten();
     let pairs: Vec<_> = pairs.map(|(name, value)| format!("{name}={}", plain(value))).collect();

@@ -1,4 +1,4 @@
-//! The command line: which verbs there are, found by name in any case.
+//! The admin command line: global options, help layout, and case-insensitive command names.
 
 use std::ffi::OsString;
 
@@ -7,19 +7,19 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use crate::context::{Context, Output};
 use crate::verbs;
 
-/// Where a name server is looked for when nothing says otherwise.
+/// The name server address when neither `-n` nor `NAMESRV_ADDR` is given.
 const NAMESRV_DEFAULT: &str = "127.0.0.1:9876";
 
-/// Where the flags that every verb has stand in its help: behind its own.
+/// Lists the global options after a command's own in its help.
 const GLOBAL_DISPLAY_ORDER: usize = 1_000;
 
-/// How alike a word and a verb have to be for the one to be a slip of the other; 1 is the same.
+/// The minimum similarity for suggesting a command name; 1 means identical.
 const SIMILARITY_MIN: f64 = 0.8;
 
-/// The help of a verb, up to its examples.
+/// A command's help template, without its examples.
 const VERB_TEMPLATE: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}\n\n";
 
-/// All verbs, for a program that is called so.
+/// The clap definition of all commands, for a binary invoked as `program`.
 pub(crate) fn command(program: &str) -> Command {
     let with_template = |verb: Command| {
         let help = verb.get_after_help().map(ToString::to_string).unwrap_or_default();
@@ -72,7 +72,7 @@ pub(crate) fn command(program: &str) -> Command {
         .subcommands(verbs::commands().into_iter().map(with_template))
 }
 
-/// The help of the program: the verbs under their headings, which clap has no words for.
+/// The top-level help template. It groups commands under headings, which clap cannot do.
 fn template() -> String {
     let width = verbs::commands().iter().map(|verb| verb.get_name().len()).max().unwrap_or(0);
     let line = |verb: &Command| {
@@ -90,8 +90,8 @@ fn template() -> String {
     text
 }
 
-/// The same command line as this program spells it: the verb in its own case, `help VERB` as a flag, and whole names
-/// of flags behind two dashes. RocketMQ's tools take the verb in any case, and whole names behind one dash too.
+/// Rewrites a command line into the form that clap expects. Like RocketMQ's tool, we accept command names in
+/// any case, `help COMMAND`, and long options with a single dash.
 pub(crate) fn normalize(args: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut args: Vec<OsString> = args.into_iter().collect();
     let verbs = verbs::commands();
@@ -99,7 +99,7 @@ pub(crate) fn normalize(args: impl IntoIterator<Item = OsString>) -> Vec<OsStrin
         args.remove(1);
         args.push("--help".into());
     }
-    // What follows the verb are flags, whose values may be spelled like a verb.
+    // Stop at the first match: later arguments may be values that look like a command.
     let found = args.iter().enumerate().skip(1).find_map(|(index, arg)| {
         let text = arg.to_str()?;
         verbs.iter().find(|verb| verb.get_name().eq_ignore_ascii_case(text)).map(|verb| (index, verb))
@@ -116,14 +116,14 @@ pub(crate) fn normalize(args: impl IntoIterator<Item = OsString>) -> Vec<OsStrin
     args
 }
 
-/// `-topic` as `--topic`, for flags of one of these names.
+/// Turns `-topic` into `--topic`, if `topic` is one of `names`.
 fn long_option(text: &str, names: &[&str]) -> Option<String> {
     let name = text.strip_prefix('-')?.split('=').next()?;
     let is_long_name = name.len() > 1 && (names.contains(&name) || name == "namesrvAddr" || name == "help");
     is_long_name.then(|| format!("-{text}"))
 }
 
-/// The verb that an unknown one was probably meant to be.
+/// The command that an unknown name most resembles, if any is close.
 pub(crate) fn nearest(unknown: &str) -> Option<String> {
     let unknown = unknown.to_ascii_lowercase();
     let similarity = |verb: &Command| strsim::jaro_winkler(&unknown, &verb.get_name().to_ascii_lowercase());
@@ -134,9 +134,7 @@ pub(crate) fn nearest(unknown: &str) -> Option<String> {
     (similarity >= SIMILARITY_MIN).then(|| verb.get_name().to_owned())
 }
 
-/// Runs the verb that was asked for and prints what it reports.
-///
-/// `is_classic`: as RocketMQ's own tool does.
+/// Runs the selected command and prints its report, in `mqadmin` format if `is_classic` is set.
 pub(crate) async fn execute(matches: &ArgMatches, is_classic: bool) -> anyhow::Result<()> {
     let (name, flags) = matches.subcommand().expect("clap demands a verb");
     let namesrv: &String = flags.get_one("namesrv").expect("it has a default");
@@ -203,7 +201,7 @@ mod tests {
         }
     }
 
-    /// Splits at blanks outside of quotes, as a shell does.
+    /// Splits at spaces outside quotes, as a shell does.
     fn words(line: &str) -> Vec<String> {
         let mut words = vec![String::new()];
         let mut is_quoted = false;

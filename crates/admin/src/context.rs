@@ -1,4 +1,4 @@
-//! What every verb is given: the cluster, and a place to print.
+//! The context of a command: its connection to the cluster, and its output format.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::report::Report;
 use crate::terminal;
 use crate::tools::Tools;
 
-/// The surroundings of one command.
+/// The client settings and output format of one invocation.
 pub(crate) struct Context {
     config: ClientConfig,
     credentials: Option<Credentials>,
@@ -21,20 +21,20 @@ pub(crate) struct Context {
     admin: OnceCell<Admin>,
 }
 
-/// How a verb's report is printed.
+/// The output format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Output {
-    /// For people.
+    /// Tables, for people.
     Tables,
-    /// For programs.
+    /// JSON, for programs.
     Json,
-    /// As RocketMQ's own tool prints it for the verb of this name.
+    /// The output of RocketMQ's `mqadmin` for the named command.
     Classic(String),
 }
 
 impl Context {
     /// # Errors
-    /// If the file that tells who the operator is cannot be read.
+    /// If `tools.yml` is unreadable or invalid.
     pub(crate) fn new(namesrv: &str, timeout_ms: u64, output: Output) -> anyhow::Result<Self> {
         let timeout = Duration::from_millis(timeout_ms);
         let mut config = ClientConfig::new(namesrv);
@@ -46,12 +46,12 @@ impl Context {
         Ok(Self { config, credentials: tools.user, output, admin: OnceCell::new() })
     }
 
-    /// Whether the report is for scripts that were written for RocketMQ's own tool.
+    /// Whether the output must match RocketMQ's `mqadmin`.
     pub(crate) fn is_classic(&self) -> bool {
         matches!(self.output, Output::Classic(_))
     }
 
-    /// The client's admin calls; connects when first needed.
+    /// The admin client, which is started on first use.
     pub(crate) async fn admin(&self) -> anyhow::Result<&Admin> {
         self.admin.get_or_try_init(|| self.start_admin(&self.config)).await
     }
@@ -64,22 +64,22 @@ impl Context {
         })
     }
 
-    /// Settings for a client of another kind.
+    /// The settings for starting a producer or a consumer.
     pub(crate) fn config(&self) -> ClientConfig {
         self.config.clone()
     }
 
-    /// Who the operator is to brokers, if a file says so.
+    /// The operator's credentials from `tools.yml`, if any.
     pub(crate) fn credentials(&self) -> Option<Credentials> {
         self.credentials.clone()
     }
 
-    /// The wall clock, milliseconds since the epoch.
+    /// The wall clock, in milliseconds since the epoch.
     pub(crate) fn now_ms(&self) -> i64 {
         self.config.platform.clock.wall_ms() as i64
     }
 
-    /// Time since some fixed point of this process.
+    /// The monotonic clock.
     pub(crate) fn monotonic(&self) -> Duration {
         self.config.platform.clock.monotonic()
     }
@@ -89,7 +89,7 @@ impl Context {
         &*self.config.platform.disk
     }
 
-    /// Does a round once, or again at this interval, in seconds, until the process is ended.
+    /// Runs `round` once, or every `interval_s` seconds until the process is stopped.
     pub(crate) async fn repeat(
         &self,
         interval_s: Option<u64>,
@@ -103,10 +103,10 @@ impl Context {
         }
     }
 
-    /// Prints to the standard output.
+    /// Prints a report to standard output.
     ///
     /// # Errors
-    /// [`OutputClosed`] if nobody reads it any more.
+    /// [`OutputClosed`] if the reader has closed the pipe.
     pub(crate) fn print(&self, report: &Report) -> anyhow::Result<()> {
         let text = match &self.output {
             Output::Json => report.to_json(),
@@ -119,16 +119,16 @@ impl Context {
         print_line(&text)
     }
 
-    /// Prints one of several items: with a blank line behind it for people, a line of JSON each for programs.
+    /// Prints one of several items. Text items are separated by a blank line; JSON items take one line each.
     pub(crate) fn print_item(&self, item: &Report) -> anyhow::Result<()> {
         self.print(item)?;
         if self.output == Output::Json || matches!(item, Report::Silence) { Ok(()) } else { print_line("") }
     }
 
-    /// Does something at each of several nodes. One that fails does not keep the others from it.
+    /// Runs `action` on each node, continuing after failures.
     ///
     /// # Errors
-    /// The failures, once all nodes had their turn; the failure itself if there is one node.
+    /// A summary of all failures, or the failure itself if there is only one node.
     pub(crate) async fn at_each(
         &self,
         nodes: &[String],
@@ -154,7 +154,7 @@ impl Context {
         }
     }
 
-    /// The broker nodes that `-b` or `-c` stand for: one by its address, or the leaders of a cluster.
+    /// The nodes selected by `-b` or `-c`: one node, or the leaders of a cluster.
     pub(crate) async fn leaders(&self, target: &Target) -> anyhow::Result<Vec<String>> {
         match (&target.broker, &target.cluster) {
             (Some(addr), _) => Ok(vec![addr.clone()]),
@@ -166,7 +166,7 @@ impl Context {
         }
     }
 
-    /// The same, but all nodes of the cluster.
+    /// Like [`Self::leaders`], but includes the followers.
     pub(crate) async fn nodes(&self, target: &Target) -> anyhow::Result<Vec<String>> {
         match (&target.broker, &target.cluster) {
             (Some(addr), _) => Ok(vec![addr.clone()]),
@@ -186,7 +186,7 @@ fn print_line(text: &str) -> anyhow::Result<()> {
     }
 }
 
-/// Whoever read the standard output has seen enough, as `head` does: a reason to end, and not a failure.
+/// The reader closed standard output, as `head` does. This ends the command, but is not a failure.
 #[derive(Debug)]
 pub(crate) struct OutputClosed;
 
@@ -198,8 +198,8 @@ impl std::fmt::Display for OutputClosed {
 
 impl std::error::Error for OutputClosed {}
 
-/// Which brokers a verb is for. RocketMQ refuses both at once in some of its verbs, and lets -b count in others; see
-/// [`EitherTarget`] for those.
+/// Which brokers a verb is for. RocketMQ refuses both at once in some of its verbs, and lets -b count in
+/// others; see [`EitherTarget`] for those.
 #[derive(Debug, Clone, clap::Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct Target {

@@ -1,4 +1,4 @@
-//! Files that an operator names: lists to read, exports to write.
+//! Reading and writing the files that an operator names on the command line.
 
 use std::io::IoSlice;
 use std::path::Path;
@@ -6,13 +6,13 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use platform::{Disk, OpenMode};
 
-/// More than any list of topics or groups has.
+/// Larger than any list of topics or groups.
 const BYTES_MAX: u64 = 64 << 20;
 
 /// Reads a whole file.
 ///
 /// # Errors
-/// If there is none, or it is too long to be a list.
+/// If it cannot be read, or exceeds [`BYTES_MAX`].
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> anyhow::Result<Vec<u8>> {
     let context = || format!("cannot read {}", path.display());
     let file = disk.open(path, OpenMode::Read).with_context(context)?;
@@ -23,10 +23,10 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> anyhow::Result<Vec<u8>> {
     Ok(text)
 }
 
-/// Writes a whole file, in place of one that is there; makes the directories above it.
+/// Writes a whole file, replacing any existing one and creating its parent directories.
 ///
 /// # Errors
-/// As the system says; a file that was there may be damaged then.
+/// On an I/O error, which may leave an existing file damaged.
 pub(crate) fn write(disk: &dyn Disk, path: &Path, text: &str) -> anyhow::Result<()> {
     let context = || format!("cannot write {}", path.display());
     if let Some(dir) = path.parent() {

@@ -1,10 +1,11 @@
-//! The flags of RocketMQ's own tool, held against ours.
+//! A test that every option of RocketMQ's `mqadmin` is accepted.
 
 use anyhow::{Context as _, ensure};
 use clap::{Arg, Command};
 
-/// Verb, and its flags in RocketMQ 5.3.3: short name, `=` if a value follows and `/` if none does, long name with `_` for
-/// a blank. 4.9.8 has no flag that is not here. Source: `buildCommandlineOptions` of RocketMQ's `SubCommand`s.
+/// Each command's options in RocketMQ 5.3.3, which include those of 4.9.8: the short name, then `=` if it
+/// takes a value or `/` if not, then the long name with `_` for a space. Source: `buildCommandlineOptions` in
+/// RocketMQ's `SubCommand` classes.
 const FLAGS: &[(&str, &str)] = &[
     ("addWritePerm", "b=brokerName"),
     ("allocateMQ", "t=topic i=ipList"),
@@ -80,7 +81,7 @@ const FLAGS: &[(&str, &str)] = &[
     ("wipeWritePerm", "b=brokerName"),
 ];
 
-/// Whether one flag of the table is understood.
+/// Checks that `verb` accepts one option from the table.
 fn check_option(verb: &Command, flag: &str) -> anyhow::Result<()> {
     let separator = flag.find(['=', '/']).context("neither = nor /")?;
     let (short, long) = (flag[..separator].chars().next(), flag[separator + 1..].replace('_', " "));

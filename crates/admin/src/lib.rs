@@ -1,8 +1,8 @@
-//! The command line for operators, `trireme admin VERB …` and `mqadmin VERB …`: RocketMQ's verbs and flags.
+//! The admin tool, `trireme admin` or `mqadmin`, with RocketMQ's commands and options.
 //!
-//! Each verb is one type in `verbs`: its flags are its fields, and its `run` asks through [`client`] and returns
-//! a `report::Report`, which is printed as a table or, with `--json`, as JSON. This crate speaks to no broker
-//! itself but through `client`, and knows nothing of how brokers work.
+//! Each command is a type whose fields are its options. Its `run` method calls the cluster through [`client`]
+//! and returns a `report::Report`, which is printed as a table, as JSON with `--json`, or in `mqadmin`'s
+//! format. This crate knows nothing about broker internals.
 
 mod charset;
 mod classic;
@@ -33,18 +33,18 @@ use crate::terminal::print_error;
 
 pub use tools::Tools;
 
-/// The name of RocketMQ's own tool: who calls this one so gets its words and columns.
+/// The name of RocketMQ's tool. When invoked under this name, we print its output format.
 const MQADMIN: &str = "mqadmin";
 
-/// All verbs and their flags, for a program that is called so.
+/// The clap definition of all commands, for a binary invoked as `program`.
 pub fn command(program: &str) -> clap::Command {
     cli::command(program)
 }
 
-/// Runs one command line; the first argument is the program's name, then come the verb and its flags. Called as `mqadmin` it prints
-/// what RocketMQ's own tool does.
+/// Runs one command line, whose first argument is the program name. If that is `mqadmin`, the output matches
+/// RocketMQ's.
 ///
-/// Exit status: 0 done, 1 failed (the reason is on the standard error), 2 not understood.
+/// Exit status: 0 on success, 1 on failure, 2 on a usage error.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args = cli::normalize(args);
     let program = args.first().map_or(MQADMIN.into(), |name| name.to_string_lossy().into_owned());
@@ -62,7 +62,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
                 print_error(&format!("{program}: no verb {unknown:?}{}", suggestion(&program, &unknown)));
                 return ExitCode::from(2);
             }
-            // Help is not an error: clap knows, prints it to the right place and has the right status.
+            // This includes `--help`, for which clap picks the right stream and exit status.
             let _ = error.print();
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
@@ -84,7 +84,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
 }
 
-/// The verb that clap does not know.
+/// The command name that clap did not recognize.
 fn unknown_verb(error: &clap::Error) -> Option<String> {
     match (error.kind(), error.get(ContextKind::InvalidSubcommand)) {
         (ErrorKind::InvalidSubcommand, Some(ContextValue::String(verb))) => Some(verb.clone()),
@@ -99,11 +99,11 @@ fn suggestion(program: &str, unknown: &str) -> String {
     }
 }
 
-/// The error with its causes, without saying the same twice: some causes are quoted by the error above them.
+/// Formats an error with its causes, skipping those that an outer error already quotes.
 fn format_error(error: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in error.chain().map(ToString::to_string) {
-        // Some quote the system's words without its number.
+        // Some errors quote the OS message without its number.
         if !text.contains(cause.split(" (os error").next().unwrap_or(&cause)) {
             if !text.is_empty() {
                 text.push_str(": ");
@@ -114,7 +114,7 @@ fn format_error(error: &anyhow::Error) -> String {
     text
 }
 
-/// What to try next.
+/// A suggested next step for common errors.
 fn hint(error: &anyhow::Error) -> Option<&'static str> {
     match error.downcast_ref::<ClientError>()? {
         ClientError::NameServers { .. } => {

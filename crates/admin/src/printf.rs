@@ -1,7 +1,7 @@
-//! Text in columns as Java's `printf` makes it, for the words of RocketMQ's own tool.
+//! The subset of Java's `printf` that `mqadmin` output needs.
 
-/// Fills `format`: `%s` is a cell as it is, `%8s` and `%-8s` have it take eight characters at least, to the right and to the left, and
-/// `%-8.8s` at most as well. Cells that are missing are empty.
+/// Formats `cells`. `%s` inserts a cell, `%8s` and `%-8s` pad it to eight characters (right- and
+/// left-aligned), and `%-8.8s` also truncates it. Missing cells are empty.
 pub(crate) fn printf<T: AsRef<str>>(format: &str, cells: impl IntoIterator<Item = T>) -> String {
     let (mut text, mut cells) = (String::new(), cells.into_iter());
     let mut parts = format.split('%');

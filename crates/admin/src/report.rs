@@ -1,4 +1,4 @@
-//! What a verb reports, as a table for people and as JSON for programs.
+//! A command's result, rendered as text for people or as JSON for programs.
 
 use client::ReceivedMessage;
 use client::protocol::message::properties;
@@ -8,29 +8,29 @@ use serde_json::{Map, Value, json};
 use crate::charset::Charset;
 use crate::time;
 
-/// The outcome of a verb.
+/// The result of a command.
 #[derive(Debug)]
 pub(crate) enum Report {
-    /// Rows under columns. JSON: an array of objects.
+    /// A table. JSON: an array of objects.
     Table(Table),
     /// Names and values. JSON: an object.
     Fields(Map<String, Value>),
-    /// Something was done. JSON: an object with the member `result`.
+    /// A confirmation message. JSON: an object with the key `result`.
     Done(String),
-    /// Several parts, one below the other. JSON: an object with the parts by name.
+    /// Several sections, printed one below the other. JSON: an object keyed by section name.
     Sections(Vec<(&'static str, Report)>),
-    /// What people see, and what programs get in its place.
+    /// A report for people, and a different value for JSON.
     WithJson(Box<Report>, Value),
-    /// The same for all, and what RocketMQ's own tool would print.
+    /// A report, and the exact text to print when invoked as `mqadmin`.
     Classic(Box<Report>, String),
-    /// Nothing left to say.
+    /// No output.
     Silence,
 }
 
-/// Rows under columns.
+/// A table of JSON values.
 #[derive(Debug)]
 pub(crate) struct Table {
-    /// Name in JSON, heading for people.
+    /// The JSON key and the heading of each column.
     columns: &'static [(&'static str, &'static str)],
     rows: Vec<Vec<Value>>,
 }
@@ -43,7 +43,7 @@ impl Table {
     /// Adds a row.
     ///
     /// # Panics
-    /// If it has not one cell a column.
+    /// If the row does not have one cell per column.
     pub(crate) fn push(&mut self, row: Vec<Value>) {
         assert_eq!(row.len(), self.columns.len(), "one cell a column");
         self.rows.push(row);
@@ -52,7 +52,7 @@ impl Table {
     fn to_text(&self) -> String {
         let mut table = TextTable::new();
         table.load_preset(presets::NOTHING);
-        // As wide as the terminal, and as wide as it takes in a pipe.
+        // Wraps to the terminal's width, and never wraps in a pipe.
         table.set_content_arrangement(ContentArrangement::Dynamic);
         table.set_style(TableComponent::HeaderLines, '─');
         table.set_header(self.columns.iter().map(|(_, heading)| *heading));
@@ -91,7 +91,7 @@ impl Report {
         }
     }
 
-    /// For people.
+    /// Renders the report as text.
     pub(crate) fn to_text(&self) -> String {
         match self {
             Self::Table(table) => table.to_text(),
@@ -110,12 +110,12 @@ impl Report {
         }
     }
 
-    /// Something was done, in our words and in those of RocketMQ's tool.
+    /// A confirmation, with its `mqadmin` equivalent.
     pub(crate) fn done(message: String, classic: String) -> Self {
         Self::Classic(Box::new(Self::Done(message)), classic)
     }
 
-    /// For programs.
+    /// Renders the report as JSON.
     pub(crate) fn to_json(&self) -> String {
         match self {
             Self::Silence => String::new(),
@@ -144,7 +144,7 @@ fn fields_text(fields: &Map<String, Value>) -> String {
     fields.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// A cell for people: text without quotes, nothing for null.
+/// A cell as text: strings without quotes, and null as empty.
 pub(crate) fn plain(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
@@ -153,12 +153,12 @@ pub(crate) fn plain(value: &Value) -> String {
     }
 }
 
-/// As Java writes what is not there.
+/// Like [`plain`], but prints null as Java does.
 pub(crate) fn or_null(value: &Value) -> String {
     if value.is_null() { "null".to_owned() } else { plain(value) }
 }
 
-/// A message with everything that is known of it, its body read as text.
+/// All fields of a message, with its body decoded as text.
 pub(crate) fn message_value(message: &ReceivedMessage, charset: Charset) -> Value {
     json!({
         "msgId": message.msg_id(),
@@ -166,7 +166,7 @@ pub(crate) fn message_value(message: &ReceivedMessage, charset: Charset) -> Valu
         "topic": message.topic,
         "tags": message.tag(),
         "keys": message.property(properties::KEYS),
-        // A message that was looked up by its place alone does not tell.
+        // Unknown for a message that was looked up by commitlog offset alone.
         "brokerName": Some(&message.queue.broker_name).filter(|name| !name.is_empty()),
         "queueId": message.queue.queue_id,
         "queueOffset": message.queue_offset,

@@ -1,5 +1,5 @@
-//! Standard output and standard error. Clients choose much of what the verbs print (ids, tags, bodies), so control characters are escaped
-//! on a terminal. Pipes and files get the text unchanged.
+//! Standard output and standard error. Clients control much of what the commands print (ids, tags, bodies),
+//! so control characters are escaped on a terminal. Pipes and files get the text unchanged.
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
@@ -18,7 +18,8 @@ fn write_line(mut stream: impl Write + IsTerminal, text: &str) -> io::Result<()>
     if stream.is_terminal() { writeln!(stream, "{}", escape(text)) } else { writeln!(stream, "{text}") }
 }
 
-/// Replaces the characters that a terminal would act on by JSON escapes, which keeps `--json` output valid. Line feeds and tabs stay.
+/// Replaces the characters that a terminal would act on by JSON escapes, which keeps `--json` output valid.
+/// Line feeds and tabs stay.
 fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {

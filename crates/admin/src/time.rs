@@ -1,22 +1,23 @@
-//! Points of time as operators write and read them: in the time zone of this machine, as RocketMQ's tools have it.
+//! Timestamp parsing and formatting, in the local time zone like RocketMQ's tools.
 
 use anyhow::Context as _;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 
-/// The time as text, `2026-11-21 11:23:02.123`.
+/// Formats a timestamp as `2026-11-21 11:23:02.123`.
 pub(crate) fn format(epoch_ms: i64) -> String {
     format_in(&TimeZone::system(), epoch_ms)
 }
 
-/// The time, or nothing for one that never was.
+/// Formats a timestamp, or returns an empty string if it is unset.
 pub(crate) fn format_or_empty(epoch_ms: i64) -> String {
     if epoch_ms <= 0 { String::new() } else { format(epoch_ms) }
 }
 
-/// Reads what RocketMQ's tools take: `now`, milliseconds since the epoch, or `yyyy-MM-dd#HH:mm:ss:SSS`; also with a
-/// blank or a `T` in the middle, and without the parts at the end. A `Z` behind it stands for UTC.
+/// Parses the forms that RocketMQ's tools accept: `now`, milliseconds since the epoch, or
+/// `yyyy-MM-dd#HH:mm:ss:SSS`. A space or `T` may replace the `#`, trailing parts may be omitted, and a final
+/// `Z` means UTC.
 pub(crate) fn parse(text: &str, now_ms: i64) -> anyhow::Result<i64> {
     parse_in(&TimeZone::system(), text, now_ms)
 }
@@ -24,7 +25,7 @@ pub(crate) fn parse(text: &str, now_ms: i64) -> anyhow::Result<i64> {
 fn format_in(zone: &TimeZone, epoch_ms: i64) -> String {
     match Timestamp::from_millisecond(epoch_ms) {
         Ok(time) => time.to_zoned(zone.clone()).strftime("%Y-%m-%d %H:%M:%S.%3f").to_string(),
-        Err(_) => format!("{epoch_ms} ms"), // thousands of years off: a wrong number in a message
+        Err(_) => format!("{epoch_ms} ms"), // out of range, so the message has a bad timestamp
     }
 }
 
@@ -51,14 +52,14 @@ fn date_time(text: &str) -> Option<DateTime> {
     let [hour, minute, second, ms] =
         numbers::<4>(rest.split([':', '.', ',']).filter(|part| !part.is_empty()))?;
     let date = Date::new(year, i8::try_from(month).ok()?, i8::try_from(day).ok()?).ok()?;
-    // A day of year 0 or so is a typing error, and so are three parts that are fewer.
+    // A date before 1970 is almost certainly a typo.
     let is_valid = date.year() >= 1_970 && (0..1_000).contains(&ms);
     let small = |part: i16| i8::try_from(part).ok();
     let time = Time::new(small(hour)?, small(minute)?, small(second)?, i32::from(ms) * 1_000_000).ok()?;
     is_valid.then(|| date.to_datetime(time))
 }
 
-/// Up to `N` numbers; 0 where there are fewer, nothing where there are more or one is not a number.
+/// Parses up to `N` numbers, padding with 0. Returns `None` if there are more, or if one is not a number.
 fn numbers<'a, const N: usize>(parts: impl Iterator<Item = &'a str>) -> Option<[i16; N]> {
     let mut values = [0; N];
     for (index, part) in parts.enumerate() {

@@ -1,4 +1,4 @@
-//! How the operator speaks to brokers: as RocketMQ's tools have it, from a file.
+//! `tools.yml`: the operator's credentials and TLS settings, in the file that RocketMQ's tools use.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -10,7 +10,8 @@ use platform::{Disk, Platform};
 use crate::file;
 use crate::yaml::Yaml;
 
-/// Where the file is: `conf/tools.yml` of `ROCKETMQ_HOME`, and else `tools.yml` in the operator's own configuration.
+/// The search path: `conf/tools.yml` under `ROCKETMQ_HOME`, then `tools.yml` in the user's configuration
+/// directory.
 fn search_paths(variable: impl Fn(&str) -> Option<OsString>) -> Vec<PathBuf> {
     let home = variable("ROCKETMQ_HOME").map(|home| PathBuf::from(home).join("conf/tools.yml"));
     let config = variable("XDG_CONFIG_HOME").map(PathBuf::from);
@@ -21,9 +22,9 @@ fn search_paths(variable: impl Fn(&str) -> Option<OsString>) -> Vec<PathBuf> {
 /// The operator's `tools.yml`, shared by `admin`, `bench` and `chaos attach`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Tools {
-    /// `accessKey` and `secretKey`: who the operator is.
+    /// The operator's `accessKey` and `secretKey`.
     pub user: Option<Credentials>,
-    /// `tls`: whether brokers and name servers are spoken to over TLS; how, say `trustCertPath`, `certPath` and `keyPath`.
+    /// TLS settings for brokers and name servers, from `tls`, `trustCertPath`, `certPath` and `keyPath`.
     tls: Option<Tls>,
 }
 

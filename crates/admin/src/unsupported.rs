@@ -1,4 +1,4 @@
-//! Verbs of RocketMQ 4.9 and 5.3 that have nothing to act on here, and why.
+//! Commands of RocketMQ 4.9 and 5.3 that do not apply to Trireme, each with the reason.
 
 use std::ffi::OsString;
 
@@ -16,7 +16,7 @@ const POP: &str =
 const FLUSH: &str = "the end of a leader's log is what a majority has, and nobody sets it by hand";
 const MONITOR: &str = "there is no monitor; consumerProgress tells what waits for whom, and every node has its figures at HTTP /metrics";
 
-/// Verb and reason.
+/// Command name and reason.
 const UNSUPPORTED: &[(&str, &str)] = &[
     ("updateAclConfig", ACCESS),
     ("deleteAclConfig", ACCESS),
@@ -48,10 +48,10 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("startMonitoring", MONITOR),
 ];
 
-/// The verb of this command line and the reason, if it is one of these.
+/// If the command line names an unsupported command, returns its name and the reason.
 pub(crate) fn find(args: &[OsString]) -> Option<(&'static str, &'static str)> {
     let verbs = crate::verbs::commands();
-    // The first word that is any verb is the verb; what follows may be values that are spelled like one.
+    // The first argument that names any command is the command. Later ones may be values that look like one.
     args.iter().skip(1).filter_map(|arg| arg.to_str()).find_map(|word| {
         if verbs.iter().any(|verb| verb.get_name() == word) {
             return Some(None);

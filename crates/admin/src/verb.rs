@@ -1,4 +1,4 @@
-//! What a verb is: a type whose fields are its flags, and that runs.
+//! The trait that every admin command implements.
 
 use std::str::FromStr;
 
@@ -7,19 +7,19 @@ use clap::Command;
 use crate::context::Context;
 use crate::report::Report;
 
-/// One verb: its flags are the fields of the type.
+/// An admin command. The fields of the type are its options.
 pub(crate) trait Verb: clap::Args {
-    /// Its name, as RocketMQ writes it.
+    /// The command's name, as RocketMQ spells it.
     const NAME: &'static str;
-    /// What it does, in a line.
+    /// A one-line description.
     const ABOUT: &'static str;
-    /// Command lines that work, for the end of its help; without the program's name.
+    /// Example arguments for the help text, without the program and command names.
     const EXAMPLES: &'static [&'static str];
 
-    /// Does it.
+    /// Runs the command.
     async fn run(self, context: &Context) -> anyhow::Result<Report>;
 
-    /// Its command for clap.
+    /// The command's clap definition.
     fn command() -> Command {
         let mut examples = String::from("Examples:");
         for example in Self::EXAMPLES {
@@ -28,7 +28,7 @@ pub(crate) trait Verb: clap::Args {
             examples.push(' ');
             examples.push_str(example);
         }
-        // The words come last: the type's own doc comment would take their place.
+        // Set `about` last, or the type's doc comment would replace it.
         Self::augment_args(Command::new(Self::NAME))
             .about(Self::ABOUT)
             .after_help(examples)
@@ -37,7 +37,7 @@ pub(crate) trait Verb: clap::Args {
     }
 }
 
-/// A boolean that is given as a value, as RocketMQ's tools have it: only `true`, in any case, is true.
+/// A boolean option value, parsed as Java does: `true` in any case is true, and anything else is false.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct JavaBool(pub(crate) bool);
 

@@ -1,4 +1,5 @@
-//! YAML files of RocketMQ. Each value is the text that stands there: the password 007 is not a number.
+//! A reader for RocketMQ's YAML files. Every scalar stays a string, so the password `007` is not turned into
+//! a number.
 
 use std::fmt;
 
@@ -6,23 +7,23 @@ use anyhow::{Context as _, bail, ensure};
 use yaml_rust2::parser::{Event, Parser};
 use yaml_rust2::scanner::TScalarStyle;
 
-/// Deeper than any file of RocketMQ.
+/// Deeper than any RocketMQ file.
 const DEPTH_MAX: usize = 32;
 
-/// A value of a file.
+/// A YAML value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Yaml {
     Text(String),
     List(Vec<Yaml>),
-    /// Names in their order.
+    /// Keys and values, in file order.
     Map(Vec<(String, Yaml)>),
 }
 
 impl Yaml {
-    /// Reads the first document of a file.
+    /// Parses the first document of a file.
     ///
     /// # Errors
-    /// If it is not YAML, with the place.
+    /// If it is not valid YAML. The error includes the position.
     pub(crate) fn read(bytes: &[u8]) -> anyhow::Result<Self> {
         let text = std::str::from_utf8(bytes).context("it is not UTF-8: save it so")?;
         let mut parser = Parser::new_from_str(text.strip_prefix('\u{feff}').unwrap_or(text));
@@ -35,19 +36,19 @@ impl Yaml {
         }
     }
 
-    /// The member of that name, whatever its case. Of two the later one counts, as in RocketMQ.
+    /// Looks up a key case-insensitively. If it occurs twice, the later one wins, as in RocketMQ.
     pub(crate) fn get(&self, name: &str) -> Option<&Self> {
         let Self::Map(entries) = self else { return None };
         entries.iter().rfind(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
     }
 
-    /// The names of the members that have a value.
+    /// The keys that have a non-empty value.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
         let entries = if let Self::Map(entries) = self { &entries[..] } else { &[] };
         entries.iter().filter(|(_, value)| !value.is_empty()).map(|(name, _)| name.as_str())
     }
 
-    /// The text of the member of that name; empty if there is none.
+    /// The string under a key; empty if there is none.
     pub(crate) fn text(&self, name: &str) -> &str {
         match self.get(name) {
             Some(Self::Text(text)) => text.trim(),
@@ -55,7 +56,7 @@ impl Yaml {
         }
     }
 
-    /// The items of the member of that name; a text is one.
+    /// The list under a key. A single string counts as a list of one.
     pub(crate) fn items(&self, name: &str) -> &[Self] {
         match self.get(name) {
             Some(Self::List(items)) => items,
@@ -64,7 +65,7 @@ impl Yaml {
         }
     }
 
-    /// Whether it has no text, item or member.
+    /// Whether this is an empty string, list or map.
     pub(crate) fn is_empty(&self) -> bool {
         match self {
             Self::Text(text) => text.is_empty(),
@@ -74,7 +75,7 @@ impl Yaml {
     }
 }
 
-/// In flow style, on one line.
+/// Formats the value in flow style, on one line.
 impl fmt::Display for Yaml {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

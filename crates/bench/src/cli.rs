@@ -1,4 +1,4 @@
-//! The command line.
+//! The command line of `trireme bench`.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use protocol::signature::Credentials;
 /// The producer and consumer group of every run.
 pub(crate) const GROUP: &str = "trireme-bench";
 
-/// Measure how fast a broker takes and gives messages
+/// Benchmark a Trireme or RocketMQ broker
 #[derive(Debug, Parser)]
 #[command(
     name = "trireme bench",
@@ -51,7 +51,8 @@ pub(crate) struct Cli {
 /// What there is beside a run.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Measure what this machine allows: the same frames into three logs with a majority synced, and no broker
+    /// Measure what this machine allows: the same frames into three logs with a majority synced, and no
+    /// broker
     Floor(FloorOptions),
 }
 
@@ -90,7 +91,8 @@ pub(crate) struct Options {
     /// Name servers, host:port;host:port
     #[arg(short = 'n', long, value_name = "ADDRS", env = "NAMESRV_ADDR", default_value = "127.0.0.1:9876")]
     pub namesrv: String,
-    /// Connect to these broker addresses only, separated by commas; else to all that the route has for writing
+    /// Connect to these broker addresses only, separated by commas; else to all that the route has for
+    /// writing
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     pub addr: Vec<String>,
     /// The topic; made if it is missing
@@ -161,7 +163,7 @@ fn threads(text: &str) -> anyhow::Result<usize> {
     text.parse().ok().filter(|threads| (1..=256).contains(threads)).context("the limits are 1 and 256")
 }
 
-/// It goes into frames as it stands.
+/// Validates a topic name, which is written into frames without escaping.
 fn topic(text: &str) -> anyhow::Result<String> {
     let is_legal = |c: char| c.is_ascii_alphanumeric() || "%|-_".contains(c);
     ensure!((1..=127).contains(&text.len()), "a topic has 1 to 127 characters");

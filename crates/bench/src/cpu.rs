@@ -1,35 +1,35 @@
-//! How busy this machine was.
+//! CPU utilization of the whole machine, from `/proc/stat`.
 
 use platform::Platform;
 
 use crate::stats::Phases;
 
-/// The share of all processors that worked, and their number.
+/// The fraction of CPU time that was busy, and the number of CPUs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CpuUsage {
-    /// 0 to 1.
+    /// From 0 to 1.
     pub utilization: f64,
     pub cpus: f64,
 }
 
-/// What the system had counted when a run began to count; `None` where it does not tell.
+/// Samples the CPU counters when the measurement starts. Returns `None` if they are unavailable.
 pub(crate) async fn sample_at_start(platform: Platform, phases: Phases) -> Option<(u64, u64)> {
     tokio::time::sleep(phases.measure_from.saturating_sub(platform.clock.monotonic())).await;
     jiffies()
 }
 
 impl CpuUsage {
-    /// From then until now.
+    /// The utilization since an earlier sample.
     pub fn since((busy_before, all): (u64, u64)) -> Option<Self> {
         let now = jiffies()?;
-        // The time that the system counts as waited for disks may shrink.
+        // The kernel's iowait counter can decrease.
         let [busy, all] = [now.0.saturating_sub(busy_before), now.1.saturating_sub(all)];
         let cpus = std::thread::available_parallelism().map_or(1.0, |number| number.get() as f64);
         (all > 0).then(|| Self { utilization: busy as f64 / all as f64, cpus })
     }
 }
 
-/// Units of time in which the processors worked, and all of them.
+/// Busy and total CPU time, in jiffies.
 fn jiffies() -> Option<(u64, u64)> {
     let text = std::fs::read_to_string("/proc/stat").ok()?;
     parse(text.lines().next()?)

@@ -1,8 +1,9 @@
-//! What this machine allows: the job of a broker group without the broker.
+//! The baseline (`bench floor`): a broker group's I/O without the broker.
 //!
-//! The same frames come in over the same connections. One thread gathers them into entries with a checksum, writes them to a log
-//! and to the sockets of two followers; each of the three syncs its log; what two of them have is answered. There is no consensus, no
-//! queue, no check, nothing that survives. A broker cannot be faster, and how close it comes is a figure that holds on any machine.
+//! The same frames arrive over the same connections. One thread batches them into checksummed entries, and
+//! writes those to a log and to two followers. Each of the three syncs its log, and a send is acknowledged
+//! once two have it. There is no consensus, no consume queue, no validation and no recovery. A broker cannot
+//! be faster than this, so the ratio between the two can be compared across machines.
 
 mod follower;
 mod leader;
@@ -25,10 +26,10 @@ use crate::stats::{Phases, Progress, join_all};
 use crate::target::Target;
 use log::Log;
 
-/// Runs `load` against it, with its logs in a directory of their own below `dir`.
+/// Runs `load` against the baseline, with its logs in a temporary directory under `dir`.
 ///
 /// # Errors
-/// If there is no room, or no port.
+/// If the logs cannot be allocated or a port cannot be bound.
 pub(crate) async fn measure(load: &Load, dir: &Path) -> anyhow::Result<Report> {
     let dir = dir.join(format!("trireme-bench-floor-{}", std::process::id()));
     let result = measure_in(load, &dir).await;

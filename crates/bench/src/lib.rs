@@ -1,8 +1,9 @@
-//! `trireme bench`: how many messages a second a broker takes and gives, how long each one waits, and how much of what this
-//! machine allows that is.
+//! `trireme bench`: measures a broker's throughput and latency, and compares them with the machine's
+//! baseline.
 //!
-//! It speaks RocketMQ's remoting protocol, so any compatible cluster can be measured. One task a connection keeps its sends in
-//! flight and writes and reads many frames at a time: on a small machine the generator takes its share of the same processors.
+//! It speaks RocketMQ's remoting protocol, so it works with any compatible cluster. Each connection has one
+//! task, which keeps its sends in flight and reads and writes many frames at a time. That matters on a small
+//! machine, where the generator shares its CPUs with the broker.
 
 mod cli;
 mod cpu;
@@ -31,10 +32,10 @@ use report::{BaselineComparison, Report};
 use stats::{Phases, Progress};
 use target::Target;
 
-/// What a message has beside its body in a request, at most.
+/// An upper bound on a message's size in a request, excluding its body.
 const MESSAGE_OVERHEAD_BYTES: u64 = 512;
 
-/// Runs `trireme bench` with these words behind it.
+/// Runs `trireme bench` with the given arguments.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let cli = match Cli::try_parse_from(std::iter::once("trireme bench".into()).chain(args)) {
         Ok(cli) => cli,
@@ -75,7 +76,7 @@ fn runtime(threads: usize) -> anyhow::Result<tokio::runtime::Runtime> {
     Ok(builder.worker_threads(threads.max(1)).enable_all().build()?)
 }
 
-/// One run against a cluster.
+/// Runs one benchmark against a cluster.
 async fn measure(options: &Options) -> anyhow::Result<Report> {
     let (batch, size) = (u64::from(options.batch), u64::from(options.load.size));
     let request_bytes = batch * (size + MESSAGE_OVERHEAD_BYTES);
@@ -87,11 +88,11 @@ async fn measure(options: &Options) -> anyhow::Result<Report> {
     let platform = tools.platform()?;
     let options = &Options { default_user: tools.user, ..options.clone() };
     let target = Target::find(options, &platform).await?;
-    // Before the clock starts: thousands of queues take their time.
+    // Do this before the clock starts: it is slow with thousands of queues.
     let queues = read::queues(options, &target).await?;
     let mut phases = Phases::from_now(&platform, &options.load);
     if options.load.connections == 0 && options.cold {
-        phases.measure_from = phases.start; // nothing warms up, and what was read is gone
+        phases.measure_from = phases.start; // no warm-up, since each message is read only once
     }
     let progress = Progress::default();
     let mut senders = JoinSet::new();
@@ -109,7 +110,7 @@ async fn measure(options: &Options) -> anyhow::Result<Report> {
     let sends = stats::join_all(senders).await;
     let reads = stats::join_all(readers).await;
     progress_task.abort();
-    // Who has read everything before the end is done.
+    // A cold read can finish before the measurement would have started.
     let cpu = if cpu_at_start.is_finished() { cpu_at_start.await?.and_then(CpuUsage::since) } else { None };
     let mut report = Report::new(&options.load, sends, reads, cpu);
     if options.floor {

@@ -1,4 +1,4 @@
-//! One connection that consumes, with a pull in flight for each of its queues, as RocketMQ's push consumers have.
+//! A consumer connection. Like RocketMQ's push consumer, it keeps one pull in flight per queue.
 
 use std::time::Duration;
 
@@ -16,31 +16,31 @@ use crate::cli::{GROUP, Options};
 use crate::stats::{Phases, Progress, Stats};
 use crate::target::Target;
 
-/// How long the broker may hold a pull that finds nothing, in milliseconds.
+/// How long the broker may hold a pull that finds nothing.
 const HOLD_MS: u64 = 5_000;
-/// A broker that answers no pull for this long counts as gone.
+/// A broker that responds to no pull for this long is considered dead.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between two tries to connect.
+/// The delay between connection attempts.
 const RECONNECT_DELAY: Duration = Duration::from_millis(20);
-/// `sysFlag` of a pull that brings its own subscription.
+/// The `sysFlag` bit of a pull that carries its own subscription.
 const SUBSCRIPTION: u32 = 4;
-/// `sysFlag` of a pull that may be held.
+/// The `sysFlag` bit of a pull that may be held.
 const SUSPEND: u32 = 2;
-/// Most messages of one answer that are asked for.
+/// The maximum number of messages per pull.
 const MESSAGES_MAX: u32 = 1_024;
 
-/// One queue, and how far it is read.
+/// A queue and the reader's position in it.
 #[derive(Clone)]
 pub(crate) struct QueueCursor {
     broker: String,
     addr: String,
     queue: u32,
     offset: u64,
-    /// Nothing is left here, and nothing is waited for.
+    /// A cold read has reached the end of this queue.
     is_done: bool,
 }
 
-/// Reads its share of the queues until the run ends, or until all was read.
+/// Reads its share of the queues until the run ends, or until a cold read is complete.
 pub(crate) struct Reader {
     topic: String,
     group: String,
@@ -55,10 +55,10 @@ pub(crate) struct Reader {
     user: Option<Credentials>,
 }
 
-/// All queues, each with the offset at which readers begin.
+/// Returns every queue, positioned where the readers start.
 ///
 /// # Errors
-/// If a broker does not say where a queue ends.
+/// If a broker does not return a queue's max offset.
 pub(crate) async fn queues(options: &Options, target: &Target) -> anyhow::Result<Vec<QueueCursor>> {
     let (client, mut queues) = (&target.client, Vec::new());
     for endpoint in target.endpoints.iter().filter(|endpoint| endpoint.is_readable && options.readers > 0) {
@@ -123,7 +123,7 @@ impl Reader {
                 self.stats.record_failure(&format!("no answer: {error:#}"), 1);
                 self.progress.failed(1);
                 tokio::time::sleep(RECONNECT_DELAY).await;
-                // Another node may lead now.
+                // The leader may have changed.
                 for endpoint in self.target.fetch_endpoints().await.unwrap_or_default() {
                     let moved = self.queues.iter_mut().filter(|queue| queue.broker == endpoint.broker);
                     moved.for_each(|queue| queue.addr.clone_from(&endpoint.addr));

@@ -1,4 +1,4 @@
-//! What a run found, for people and for programs.
+//! The benchmark report, as text and as JSON.
 
 use serde_json::{Value, json};
 
@@ -6,10 +6,10 @@ use crate::cli::Load;
 use crate::cpu::CpuUsage;
 use crate::stats::Stats;
 
-/// Processors that work this share of the time are the limit.
+/// Above this CPU utilization, the run counts as CPU-bound.
 const CPU_BOUND_UTILIZATION: f64 = 0.9;
 
-/// The outcome of a run.
+/// The result of a run.
 pub(crate) struct Report {
     pub sends: Option<Stats>,
     pub reads: Option<Stats>,
@@ -18,13 +18,13 @@ pub(crate) struct Report {
     shape: String,
 }
 
-/// How much of what the machine allows a run has reached.
+/// A run's throughput, compared with the machine's baseline.
 pub(crate) struct BaselineComparison {
-    /// Messages a second without a broker.
+    /// The baseline's messages per second.
     pub baseline_rate: f64,
-    /// 0 to 1.
+    /// The run's rate divided by the baseline's.
     pub ratio: f64,
-    /// What kept the run from more.
+    /// The likely bottleneck.
     pub limit: &'static str,
 }
 
@@ -40,7 +40,6 @@ impl BaselineComparison {
     }
 }
 
-/// Messages a second.
 fn messages_per_second(stats: &Stats) -> f64 {
     stats.messages as f64 / stats.elapsed.as_secs_f64().max(0.001)
 }
@@ -58,12 +57,12 @@ impl Report {
         Self { sends, reads, cpu, comparison: None, shape }
     }
 
-    /// Whether nothing was sent and nothing read.
+    /// Whether no message was sent or read.
     pub fn is_empty(&self) -> bool {
         [&self.sends, &self.reads].into_iter().flatten().all(|stats| stats.messages == 0)
     }
 
-    /// Processor time a message took on this machine, in microseconds, whoever spent it.
+    /// The CPU time per message in microseconds, across all processes on this machine.
     fn cpu_us_per_message(&self) -> Option<f64> {
         let cpu = self.cpu?;
         let sends = self.sends.as_ref().filter(|sends| sends.messages > 0)?;

@@ -1,6 +1,7 @@
-//! Frames of sends, as Java's client writes them.
+//! Send frames in the form that the Java client writes.
 //!
-//! Written as text: a generator that builds and encodes a header for each message measures itself.
+//! The header is assembled as text, because a generator that built and serialized a struct for each message
+//! would be its own bottleneck.
 
 use bytes::BytesMut;
 use protocol::message::batch::{self, BatchItem};
@@ -8,22 +9,22 @@ use protocol::signature::{Credentials, Key};
 
 use crate::cli::{GROUP, Options};
 
-/// Writes the sends of one connection.
+/// Encodes the sends of one connection.
 pub(crate) struct SendEncoder {
     topic: String,
     body: Vec<u8>,
     batch: u32,
     oneway: bool,
-    /// The last unique key: run, connection, and `number` in 16 digits.
+    /// The last unique key: run, connection, and `number` as 16 hex digits.
     key: String,
     number: u64,
     batch_body: BytesMut,
-    /// With its name as JSON has it.
+    /// The signing key, the credentials, and the user name as a JSON string.
     user: Option<(Key, Credentials, String)>,
 }
 
 impl SendEncoder {
-    /// `run` tells runs apart.
+    /// `run` distinguishes the keys of different runs.
     pub fn new(options: &Options, run: u64, connection: u32) -> Self {
         Self {
             topic: options.topic.clone(),
@@ -40,7 +41,7 @@ impl SendEncoder {
         }
     }
 
-    /// The next unique key.
+    /// Advances to the next unique key.
     fn next_key(&mut self) {
         self.number += 1;
         self.key.truncate(self.key.len() - 16);
@@ -48,7 +49,7 @@ impl SendEncoder {
         self.key.extend((0..16).rev().map(digit));
     }
 
-    /// Appends the next send to `out`; `opaque` comes back with its answer.
+    /// Appends the next send to `out`. Its response will carry `opaque`.
     pub fn write(&mut self, out: &mut Vec<u8>, opaque: u32, queue: u32, now_ms: u64) {
         let is_batch = self.batch > 1;
         self.batch_body.clear();
@@ -71,7 +72,7 @@ impl SendEncoder {
         let mut put = |parts: &[&str]| parts.iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
         put(&[r#"{"code":"#, code, r#","extFields":{"#]);
         if let Some((secret, user, name)) = &mut self.user {
-            // The values below, end to end.
+            // The header values below, concatenated.
             let values = [
                 user.access_key(),
                 GROUP,

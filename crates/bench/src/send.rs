@@ -1,4 +1,4 @@
-//! One connection that sends.
+//! A producer connection.
 
 use std::time::Duration;
 
@@ -14,16 +14,16 @@ use crate::request::SendEncoder;
 use crate::stats::{Phases, Progress, Stats};
 use crate::target::{Endpoint, Target};
 
-/// A broker that answers none of a connection's sends for this long counts as gone.
+/// A broker that responds to none of a connection's sends for this long is considered dead.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Between two tries to connect.
+/// The delay between connection attempts.
 const RECONNECT_DELAY: Duration = Duration::from_millis(20);
-/// Frames are written in pieces of about this many bytes.
+/// The approximate size of each socket write.
 const WRITE_BYTES: usize = 256 * 1024;
-/// Room for each answer that is awaited.
+/// Buffer space reserved for each pending response.
 const RESPONSE_BYTES: usize = 2_048;
 
-/// Keeps its sends in flight until the run ends, over lost connections and changes of the leader.
+/// Keeps its sends in flight until the run ends, reconnecting after errors and leader changes.
 pub(crate) struct Sender {
     number: u32,
     options: Options,
@@ -33,10 +33,10 @@ pub(crate) struct Sender {
     progress: Progress,
     encoder: SendEncoder,
     stats: Stats,
-    /// When each send in flight was begun, or due, by its number.
+    /// The start or scheduled time of each send in flight, indexed by `opaque`.
     started_at: Vec<Duration>,
     free_slots: Vec<u32>,
-    /// When the next send is due, and the time between two, with a fixed rate.
+    /// With a fixed rate: when the next send is due, and the interval between sends.
     schedule: Option<(Duration, Duration)>,
     last_response: Duration,
     queue: u32,
@@ -55,7 +55,7 @@ impl Sender {
             let requests_per_second =
                 rate as f64 / f64::from(options.batch) / f64::from(options.load.connections);
             let interval = Duration::from_secs_f64(1.0 / requests_per_second);
-            // Connections take turns.
+            // Stagger the connections.
             (
                 phases.start + interval.mul_f64(f64::from(number) / f64::from(options.load.connections)),
                 interval,
@@ -155,7 +155,7 @@ impl Sender {
         Ok(())
     }
 
-    /// Appends the sends that have their turn. With a fixed rate and a free place, says when the next one is due.
+    /// Appends the sends that are due. With a fixed rate and a free slot, returns when the next one is due.
     fn write(&mut self, out: &mut Vec<u8>, endpoint: &Endpoint) -> Option<Duration> {
         let now = self.now();
         let wall_ms = self.platform.clock.wall_ms();
@@ -164,7 +164,7 @@ impl Sender {
             let started_at = match &mut self.schedule {
                 None => now,
                 Some((due, _)) if *due > now => return Some(*due),
-                // One that had to wait for its turn counts from when it was due, and so do those that a timer woke a little late.
+                // Measure from the scheduled time, even if the send waited for a slot or a late timer.
                 Some((due, interval)) => std::mem::replace(due, *due + *interval),
             };
             self.free_slots.pop();
@@ -182,7 +182,7 @@ impl Sender {
         let slot = response.opaque as u32;
         let Some(started_at) = self.started_at.get(slot as usize).copied().filter(|_| response.is_response())
         else {
-            return; // a question of the broker's own
+            return; // a request from the broker, not a response
         };
         self.free_slots.push(slot);
         if response.code == ResponseCode::SUCCESS {

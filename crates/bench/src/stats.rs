@@ -1,4 +1,4 @@
-//! What is counted, and when.
+//! Benchmark statistics: the measurement window, counters and latency histograms.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use tokio::task::JoinSet;
 
 use crate::cli::Load;
 
-/// Longer ones count as this long, in microseconds.
+/// Higher latencies are recorded as this value.
 const LATENCY_MAX_US: u64 = 3_600_000_000;
 
-/// When a run begins to count, and when it ends, on the monotonic clock.
+/// The start of a run, the end of its warm-up, and its end, on the monotonic clock.
 #[derive(Clone, Debug)]
 pub(crate) struct Phases {
     pub start: Duration,
@@ -34,7 +34,7 @@ impl Phases {
     }
 }
 
-/// Counters that are shown while it runs.
+/// Counters for the live progress output.
 #[derive(Clone, Default)]
 pub(crate) struct Progress(Arc<Counters>);
 
@@ -59,19 +59,19 @@ impl Progress {
     }
 }
 
-/// What one connection has seen, or many.
+/// The statistics of one connection, or of several merged.
 #[derive(Debug)]
 pub(crate) struct Stats {
-    /// Microseconds from a request, or from when it was due, to its answer.
+    /// Microseconds from sending a request, or from its scheduled time, to its response.
     pub latencies: Histogram<u64>,
     pub messages: u64,
-    /// Of bodies.
+    /// The total size of the message bodies.
     pub bytes: u64,
-    /// Messages by what went wrong.
+    /// Failed messages, by error.
     pub errors: BTreeMap<String, u64>,
-    /// The longest time without an answer.
+    /// The longest time without a response.
     pub longest_gap: Duration,
-    /// From the first counted moment to the last one.
+    /// The length of the measurement.
     pub elapsed: Duration,
 }
 
@@ -82,14 +82,15 @@ impl Stats {
         Self { latencies, messages: 0, bytes: 0, errors, longest_gap: zero, elapsed: zero }
     }
 
-    /// An answer for so many messages.
+    /// Records a successful request that covered `messages` messages.
     pub fn record_success(&mut self, latency: Duration, messages: u64, bytes: u64) {
         self.latencies.saturating_record((latency.as_micros() as u64).max(1));
         self.messages += messages;
         self.bytes += bytes;
     }
 
-    /// Counts by response code, under the first remark: RocketMQ puts other numbers into each one.
+    /// Groups errors by response code, under the first remark seen, because RocketMQ puts varying numbers
+    /// into its remarks.
     pub fn record_failure(&mut self, reason: &str, messages: u64) {
         let code = reason.split_inclusive(':').next().filter(|code| code.starts_with("code "));
         let known = code.and_then(|code| self.errors.keys().find(|known| known.starts_with(code)));
@@ -109,7 +110,7 @@ impl Stats {
     }
 }
 
-/// What all tasks of a kind have counted; `None` if there were none.
+/// Waits for all tasks and merges their statistics. Returns `None` if there were no tasks.
 pub(crate) async fn join_all(mut tasks: JoinSet<Stats>) -> Option<Stats> {
     let mut total: Option<Stats> = None;
     while let Some(stats) = tasks.join_next().await {
@@ -122,7 +123,7 @@ pub(crate) async fn join_all(mut tasks: JoinSet<Stats>) -> Option<Stats> {
     total
 }
 
-/// Prints a line a second on the standard error.
+/// Prints one line per second to standard error.
 pub(crate) async fn print_progress(platform: Platform, phases: Phases, progress: Progress) {
     let out = Sink::stderr();
     let mut tick = tokio::time::interval(Duration::from_secs(1));

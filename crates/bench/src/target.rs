@@ -1,4 +1,4 @@
-//! Where messages go: the addresses of a topic, by its route.
+//! The benchmark's target: the writable brokers in a topic's route.
 
 use std::time::Duration;
 
@@ -10,35 +10,35 @@ use serde_json::Value;
 
 use crate::cli::{GROUP, Options};
 
-/// For each question about the cluster.
+/// The timeout for each metadata request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a new topic may take to show in the route.
+/// How long a new topic may take to appear in the route.
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// One address that takes messages for the topic.
+/// A broker address that accepts sends for the topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Endpoint {
-    /// The group's name; the address where the command line gives that.
+    /// The broker group's name, or the address if it was given on the command line.
     pub broker: String,
     pub addr: String,
     pub queues: u32,
-    /// Whether messages can be read there too. A name that is for writing alone has none.
+    /// Whether it also serves pulls. A write-only broker name does not.
     pub is_readable: bool,
 }
 
-/// All places of the topic.
+/// All endpoints of the topic.
 #[derive(Clone)]
 pub(crate) struct Target {
     pub endpoints: Vec<Endpoint>,
     namesrvs: Vec<String>,
     topic: String,
     addr_override: Vec<String>,
-    /// For single requests.
+    /// A client for metadata requests.
     pub client: RawClient,
 }
 
 impl Target {
-    /// Asks the name servers, and makes the topic if it is not there.
+    /// Looks up the topic's route, creating the topic if necessary.
     pub async fn find(options: &Options, platform: &Platform) -> anyhow::Result<Self> {
         let namesrvs = options.namesrv.split([';', ',']).map(|addr| addr.trim().to_owned()).collect();
         let mut target = Self {
@@ -68,7 +68,7 @@ impl Target {
         Ok(target)
     }
 
-    /// One address, which no name server knows.
+    /// A single address, without a name server.
     pub fn direct(addr: &str) -> Self {
         let endpoint =
             Endpoint { broker: addr.to_owned(), addr: addr.to_owned(), queues: 1, is_readable: false };
@@ -81,7 +81,7 @@ impl Target {
         }
     }
 
-    /// The places as they are now: a leader may have changed.
+    /// Fetches the current endpoints, which change with the leader.
     pub async fn fetch_endpoints(&self) -> anyhow::Result<Vec<Endpoint>> {
         let mut last_error = None;
         for namesrv in &self.namesrvs {
@@ -109,7 +109,7 @@ impl Target {
         Ok(endpoints)
     }
 
-    /// Where topics are made.
+    /// The leaders of all broker groups, on which the topic is created.
     async fn leaders(&self) -> anyhow::Result<Vec<String>> {
         let request = || Command::request(RequestCode::GET_BROKER_CLUSTER_INFO);
         let mut last_error = None;
@@ -129,7 +129,7 @@ impl Target {
     }
 }
 
-/// The leaders of a route that take messages.
+/// The writable leaders in a route.
 fn endpoints(route: &Value) -> Vec<Endpoint> {
     let brokers = route["brokerDatas"].as_array().into_iter().flatten();
     let mut endpoints = Vec::new();

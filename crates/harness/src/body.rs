@@ -1,48 +1,48 @@
-//! Bodies of test messages: they name their message and attempt, and show by themselves whether a byte of
-//! them has changed.
+//! Self-checking bodies for test messages, which identify their message and send attempt.
 //!
-//! `value attempt padding checksum`, in one-blank-separated ASCII words; the checksum covers all before it.
+//! A body is `value attempt padding checksum`: ASCII words separated by single spaces. The checksum covers
+//! everything before it.
 
 use protocol::message::{UnitError, body_crc};
 
-/// What a body says.
+/// A decoded body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Body {
-    /// Unique a message.
+    /// The message's unique value.
     pub value: String,
-    /// Unique an attempt to send it.
+    /// The unique ID of the send attempt.
     pub attempt: String,
 }
 
-/// Why a body is not one that we sent.
+/// A body is corrupt, or was not written by [`encode`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
     /// It is not UTF-8.
     #[error("the body is not text")]
     NotText,
-    /// It has one word only.
+    /// It is a single word.
     #[error("the body has no checksum")]
     NoChecksum,
-    /// Bytes of it have changed.
+    /// The checksum does not match.
     #[error("the body's checksum is {stored}, its bytes have {computed}")]
     Checksum {
-        /// As it stands there.
+        /// The checksum in the body.
         stored: String,
-        /// As its bytes have it.
+        /// The checksum of the body's bytes.
         computed: String,
     },
-    /// The checksum is right, and still it is none of ours.
+    /// The checksum matches, but the value or the attempt is missing.
     #[error("the body has too few words")]
     TooFewWords,
-    /// The unit around it says that it is damaged.
+    /// The stored message failed its own CRC check.
     #[error(transparent)]
     Unit(#[from] UnitError),
 }
 
-/// The body of an attempt, of at least `bytes_min` bytes.
+/// Encodes a body of at least `bytes_min` bytes.
 ///
 /// # Panics
-/// If a word is empty or has a blank in it.
+/// If `value` or `attempt` is empty or contains whitespace.
 pub fn encode(value: &str, attempt: &str, bytes_min: usize) -> Vec<u8> {
     for word in [value, attempt] {
         assert!(!word.is_empty() && !word.contains(char::is_whitespace), "{word:?} is not a word");
@@ -53,16 +53,16 @@ pub fn encode(value: &str, attempt: &str, bytes_min: usize) -> Vec<u8> {
     format!("{content} {:08x}", body_crc(content.as_bytes())).into_bytes()
 }
 
-/// Differs from attempt to attempt, so that bytes of another message are noticed.
+/// The padding depends on the attempt, so that bytes from another message are detected.
 fn padding(attempt: &str, bytes: usize) -> String {
     let first = attempt.bytes().fold(0_usize, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));
     (0..bytes).map(|at| char::from(b'a' + ((first.wrapping_add(at)) % 26) as u8)).collect()
 }
 
-/// Reads a body.
+/// Decodes and verifies a body.
 ///
 /// # Errors
-/// What is wrong with it.
+/// If it is malformed or corrupt.
 pub fn decode(body: &[u8]) -> Result<Body, BodyError> {
     let text = std::str::from_utf8(body).map_err(|_| BodyError::NotText)?;
     let (content, checksum) = text.rsplit_once(' ').ok_or(BodyError::NoChecksum)?;

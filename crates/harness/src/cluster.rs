@@ -1,4 +1,5 @@
-//! A name server and the nodes of one broker group, as real processes under one directory.
+//! A test cluster: a name server and the nodes of one broker group, running as child processes under one
+//! directory.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -33,40 +34,40 @@ use crate::view::{ClusterView, NodeView, ProcessState, StatusError, node_name};
 use crate::wait::{self, WaitError};
 use platform::{BLOCK_PORTS, PortBlock};
 
-/// How long a wait lasts unless said otherwise: far above anything healthy, below a reader's patience.
+/// The default timeout of a wait, far above what a healthy group needs.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a process may take to stand still after SIGSTOP.
+/// How long a process may take to stop after SIGSTOP.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a process may take to end after SIGTERM.
+/// How long a process may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The broker cluster's name in every group that this harness starts.
+/// The `brokerClusterName` of every test cluster.
 pub const CLUSTER_NAME: &str = "RaftCluster";
-/// The group's name.
+/// The `brokerName` of every test cluster.
 pub const GROUP_NAME: &str = "RaftNode00";
 
-/// What to start.
+/// The configuration of a [`Cluster`].
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
-    /// What the group is for; part of its directory's name.
+    /// The test's name, which becomes part of the directory name.
     pub name: String,
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: usize,
-    /// What lies between the nodes.
+    /// How the nodes reach each other.
     pub network: PeerNetwork,
-    /// Properties of every node, beside or instead of the harness's own.
+    /// Broker properties that add to or override those of the harness.
     pub properties: Vec<(String, String)>,
-    /// Nodes that are to behave as older builds, and their feature level.
+    /// Nodes that emulate an older build, each with its feature level.
     pub old_nodes: Vec<(usize, u16)>,
-    /// The program: `None` builds this workspace's.
+    /// The binary to run, or `None` for this workspace's.
     pub binary: Option<PathBuf>,
-    /// Where the directory is made: `None` for the system's place for temporary files.
+    /// The parent of the cluster's directory, or `None` for the system's temporary directory.
     pub parent: Option<PathBuf>,
-    /// What the stores lie on.
+    /// The kind of disk under each store.
     pub disk: StoreDisk,
-    /// Whether the nodes' wall clocks can be set.
+    /// Whether to preload the shim that shifts clocks and injects sync faults.
     pub has_clock_shim: bool,
-    /// Whether another process reads what the nodes log, which can be held.
+    /// Whether each node logs to a pipe, whose reader can be paused.
     pub has_log_pipes: bool,
 }
 
@@ -87,7 +88,7 @@ impl ClusterOptions {
         }
     }
 
-    /// The same with one more property for every node.
+    /// Adds a broker property.
     #[must_use]
     #[expect(clippy::needless_pass_by_value, reason = "numbers and texts are both given directly")]
     pub fn with(mut self, property: &str, value: impl ToString) -> Self {
@@ -96,23 +97,23 @@ impl ClusterOptions {
     }
 }
 
-/// What lies between the nodes of a group.
+/// How the nodes of a cluster reach each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerNetwork {
-    /// They reach each other directly.
+    /// Directly, so links cannot be cut.
     Direct,
-    /// Proxies that a test can cut, which hold back what is sent meanwhile.
+    /// Through TCP relays, which buffer data while a link is cut.
     Proxies,
-    /// A network that a test can cut, which loses it: each node is a host with an address of its own. Needs root.
+    /// Through a router between network namespaces, which drops packets while a link is cut. Needs root.
     Namespaces,
 }
 
-/// A process and what we did to it.
+/// A managed process, across its restarts.
 struct Member {
     name: String,
     subcommand: &'static str,
     config: PathBuf,
-    /// Held while it is started, signalled or waited for.
+    /// Held while the process is started, signaled or awaited.
     process: Mutex<Option<Process>>,
     state: StdMutex<MemberState>,
 }
@@ -121,7 +122,7 @@ struct MemberState {
     status: ProcessState,
     starts: u32,
     level_max: Option<u16>,
-    /// Another program than the group's.
+    /// Overrides the cluster's binary.
     binary: Option<PathBuf>,
     pid: Option<i32>,
     exit_status: Option<String>,
@@ -144,7 +145,7 @@ impl Member {
         self.state.lock().expect("nothing panics under this lock")
     }
 
-    /// Starts it, with a new log in `dir`.
+    /// Starts the process, with a new log file in `dir`.
     async fn spawn(&self, dir: &Path, binary: &Path, mut environment: Environment) -> Result<()> {
         let mut process = self.process.lock().await;
         ensure!(process.is_none(), "{} runs already", self.name);
@@ -164,7 +165,7 @@ impl Member {
         Ok(())
     }
 
-    /// Looks whether it ended without our doing.
+    /// Returns the state, after checking whether the process has exited on its own.
     fn poll_state(&self) -> ProcessState {
         if let Ok(mut process) = self.process.try_lock()
             && let Some(status) = process.as_mut().and_then(Process::exited)
@@ -178,7 +179,7 @@ impl Member {
     }
 }
 
-/// A running group. Dropping it kills everything; [`Cluster::finish`] also removes its directory.
+/// A running cluster. Dropping it kills all processes; [`Cluster::finish`] also removes its directory.
 pub struct Cluster {
     dir: PathBuf,
     binary: PathBuf,
@@ -194,10 +195,10 @@ pub struct Cluster {
     finished: bool,
 }
 
-/// Ports of one node, and what each is for.
+/// The offsets of a node's ports.
 #[derive(Clone, Copy)]
 enum Port {
-    /// Two above the VIP channel's, which is `Remoting - 2`.
+    /// The VIP channel uses `Remoting - 2`.
     Remoting = 2,
     Http = 4,
     Raft = 5,
@@ -213,10 +214,10 @@ const _: () = assert!(FIRST_NODE_PORT + NODES_MAX as u16 * PORTS_PER_NODE <= FIR
 const _: () = assert!(FIRST_LINK_PORT as usize + NODES_MAX * NODES_MAX < BLOCK_PORTS as usize);
 
 impl Cluster {
-    /// Starts everything and waits until a leader serves and all nodes follow it.
+    /// Starts all processes, and waits until every node follows a leader that is ready.
     ///
     /// # Errors
-    /// If something does not start, or no leader is there in time. The directory stays then.
+    /// If a process fails to start, or no leader is elected in time. The directory is then kept.
     pub async fn start(options: ClusterOptions) -> Result<Self> {
         let cluster = Self::prepare(options).await?;
         cluster.start_namesrv().await?;
@@ -227,10 +228,10 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Makes directory, configuration and links, and starts no process.
+    /// Creates the directory, the configuration files and the links, without starting a process.
     ///
     /// # Errors
-    /// If there is no program, no room or no port.
+    /// If the binary, disk space or ports are not available.
     pub async fn prepare(options: ClusterOptions) -> Result<Self> {
         ensure!((1..=NODES_MAX).contains(&options.nodes), "{} nodes; 1 to {NODES_MAX}", options.nodes);
         let binary = match options.binary.clone() {
@@ -285,17 +286,17 @@ impl Cluster {
         })
     }
 
-    /// How many nodes it has.
+    /// The number of nodes.
     pub fn size(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Everything of this group: configuration, logs, stores.
+    /// The directory with the configuration files, logs and stores.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Where the node keeps its data.
+    /// The node's store directory.
     pub fn store_dir(&self, id: usize) -> PathBuf {
         store_dir(&self.dir, id)
     }
@@ -315,7 +316,7 @@ impl Cluster {
         format!("{}:{}", host(self.hosts.as_ref(), id), self.ports.port(node_port(id, Port::Remoting)))
     }
 
-    /// `host:port` where the node serves clients that mean the group's second name.
+    /// `host:port` where the node serves the group's second name.
     pub fn second_addr(&self, id: usize) -> String {
         format!("{}:{}", host(self.hosts.as_ref(), id), self.ports.port(node_port(id, Port::Remoting) + 1))
     }
@@ -342,18 +343,18 @@ impl Cluster {
     pub fn pid(&self, id: usize) -> Option<i32> {
         self.nodes[id].state().pid
     }
-    /// From its next start on the node, a debug build, behaves as one of this feature level.
+    /// Makes the node emulate a build of this feature level from its next start. Works only in debug builds.
     pub fn set_feature_level_max(&self, id: usize, level: Option<u16>) {
         self.nodes[id].state().level_max = level;
     }
-    /// From its next start on the node runs this program.
+    /// Makes the node run this binary from its next start.
     pub fn set_binary(&self, id: usize, binary: PathBuf) {
         self.nodes[id].state().binary = Some(binary);
     }
-    /// Starts a node that is down.
+    /// Starts a stopped node, without waiting for it to serve.
     ///
     /// # Errors
-    /// If it runs already, or cannot be started. Whether it *serves* is for a wait to find out.
+    /// If it is already running, or cannot be started.
     pub async fn start_node(&self, id: usize) -> Result<()> {
         let env = self.rig.env(id);
         let namespace = self.hosts.as_ref().map(|hosts| hosts.namespace(id));
@@ -369,18 +370,18 @@ impl Cluster {
         self.namesrv.spawn(&self.dir, &self.binary, Environment::default()).await
     }
 
-    /// `kill -9`, and waits for the end.
+    /// Sends SIGKILL and waits for the exit.
     ///
     /// # Errors
-    /// If it does not run.
+    /// If the node is not running.
     pub async fn kill(&self, id: usize) -> Result<()> {
         terminate(&self.nodes[id], Signal::KILL).await
     }
 
-    /// `kill -9` of several nodes, signalled one right after the other before any is waited for.
+    /// Sends SIGKILL to all of the nodes before waiting for any of them.
     ///
     /// # Errors
-    /// If one of them does not run.
+    /// If one of them is not running.
     pub async fn kill_together(&self, ids: &[usize]) -> Result<()> {
         let mut processes = Vec::new();
         for id in ids {
@@ -404,29 +405,29 @@ impl Cluster {
         Ok(())
     }
 
-    /// SIGTERM, and waits for the end.
+    /// Sends SIGTERM and waits for the exit.
     ///
     /// # Errors
-    /// If it does not run, or does not end in time.
+    /// If the node is not running, or does not exit in time.
     pub async fn stop(&self, id: usize) -> Result<()> {
         terminate(&self.nodes[id], Signal::TERM).await
     }
 
-    /// `kill -9` of the name server.
+    /// Sends SIGKILL to the name server and waits for the exit.
     ///
     /// # Errors
-    /// If it does not run.
+    /// If it is not running.
     pub async fn kill_namesrv(&self) -> Result<()> {
         terminate(&self.namesrv, Signal::KILL).await
     }
 
-    /// SIGSTOP.
+    /// Sends SIGSTOP and waits until the process has stopped.
     ///
     /// # Errors
-    /// If it does not run.
+    /// If the node is not running.
     pub async fn pause(&self, id: usize) -> Result<()> {
         self.signal_node(id, Signal::STOP, ProcessState::Paused).await?;
-        // A thread that runs on another processor stops a moment later, and could still take in a request.
+        // A thread on another core stops slightly later, and could still read a request.
         let process = self.nodes[id].process.lock().await;
         let stops = async {
             let mut ticks = interval(Duration::from_millis(1));
@@ -434,14 +435,14 @@ impl Cluster {
                 ticks.tick().await;
             }
         };
-        let _ = timeout(PAUSE_TIMEOUT, stops).await; // one that hangs in a system call stops when that returns
+        let _ = timeout(PAUSE_TIMEOUT, stops).await; // a thread in a system call stops when the call returns
         Ok(())
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT.
     ///
     /// # Errors
-    /// If it does not run.
+    /// If the node is not running.
     pub async fn resume(&self, id: usize) -> Result<()> {
         self.signal_node(id, Signal::CONT, ProcessState::Up).await
     }
@@ -454,10 +455,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Brings everything back: links healed, paused nodes woken, all processes running. Does not wait.
+    /// Restores all links, resumes paused nodes and starts stopped processes, without waiting for recovery.
     ///
     /// # Errors
-    /// If something cannot be started.
+    /// If a process cannot be started.
     pub async fn heal(&self) -> Result<()> {
         if let Some(links) = &self.links {
             links.heal();
@@ -478,14 +479,14 @@ impl Cluster {
         Ok(())
     }
 
-    /// Nodes that ended without our doing, with how. Each is told until it is started again.
+    /// The nodes that exited on their own and have not been restarted, with their exit status.
     pub fn crashed_nodes(&self) -> Vec<(usize, String)> {
         let crashed =
             self.nodes.iter().enumerate().filter(|(_, member)| member.poll_state() == ProcessState::Crashed);
         crashed.map(|(id, member)| (id, member.state().exit_status.clone().unwrap_or_default())).collect()
     }
 
-    /// What the nodes say now.
+    /// The current status of every node.
     pub async fn view(&self) -> ClusterView {
         let nodes = self.nodes.iter().enumerate();
         let mut view = ClusterView::fetch(
@@ -501,10 +502,10 @@ impl Cluster {
         view
     }
 
-    /// Looks again and again until `condition` has an answer, for at most [`WAIT_TIMEOUT`].
+    /// Polls the nodes until `condition` returns a value, for at most [`WAIT_TIMEOUT`].
     ///
     /// # Panics
-    /// At the deadline, telling what was waited for, what was seen last and where the logs are.
+    /// On timeout, with `what`, the last view and the location of the logs.
     pub async fn wait_for<T>(&self, what: &str, condition: impl FnMut(&ClusterView) -> Option<T>) -> T {
         match self.try_wait_for(what, WAIT_TIMEOUT, condition).await {
             Ok(found) => found,
@@ -512,10 +513,10 @@ impl Cluster {
         }
     }
 
-    /// The same with a deadline of one's own, and an error instead of a panic.
+    /// Like [`Cluster::wait_for`], with an explicit timeout and without panicking.
     ///
     /// # Errors
-    /// The deadline.
+    /// If the timeout expires.
     pub async fn try_wait_for<T>(
         &self,
         what: &str,
@@ -525,7 +526,7 @@ impl Cluster {
         wait::poll_until(what, timeout, self.dir.clone(), || self.view(), condition).await
     }
 
-    /// Waits until the group is whole again and every node has applied everything.
+    /// Waits until all nodes follow one leader and have applied the whole log, and returns the leader.
     ///
     /// # Panics
     /// As [`Cluster::wait_for`].
@@ -534,10 +535,10 @@ impl Cluster {
             .await
     }
 
-    /// Stops everything and removes the directory: for a story that went well.
+    /// Kills all processes and removes the directory. Call it at the end of a successful test.
     ///
     /// # Errors
-    /// If the directory cannot be removed.
+    /// If a node has crashed, or the directory cannot be removed.
     pub async fn finish(mut self) -> Result<()> {
         if let Some((id, exit_status)) = self.crashed_nodes().into_iter().next() {
             bail!("{} ended by itself: {exit_status}; logs: {}", node_name(id), self.dir.display());
@@ -577,7 +578,7 @@ async fn terminate(member: &Member, signal: Signal) -> Result<()> {
     let mut slot = member.process.lock().await;
     let Some(process) = slot.as_mut() else { bail!("{} does not run", member.name) };
     process.signal(signal)?;
-    // A held process acts on SIGTERM only once it is let go.
+    // A paused process handles SIGTERM only once it is resumed.
     if signal != Signal::KILL {
         process.signal(Signal::CONT)?;
     }
@@ -601,12 +602,12 @@ fn link_port(nodes: usize, from: usize, to: usize) -> u16 {
     FIRST_LINK_PORT + (from * nodes + to) as u16
 }
 
-/// Where a node is.
+/// The IP address of a node.
 fn host(hosts: Option<&Hosts>, id: usize) -> String {
     hosts.map_or_else(|| "127.0.0.1".to_owned(), |hosts| hosts.addr(id))
 }
 
-/// Where the name server is, and this process.
+/// The IP address of the name server and of this process.
 fn own_host(hosts: Option<&Hosts>) -> String {
     hosts.map_or_else(|| "127.0.0.1".to_owned(), Hosts::own_addr)
 }
@@ -627,7 +628,8 @@ fn namesrv_properties(dir: &Path, ports: &PortBlock, hosts: Option<&Hosts>) -> S
     ])
 }
 
-/// Each node knows its own address, and the others' by the proxies that lead to them.
+/// A node's configuration file. Its peer list has its own real address, and the relays' addresses for the
+/// other nodes.
 fn node_properties(
     options: &ClusterOptions,
     dir: &Path,
@@ -646,7 +648,7 @@ fn node_properties(
         ("brokerClusterName", CLUSTER_NAME.to_owned()),
         ("brokerName", GROUP_NAME.to_owned()),
         ("brokerIP1", host(hosts, id)),
-        // A machine whose disk is nearly full would make the nodes drop what a story still asks for.
+        // On a nearly full disk, the nodes would otherwise delete messages that a test still needs.
         ("cleanFileForciblyEnable", "false".to_owned()),
         ("bindAddress", host(hosts, id)),
         ("listenPort", ports.port(node_port(id, Port::Remoting)).to_string()),
@@ -657,7 +659,7 @@ fn node_properties(
         ("dLegerGroup", GROUP_NAME.to_owned()),
         ("dLegerPeers", peers.join(";")),
         ("dLegerSelfId", node_name(id)),
-        // Tests write little: small files come up fast and are quickly gone again.
+        // Tests write little, and small segments are quick to create and delete.
         ("mappedFileSizeCommitLog", (64 << 20).to_string()),
     ];
     let defaults = defaults.map(|(name, value)| (name.to_owned(), value));

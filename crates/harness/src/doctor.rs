@@ -1,4 +1,4 @@
-//! What this machine lets a run do, found out by doing it once, in small.
+//! The optional capabilities of a machine, each probed by trying it on a small scale.
 
 use std::fmt;
 use std::path::Path;
@@ -10,34 +10,34 @@ use crate::hosts::Hosts;
 use crate::rig::{Rig, StoreDisk};
 use crate::slow_reads::SlowReads;
 
-/// Size of the disks that are tried, in MiB.
+/// The size of the probe disks.
 const DISK_MIB: u32 = 16;
-/// No limit that anybody would notice.
+/// High enough to have no effect.
 const BYTES_PER_SECOND: u64 = 1 << 34;
 
-/// Something that not every machine offers.
+/// A capability that some faults need, and that not every machine has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Capability {
-    /// A disk of a certain size for each node.
+    /// A fixed-size disk for each node.
     SmallDisk,
-    /// A disk that forgets what was not synced.
+    /// Disks that can discard unsynced writes.
     PowerCut,
-    /// A wall clock for each node.
+    /// An adjustable wall clock for each node.
     Clock,
-    /// A disk that reads slowly.
+    /// Throttled disk reads.
     SlowReads,
-    /// A host of its own for each node.
+    /// A network namespace for each node.
     Hosts,
 }
 
 impl Capability {
-    /// All of them.
+    /// All capabilities.
     pub const ALL: [Self; 5] = [Self::SmallDisk, Self::PowerCut, Self::Clock, Self::SlowReads, Self::Hosts];
 
-    /// Tries it below `dir`, which must be there.
+    /// Tries the capability in `dir`, which must exist.
     ///
     /// # Errors
-    /// Why it cannot be had.
+    /// The reason why it is not available.
     pub async fn probe(self, dir: &Path) -> Result<()> {
         let store = dir.join("store");
         let stores = std::slice::from_ref(&store);

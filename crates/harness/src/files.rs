@@ -1,4 +1,4 @@
-//! Small whole files, through the disk seam.
+//! Helpers for small text files, on top of [`OsDisk`].
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -6,20 +6,20 @@ use std::sync::Arc;
 
 use platform::{Disk, DiskFile, OpenMode, OsDisk};
 
-/// Writes `text` as the whole content of `path`.
+/// Replaces the contents of `path` with `text`.
 ///
 /// # Errors
-/// As the system says.
+/// Any I/O error.
 pub fn write(path: &Path, text: &str) -> io::Result<()> {
     let file = OsDisk.open(path, OpenMode::Create)?;
     file.set_len(0)?;
     file.write_all_at(&[IoSlice::new(text.as_bytes())], 0)
 }
 
-/// The whole content of `path`.
+/// Reads all of `path`.
 ///
 /// # Errors
-/// As the system says; `InvalidData` if it is not UTF-8.
+/// Any I/O error, or `InvalidData` if the file is not UTF-8.
 pub fn read(path: &Path) -> io::Result<String> {
     let file = OsDisk.open(path, OpenMode::Read)?;
     let mut bytes = vec![0; file.len()? as usize];
@@ -27,27 +27,27 @@ pub fn read(path: &Path) -> io::Result<String> {
     String::from_utf8(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-/// A file that only grows.
+/// An append-only file.
 pub struct Appender {
     file: Arc<dyn DiskFile>,
     offset: u64,
 }
 
 impl Appender {
-    /// Starts `path` from nothing.
+    /// Creates or truncates `path`.
     ///
     /// # Errors
-    /// As the system says.
+    /// Any I/O error.
     pub fn create(path: &Path) -> io::Result<Self> {
         let file = OsDisk.open(path, OpenMode::Create)?;
         file.set_len(0)?;
         Ok(Self { file, offset: 0 })
     }
 
-    /// Adds `text` at the end.
+    /// Appends `text`.
     ///
     /// # Errors
-    /// As the system says.
+    /// Any I/O error.
     pub fn append(&mut self, text: &str) -> io::Result<()> {
         self.file.write_all_at(&[IoSlice::new(text.as_bytes())], self.offset)?;
         self.offset += text.len() as u64;

@@ -1,9 +1,9 @@
-//! A host of its own for each node, on one machine: a network namespace with its own address, behind a router that drops
-//! what a test cuts.
+//! One network namespace per node, each with its own address, behind a router that drops the packets of cut
+//! links.
 //!
-//! Other than behind a proxy, packets are lost: connections go on by their own retransmissions, which come ever more rarely,
-//! or are found dead by whoever waits for them. Needs root and iproute2. The system takes a namespace away with the last
-//! process in it once its name is gone; names that a killed run has left are taken over by the next one.
+//! Unlike with relays, packets are really lost, so connections recover through TCP's retransmission backoff
+//! or time out. Needs root and iproute2. The kernel removes an unnamed namespace when its last process exits,
+//! and names left by a killed run are reclaimed by the next one.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -14,22 +14,23 @@ use anyhow::{Context, Result};
 
 use crate::rig::run_tool;
 
-/// The networks are parts of this one, which no real network uses: it is set aside for measurements (RFC 2544).
+/// The address range that RFC 2544 reserves for benchmarks, so no real network uses it.
 const NETWORK: &str = "198.18";
 
-/// The hosts of one group. Host 0 is this process' own: it reaches all nodes, whatever is cut between them.
+/// The hosts of one cluster. Host 0 is this process, which can always reach every node.
 pub(crate) struct Hosts {
-    /// Which of the groups on this machine.
+    /// Distinguishes the clusters on this machine.
     number: u16,
     nodes: usize,
     cut: Mutex<BTreeSet<(usize, usize)>>,
 }
 
 impl Hosts {
-    /// Makes a router and a host for each node. `number`, below 256, is no other running group's.
+    /// Creates a router, and a host for each node. `number` must be below 256 and unique among the running
+    /// clusters.
     ///
     /// # Errors
-    /// If the machine has no namespaces for us, or no `ip`.
+    /// If namespaces or `ip` are not available.
     pub(crate) async fn build(number: u16, nodes: usize) -> Result<Self> {
         let hosts = Self { number, nodes, cut: Mutex::default() };
         hosts.tear_down();
@@ -59,7 +60,7 @@ impl Hosts {
         Ok(())
     }
 
-    /// Gives both ends of a host's cable their addresses.
+    /// Assigns addresses to both ends of a host's veth pair.
     async fn address(&self, host: usize, namespace: Option<&str>, device: &str) -> Result<()> {
         let (router, scope) =
             (self.router(), namespace.map(|name| format!("-n {name} ")).unwrap_or_default());
@@ -86,7 +87,7 @@ impl Hosts {
         format!("{NETWORK}.{}.{}", self.number, 4 * host + 2)
     }
 
-    /// The address of this process and what it starts on its own host.
+    /// The address of this process and of its children outside the namespaces.
     pub(crate) fn own_addr(&self) -> String {
         self.host_addr(0)
     }
@@ -96,10 +97,10 @@ impl Hosts {
         self.host_addr(node + 1)
     }
 
-    /// From now on packets from the first to the second of each pair are lost.
+    /// Drops the packets in each `(from, to)` direction.
     ///
     /// # Errors
-    /// As `ip` says.
+    /// If `ip` fails.
     pub(crate) async fn cut(&self, directions: &[(usize, usize)]) -> Result<()> {
         for (from, to) in directions {
             if self.cuts().insert((*from, *to)) {
@@ -109,10 +110,10 @@ impl Hosts {
         Ok(())
     }
 
-    /// They pass again.
+    /// Restores each `(from, to)` direction.
     ///
     /// # Errors
-    /// As `ip` says.
+    /// If `ip` fails.
     pub(crate) async fn restore(&self, directions: &[(usize, usize)]) -> Result<()> {
         for (from, to) in directions {
             if self.cuts().remove(&(*from, *to)) {
@@ -122,17 +123,17 @@ impl Hosts {
         Ok(())
     }
 
-    /// Everything passes again.
+    /// Restores all links.
     ///
     /// # Errors
-    /// As `ip` says.
+    /// If `ip` fails.
     pub(crate) async fn heal(&self) -> Result<()> {
         let cut: Vec<_> = self.cuts().iter().copied().collect();
         self.restore(&cut).await
     }
 
     async fn rule(&self, verb: &str, from: usize, to: usize) -> Result<()> {
-        // A packet that meets a blackhole is dropped without a word to who sent it.
+        // A blackhole rule drops packets without notifying the sender.
         let (router, from, to) = (self.router(), self.addr(from), self.addr(to));
         ip(&format!("-n {router} rule {verb} from {from} to {to} blackhole")).await
     }
@@ -141,16 +142,17 @@ impl Hosts {
         self.cut.lock().expect("nothing panics under this lock")
     }
 
-    /// Takes the names away. What still runs in a namespace keeps it until it ends.
+    /// Deletes the namespaces' names. A namespace lives on until its last process exits.
     pub(crate) fn tear_down(&self) {
         for name in (0..self.nodes).map(|node| self.namespace(node)).chain([self.router()]) {
-            // Before the first use there is mostly nothing to take away, and at the end nobody to be told.
+            // Usually there is nothing to delete before the first use, and nobody to report to after the
+            // last.
             let _ = Command::new("ip").args(["netns", "del", &name]).stderr(Stdio::null()).status();
         }
     }
 }
 
-/// Runs `ip` with these words. A tab is a space within a word.
+/// Runs `ip` with space-separated arguments. A tab stands for a space within an argument.
 async fn ip(words: &str) -> Result<()> {
     let words: Vec<String> = words.split(' ').map(|word| word.replace('\t', " ")).collect();
     run_tool("ip", &words.iter().map(OsStr::new).collect::<Vec<_>>()).await

@@ -1,10 +1,11 @@
-//! A harness over real processes: it starts, kills and pauses a name server and the nodes of a broker group, and cuts
-//! the links between them. The stories are in `cluster-tests`; `jepsen` runs its loads over it.
+//! A test harness for real processes. It starts, kills and pauses a name server and the nodes of a broker
+//! group, and injects faults into their links, disks and clocks. Both `cluster-tests` and `jepsen` build on
+//! it.
 //!
-//! A story begins with [`Cluster::start`], does something bad by [`Cluster::kill`], [`Cluster::pause`] or
-//! [`Cluster::links`] under a [`load::Load`], waits by [`Cluster::wait_for`], asks [`audit::audit`] whether
-//! all is well, and ends with [`Cluster::finish`], which removes the group's directory. A story that fails
-//! before keeps it, and says where it is.
+//! A test calls [`Cluster::start`], injects faults with methods such as [`Cluster::kill`], [`Cluster::pause`]
+//! and [`Cluster::links`], waits for conditions with [`Cluster::wait_for`], and ends with
+//! [`Cluster::finish`], which removes the cluster's directory. A test that fails earlier keeps the directory
+//! and prints its path.
 
 pub mod audit;
 pub mod binary;

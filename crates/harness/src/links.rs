@@ -1,9 +1,8 @@
-//! The links between the nodes: every connection of one node to another goes through here, so that a
-//! test can cut it.
+//! TCP relays between the nodes, which let a test cut, delay or reset their links.
 //!
-//! A cut holds for a *direction*, from one node to another, and for all connections between the two,
-//! whoever made them: what the one writes does not reach the other, and nobody is told. It is not lost
-//! either, just as TCP would keep sending it: when the link heals it arrives late.
+//! A cut applies to one *direction*, and to all connections between the two nodes, whichever of them
+//! connected. Neither side is notified. As with TCP retransmission, the data is not lost: it arrives late,
+//! when the link heals.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -21,26 +20,26 @@ const COPY_BYTES: usize = 64 * 1024;
 /// State of one direction.
 struct Direction {
     cut: watch::Sender<bool>,
-    /// How long each piece is held back.
+    /// How long each chunk is delayed.
     delay: watch::Sender<Duration>,
-    /// Counts the resets: connections of an older count close.
+    /// Incremented to close the open connections.
     resets: watch::Sender<u64>,
 }
 
 /// All directions between the nodes of a group, and the proxies that serve them.
 pub struct Links {
     nodes: usize,
-    /// `from * nodes + to`
+    /// Indexed by `from * nodes + to`.
     directions: Arc<Vec<Direction>>,
     tasks: JoinSet<()>,
 }
 
 impl Links {
-    /// Serves one proxy for each pair: `listen(from, to)` is the port that node `from` dials instead of
-    /// node `to`, which listens on `target(to)`.
+    /// Starts one relay per ordered pair. Node `from` dials port `listen(from, to)` to reach node `to`, which
+    /// listens on `target(to)`.
     ///
     /// # Errors
-    /// If a port cannot be listened on.
+    /// If a port cannot be bound.
     pub async fn start(
         nodes: usize,
         listen: impl Fn(usize, usize) -> u16,
@@ -77,43 +76,43 @@ impl Links {
         from * self.nodes + to
     }
 
-    /// From now on nothing that `from` writes reaches `to`.
+    /// Cuts the direction from `from` to `to`.
     pub fn cut_one_way(&self, from: usize, to: usize) {
         self.directions[self.index(from, to)].cut.send_replace(true);
     }
 
-    /// What `from` writes reaches `to` again. What was held back arrives now.
+    /// Restores the direction from `from` to `to`, and delivers the buffered data.
     pub fn restore_one_way(&self, from: usize, to: usize) {
         self.directions[self.index(from, to)].cut.send_replace(false);
     }
 
-    /// From now on each piece that `from` writes to `to` takes this much longer, one after the other: a link that is far
-    /// away and narrow.
+    /// Delays each chunk from `from` to `to`. Chunks are delayed one after another, so this limits throughput
+    /// as well.
     pub fn delay_one_way(&self, from: usize, to: usize, delay: Duration) {
         self.directions[self.index(from, to)].delay.send_replace(delay);
     }
 
-    /// Nothing passes between the two, either way.
+    /// Cuts both directions between two nodes.
     pub fn cut(&self, one: usize, other: usize) {
         self.cut_one_way(one, other);
         self.cut_one_way(other, one);
     }
 
-    /// Nothing passes between `node` and any other.
+    /// Cuts all links of `node`.
     pub fn isolate(&self, node: usize) {
         for other in (0..self.nodes).filter(|other| *other != node) {
             self.cut(node, other);
         }
     }
 
-    /// Closes all connections between the two; new ones come up unless the link is cut.
+    /// Closes all connections between two nodes. New ones succeed unless the link is cut.
     pub fn reset(&self, one: usize, other: usize) {
         for index in [self.index(one, other), self.index(other, one)] {
             self.directions[index].resets.send_modify(|count| *count += 1);
         }
     }
 
-    /// Everything passes again. What was held back arrives now.
+    /// Restores all links, and delivers the buffered data.
     pub fn heal(&self) {
         for direction in self.directions.iter() {
             direction.cut.send_replace(false);
@@ -144,12 +143,12 @@ impl Link {
         }
     }
 
-    /// Carries one connection until either end closes it or it is reset.
+    /// Relays one connection until either side closes it or it is reset.
     async fn relay(self: Arc<Self>, client: Connection) {
         let (forward, backward) = (&self.directions[self.forward], &self.directions[self.backward]);
         let mut resets = (forward.resets.subscribe(), backward.resets.subscribe());
         let relayed = async {
-            // Both directions are needed to connect: neither side hears of the attempt before.
+            // A TCP handshake needs both directions.
             wait_until_open(forward).await;
             wait_until_open(backward).await;
             let target = TokioNet.connect(&self.target).await?;
@@ -159,7 +158,7 @@ impl Link {
             }
         };
         tokio::select! {
-            // Whatever ends it, both sockets close here, which is all the news the two ends need.
+            // In every case both sockets close here, which is all that the two sides need to know.
             _ = relayed => {}
             _ = resets.0.changed() => {}
             _ = resets.1.changed() => {}
@@ -184,7 +183,7 @@ async fn pump(
         if !delay.is_zero() {
             sleep(delay).await;
         }
-        // The end of a stream is news like any other: it does not pass a cut either.
+        // The end of the stream does not pass a cut either.
         wait_until_open(direction).await;
         if read == 0 {
             return Ok(());

@@ -1,27 +1,27 @@
-//! What became of one attempt to change something, judged by what its client saw.
+//! Classifies the outcome of a write from what its client saw.
 //!
-//! The rules are those of a judge: *failed* is said only where the message can never come to be, *acked*
-//! only where the broker promised it, and everything else is *unknown*. Calling an unknown outcome failed
-//! makes false alarms, calling it acked makes false losses.
+//! A write is *failed* only if it can never take effect, and *acked* only if the broker guaranteed it.
+//! Everything else is *unknown*. Treating an unknown outcome as failed would report false phantoms, and
+//! treating it as acked would report false losses.
 
 use protocol::{Command, ResponseCode};
 use remoting::CallError;
 
-/// What became of a mutation.
+/// The outcome of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The broker promised it.
+    /// The broker acknowledged it.
     Acked,
-    /// It certainly has no effect; why.
+    /// It definitely had no effect, for the given reason.
     Failed(String),
-    /// Nobody knows; why.
+    /// It may or may not take effect, for the given reason.
     Unknown(String),
 }
 
-/// Reply field by which a broker says whether a refused request may still have an effect.
+/// The response field in which a broker states whether a rejected request may still take effect.
 const OUTCOME_FIELD: &str = "outcome";
 
-/// Codes by which a request is refused for what it says, before anybody looks at the log.
+/// Codes that reject a request during validation, before it can reach the log.
 const REJECTION_CODES: &[i32] = &[
     ResponseCode::REQUEST_CODE_NOT_SUPPORTED,
     ResponseCode::MESSAGE_ILLEGAL,
@@ -29,7 +29,7 @@ const REJECTION_CODES: &[i32] = &[
     ResponseCode::TOPIC_NOT_EXIST,
 ];
 
-/// Judges the answer to a mutation.
+/// Classifies the result of a write request.
 pub fn classify(result: &Result<Command, CallError>) -> Outcome {
     let response = match result {
         Ok(response) => response,

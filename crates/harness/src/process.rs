@@ -1,4 +1,4 @@
-//! One child process: started with its output in a file, signalled by its own recorded pid, never by name.
+//! A child process with its output in a log file. It is only ever signaled by its recorded PID.
 
 use std::ffi::OsString;
 use std::io;
@@ -10,16 +10,16 @@ use platform::{Disk, OpenMode, OsDisk};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::process::{Child, ChildStdin, Command};
 
-/// The environment variable by which the program learns whose child it is; it then ends with its parent.
+/// The environment variable that makes the binary exit when this parent process does.
 const PARENT: &str = "TRIREME_PARENT";
 
-/// A running child. Dropping it kills it; should we die without dropping, it ends by itself.
+/// A running child. Dropping it kills the child, and if this process dies first, the child exits on its own.
 pub struct Process {
     child: Child,
     pid: Pid,
-    /// Held open, never written to: its end tells the child that we are gone.
+    /// Never written to. When it closes, the child knows that this process is gone.
     _stdin: Option<ChildStdin>,
-    /// Whoever reads what it logs, if that is somebody else than a file.
+    /// The reader of the child's log pipe, if it has one.
     reader: Option<LogReader>,
 }
 
@@ -30,25 +30,25 @@ struct LogReader {
     pipe: std::io::PipeWriter,
 }
 
-/// What a process gets besides its arguments.
+/// The environment that a process is started in.
 #[derive(Default)]
 pub struct Environment {
-    /// Added to its environment.
+    /// Additional environment variables.
     pub env: Vec<(&'static str, PathBuf)>,
-    /// The network namespace that it runs in, if not ours.
+    /// The network namespace to run in, if not this process's.
     pub namespace: Option<String>,
-    /// Whether another process reads what it logs, which can be held.
+    /// Whether the process logs to a pipe, whose reader can be paused.
     pub has_log_pipe: bool,
 }
 
 impl Process {
-    /// Starts `binary` with `args`; what it prints goes to the new file `log`.
+    /// Starts `binary` with `args`, and writes its output to the new file `log`.
     ///
-    /// The child lives no longer than the thread that calls this: call it from a test's own thread or from
-    /// a runtime's worker.
+    /// The child exits when the calling thread does, so call this from the test's own thread or a runtime
+    /// worker.
     ///
     /// # Errors
-    /// If the file cannot be made or the program not started.
+    /// If the file cannot be created or the binary cannot be started.
     pub fn spawn(binary: &Path, args: &[OsString], log: &Path, environment: Environment) -> Result<Self> {
         let file = OsDisk.open(log, OpenMode::CreateNew).with_context(|| format!("log {}", log.display()))?;
         let file = file.as_file().expect("the system's own disk has files");
@@ -60,7 +60,7 @@ impl Process {
             })
         };
         let mut command = match &environment.namespace {
-            // It becomes the program, and so keeps its pid.
+            // `ip netns exec` replaces itself with the binary, so the PID stays the same.
             Some(namespace) => {
                 let mut command = Command::new("ip");
                 command.args(["netns", "exec", namespace]).arg(binary);
@@ -76,7 +76,7 @@ impl Process {
             .env("RUST_BACKTRACE", "1")
             .env(PARENT, std::process::id().to_string())
             .envs(environment.env)
-            // Ctrl-C on the terminal is for us; we end our children in order.
+            // A separate process group keeps Ctrl-C from reaching the child; the harness stops it.
             .process_group(0)
             .kill_on_drop(true)
             .spawn()
@@ -86,7 +86,7 @@ impl Process {
         Ok(Self { child, pid: pid.context("the child has no pid")?, _stdin: stdin, reader })
     }
 
-    /// Its process id. Ours until [`Process::wait`] or [`Process::exited`] has seen the end.
+    /// The PID, which is valid until [`Process::wait`] or [`Process::exited`] reaps the process.
     pub fn pid(&self) -> i32 {
         self.pid.as_raw_nonzero().get()
     }
@@ -94,54 +94,54 @@ impl Process {
     /// Sends a signal.
     ///
     /// # Errors
-    /// If it has ended and was waited for.
+    /// If the process has already been reaped.
     pub fn signal(&self, signal: Signal) -> Result<()> {
-        // An un-reaped child keeps its pid, so this cannot hit anybody else.
+        // An unreaped child keeps its PID, so this cannot hit another process.
         anyhow::ensure!(self.child.id().is_some(), "process {} has ended", self.pid());
         kill_process(self.pid, signal).with_context(|| format!("{signal:?} to process {}", self.pid()))
     }
 
-    /// Whether all of its threads stand still after a SIGSTOP.
+    /// Whether all threads have stopped after a SIGSTOP.
     ///
     /// # Errors
-    /// If it has ended.
+    /// If the process has exited.
     pub fn is_stopped(&self) -> Result<bool> {
-        // Whoever waits for its end still hears of that.
+        // `NOWAIT` leaves the state for a later wait to collect.
         let peek = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         Ok(waitid(WaitId::Pid(self.pid), peek)?.is_some())
     }
 
-    /// Stops whoever reads its log, and fills the pipe between them.
+    /// Pauses the log reader and fills the pipe.
     ///
     /// # Errors
-    /// If nobody but a file reads it.
+    /// If the process has no log pipe.
     pub fn block_log(&self) -> Result<()> {
         let reader = self.reader.as_ref().context("its log goes straight to a file")?;
         kill_process(reader.pid, Signal::STOP)?;
         let pipe = reader.pipe.try_clone()?;
-        // It ends when the reader goes on, or is gone.
+        // The task ends when the reader resumes or exits.
         tokio::task::spawn_blocking(move || crate::rig::fill_pipe(pipe));
         Ok(())
     }
 
-    /// Lets the reader of its log go on.
+    /// Resumes the log reader.
     ///
     /// # Errors
-    /// As [`Process::block_log`].
+    /// If the process has no log pipe.
     pub fn unblock_log(&self) -> Result<()> {
         let reader = self.reader.as_ref().context("its log goes straight to a file")?;
         kill_process(reader.pid, Signal::CONT).context("wake the log's reader")
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     ///
     /// # Errors
-    /// As the system says.
+    /// Any I/O error.
     pub async fn wait(&mut self) -> io::Result<ExitStatus> {
         self.child.wait().await
     }
 
-    /// How it ended, if it has.
+    /// The exit status, if the process has exited.
     pub fn exited(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
@@ -160,7 +160,7 @@ impl LogReader {
 
 impl Drop for LogReader {
     fn drop(&mut self) {
-        // A held one would stay forever; killed, it ends held or not. It may have ended already.
+        // A paused reader would never exit on its own. It may have exited already.
         let _ = self.child.start_kill();
     }
 }

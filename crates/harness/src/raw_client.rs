@@ -1,8 +1,8 @@
-//! A client that hides nothing: one request, one answer, no retry, no cache, no route.
+//! A minimal client for tests: one request and one response, with no retries, caches or routing.
 //!
-//! The workloads and stories count single attempts, so they must see every one of them. Header fields are
-//! written here by their names on the wire rather than through the typed headers of `protocol`: a second
-//! opinion about what the wire looks like.
+//! Tests count individual attempts, so they must see every one. Header fields are written by their wire names
+//! instead of through the typed headers of `protocol`, which makes this an independent check of the wire
+//! format.
 
 mod locks;
 mod pipeline;
@@ -31,55 +31,55 @@ pub use transactions::{Decide, HalfMessage};
 
 /// `sysFlag` of a pull that brings its own subscription.
 const SUBSCRIPTION_IN_REQUEST: i32 = 4;
-/// A connection must come up faster than this; everything is on one machine.
+/// Short, because everything runs on one machine.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Where an acknowledged message lies.
+/// The acknowledgement of a send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SendAck {
-    /// In its queue.
+    /// The message's queue offset.
     pub queue_offset: u64,
-    /// In the commitlog.
+    /// The message's commitlog offset.
     pub commitlog_offset: u64,
-    /// Term of the leader that acknowledged, if it says so.
+    /// The leader's term, if the response has it.
     pub term: Option<u64>,
-    /// Log index of the message's entry, if the leader says so.
+    /// The log index of the message's entry, if the response has it.
     pub log_index: Option<u64>,
 }
 
 /// One pulled message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PulledMessage {
-    /// In its queue.
+    /// The message's queue offset.
     pub queue_offset: u64,
-    /// In the commitlog.
+    /// The message's commitlog offset.
     pub commitlog_offset: u64,
     /// When it was sent, by the client's clock, in milliseconds.
     pub born_ms: i64,
     /// When it was stored, by the leader's clock, in milliseconds.
     pub stored_ms: i64,
-    /// As they were stored.
+    /// The properties in their stored encoding.
     pub properties: String,
-    /// What its body says, or what is wrong with it.
+    /// The decoded body, or how it is corrupt.
     pub body: Result<body::Body, body::BodyError>,
 }
 
-/// The answer to a pull.
+/// The response to a pull.
 #[derive(Clone, Debug)]
 pub struct Page {
-    /// In order of the answer.
+    /// The messages, in response order.
     pub messages: Vec<PulledMessage>,
-    /// Where to go on.
+    /// The offset to pull from next.
     pub next: u64,
     /// First readable queue offset.
     pub min: u64,
     /// End of the readable queue offsets, exclusive.
     pub max: u64,
-    /// Term of the leader that answered, if a leader did and says so.
+    /// The leader's term, if a leader responded and reported it.
     pub term: Option<u64>,
     /// The broker id to pull from next.
     pub next_node: u64,
-    /// The node gives out nothing, and would have another one asked. Where to go on means nothing then.
+    /// Whether the node redirected the pull to another one. `next` is then meaningless.
     pub is_redirect: bool,
 }
 
@@ -98,7 +98,7 @@ impl std::fmt::Display for Queue {
     }
 }
 
-/// The client. Cloning gives another handle to the same connections.
+/// The client. Clones share the same connections.
 #[derive(Clone)]
 pub struct RawClient {
     client: Client,
@@ -114,7 +114,7 @@ impl RawClient {
         Self::with_platform(Platform::os(), group)
     }
 
-    /// The same over the network of `platform`, which may speak TLS.
+    /// Like [`Self::new`], on the network of `platform`, which may use TLS.
     pub fn with_platform(platform: Platform, group: &str) -> Self {
         Self::with_handler(platform, group, None)
     }
@@ -125,7 +125,7 @@ impl RawClient {
         Self { client, platform, clock: Arc::new(OsClock::new()), group: group.into(), user: None }
     }
 
-    /// The same with its requests signed.
+    /// Signs all requests as `user`.
     #[must_use]
     pub fn signed_by(self, user: Option<Credentials>) -> Self {
         Self { user, ..self }
@@ -157,18 +157,18 @@ impl RawClient {
         &self.group
     }
 
-    /// Any request, and its answer whatever its code.
+    /// Sends a request and returns its response, whatever the code.
     ///
     /// # Errors
-    /// No answer.
+    /// If there is no response.
     pub async fn call(&self, addr: &str, request: Command, timeout: Duration) -> Result<Command, CallError> {
         self.client.call(addr, sign(self.user.as_ref(), request), timeout).await
     }
 
-    /// Any request that must succeed.
+    /// Sends a request that must succeed.
     ///
     /// # Errors
-    /// No answer, or one with another code than success.
+    /// If there is no response, or its code is not `SUCCESS`.
     pub async fn call_ok(&self, addr: &str, request: Command, timeout: Duration) -> Result<Command> {
         let code = request.code;
         let response = self.call(addr, request, timeout).await?;
@@ -192,7 +192,7 @@ impl RawClient {
         self.send_with(addr, queue, body, "", timeout).await
     }
 
-    /// The same with a unique key, as RocketMQ's clients send.
+    /// Like [`Self::send`], with a unique key as RocketMQ's clients set.
     pub async fn send_keyed(
         &self,
         addr: &str,
@@ -215,7 +215,7 @@ impl RawClient {
         send_result(self.call(addr, self.send_request(queue, body, properties), timeout).await)
     }
 
-    /// One attempt to send one message that is to be delivered later.
+    /// One attempt to send a message with a delay level.
     pub async fn send_delayed(
         &self,
         addr: &str,
@@ -227,7 +227,7 @@ impl RawClient {
         self.send_with_properties(addr, queue, body, &format!("DELAY\u{1}{level}\u{2}"), timeout).await
     }
 
-    /// The same with the properties `properties`, which say when.
+    /// One attempt to send a message with the given encoded properties.
     pub async fn send_with_properties(
         &self,
         addr: &str,
@@ -273,10 +273,10 @@ impl RawClient {
             .with("expressionType", "TAG")
     }
 
-    /// One pull of at most `count` messages from queue offset `from` on, answered at once.
+    /// Pulls up to `count` messages from queue offset `from`, without long polling.
     ///
     /// # Errors
-    /// No answer, an answer that is not a page, a unit that cannot be read.
+    /// If the pull fails, or a message cannot be parsed.
     pub async fn pull(
         &self,
         addr: &str,
@@ -309,18 +309,18 @@ impl RawClient {
         })
     }
 
-    /// Makes or changes a topic.
+    /// Creates or updates a topic.
     ///
     /// # Errors
-    /// As [`RawClient::call_ok`].
+    /// As [`Self::call_ok`].
     pub async fn create_topic(&self, addr: &str, topic: &str, queues: u32, timeout: Duration) -> Result<()> {
         self.create_topic_with(addr, topic, queues, "", timeout).await
     }
 
-    /// The same with `attributes`, such as `+message.type=FIFO`.
+    /// Like [`Self::create_topic`], with `attributes` such as `+message.type=FIFO`.
     ///
     /// # Errors
-    /// As [`RawClient::call_ok`].
+    /// As [`Self::call_ok`].
     pub async fn create_topic_with(
         &self,
         addr: &str,
@@ -342,10 +342,10 @@ impl RawClient {
         self.call_ok(addr, request, timeout).await.map(drop)
     }
 
-    /// Makes or changes a subscription group.
+    /// Creates or updates a subscription group.
     ///
     /// # Errors
-    /// As [`RawClient::call_ok`].
+    /// As [`Self::call_ok`].
     pub async fn create_group(&self, addr: &str, group: &str, timeout: Duration) -> Result<()> {
         let config = json!({
             "groupName": group, "consumeEnable": true, "consumeFromMinEnable": true,
@@ -356,20 +356,20 @@ impl RawClient {
         self.call_ok(addr, request.with_body(config.to_string()), timeout).await.map(drop)
     }
 
-    /// All subscription groups that a node knows, as it answers.
+    /// All subscription groups of a node, as JSON.
     ///
     /// # Errors
-    /// As [`RawClient::call_ok`]; a body that is not JSON.
+    /// As [`Self::call_ok`], or if the body is not JSON.
     pub async fn groups(&self, addr: &str, timeout: Duration) -> Result<Value> {
         let request = Command::request(RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG);
         let response = self.call_ok(addr, request, timeout).await?;
         serde_json::from_slice(&response.body).context("subscription groups")
     }
 
-    /// Stores a consumer offset of this client's group, and waits for the answer.
+    /// Commits a consumer offset of this client's group.
     ///
     /// # Errors
-    /// As [`RawClient::call_ok`].
+    /// As [`Self::call_ok`].
     pub async fn store_offset(
         &self,
         addr: &str,
@@ -384,18 +384,18 @@ impl RawClient {
     /// The consumer offset of this client's group.
     ///
     /// # Errors
-    /// As [`RawClient::call_ok`].
+    /// As [`Self::call_ok`].
     pub async fn query_offset(&self, addr: &str, queue: &Queue, timeout: Duration) -> Result<u64> {
         let request = self.offset_request(RequestCode::QUERY_CONSUMER_OFFSET, queue);
         field(&self.call_ok(addr, request, timeout).await?, "offset")
     }
 
-    /// One attempt to store a consumer offset of this client's group.
+    /// One attempt to commit a consumer offset of this client's group.
     pub async fn commit_offset(&self, addr: &str, queue: &Queue, offset: u64, timeout: Duration) -> Outcome {
         let request = self.offset_request(RequestCode::UPDATE_CONSUMER_OFFSET, queue);
         let result = self.call(addr, request.with("commitOffset", offset), timeout).await;
         match (classify(&result), result) {
-            // A success that did nothing: the operator's reset stands until a consumer has taken it.
+            // The broker reports success but ignores commits until a consumer has received the pending reset.
             (Outcome::Acked, Ok(response))
                 if response.remark.as_deref().is_some_and(|text| text.contains("reset")) =>
             {
@@ -405,7 +405,7 @@ impl RawClient {
         }
     }
 
-    /// One attempt to set the consumer offset of this client's group, as an operator does.
+    /// One attempt to reset the consumer offset of this client's group, as an operator would.
     pub async fn reset_offset(&self, addr: &str, queue: &Queue, offset: u64, timeout: Duration) -> Outcome {
         let request = Command::request(RequestCode::INVOKE_BROKER_TO_RESET_OFFSET)
             .with("topic", &*queue.topic)
@@ -417,10 +417,10 @@ impl RawClient {
         classify(&self.call(addr, request, timeout).await)
     }
 
-    /// The consumer offset of this client's group; `None` if none is stored.
+    /// The consumer offset of this client's group, or `None` if it has none.
     ///
     /// # Errors
-    /// No answer, or one that says neither.
+    /// If the query fails.
     pub async fn stored_offset(&self, addr: &str, queue: &Queue, timeout: Duration) -> Result<Option<u64>> {
         let request = self.offset_request(RequestCode::QUERY_CONSUMER_OFFSET, queue);
         let response = self.call(addr, request.with("setZeroIfNotFound", false), timeout).await?;
@@ -438,10 +438,10 @@ impl RawClient {
             .with("queueId", queue.queue_id)
     }
 
-    /// The end of a queue.
+    /// The maximum offset of a queue.
     ///
     /// # Errors
-    /// As [`RawClient::call_ok`].
+    /// As [`Self::call_ok`].
     pub async fn max_offset(&self, addr: &str, queue: &Queue, timeout: Duration) -> Result<u64> {
         let request = Command::request(RequestCode::GET_MAX_OFFSET)
             .with("topic", &*queue.topic)
@@ -450,10 +450,10 @@ impl RawClient {
         field(&self.call_ok(addr, request, timeout).await?, "offset")
     }
 
-    /// What the name server at `addr` says of a topic.
+    /// The route of a topic, from the name server at `addr`.
     ///
     /// # Errors
-    /// As [`RawClient::call_ok`]; a body that is not JSON.
+    /// As [`Self::call_ok`], or if the body is not JSON.
     pub async fn route(&self, addr: &str, topic: &str, timeout: Duration) -> Result<Value> {
         let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC)
             .with("topic", topic)
@@ -470,13 +470,14 @@ fn sign(user: Option<&Credentials>, request: Command) -> Command {
     }
 }
 
-/// The property by which RocketMQ's clients name a message.
+/// The property in which RocketMQ's clients put a message's unique key.
 fn key_property(unique_key: &str) -> String {
     format!("UNIQ_KEY\u{1}{unique_key}\u{2}")
 }
 
-/// What became of a send, and where its message lies if it was acknowledged. A place in a queue that the message was not sent
-/// to is an acknowledgement too: clients have `SEND_OK` then, and it is for judges to find that nothing lies there.
+/// The outcome of a send, and its acknowledgement if it has one. An acknowledgement that names another queue
+/// still counts: a real client would report `SEND_OK`, and it is up to the checkers to find the message
+/// missing.
 fn send_result(result: Result<Command, CallError>) -> (Outcome, Option<SendAck>) {
     match (classify(&result), result) {
         (Outcome::Acked, Ok(response)) => match parse_ack(&response) {

@@ -1,8 +1,8 @@
-//! What a machine can do to a node besides killing it: take its disk, put back an old one, change a bit of it, fill it,
-//! cut its power, set its clock, stop reading what it logs.
+//! Machine-level faults: wiping, restoring, corrupting and filling a store, cutting its power, shifting a
+//! node's clock, and blocking its log output.
 //!
-//! Some of it needs root, a compiler or a loop device. What is not to be had is an error with the reason, and never a
-//! fault that silently does not happen.
+//! Some of them need root, a C compiler or a loop device. A fault that is not available returns an error with
+//! the reason; it is never silently skipped.
 
 use std::ffi::OsStr;
 use std::io::{IoSlice, Write as _};
@@ -17,13 +17,13 @@ use crate::files;
 
 const CLOCK_SOURCE: &str = include_str!("shim/clock.c");
 const POWER_CUT_SOURCE: &str = include_str!("shim/power_cut.c");
-/// The environment variable that tells the shim where a node's clock shift stands.
+/// The environment variable that points the shim to a node's clock file.
 const CLOCK_FILE: &str = "TRIREME_SHIM_CLOCK";
 
-/// What a store lies on.
+/// The kind of disk under a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StoreDisk {
-    /// A directory like any other.
+    /// A plain directory.
     #[default]
     Dir,
     /// A file system in memory, of this many MiB.
@@ -36,7 +36,7 @@ pub enum StoreDisk {
 pub(crate) struct Rig {
     dir: PathBuf,
     mounts: Mutex<Vec<Mount>>,
-    /// Why the stores lie in plain directories though more was asked for.
+    /// Why the requested disks could not be mounted, so that the stores are plain directories.
     disk_problem: Option<String>,
     /// The clock shim, or why there is none.
     shim: Result<PathBuf>,
@@ -44,7 +44,7 @@ pub(crate) struct Rig {
 
 struct Mount {
     path: PathBuf,
-    /// The image, for one that can lose its power.
+    /// The backing image, for a disk that supports power cuts.
     image: Option<PathBuf>,
 }
 
@@ -123,7 +123,7 @@ impl Rig {
         self.dir.join(format!("clock-n{node}"))
     }
 
-    /// What a node's environment must hold.
+    /// The environment variables that load the shim into a node.
     pub(crate) fn env(&self, node: usize) -> Vec<(&'static str, PathBuf)> {
         match &self.shim {
             Ok(shim) => vec![("LD_PRELOAD", shim.clone()), (CLOCK_FILE, self.clock_file(node))],
@@ -131,12 +131,12 @@ impl Rig {
         }
     }
 
-    /// Sets a node's wall clock wrong by `ms`; 0 sets it right.
+    /// Offsets a node's wall clock by `ms`. An offset of 0 restores it.
     pub(crate) fn shift_clock(&self, node: usize, ms: i64) -> Result<()> {
         self.set_clock(node, WALL_SHIFT_AT, ms)
     }
 
-    /// For how long a node's monotonic clock has stood still, since its first start.
+    /// Sets the total time that a node's monotonic clock has missed since its first start.
     pub(crate) fn set_suspended_time(&self, node: usize, ms: i64) -> Result<()> {
         self.set_clock(node, SUSPENDED_TIME_AT, ms)
     }
@@ -148,13 +148,13 @@ impl Rig {
         set_clock(&self.clock_file(node), at, ms)
     }
 
-    /// Takes all room that is left on the store's disk.
+    /// Fills the store's disk.
     pub(crate) fn fill(&self, store: &Path) -> Result<()> {
         self.mount_of(store)?;
         let file = OsDisk.open(&store.join(FILLER), OpenMode::Create)?;
         let mut bytes = OsDisk.space(store)?.available_bytes;
         let mut filled = file.len()?;
-        // In ever smaller pieces: what is told as free and what can be had differ.
+        // Try ever smaller sizes, because not all space that is reported as free can be allocated.
         while bytes >= FILLER_PIECE_MIN {
             match file.allocate(filled + bytes) {
                 Ok(()) => filled += bytes,
@@ -164,13 +164,13 @@ impl Rig {
         Ok(())
     }
 
-    /// Gives the room back.
+    /// Removes the filler file.
     pub(crate) fn unfill(&self, store: &Path) -> Result<()> {
         self.mount_of(store)?;
         OsDisk.remove_file(&store.join(FILLER)).context("remove the filler")
     }
 
-    /// Loses everything on the store's disk that was not synced. The node must be killed before anything else.
+    /// Discards all unsynced writes on the store's disk. The node must be killed next.
     pub(crate) async fn shut_down_disk(&self, store: &Path) -> Result<()> {
         let image = self.mount_of(store)?;
         ensure!(image.is_some(), "the power of {} cannot be cut: it is not an image", store.display());
@@ -182,7 +182,7 @@ impl Rig {
         run_tool(&program, &[store.as_ref()]).await
     }
 
-    /// Mounts a disk that was shut down again: its journal is replayed.
+    /// Remounts a disk that was shut down, which replays its journal.
     pub(crate) async fn remount_disk(&self, store: &Path) -> Result<()> {
         let image = self.mount_of(store)?.context("the disk is not an image")?;
         run_tool("umount", &[store.as_ref()]).await?;
@@ -198,10 +198,10 @@ impl Rig {
         Ok(mount.context("the store has no disk of its own")?.image.clone())
     }
 
-    /// Takes all mounts away. What still uses them keeps them until it ends.
+    /// Unmounts all disks lazily, so that running processes can finish.
     pub(crate) fn tear_down(&self) {
         for mount in self.mounts().drain(..) {
-            // At the end of everything nobody is left to be told of a failure.
+            // There is nobody left to report a failure to.
             let _ = std::process::Command::new("umount").arg("-l").arg(&mount.path).status();
         }
     }
@@ -212,13 +212,13 @@ const SEGMENT_NAME_LEN: usize = 20;
 const FILLER: &str = "filler";
 const FILLER_PIECE_MIN: u64 = 4 << 10;
 
-/// Where a node's clock file has what.
+/// The offsets of the values in a node's clock file.
 const WALL_SHIFT_AT: u64 = 0;
 const SUSPENDED_TIME_AT: u64 = 8;
 
 fn set_clock(file: &Path, at: u64, ms: i64) -> Result<()> {
     let file = OsDisk.open(file, OpenMode::Create)?;
-    // The shim maps it: it must never be cut short.
+    // The shim maps this file, so it must never be truncated.
     Ok(file.write_all_at(&[IoSlice::new(&ms.to_be_bytes())], at)?)
 }
 
@@ -226,10 +226,10 @@ async fn mount_image(image: &Path, path: &Path) -> Result<()> {
     run_tool("mount", &["-o".as_ref(), "loop".as_ref(), image.as_ref(), path.as_ref()]).await
 }
 
-/// Runs a program of the machine.
+/// Runs an external command.
 ///
 /// # Errors
-/// If there is none, or what it says.
+/// If it cannot be started, or fails. The error includes its stderr.
 pub(crate) async fn run_tool(program: impl AsRef<OsStr>, args: &[&OsStr]) -> Result<()> {
     let name = program.as_ref().display();
     let output = Command::new(program.as_ref()).args(args).output().await;
@@ -239,29 +239,29 @@ pub(crate) async fn run_tool(program: impl AsRef<OsStr>, args: &[&OsStr]) -> Res
     Ok(())
 }
 
-/// Copies a directory with everything in it.
+/// Copies a directory recursively.
 ///
 /// # Errors
-/// As `cp` says.
+/// If `cp` fails.
 pub(crate) async fn copy_dir(from: &Path, to: &Path) -> Result<()> {
     let inside = from.join(".");
     OsDisk.create_dir_all(to)?;
     run_tool("cp", &["-a".as_ref(), "--sparse=always".as_ref(), inside.as_ref(), to.as_ref()]).await
 }
 
-/// Empties a directory, which may be a mount and so stays itself.
+/// Empties a directory without removing it, since it may be a mount point.
 ///
 /// # Errors
-/// As the system says.
+/// If `find` fails.
 pub(crate) async fn empty_dir(dir: &Path) -> Result<()> {
     run_tool("find", &[dir.as_ref(), "-mindepth".as_ref(), "1".as_ref(), "-delete".as_ref()]).await
 }
 
-/// Changes one bit of what is written in the log under `store`, and says which. `choice` decides, evenly; half of all
-/// choices fall into the last 64 KiB.
+/// Flips one bit in the written part of a store's log, and returns a description of it. `choice` selects the
+/// bit: half of all values fall into the last 64 KiB, and the rest are spread over the whole log.
 ///
 /// # Errors
-/// If there is no log, or nothing in it.
+/// If the log is missing or empty.
 pub(crate) fn flip_bit(store: &Path, choice: u64) -> Result<String> {
     let segments = segments(store)?;
     let mut ends = Vec::new();
@@ -292,7 +292,7 @@ pub(crate) fn flip_bit(store: &Path, choice: u64) -> Result<String> {
 }
 
 impl Rig {
-    /// What happens to a node's syncs from now on, or does not any more.
+    /// Turns a fault of the node's syncs on or off.
     pub(crate) fn set_sync_fault(&self, node: usize, fault: SyncFault, is_on: bool) -> Result<()> {
         if let Err(error) = &self.shim {
             bail!("no shim: {error:#}");
@@ -312,12 +312,12 @@ impl Rig {
     }
 }
 
-/// What may happen to the syncs of a node.
+/// A fault of a node's syncs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncFault {
-    /// None succeeds.
+    /// Every sync fails.
     Fails,
-    /// Each takes half a second longer.
+    /// Every sync takes half a second longer.
     Stalls,
 }
 
@@ -336,10 +336,10 @@ fn segments(store: &Path) -> Result<Vec<PathBuf>> {
     Ok(segments)
 }
 
-/// An entry in a file: log index, where it begins, and bytes.
+/// An entry in a segment: its log index, file offset and length.
 type EntrySpan = (u64, u64, u64);
 
-/// The first segment of a log, and its entries. As in `docs/format.md`.
+/// The path and the entries of a log's first segment. See `docs/internals/formats.md`.
 pub(crate) fn entries(store: &Path) -> Result<(PathBuf, Vec<EntrySpan>)> {
     let path = segments(store)?.into_iter().next().context("no log")?;
     let file = OsDisk.open(&path, OpenMode::Read)?;
@@ -357,7 +357,7 @@ pub(crate) fn entries(store: &Path) -> Result<(PathBuf, Vec<EntrySpan>)> {
     Ok((path, entries))
 }
 
-/// Changes a bit of an entry in the first segment, and says which log index it has.
+/// Flips a bit of an entry in the first segment, and returns the entry's log index.
 pub(crate) fn damage_entry(store: &Path, number: usize, at: u64) -> Result<u64> {
     let (path, entries) = entries(store)?;
     let (log_index, start, bytes) = *entries.get(number).context("no such entry")?;
@@ -370,7 +370,7 @@ pub(crate) fn damage_entry(store: &Path, number: usize, at: u64) -> Result<u64> 
     Ok(log_index)
 }
 
-/// Puts `new` in the place of `old` in the first segment, wherever that is.
+/// Replaces every occurrence of `old` in the first segment with `new`.
 pub(crate) fn alter(store: &Path, old: &[u8], new: &[u8]) -> Result<()> {
     ensure!(old.len() == new.len(), "an entry keeps its length");
     let (path, entries) = entries(store)?;
@@ -388,11 +388,11 @@ pub(crate) fn alter(store: &Path, old: &[u8], new: &[u8]) -> Result<()> {
     Ok(file.sync_data()?)
 }
 
-/// Writes more than a pipe holds, and so waits until somebody reads: run it where waiting harms nobody.
+/// Writes more than a pipe can hold, so it blocks until the pipe is read.
 pub(crate) fn fill_pipe(mut pipe: std::io::PipeWriter) {
     let line = [b"log filler ".repeat(9), b"\n".to_vec()].concat();
     for _ in 0..(256 << 10) / line.len() {
-        // The reader may have been killed meanwhile, which ends this.
+        // The reader may have been killed.
         if pipe.write_all(&line).is_err() {
             return;
         }

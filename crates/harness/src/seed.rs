@@ -1,4 +1,4 @@
-//! One seed for every random choice of a test or a run, printed first, and taken from `SEED` to run again.
+//! The random seed of a test. It is printed first, and setting `SEED` repeats the test with it.
 
 use platform::{OsRng, RngSource};
 use rand::Rng;

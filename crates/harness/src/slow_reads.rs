@@ -1,7 +1,7 @@
-//! Reads made slow: a control group lets a process read only so many bytes a second from the disk its store lies on.
+//! Throttled disk reads: a cgroup limits how many bytes per second a process reads from its store's disk.
 //!
-//! Linux limits them by cgroup v1 (`blkio.throttle.read_bps_device`) or v2 (`io.max`), both for root only. What the page
-//! cache holds is read at once all the same, so a store's files have to leave it first: [`evict`].
+//! This uses cgroup v1 (`blkio.throttle.read_bps_device`) or v2 (`io.max`), and needs root. Reads from the
+//! page cache are not throttled, so [`evict`] the store first.
 
 use std::path::{Path, PathBuf};
 
@@ -10,12 +10,12 @@ use platform::{Disk, OpenMode, OsDisk};
 
 use crate::files;
 
-/// Where version 1 of the control groups has its block devices.
+/// The root of cgroup v1's block I/O controller.
 const V1: &str = "/sys/fs/cgroup/blkio";
-/// Where version 2 is.
+/// The root of cgroup v2.
 const V2: &str = "/sys/fs/cgroup";
 
-/// The limit of one process. Dropped, it is lifted.
+/// The read throttle of one process. Dropping it removes the throttle.
 pub(crate) struct SlowReads {
     pid: i32,
     group: PathBuf,
@@ -23,10 +23,10 @@ pub(crate) struct SlowReads {
 }
 
 impl SlowReads {
-    /// Lets process `pid` read `bytes_per_second` at most from the disk under `store`.
+    /// Limits process `pid` to reading `bytes_per_second` from the disk under `store`.
     ///
     /// # Errors
-    /// If this machine has no such limits, or we may not set them.
+    /// If cgroups are not available or not writable.
     pub(crate) fn impose(pid: i32, store: &Path, bytes_per_second: u64) -> Result<Self> {
         let device = disk_under(store)?;
         let (parent, limit, text) = if OsDisk.exists(&Path::new(V1).join("cgroup.procs")) {
@@ -53,12 +53,12 @@ impl SlowReads {
 
 impl Drop for SlowReads {
     fn drop(&mut self) {
-        let _ = self.join(&self.parent); // it may be gone, and then its group is empty
-        let _ = rustix::fs::rmdir(&self.group); // a process just killed may linger; an empty group harms nobody
+        let _ = self.join(&self.parent); // if the process has exited, the cgroup is already empty
+        let _ = rustix::fs::rmdir(&self.group); // a killed process may linger; a leftover cgroup is harmless
     }
 }
 
-/// `major:minor` of the whole disk that `dir` lies on: limits are not for partitions.
+/// The `major:minor` of the whole disk under `dir`, because limits do not apply to partitions.
 fn disk_under(dir: &Path) -> Result<String> {
     let status = rustix::fs::stat(dir).with_context(|| format!("{}", dir.display()))?;
     let device = format!("{}:{}", rustix::fs::major(status.st_dev), rustix::fs::minor(status.st_dev));
@@ -72,10 +72,10 @@ fn disk_under(dir: &Path) -> Result<String> {
     Ok(device)
 }
 
-/// Takes the files under `dir` out of the page cache, as far as no running process has them mapped.
+/// Evicts the files under `dir` from the page cache, except for pages that a running process has mapped.
 ///
 /// # Errors
-/// If one cannot be read.
+/// If a file cannot be read.
 pub(crate) fn evict(dir: &Path) -> Result<()> {
     for path in OsDisk.list(dir)? {
         if rustix::fs::stat(&path).is_ok_and(|status| {
@@ -86,7 +86,7 @@ pub(crate) fn evict(dir: &Path) -> Result<()> {
         }
         let file = OsDisk.open(&path, OpenMode::Read).with_context(|| format!("{}", path.display()))?;
         if let Some(fd) = file.as_file() {
-            rustix::fs::fsync(fd)?; // what is dirty stays
+            rustix::fs::fsync(fd)?; // dirty pages cannot be evicted
         }
         file.drop_cache(0, file.len()?);
     }

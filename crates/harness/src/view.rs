@@ -1,4 +1,4 @@
-//! What the nodes of a group say of themselves, all at one moment: the thing that stories wait on.
+//! A snapshot of the status of every node, and the conditions on it that tests wait for.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,41 +8,41 @@ use futures_util::future::join_all;
 use platform::Net;
 use web::views::{Status, ViewError};
 
-/// How long a node may take to answer before it counts as silent.
+/// How long a node may take to respond before it counts as unresponsive.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// What the harness knows of one process.
+/// The state of a process, as far as the harness knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProcessState {
-    /// Never started, killed or stopped by us.
+    /// Not started yet, or stopped by the harness.
     Down,
-    /// Started.
+    /// Running.
     Up,
-    /// Started, and held by SIGSTOP.
+    /// Stopped by SIGSTOP.
     Paused,
-    /// Ended without our doing.
+    /// Exited on its own.
     Crashed,
 }
 
-/// Why a node says nothing.
+/// Why a node's status is not available.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum StatusError {
-    /// It is held by SIGSTOP: everybody would wait for it.
+    /// The node is paused, so a request would only time out.
     #[error("paused")]
     Paused,
-    /// It is down.
+    /// The node is not running.
     #[error("not running")]
     NotRunning,
-    /// It ended without our doing.
+    /// The node exited on its own.
     #[error("ended by itself: {exit_status}")]
     Crashed {
         /// Exit status or signal.
         exit_status: String,
     },
-    /// It says nothing to clients.
+    /// The node does not respond on its client port.
     #[error("does not answer")]
     Unresponsive,
-    /// It did not answer, or not with a status.
+    /// The HTTP request failed, or did not return a status.
     #[error(transparent)]
     Http(Arc<ViewError>),
 }
@@ -50,23 +50,23 @@ pub enum StatusError {
 /// One node.
 #[derive(Clone, Debug)]
 pub struct NodeView {
-    /// Its number: `n0` is 0.
+    /// The node's index: `n0` is 0.
     pub id: usize,
-    /// Its process.
+    /// The state of its process.
     pub state: ProcessState,
-    /// Its word, or why there is none.
+    /// Its status, or why that is not available.
     pub status: Result<Status, StatusError>,
 }
 
-/// All nodes.
+/// The status of all nodes at about the same time.
 #[derive(Clone, Debug)]
 pub struct ClusterView {
-    /// By number.
+    /// The nodes, by index.
     pub nodes: Vec<NodeView>,
 }
 
 impl ClusterView {
-    /// Asks those that run, all at once.
+    /// Queries all running nodes concurrently.
     pub async fn fetch(
         net: &dyn Net,
         nodes: impl IntoIterator<Item = (usize, ProcessState, String)>,
@@ -77,20 +77,21 @@ impl ClusterView {
         Self { nodes: join_all(requests).await }
     }
 
-    /// The node that leads and is ready; of several that say so, the one of the highest term.
+    /// The leader, if one is ready. If several nodes claim to lead, the one with the highest term.
     pub fn leader(&self) -> Option<usize> {
         let leaders = self.statuses().filter(|(_, status)| status.is_ready_leader());
         leaders.max_by_key(|(_, status)| status.term).map(|(id, _)| id)
     }
 
-    /// The leader, once its group writes all that its build can, and every node that answers knows.
+    /// The leader, once every responding node knows that the group has reached the feature level of the
+    /// leader's build.
     pub fn at_newest_level(&self) -> Option<usize> {
         let leader = self.leader()?;
         let level = self.status(leader)?.feature_level.build;
         self.statuses().all(|(_, status)| status.feature_level.group == level).then_some(leader)
     }
 
-    /// The leader, if every node answers and follows it in its term.
+    /// The leader, if every node responds and follows it in its term.
     pub fn converged(&self) -> Option<usize> {
         let leader = self.leader()?;
         let term = self.status(leader)?.term;
@@ -100,30 +101,30 @@ impl ClusterView {
         all.then_some(leader)
     }
 
-    /// The leader, if the group is whole and every node has applied all that any has in its log.
+    /// The leader, if the group has converged and every node is ready and has applied the longest log.
     pub fn idle(&self) -> Option<usize> {
         let leader = self.converged()?;
         let last = self.statuses().map(|(_, status)| status.last_log_index).max()?;
         self.statuses().all(|(_, status)| status.ready && status.applied_index == last).then_some(leader)
     }
 
-    /// A node's word about itself.
+    /// A node's status, if it responded.
     pub fn status(&self, id: usize) -> Option<&Status> {
         self.nodes.get(id)?.status.as_ref().ok()
     }
 
-    /// The words of all nodes that answered.
+    /// The status of each node that responded.
     pub fn statuses(&self) -> impl Iterator<Item = (usize, &Status)> {
         self.nodes.iter().filter_map(|node| Some((node.id, node.status.as_ref().ok()?)))
     }
 
-    /// The highest term any node is in.
+    /// The highest term of any node.
     pub fn term(&self) -> Option<u64> {
         self.statuses().map(|(_, status)| status.term).max()
     }
 }
 
-/// `n0` and so on.
+/// The name of a node: `n0`, `n1` and so on.
 pub fn node_name(id: usize) -> String {
     format!("n{id}")
 }

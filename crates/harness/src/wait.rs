@@ -1,4 +1,4 @@
-//! Waiting for a condition: look again until a deadline, and then tell what was missing.
+//! Polling for a condition with a timeout.
 
 use std::fmt;
 use std::future::Future;
@@ -7,17 +7,16 @@ use std::time::Duration;
 
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-/// How often the condition is looked at.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The deadline came first.
+/// A condition was not met in time.
 #[derive(Debug)]
 pub struct WaitError {
-    /// What was waited for.
+    /// A description of the condition.
     pub what: String,
-    /// For how long.
+    /// How long the wait lasted.
     pub waited: Duration,
-    /// What was seen last.
+    /// The last sample.
     pub last: String,
     /// Where the logs are.
     pub logs: PathBuf,
@@ -38,10 +37,10 @@ impl fmt::Display for WaitError {
 
 impl std::error::Error for WaitError {}
 
-/// Takes views until `condition` has an answer, for at most `timeout`.
+/// Takes samples until `condition` returns a value.
 ///
 /// # Errors
-/// The deadline, with the last view.
+/// If the timeout expires. The error includes the last sample.
 pub async fn poll_until<V: fmt::Display, T, F: Future<Output = V>>(
     what: &str,
     timeout: Duration,
@@ -65,10 +64,10 @@ pub async fn poll_until<V: fmt::Display, T, F: Future<Output = V>>(
     }
 }
 
-/// Asks again and again until there is an answer, for at most `timeout`.
+/// Calls `probe` until it returns a value.
 ///
 /// # Panics
-/// At the deadline, naming `what`.
+/// If the timeout expires, with `what` in the message.
 pub async fn eventually<T>(what: &str, timeout: Duration, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let start = Instant::now();
     let mut ticks = interval(POLL_INTERVAL);

@@ -1,20 +1,21 @@
-//! Time: the wall clock for what people and clients read, the monotonic one for every waiting.
+//! Clocks: wall time for timestamps that users and clients see, and monotonic time for all timeouts.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Where time comes from.
+/// A source of time.
 pub trait Clock: Send + Sync + 'static {
     /// Milliseconds since the epoch. May jump in both directions.
     fn wall_ms(&self) -> u64;
 
-    /// Time since some fixed point of this process, also while the machine was suspended. Never goes back.
+    /// Time since a fixed point in this process, including any time the machine was suspended. Never
+    /// decreases.
     fn monotonic(&self) -> Duration;
 
-    /// The machine stood still for `missed` and its monotonic clock with it, as other machines can tell: the clock goes on
-    /// where it would be. A clock that cannot stand still ignores it.
+    /// Advances the monotonic clock by `missed`, after other nodes have shown that it stalled along with the
+    /// machine. Clocks that cannot stall ignore this.
     fn catch_up(&self, missed: Duration) {
         let _ = missed;
     }
@@ -23,18 +24,18 @@ pub trait Clock: Send + Sync + 'static {
 /// The operating system's clocks.
 pub struct OsClock {
     start: Duration,
-    /// What [`Clock::catch_up`] has added, in milliseconds.
+    /// The total added by [`Clock::catch_up`], in milliseconds.
     missed_ms: AtomicU64,
 }
 
 impl OsClock {
-    /// Its monotonic time starts at zero now.
+    /// Creates a clock whose monotonic time starts at zero.
     pub fn new() -> Self {
         Self { start: since_boot(), missed_ms: AtomicU64::new(0) }
     }
 }
 
-/// Unlike `Instant`, this clock goes on while the machine is suspended.
+/// Unlike `Instant`, this clock keeps running while the machine is suspended.
 fn since_boot() -> Duration {
     let now = clock_gettime(ClockId::Boottime);
     Duration::new(now.tv_sec as u64, now.tv_nsec as u32)
@@ -62,7 +63,7 @@ impl Clock for OsClock {
     }
 }
 
-/// A clock that moves only when told to, for tests of decisions that depend on time.
+/// A clock that only moves on request, for testing time-dependent decisions.
 #[derive(Default)]
 pub struct ManualClock {
     wall_ms: AtomicU64,
@@ -82,7 +83,7 @@ impl ManualClock {
         self.monotonic_ms.fetch_add(ms, Ordering::Relaxed);
     }
 
-    /// Makes the wall clock jump; the monotonic one stays.
+    /// Sets the wall clock without affecting the monotonic one.
     pub fn set_wall_ms(&self, wall_ms: u64) {
         self.wall_ms.store(wall_ms, Ordering::Relaxed);
     }

@@ -1,4 +1,4 @@
-//! Files: positional reads and writes, explicit syncs of files and of directories, and nothing buffered.
+//! File access: unbuffered positional reads and writes, with explicit syncs of files and directories.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -15,23 +15,22 @@ use rustix::io::{Errno, ReadWriteFlags};
 /// How to open a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// It must exist; for reading only.
+    /// Opens an existing file read-only.
     Read,
-    /// It must exist; for reading and writing.
+    /// Opens an existing file for reading and writing.
     ReadWrite,
-    /// It is made if it does not exist; for reading and writing. What it holds stays.
+    /// Opens a file for reading and writing, creating it if needed. Existing contents are kept.
     Create,
-    /// It must not exist yet; for reading and writing.
+    /// Creates a file for reading and writing. Fails if it exists.
     CreateNew,
 }
 
-/// Room on the file system that holds a path.
+/// The capacity of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// What an ordinary user can have of the file system in bytes: in use, plus what may still be written. Less
-    /// than its size where some of it is kept back, as RocketMQ and `df` count.
+    /// Used plus available bytes. As in RocketMQ and `df`, blocks reserved for root are not counted.
     pub total_bytes: u64,
-    /// What an ordinary user may still write, in bytes.
+    /// Bytes available to an unprivileged user.
     pub available_bytes: u64,
 }
 
@@ -40,177 +39,180 @@ pub trait DiskLock: Send + Sync {}
 
 /// One open file. All methods may be called from several threads.
 pub trait DiskFile: Send + Sync {
-    /// Fills `buf` from `offset` on.
+    /// Fills `buf` with the bytes at `offset`.
     ///
     /// # Errors
-    /// `UnexpectedEof` if the file ends before.
+    /// `UnexpectedEof` if the file is too short.
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()>;
 
-    /// Writes all of `parts`, one after the other, from `offset` on. In memory on return, not on disk.
+    /// Writes all of `parts` consecutively at `offset`. The data is not durable until it is synced.
     ///
     /// # Errors
-    /// A full disk, a bad sector. An unknown part of the range may have been written then.
+    /// On a full disk or a bad sector. Any part of the range may have been written.
     fn write_all_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
 
-    /// Data and length are on disk on return.
+    /// Makes the file's data and length durable.
     ///
     /// # Errors
-    /// Final: the pages that failed may have been dropped, so a second call proves nothing.
+    /// A failure is fatal: the kernel may have dropped the dirty pages, so a successful retry proves nothing.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Makes the file at least `bytes` long with blocks of its own, so that a write below never lacks room.
+    /// Extends the file to at least `bytes` and allocates its blocks, so that writes within it cannot run out
+    /// of space.
     ///
     /// # Errors
-    /// A full disk, with the file as long as it was.
+    /// If the disk is full. The file keeps its length.
     fn allocate(&self, bytes: u64) -> io::Result<()>;
 
-    /// Cuts or extends the file to `bytes`.
+    /// Truncates or extends the file to `bytes`.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the system call fails.
     fn set_len(&self, bytes: u64) -> io::Result<()>;
 
     /// Length in bytes.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the system call fails.
     fn len(&self) -> io::Result<u64>;
 
-    /// Whether it has no bytes at all.
+    /// Whether the file is empty.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the system call fails.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 
-    /// Starts writing the range back to the disk, without waiting. A hint about page cache, not durability.
+    /// Starts write-back of the range without waiting. This is a page cache hint, and gives no durability.
     fn start_write_back(&self, offset: u64, bytes: u64);
 
-    /// Lets the system forget clean cached pages of the range. A hint.
+    /// Hints that the kernel may evict the clean cached pages of the range.
     fn drop_cache(&self, offset: u64, bytes: u64);
 
-    /// The system's file, for mapping it read-only; `None` where there is none (a simulated disk).
+    /// The underlying file, for memory mapping. Returns `None` on a simulated disk.
     fn as_file(&self) -> Option<&File>;
 }
 
-/// What tells a file from its copy.
+/// Distinguishes a file from its copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileIdentity {
-    /// Its number on the file system.
+    /// The inode number.
     pub inode: u64,
-    /// When it was made, nanoseconds since 1970; no copy takes this along.
+    /// The creation time in nanoseconds since the epoch, which copying does not preserve.
     pub created_ns: u128,
 }
 
-/// Where files live.
+/// A file system.
 pub trait Disk: Send + Sync + 'static {
     /// Opens a file.
     ///
     /// # Errors
-    /// As the system says, or as `mode` demands.
+    /// If the system call fails, or the file's existence conflicts with `mode`.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Makes a directory and those above it. On disk after `sync_dir` of its parent.
+    /// Creates a directory and its parents. It is durable after a `sync_dir` of its parent.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the system call fails.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
 
-    /// Takes all access to a directory from everybody but its owner.
+    /// Removes all group and other permissions from a directory.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the system call fails.
     fn make_private(&self, dir: &Path) -> io::Result<()> {
         let _ = dir;
         Ok(())
     }
 
-    /// The paths directly in a directory, sorted by name.
+    /// Lists the entries of a directory, sorted by name.
     ///
     /// # Errors
-    /// `NotFound` and others.
+    /// If the directory does not exist or cannot be read.
     fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>>;
 
     /// Whether something exists at `path`.
     fn exists(&self, path: &Path) -> bool;
 
-    /// Renames a file over another. On disk after `sync_dir`.
+    /// Renames a file, replacing any existing one. The rename is durable after `sync_dir`.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the system call fails.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Removes a file. Maps and open handles of it live on.
+    /// Removes a file. Existing mappings and handles stay valid.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the system call fails.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
 
-    /// Removes a directory and all in it.
+    /// Removes a directory and its contents.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the system call fails.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
 
-    /// Empties a directory, which may be large, without holding up the caller: what was in it takes room a little longer.
+    /// Empties a possibly large directory without blocking the caller. The space is freed in the background.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the system call fails.
     fn empty_dir(&self, path: &Path) -> io::Result<()> {
         self.remove_dir_all(path)?;
         self.create_dir_all(path)
     }
 
-    /// Removes what a process that was killed had left to do of [`Disk::empty_dir`].
+    /// Deletes whatever an interrupted [`Disk::empty_dir`] left behind.
     fn finish_emptying(&self, path: &Path) {
         let _ = path;
     }
 
-    /// The names in a directory are on disk on return.
+    /// Makes a directory's entries durable.
     ///
     /// # Errors
-    /// Final, as for a file: a caller that needs the names must stop, and a second call fails as well.
+    /// A failure is fatal, as for a file: a caller that depends on the entries must stop, and later calls
+    /// fail too.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Room on the file system of `path`, which must exist.
+    /// Returns the capacity of the file system that contains `path`, which must exist.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the system call fails.
     fn space(&self, path: &Path) -> io::Result<Space>;
 
-    /// Locks `path` (made if missing) against other processes; `None` if another holds it, with `flock` or
-    /// with `fcntl` as Java does.
+    /// Locks `path` against other processes, creating it if needed. Returns `None` if another process holds a
+    /// lock on it, either with `flock` or, like Java, with `fcntl`.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the system call fails.
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn DiskLock>>>;
 
-    /// Which file this is: changes when it is copied or put back from a backup, and stays when it is written or
-    /// renamed. `None` where the system cannot tell.
+    /// Returns the file's identity, which survives writes and renames but changes when the file is copied or
+    /// restored from a backup. Returns `None` if the file system does not provide it.
     fn identity(&self, path: &Path) -> Option<FileIdentity> {
         let _ = path;
         None
     }
 
-    /// When the file was last written, in milliseconds of the machine's wall clock. `None` where the system cannot tell.
+    /// Returns the file's modification time in milliseconds since the epoch, if available.
     fn modified_ms(&self, path: &Path) -> Option<u64> {
         let _ = path;
         None
     }
 
-    /// Changes at every boot of the machine: what the page cache held may be gone when it differs.
+    /// An id that changes at every boot. If it differs from a saved one, the page cache may have been lost.
     fn boot_id(&self) -> String;
 }
 
-/// The operating system's files.
+/// The operating system's file system.
 pub struct OsDisk;
 
-/// Directories of which a sync has failed in this process: the kernel may have dropped what it could not write, and say that
-/// all is well the next time.
+/// The directories for which a sync has failed in this process. The kernel may have dropped the changes and
+/// report success next time.
 static FAILED_DIRS: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
-/// Where the former contents of a directory wait to be removed: beside it, for a name can be changed at once within a file system.
+/// Where a directory's old contents wait for deletion. It is a sibling, so that moving them there is a cheap
+/// rename.
 fn trash_dir(dir: &Path) -> PathBuf {
     let mut name = dir.file_name().unwrap_or_default().to_owned();
     name.push(".removed");
@@ -274,7 +276,8 @@ impl Disk for OsDisk {
         let trash = trash_dir(path);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let to = trash.join(format!("{}-{number}", std::process::id()));
-        // Another thread may just be removing the place, and a process of the same number may have left something there.
+        // The rename can fail if another thread is deleting the trash, or an earlier process with this pid
+        // left files.
         if fs::create_dir_all(&trash).and_then(|()| fs::rename(path, to)).is_err() {
             fs::remove_dir_all(path)?;
         }
@@ -285,7 +288,7 @@ impl Disk for OsDisk {
     fn finish_emptying(&self, path: &Path) {
         let trash = trash_dir(path);
         if trash.exists() {
-            // What it cannot remove, or where there is no thread to be had, the next start will.
+            // If this fails, the next startup tries again.
             let _ = std::thread::Builder::new().spawn(move || fs::remove_dir_all(trash));
         }
     }
@@ -312,8 +315,9 @@ impl Disk for OsDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn DiskLock>>> {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
-        // Java locks with `fcntl`, and the two kinds of lock do not see each other. Ours is `flock`, which belongs to the open
-        // file and not to the process. The probe is released first, because NFS implements one kind with the other.
+        // Java locks with `fcntl`, and the two kinds of lock do not see each other. We use `flock`, which
+        // belongs to the open file rather than the process. The probe is released first, because NFS
+        // implements one with the other.
         let lock_like_java = || rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive);
         match lock_like_java() {
             Ok(()) => rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingUnlock)?,
@@ -347,8 +351,8 @@ impl Disk for OsDisk {
     }
 }
 
-/// What the kernel says, or else something that no other process ever has: where it may not be asked (`ProcSubset=pid` of
-/// systemd, some sandboxes), nobody knows whether the machine lost power.
+/// Returns the kernel's boot id, or else a value unique to this process. Where the id is unreadable
+/// (systemd's `ProcSubset=pid`, some sandboxes), every restart must count as a possible power loss.
 #[expect(clippy::disallowed_methods, reason = "this is the seam")]
 fn boot_id_of(kernel_id: Option<String>) -> String {
     static UNKNOWN: OnceLock<String> = OnceLock::new();
@@ -366,10 +370,10 @@ impl DiskFile for OsFile {
     }
 
     fn write_all_at(&self, parts: &[IoSlice<'_>], mut offset: u64) -> io::Result<()> {
-        /// `IOV_MAX` of Linux: more slices in one call are refused.
+        /// Linux's `IOV_MAX`.
         const SLICES_MAX: usize = 1024;
-        let mut at = 0; // the first slice not wholly written
-        let mut skip = 0; // its bytes that are
+        let mut at = 0; // the first slice that is not fully written
+        let mut skip = 0; // the bytes of it that are written
         while at < parts.len() {
             if skip == 0 {
                 let until = parts.len().min(at + SLICES_MAX);
@@ -417,8 +421,8 @@ impl DiskFile for OsFile {
     }
 
     fn start_write_back(&self, offset: u64, bytes: u64) {
-        // Only a hint, so an error changes nothing; the flusher will meet and report it. WILLNEED-style
-        // advice has no "write back", and rustix has no sync_file_range: DONTNEED starts it for dirty pages.
+        // Errors are ignored here, since the flusher will report them. rustix has no `sync_file_range`, but
+        // DONTNEED starts write-back of dirty pages.
         let _ =
             rustix::fs::fadvise(self.0.as_fd(), offset, std::num::NonZeroU64::new(bytes), Advice::DontNeed);
     }
@@ -434,8 +438,8 @@ impl DiskFile for OsFile {
 }
 
 impl OsFile {
-    /// Gives the file blocks of its own where the file system has no `fallocate` (ext2, some network disks): written zeros
-    /// take them, a sparse file would not.
+    /// Allocates blocks by writing zeros, for file systems without `fallocate` (ext2, some network file
+    /// systems).
     fn fill_with_zeros(&self, bytes: u64) -> io::Result<()> {
         static ZEROS: [u8; 1 << 16] = [0; 1 << 16];
         let original_len = self.0.metadata()?.len();
@@ -443,7 +447,7 @@ impl OsFile {
         while at < bytes {
             let chunk = &ZEROS[..ZEROS.len().min((bytes - at) as usize)];
             if let Err(error) = self.0.write_all_at(chunk, at) {
-                // The error is the one to report, and who asked gets nothing.
+                // Roll back, and report the original error.
                 let _ = self.0.set_len(original_len);
                 return Err(error);
             }

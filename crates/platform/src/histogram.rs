@@ -1,43 +1,43 @@
-//! Counts of measured values by size, for whoever draws them afterwards: two atomic additions a value, and no lock.
+//! A lock-free histogram. Recording a value costs two atomic additions.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How many values lay below which bound.
+/// A histogram with fixed buckets.
 #[derive(Debug)]
 pub struct Histogram {
-    /// Upper bounds, inclusive and rising; what is larger is counted behind the last one.
+    /// Inclusive upper bounds, ascending. One extra bucket counts larger values.
     bounds: &'static [u64],
     counts: Box<[AtomicU64]>,
     sum: AtomicU64,
 }
 
-/// A histogram at one moment.
+/// The contents of a histogram at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistogramSnapshot {
-    /// Upper bounds, inclusive and rising.
+    /// Inclusive upper bounds, ascending.
     pub bounds: &'static [u64],
-    /// How many values fell between a bound and the one before it; the last number is of those above all bounds.
+    /// The count per bucket, not cumulative. The last element counts the values above all bounds.
     pub counts: Vec<u64>,
     /// The sum of all values.
     pub sum: u64,
 }
 
 impl Histogram {
-    /// Nothing counted yet; `bounds` rise.
+    /// Creates an empty histogram. `bounds` must be ascending.
     pub fn new(bounds: &'static [u64]) -> Self {
         debug_assert!(bounds.is_sorted(), "the bounds of a histogram rise: {bounds:?}");
         let counts = (0..=bounds.len()).map(|_| AtomicU64::new(0)).collect();
         Self { bounds, counts, sum: AtomicU64::new(0) }
     }
 
-    /// Counts one value.
+    /// Records one value.
     pub fn record(&self, value: u64) {
         let bucket = self.bounds.partition_point(|bound| *bound < value);
         self.counts[bucket].fetch_add(1, Ordering::Relaxed);
         self.sum.fetch_add(value, Ordering::Relaxed);
     }
 
-    /// What was counted until now. A value that is counted meanwhile may be in the sum and not yet in the counts.
+    /// Takes a snapshot. A value recorded concurrently may be in the sum but not yet in the counts.
     pub fn snapshot(&self) -> HistogramSnapshot {
         let counts = self.counts.iter().map(|count| count.load(Ordering::Relaxed)).collect();
         HistogramSnapshot { bounds: self.bounds, counts, sum: self.sum.load(Ordering::Relaxed) }

@@ -1,7 +1,8 @@
-//! The seams to the machine: [`Disk`], [`Clock`], [`Net`], [`RngSource`] and [`Tasks`].
+//! The platform layer: [`Disk`], [`Clock`], [`Net`], [`RngSource`] and [`Tasks`].
 //!
-//! No other crate touches files, clocks, sockets or randomness directly (`clippy.toml` forbids it), so
-//! that the real code can run over simulated ones. This crate knows nothing of messages, logs or nodes.
+//! No other crate uses files, clocks, sockets or randomness directly (`clippy.toml` enforces this), so the
+//! production code can run unchanged in a deterministic simulation. This crate knows nothing about messages,
+//! logs or nodes.
 
 mod clock;
 mod disk;
@@ -33,12 +34,12 @@ pub use task_group::{Spawner, TaskGroup, in_current_group, random_seed, spawn};
 pub use tasks::{JobSender, Tasks, Worker};
 pub use work::Work;
 
-/// How many files and sockets this process may have open.
+/// The process's limit on open file descriptors.
 pub fn open_files_max() -> u64 {
     rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// All five seams, handed to whatever runs on a machine. Cloning is cheap.
+/// The five platform services, passed to every component that needs them. Cloning is cheap.
 #[derive(Clone)]
 pub struct Platform {
     /// Files and directories.
@@ -47,14 +48,14 @@ pub struct Platform {
     pub clock: Arc<dyn Clock>,
     /// Listening and connecting.
     pub net: Arc<dyn Net>,
-    /// Random number generators, one a purpose.
+    /// Random number generators, one per purpose.
     pub rng: Arc<dyn RngSource>,
-    /// Work beside the caller.
+    /// Background workers and blocking work.
     pub tasks: Tasks,
 }
 
 impl Platform {
-    /// The operating system's own.
+    /// The real platform, backed by the operating system.
     pub fn os() -> Self {
         Self {
             disk: Arc::new(OsDisk),

@@ -1,4 +1,4 @@
-//! How much memory this process may use: that of the machine, or less in a container.
+//! The memory available to this process: the machine's RAM, or the container's limit if that is lower.
 
 use std::path::{Path, PathBuf};
 
@@ -10,15 +10,16 @@ pub fn memory_bytes() -> u64 {
     cgroup_limit(Path::new("/sys/fs/cgroup"), &cgroups).map_or(machine, |limit| limit.min(machine))
 }
 
-/// The smallest limit of the control groups that a process is in, and of those around them. `cgroups`: its `/proc/self/cgroup`.
+/// Returns the smallest memory limit among the process's cgroups and their ancestors. `cgroups` is the
+/// contents of `/proc/self/cgroup`.
 ///
-/// In a container the paths there may be those outside of it, while its own group is all that can be seen: so the root is looked
-/// at in any case.
+/// Inside a container, those paths may refer to the host while only the container's own cgroup is mounted, so
+/// the root is always checked.
 fn cgroup_limit(root: &Path, cgroups: &str) -> Option<u64> {
     let limit_of = |line: &str| {
         let (_, rest) = line.split_once(':')?;
         let (controllers, path) = rest.split_once(':')?;
-        // Version 2 has one hierarchy, without names of controllers.
+        // cgroup v2 has a single hierarchy with no controller names.
         let (root, file) = match controllers {
             "" => (root.to_owned(), "memory.max"),
             _ if controllers.split(',').any(|controller| controller == "memory") => {
@@ -29,7 +30,7 @@ fn cgroup_limit(root: &Path, cgroups: &str) -> Option<u64> {
         let dir = root.join(path.trim_start_matches('/'));
         let up_to_root = dir.ancestors().take_while(|dir| dir.starts_with(&root));
         let paths: Vec<PathBuf> = up_to_root.map(|dir| dir.join(file)).collect();
-        // One that has no limit says `max`, or a number beyond all memory.
+        // An unlimited cgroup reports `max`, or a number larger than any RAM.
         paths.iter().filter_map(|path| read(path)?.trim().parse::<u64>().ok()).min()
     };
     cgroups.lines().filter_map(limit_of).min()

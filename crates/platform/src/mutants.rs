@@ -1,7 +1,8 @@
-//! Faults that tests plant in the product, to see that its checks find them.
+//! Mutants: deliberate bugs that tests switch on to prove that the checkers catch them.
 //!
-//! A place that may have one asks [`is_planted`] by the fault's name, as `jepsen` knows it. Only builds with the feature `mutants`
-//! and with debug assertions have any, which are those of tests; in all others the answer is a constant.
+//! Code that hosts a mutant calls [`is_active`] with its name, as `jepsen` knows it. Mutants exist only in
+//! test builds, which have the `mutants` feature and debug assertions. In all other builds the function is a
+//! constant `false`.
 
 #[cfg(all(feature = "mutants", debug_assertions))]
 mod active {
@@ -12,17 +13,17 @@ mod active {
         static THREAD_MUTANT: Cell<Option<&'static str>> = const { Cell::new(None) };
     }
 
-    /// Whether this fault is planted: in this thread, or in the process by `TRIREME_MUTANT`.
+    /// Whether the mutant is active, either on this thread or process-wide through `TRIREME_MUTANT`.
     pub fn is_active(name: &str) -> bool {
         static PROCESS_MUTANT: OnceLock<Option<String>> = OnceLock::new();
         let process_mutant = PROCESS_MUTANT.get_or_init(|| std::env::var("TRIREME_MUTANT").ok());
         THREAD_MUTANT.get() == Some(name) || process_mutant.as_deref() == Some(name)
     }
 
-    /// The fault is planted in this thread for as long as this lives.
+    /// Keeps a mutant active on this thread until dropped.
     pub struct MutantGuard(());
 
-    /// Plants a fault in all that runs in this thread, such as a simulation.
+    /// Activates a mutant for everything that runs on this thread, such as a simulation.
     pub fn inject(name: &'static str) -> MutantGuard {
         THREAD_MUTANT.set(Some(name));
         MutantGuard(())
@@ -38,7 +39,7 @@ mod active {
 #[cfg(all(feature = "mutants", debug_assertions))]
 pub use active::{MutantGuard, inject, is_active};
 
-/// Whether this fault is planted.
+/// Whether the mutant is active, which is never the case in this build.
 #[cfg(not(all(feature = "mutants", debug_assertions)))]
 #[inline]
 pub const fn is_planted(_name: &str) -> bool {

@@ -1,4 +1,4 @@
-//! Sockets: listening and connecting over TCP, as halves that tasks can own apart.
+//! TCP listeners and connections. A connection is split into halves that different tasks can own.
 
 use std::future::Future;
 use std::io;
@@ -13,18 +13,19 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Connections that wait to be accepted. After a failover all clients come at once, and one too many waits a second for its next try.
+/// The listen backlog. After a failover all clients reconnect at once, and each one that overflows it waits a
+/// second to retry.
 const BACKLOG: u32 = 4_096;
 
 /// One established connection. Dropping both halves closes it.
 pub struct Connection {
-    /// What the peer sends.
+    /// The read half.
     pub reader: Box<dyn AsyncRead + Send + Unpin>,
-    /// What the peer receives. Vectored writes go through to the socket.
+    /// The write half. Vectored writes reach the socket as such.
     pub writer: Box<dyn AsyncWrite + Send + Unpin>,
-    /// The other end. An IPv4 peer of a dual-stack listener shows as IPv4.
+    /// The remote address. An IPv4 peer of a dual-stack listener appears as IPv4.
     pub peer: SocketAddr,
-    /// This end.
+    /// The local address.
     pub local: SocketAddr,
 }
 
@@ -33,28 +34,29 @@ pub trait Listener: Send + Sync {
     /// Waits for the next connection.
     fn accept(&self) -> BoxFuture<'_, io::Result<Connection>>;
 
-    /// The same, and whether the connection is encrypted.
+    /// Like `accept`, but also returns whether the connection is encrypted.
     fn accept_with_encryption(&self) -> BoxFuture<'_, io::Result<(Connection, bool)>> {
         Box::pin(async move { Ok((self.accept().await?, false)) })
     }
 
-    /// The address in force, with the port the system chose where port 0 was asked for.
+    /// The bound address, including the port that the system chose for port 0.
     fn local_addr(&self) -> SocketAddr;
 }
 
-/// Where connections come from.
+/// A network on which to listen and connect.
 pub trait Net: Send + Sync + 'static {
     /// Listens on `addr`.
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>>;
 
-    /// Connects to `addr`, `host:port`; a name is resolved. Has no time-out of its own.
+    /// Connects to `addr` (`host:port`), resolving the host name. There is no built-in timeout.
     fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Connection>>;
 }
 
 /// TCP through tokio, with `TCP_NODELAY`.
 pub struct TokioNet;
 
-/// Like [`TokioNet`], but accepted connections end with a reset, also when the process is killed. Some clients ignore an orderly close.
+/// Like [`TokioNet`], but accepted connections end with a reset, also when the process is killed. Some
+/// clients ignore an orderly close.
 pub struct ResettingNet;
 
 struct TokioListener {
@@ -163,7 +165,7 @@ impl Drop for WithoutFin {
     }
 }
 
-/// IPv4 in IPv6 clothes becomes IPv4: a message unit with an IPv6 host is unreadable to C++ consumers.
+/// Converts an IPv4-mapped address to IPv4. C++ consumers cannot parse a message unit with an IPv6 host.
 fn canonical(addr: SocketAddr) -> SocketAddr {
     match addr.ip() {
         IpAddr::V6(ip) => {

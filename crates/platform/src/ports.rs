@@ -1,4 +1,4 @@
-//! Ports for one group, out of a block that no other group of this machine takes meanwhile.
+//! Port allocation for local groups: each group reserves a block that no other group on the machine uses.
 
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
@@ -6,24 +6,24 @@ use std::net::{Ipv4Addr, TcpListener};
 use crate::{OsRng, RngSource};
 use rand::Rng;
 
-/// Below the range that the system gives out to outgoing connections, and clear of our default ports.
+/// Below the ephemeral port range, and clear of Trireme's default ports.
 const FIRST_PORT: u16 = 17_000;
 const BLOCKS: u16 = 100;
-/// Ports in a block. The first one is its lock.
+/// Ports per block. The first one serves as the block's lock.
 pub const BLOCK_PORTS: u16 = 128;
 const _: () = assert!(BLOCKS <= 256);
 const _: () = assert!(FIRST_PORT as u32 + BLOCKS as u32 * BLOCK_PORTS as u32 <= 30_000);
 
-/// A block of ports, ours until dropped.
+/// A block of ports, reserved until dropped.
 ///
-/// The lock is a socket that listens on the first port: the system itself frees it when we die.
+/// The lock is a socket listening on the first port, so the kernel releases it if the process dies.
 pub struct PortBlock {
     base: u16,
     _lock: TcpListener,
 }
 
 impl PortBlock {
-    /// Takes a block all of whose ports are free now.
+    /// Reserves a block whose ports are all free.
     ///
     /// # Errors
     /// `AddrInUse` if there is none left.
@@ -39,15 +39,15 @@ impl PortBlock {
         Err(io::Error::new(io::ErrorKind::AddrInUse, "no block of free ports is left for a group"))
     }
 
-    /// Which block it is; less than 256.
+    /// The block's number, which is less than 256.
     pub fn number(&self) -> u16 {
         (self.base - FIRST_PORT) / BLOCK_PORTS
     }
 
-    /// The port at a place in the block, from 1.
+    /// Returns the port at `index` within the block, starting at 1.
     ///
     /// # Panics
-    /// If the block has no such place.
+    /// If `index` is out of range.
     pub fn port(&self, index: u16) -> u16 {
         assert!((1..BLOCK_PORTS).contains(&index), "place {index} in a block of {BLOCK_PORTS} ports");
         self.base + index

@@ -1,11 +1,12 @@
-//! Randomness: one named generator a purpose, so that a new draw in one place does not shift the others.
+//! Randomness. Each purpose has its own named generator, so adding a draw in one place does not shift the
+//! others.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// Where random number generators come from.
+/// A source of random number generators.
 pub trait RngSource: Send + Sync + 'static {
-    /// A generator for the purpose `name`. Under a seed, the same name gives the same numbers.
+    /// Returns a generator for the purpose `name`. With a fixed seed, the same name yields the same sequence.
     fn rng(&self, name: &str) -> StdRng;
 }
 
@@ -19,12 +20,12 @@ impl RngSource for OsRng {
     }
 }
 
-/// Generators that all follow from one seed.
+/// Generators derived from one seed.
 pub struct SeededRng(pub u64);
 
 impl RngSource for SeededRng {
     fn rng(&self, name: &str) -> StdRng {
-        // FNV-1a of the name: stable over builds, which std's hasher is not.
+        // FNV-1a, because std's hasher is not stable across builds.
         let name = name.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
         });

@@ -1,31 +1,30 @@
-//! Standard output and standard error for processes that outlive their readers.
+//! Non-blocking standard output and standard error.
 //!
-//! A pipe that nobody reads is full after 64 KiB, and the next write into it waits forever; one whose reader is gone
-//! fails. A server must neither wait nor die for that. So lines are handed to a thread that alone may wait, through a
-//! queue with a bound; what does not fit is dropped and counted, and the count is written as soon as somebody reads
-//! again.
+//! An unread pipe fills up after 64 KiB and then blocks the writer forever, and a closed one fails the write.
+//! Neither may stall or kill a server. Lines therefore go through a bounded queue to a dedicated thread.
+//! Lines that do not fit are dropped and counted, and the count is printed once output resumes.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-/// What may wait to be written, in bytes.
+/// Capacity of the queue, in bytes.
 const QUEUED_BYTES_MAX: usize = 1 << 20;
 
-/// Takes lines and never waits. Clones write to the same place.
+/// A line writer that never blocks. Clones share the destination.
 #[derive(Clone)]
 pub struct Sink {
     shared: Arc<Shared>,
 }
 
 struct Shared {
-    /// What it is called in its own line about lost ones.
+    /// The stream's name, used when reporting lost lines.
     name: &'static str,
     state: Mutex<State>,
-    /// Told when there is something to write.
+    /// Signaled when there is something to write.
     filled: Condvar,
-    /// Told when everything is written.
+    /// Signaled when everything has been written.
     emptied: Condvar,
 }
 
@@ -34,26 +33,26 @@ struct State {
     lines: VecDeque<Vec<u8>>,
     queued_bytes: usize,
     is_writing: bool,
-    /// All lines that were dropped, since the start.
+    /// Total number of dropped lines.
     lost: u64,
-    /// Those of them that nobody was told of yet.
+    /// Dropped lines that have not been reported yet.
     unreported: u64,
 }
 
 impl Sink {
-    /// The process' standard error.
+    /// The process's standard error.
     pub fn stderr() -> &'static Self {
         static STDERR: OnceLock<Sink> = OnceLock::new();
         STDERR.get_or_init(|| Self::new("standard error", Box::new(io::stderr())))
     }
 
-    /// The process' standard output.
+    /// The process's standard output.
     pub fn stdout() -> &'static Self {
         static STDOUT: OnceLock<Sink> = OnceLock::new();
         STDOUT.get_or_init(|| Self::new("standard output", Box::new(io::stdout())))
     }
 
-    /// Writes to `out`, on a thread of its own that lives as long as the process.
+    /// Creates a sink that writes to `out` on a dedicated thread, which lives as long as the process.
     pub fn new(name: &'static str, out: Box<dyn Write + Send>) -> Self {
         let shared = Arc::new(Shared {
             name,
@@ -62,12 +61,13 @@ impl Sink {
             emptied: Condvar::new(),
         });
         let writer = Arc::clone(&shared);
-        // Without a thread everything is lost and counted; there is no better place to say so.
+        // If the thread cannot start, all lines are dropped and counted. There is nowhere to report that.
         let _ = std::thread::Builder::new().name("log".into()).spawn(move || writer.write_all(out));
         Self { shared }
     }
 
-    /// Queues `text`, whole lines with their line breaks, or drops and counts it. Never waits for the reader.
+    /// Queues `text`, which must be complete lines, or drops it if the queue is full. Never blocks on the
+    /// reader.
     pub fn push(&self, text: &[u8]) {
         let mut state = self.shared.lock();
         if state.queued_bytes + text.len() > QUEUED_BYTES_MAX {
@@ -89,17 +89,17 @@ impl Sink {
         self.shared.lock().lost
     }
 
-    /// Waits until everything is written, or for `timeout`; for the end of a process.
+    /// Waits until everything is written, for at most `timeout`. Call it before the process exits.
     pub fn flush(&self, timeout: Duration) {
         let state = self.shared.lock();
         let is_busy = |state: &mut State| state.is_writing || !state.lines.is_empty();
-        // It is over either way.
+        // A timeout needs no handling.
         let _ = self.shared.emptied.wait_timeout_while(state, timeout, is_busy);
     }
 }
 
 impl Write for &Sink {
-    /// Takes `text` as one piece: what formats a line writes it at once.
+    /// Queues `text` as one unit. Callers must write each line with a single call.
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         self.push(text);
         Ok(text.len())
@@ -142,7 +142,7 @@ impl Shared {
         }
     }
 
-    /// Waits for the next line; with how many were lost before it.
+    /// Waits for the next line. Also returns the number of lines lost before it.
     fn next(&self) -> (Vec<u8>, u64) {
         let mut state = self.lock();
         loop {
@@ -163,7 +163,7 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(30);
 
-    /// Writes only what it is let through, and tells what.
+    /// A writer that blocks until the test lets each write through, and reports what it wrote.
     struct Gate {
         pass: mpsc::Receiver<io::Result<()>>,
         wrote: mpsc::Sender<String>,
@@ -187,7 +187,7 @@ mod tests {
         (Sink::new("test", Box::new(Gate { pass, wrote })), let_pass, written)
     }
 
-    /// S23: a log that nobody reads held the whole broker up.
+    /// An unread log must not block the broker.
     #[test]
     fn stalled_reader_drops_lines_without_blocking() {
         let (sink, let_pass, written) = gated();
@@ -203,7 +203,7 @@ mod tests {
         sink.line("after");
         sink.flush(LONG);
         let text: String = written.try_iter().collect();
-        // In two parts, if the writer took its first line while others were lost already.
+        // The loss is reported in two parts if the writer took its first line after drops had started.
         let reported = text.split(" lines lost: nobody read the test\n").map(|before| {
             let digits = before.len() - before.trim_end_matches(|c: char| c.is_ascii_digit()).len();
             before[before.len() - digits..].parse().unwrap_or(0)
@@ -212,7 +212,7 @@ mod tests {
         assert!(text.ends_with("after\n"));
     }
 
-    /// S23: a closed standard error ended the process.
+    /// A closed standard error must not kill the process.
     #[test]
     fn closed_reader_only_drops_lines() {
         let (sink, let_pass, written) = gated();

@@ -1,4 +1,5 @@
-//! The tasks of one owner on a runtime that others use too: they end together, and draw from one generator.
+//! Task groups, which let several owners share one runtime. A group's tasks stop together and share a random
+//! generator.
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
@@ -18,23 +19,23 @@ tokio::task_local! {
     static GROUP: TaskGroup;
 }
 
-/// Tasks of one owner on a runtime that others use too. What a task of the group spawns through this module belongs to
-/// the group. Cloning is cheap.
+/// The tasks of one owner on a shared runtime. Tasks that a member spawns through this module join the group.
+/// Cloning is cheap.
 #[derive(Clone)]
 pub struct TaskGroup(Arc<Group>);
 
 struct Group {
     tasks: Mutex<Vec<AbortHandle>>,
     rng: Mutex<StdRng>,
-    /// Every task holds a clone; `None` once the group has ended.
+    /// Every task holds a clone of this sender. `None` after shutdown.
     alive: Mutex<Option<tokio::sync::mpsc::Sender<()>>>,
     all_gone: tokio::sync::Mutex<tokio::sync::mpsc::Receiver<()>>,
-    /// While the tasks stand still: those that would have gone on.
+    /// `Some` while the group is paused, with the wakers of the tasks that tried to run.
     paused: Mutex<Option<Vec<Waker>>>,
 }
 
 impl TaskGroup {
-    /// An empty group. What [`random_seed`] gives inside it comes from `rng`.
+    /// Creates an empty group. Inside it, [`random_seed`] draws from `rng`.
     pub fn new(rng: StdRng) -> Self {
         let (alive, all_gone) = tokio::sync::mpsc::channel(1);
         Self(Arc::new(Group {
@@ -46,12 +47,12 @@ impl TaskGroup {
         }))
     }
 
-    /// Runs `future` here, as part of the group.
+    /// Runs `future` on the current task as a member of the group.
     pub async fn run<F: Future>(&self, future: F) -> F::Output {
         GROUP.scope(self.clone(), future).await
     }
 
-    /// Spawns a task of the group.
+    /// Spawns a task in the group.
     pub fn spawn<F>(&self, runtime: &Handle, future: F) -> JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
@@ -64,13 +65,13 @@ impl TaskGroup {
         }
         let mut tasks = self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner);
         if tasks.len() == tasks.capacity() {
-            tasks.retain(|task| !task.is_finished()); // before it grows, so that it grows with those that run
+            tasks.retain(|task| !task.is_finished()); // prune before growing, so that the size tracks the live tasks
         }
         tasks.push(task.abort_handle());
         task
     }
 
-    /// Ends all tasks where they stand. Returns when nothing of them is left, nor of what they owned.
+    /// Aborts all tasks, and waits until they and everything they own have been dropped.
     pub async fn shutdown(&self) {
         drop(self.0.alive.lock().unwrap_or_else(PoisonError::into_inner).take());
         let tasks = std::mem::take(&mut *self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner));
@@ -80,24 +81,24 @@ impl TaskGroup {
         let _ = self.0.all_gone.lock().await.recv().await; // nothing is ever sent
     }
 
-    /// No task of the group does anything from now on, until [`TaskGroup::resume`]: as if its machine stood still.
+    /// Stops polling the group's tasks until [`TaskGroup::resume`], as if its machine were frozen.
     pub fn pause(&self) {
         self.0.paused.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default();
     }
 
-    /// The tasks go on where they stood.
+    /// Resumes the group's tasks.
     pub fn resume(&self) {
         let paused = self.0.paused.lock().unwrap_or_else(PoisonError::into_inner).take();
         paused.into_iter().flatten().for_each(Waker::wake);
     }
 
-    /// Whether a task has to wait until the group goes on.
+    /// If the group is paused, saves the task's waker and returns `true`.
     fn park_if_paused(&self, task: &Context<'_>) -> bool {
         let mut paused = self.0.paused.lock().unwrap_or_else(PoisonError::into_inner);
         paused.as_mut().map(|paused| paused.push(task.waker().clone())).is_some()
     }
 
-    /// The group does not end before `future` is gone.
+    /// Wraps `future` so that it obeys pauses, and so that shutdown waits for it to be dropped.
     fn tracked<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
         let alive = self.0.alive.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let group = self.clone();
@@ -116,7 +117,7 @@ impl TaskGroup {
     }
 }
 
-/// Spawns a task on the current runtime, in the group that the caller belongs to, if it belongs to one.
+/// Spawns a task on the current runtime, in the caller's group if it has one.
 pub fn spawn<F>(future: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
@@ -128,8 +129,8 @@ where
     }
 }
 
-/// The future, for an owner that spawns and ends it by itself: what it spawns through this module belongs to the caller's
-/// group, if there is one, and that does not end before the future is gone.
+/// Makes `future` a member of the caller's group, if any, for an owner that spawns and aborts it by other
+/// means. Its child tasks join the group, and shutdown waits for it to be dropped.
 pub fn in_current_group<'a, F>(future: F) -> Boxed<'a, F::Output>
 where
     F: Future + Send + 'a,
@@ -149,7 +150,7 @@ fn boxed<'a, F: Future + Send + 'a>(future: F) -> Boxed<'a, F::Output> {
     Box::pin(future)
 }
 
-/// Spawns tasks from elsewhere.
+/// A handle for spawning tasks into a runtime and group from another thread.
 #[derive(Clone)]
 pub struct Spawner {
     runtime: Handle,
@@ -157,10 +158,10 @@ pub struct Spawner {
 }
 
 impl Spawner {
-    /// Spawns as [`spawn`] would here.
+    /// Captures the current runtime and task group.
     ///
     /// # Panics
-    /// Outside of a runtime.
+    /// If called outside a runtime.
     pub fn current() -> Self {
         Self { runtime: Handle::current(), group: TaskGroup::current() }
     }
@@ -178,7 +179,8 @@ impl Spawner {
     }
 }
 
-/// A seed for a random number generator: of the caller's group, if it belongs to one, else of the system.
+/// Returns a seed for a random generator, drawn from the caller's task group or else from the operating
+/// system.
 pub fn random_seed() -> u64 {
     thread_local! {
         static RNG: Cell<Option<Box<StdRng>>> = const { Cell::new(None) };

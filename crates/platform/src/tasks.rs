@@ -1,7 +1,7 @@
-//! Work beside its caller: workers that take jobs from a queue, and single pieces of work that may take long.
+//! Background work: workers that process a job queue, and one-off blocking calls.
 //!
-//! On a machine they are threads. A simulation runs them as tasks of its one thread, in an order that follows
-//! from its seed (`sim::SimTasks`).
+//! In production they run on threads. A simulation runs them as tasks on its single thread, in a seeded order
+//! (`sim::SimTasks`).
 
 use std::future::Future;
 use std::io;
@@ -12,25 +12,25 @@ use std::thread;
 use crate::sim::{SimJobs, SimTasks, SimWorker};
 use crate::work::Work;
 
-/// Jobs that a worker takes at once, beside the one it waited for.
+/// Maximum number of extra jobs that a worker adds to a batch.
 const BATCH_MAX: usize = 1024;
 
-/// Who does the work that goes on beside its caller. Cloning is cheap.
+/// The executor for background work. Cloning is cheap.
 #[derive(Clone)]
 pub enum Tasks {
-    /// Threads of the system's.
+    /// Operating system threads.
     Threads,
-    /// Tasks of a simulation.
+    /// Simulated tasks.
     #[cfg(feature = "sim")]
     Simulated(SimTasks),
 }
 
 impl Tasks {
-    /// Starts a worker, and gives the end of its queue that takes jobs: at most `jobs_max` of them may wait, or any
-    /// number. The worker does what is in the queue, and ends when no clone of that end is left.
+    /// Starts a worker with a queue of `jobs_max` jobs, or an unbounded one, and returns the queue's sender.
+    /// The worker exits once all senders are dropped and the queue is empty.
     ///
     /// # Errors
-    /// If there are too many threads.
+    /// If the thread cannot be spawned.
     pub fn start<J: Send + 'static>(
         &self,
         name: &str,
@@ -60,11 +60,11 @@ impl Tasks {
         }
     }
 
-    /// Begins something that may take long, and gives its outcome. It goes on if nobody waits for it. Must be called
-    /// inside a runtime.
+    /// Starts a blocking call and returns a future for its result. The call continues if the future is
+    /// dropped. Must be called inside a runtime.
     ///
     /// # Errors
-    /// As `work` says, or that it panicked.
+    /// If `work` fails or panics.
     pub fn spawn_blocking<T, F>(&self, work: F) -> impl Future<Output = io::Result<T>> + Send + use<T, F>
     where
         T: Send + 'static,
@@ -79,13 +79,13 @@ impl Tasks {
     }
 }
 
-/// The end of a worker's queue that takes jobs.
+/// The sending side of a worker's queue.
 pub enum JobSender<J> {
-    /// Of a thread; a job waits while the queue is full.
+    /// A thread's bounded queue. Sending blocks while it is full.
     Bounded(SyncSender<J>),
-    /// Of a thread.
+    /// A thread's unbounded queue.
     Unbounded(mpsc::Sender<J>),
-    /// Of a simulation.
+    /// A simulated worker's queue.
     #[cfg(feature = "sim")]
     Simulated(SimJobs<J>),
 }
@@ -102,7 +102,7 @@ impl<J> Clone for JobSender<J> {
 }
 
 impl<J: 'static> JobSender<J> {
-    /// Puts a job into the queue, once there is room. Returns whether the worker is still there to do it.
+    /// Queues a job, blocking while the queue is full. Returns `false` if the worker has exited.
     pub fn send(&self, job: J) -> bool {
         match self {
             Self::Bounded(sender) => sender.send(job).is_ok(),
@@ -112,7 +112,7 @@ impl<J: 'static> JobSender<J> {
         }
     }
 
-    /// Puts a job into the queue if there is room for it; returns whether there was.
+    /// Queues a job without blocking. Returns whether it was queued.
     pub fn try_send(&self, job: J) -> bool {
         match self {
             Self::Bounded(sender) => match sender.try_send(job) {
@@ -125,8 +125,8 @@ impl<J: 'static> JobSender<J> {
         }
     }
 
-    /// Whoever called is about to wait, on this thread, for what is in the queue. A thread gets to it by itself; in a
-    /// simulation all of it is done on return.
+    /// Call this before blocking on queued jobs. It does nothing for a thread. In a simulation it runs them
+    /// at once, since blocking would otherwise deadlock the only thread.
     pub fn expedite(&self) {
         #[cfg(feature = "sim")]
         if let Self::Simulated(jobs) = self {
@@ -135,7 +135,7 @@ impl<J: 'static> JobSender<J> {
     }
 }
 
-/// A running worker. Dropped, it goes on until its queue has ended.
+/// A handle to a worker. Dropping it detaches the worker, which runs until its queue is closed.
 pub struct Worker(WorkerKind);
 
 enum WorkerKind {
@@ -145,8 +145,8 @@ enum WorkerKind {
 }
 
 impl Worker {
-    /// Waits until it has ended, which takes that all clones of its [`JobSender`] are gone. Returns whether it did so in
-    /// order, and not by a panic.
+    /// Waits for the worker to exit, which requires that every [`JobSender`] is dropped. Returns `false` if
+    /// it panicked.
     pub fn join(self) -> bool {
         match self.0 {
             WorkerKind::Thread(thread) => thread.join().is_ok(),
@@ -182,7 +182,7 @@ mod tests {
 
     use super::*;
 
-    /// Tells what it takes, and when it is idle.
+    /// Reports each batch, and an empty one when idle.
     struct Echo {
         batches: Sender<Vec<u32>>,
         timeout: Option<Duration>,

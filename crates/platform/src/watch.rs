@@ -1,7 +1,7 @@
-//! tokio's watch channel, whose receivers wake in the order in which they began to wait.
+//! A wrapper around tokio's watch channel that wakes receivers in FIFO order.
 //!
-//! tokio spreads those who wait over eight lists, and a random number chooses the list. On few threads that gains nothing,
-//! and in a simulation it is a throw of dice that follows from no seed.
+//! tokio spreads waiters over eight lists at random. That gains nothing with few threads, and it would make
+//! simulations nondeterministic.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use tokio::sync::watch;
 pub use tokio::sync::watch::Ref;
 pub use tokio::sync::watch::error::{RecvError, SendError};
 
-/// Wakes whoever waits, also when it goes.
+/// Wakes all waiters when dropped.
 #[derive(Default)]
 struct Notifier(Arc<Notify>);
 
@@ -21,20 +21,20 @@ impl Drop for Notifier {
     }
 }
 
-/// The end that changes the value. Clones are of the same channel.
+/// The sending side. Clones share the channel.
 pub struct Sender<T> {
-    // Before the bell, whose last ring tells that it is gone.
+    // Dropped before the notifier, so that the woken receivers see the channel as closed.
     value: watch::Sender<T>,
     notifier: Notifier,
 }
 
-/// An end that follows it.
+/// The receiving side.
 pub struct Receiver<T> {
     value: watch::Receiver<T>,
     notify: Arc<Notify>,
 }
 
-/// A channel that begins with `value`.
+/// Creates a channel with the initial `value`.
 pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     let sender = Sender::new(value);
     let receiver = sender.subscribe();
@@ -60,40 +60,41 @@ impl<T: Default> Default for Sender<T> {
 }
 
 impl<T> Sender<T> {
-    /// A channel that nobody follows yet.
+    /// Creates a channel with no receivers.
     pub fn new(value: T) -> Self {
         Self { value: watch::Sender::new(value), notifier: Notifier::default() }
     }
 
-    /// The value, held while the guard is.
+    /// Borrows the current value.
     pub fn borrow(&self) -> Ref<'_, T> {
         self.value.borrow()
     }
 
-    /// Changes the value and tells who waits, if somebody follows.
+    /// Replaces the value and notifies the receivers.
     ///
     /// # Errors
-    /// With the value, if nobody does.
+    /// Returns the value if there are no receivers.
     pub fn send(&self, value: T) -> Result<(), SendError<T>> {
         self.value.send(value)?;
         self.notifier.0.notify_waiters();
         Ok(())
     }
 
-    /// Changes the value, and tells who waits. Returns the one before.
+    /// Replaces the value, notifies the receivers, and returns the previous value.
     pub fn send_replace(&self, value: T) -> T {
         let previous = self.value.send_replace(value);
         self.notifier.0.notify_waiters();
         previous
     }
 
-    /// Changes the value, and tells who waits.
+    /// Modifies the value in place and notifies the receivers.
     pub fn send_modify(&self, change: impl FnOnce(&mut T)) {
         self.value.send_modify(change);
         self.notifier.0.notify_waiters();
     }
 
-    /// Changes the value; who waits is told if `change` says so. Returns whether they were.
+    /// Modifies the value in place, and notifies the receivers if `change` returns `true`. Returns that
+    /// result.
     pub fn send_if_modified(&self, change: impl FnOnce(&mut T) -> bool) -> bool {
         let has_changed = self.value.send_if_modified(change);
         if has_changed {
@@ -102,55 +103,56 @@ impl<T> Sender<T> {
         has_changed
     }
 
-    /// Whether nobody follows.
+    /// Whether there are no receivers.
     pub fn is_closed(&self) -> bool {
         self.value.is_closed()
     }
 
-    /// An end that follows this one, and has seen the value as it is.
+    /// Creates a receiver that has already seen the current value.
     pub fn subscribe(&self) -> Receiver<T> {
         Receiver { value: self.value.subscribe(), notify: Arc::clone(&self.notifier.0) }
     }
 }
 
 impl<T> Receiver<T> {
-    /// The value, held while the guard is.
+    /// Borrows the current value.
     pub fn borrow(&self) -> Ref<'_, T> {
         self.value.borrow()
     }
 
-    /// The value, which counts as seen.
+    /// Borrows the current value and marks it as seen.
     pub fn borrow_and_update(&mut self) -> Ref<'_, T> {
         self.value.borrow_and_update()
     }
 
-    /// Returns when there is a value that was not seen, which counts as seen then.
+    /// Waits for an unseen value and marks it as seen.
     ///
     /// # Errors
-    /// If none will come.
+    /// If all senders have been dropped.
     pub async fn changed(&mut self) -> Result<(), RecvError> {
         loop {
             let notified = self.notify.notified();
             tokio::pin!(notified);
-            // From here on no ring is missed.
+            // Register before checking, so that no notification is missed.
             notified.as_mut().enable();
             match self.value.has_changed() {
                 Ok(false) => notified.await,
-                // One value may still be unseen when its sender is gone. Neither is waited for.
+                // A last value may be unseen after the sender is dropped. This call does not block in either
+                // case.
                 Ok(true) | Err(_) => return self.value.changed().await,
             }
         }
     }
 
-    /// Returns the first value from now on for which `is_met` holds, the one that is there among them.
+    /// Waits for a value that satisfies `is_met`, starting with the current one.
     ///
     /// # Errors
-    /// If none will come.
+    /// If all senders have been dropped.
     pub async fn wait_for(&mut self, mut is_met: impl FnMut(&T) -> bool) -> Result<Ref<'_, T>, RecvError> {
         while !is_met(&self.value.borrow_and_update()) {
             self.changed().await?;
         }
-        // It is met, or was a moment ago.
+        // The condition held a moment ago, so this rarely waits.
         self.value.wait_for(is_met).await
     }
 }

@@ -1,19 +1,19 @@
-//! What a worker does, on a thread or in a simulation.
+//! The [`Work`] trait, which defines a worker's behavior on a thread or in a simulation.
 
 use std::time::Duration;
 
-/// What a worker does with the jobs of its queue.
+/// The job handler of a background worker.
 pub trait Work<J>: Send + 'static {
-    /// How long it waits for the next job before [`Work::on_idle`] is called; `None` is forever.
+    /// How long to wait for the next job before calling [`Work::on_idle`]. `None` waits forever.
     fn idle_timeout(&mut self) -> Option<Duration>;
 
-    /// Does what the waiting jobs ask for, in order. There is at least one.
+    /// Processes a non-empty batch of jobs, in order.
     fn process(&mut self, jobs: Vec<J>);
 
-    /// Tells whoever waits for the jobs taken last. Comes right after [`Work::process`]; in a simulation other things may
-    /// happen between the two.
+    /// Notifies the waiters of the last batch. It follows [`Work::process`], but a simulation may run other
+    /// tasks in between.
     fn notify(&mut self) {}
 
-    /// Nothing came for as long as it was ready to wait.
+    /// Called when no job has arrived within the idle timeout.
     fn on_idle(&mut self) {}
 }

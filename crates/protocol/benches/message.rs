@@ -1,4 +1,5 @@
-//! What every message costs on its way through a broker: its frame, its unit, its properties. `cargo bench -p trireme-protocol`.
+//! Benchmarks of the per-message work: frames, units and properties. Run with
+//! `cargo bench -p trireme-protocol`.
 #![expect(missing_docs, reason = "the macro makes a public function")]
 
 use bytes::BytesMut;
@@ -17,7 +18,7 @@ fn text() -> String {
     ])
 }
 
-/// As a half message has them.
+/// The properties of a half message.
 fn half_message_properties() -> String {
     let half = [
         ("TRAN_MSG", "true"),

@@ -1,18 +1,20 @@
-//! How the queues of a topic are shared among the consumers of a group. Every consumer computes it for itself, from
-//! the same sorted lists. Source: Java's `AllocateMessageQueueAveragely` and `…AveragelyByCircle`.
+//! Allocation of a topic's queues to the consumers of a group.
+//!
+//! Each consumer computes its own share from the same sorted lists. Matches Java's
+//! `AllocateMessageQueueAveragely` and `AllocateMessageQueueAveragelyByCircle`.
 
-/// A strategy by which queues are shared.
+/// A queue allocation strategy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Strategy {
-    /// Neighbouring queues: the first consumer has the first ones.
+    /// Each consumer gets a contiguous range of queues.
     #[default]
     Average,
-    /// Queues in turn, as cards are dealt.
+    /// Queues are assigned round-robin.
     AverageByCircle,
 }
 
 impl Strategy {
-    /// The strategy of a name on the wire, such as `AVG`.
+    /// Looks up a strategy by its wire name, such as `AVG`.
     pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "AVG" => Some(Self::Average),
@@ -29,8 +31,10 @@ impl Strategy {
         }
     }
 
-    /// The queues of one consumer. `queues` must be sorted by [`MessageQueue`](crate::route::MessageQueue)'s order and
-    /// `client_ids` as text, both the same for every consumer. Nothing for a client that is not among them.
+    /// Returns the queues assigned to `client_id`, or none if it is not in `client_ids`.
+    ///
+    /// Every consumer must pass the same lists: `queues` in [`MessageQueue`](crate::route::MessageQueue)
+    /// order and `client_ids` in lexicographic order.
     pub fn allocate<Q: Clone>(self, client_id: &str, queues: &[Q], client_ids: &[String]) -> Vec<Q> {
         let Some(index) = client_ids.iter().position(|id| id == client_id) else { return Vec::new() };
         match self {

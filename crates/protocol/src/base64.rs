@@ -2,7 +2,8 @@
 
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// The value of each digit, in both alphabets. A table, because no processor predicts branches over a signature's digits.
+/// The value of each digit, in both alphabets. A table, because no processor predicts branches over a
+/// signature's digits.
 static VALUES: [Option<u8>; 256] = {
     let (mut values, mut value) = ([None; 256], 0);
     while value < DIGITS.len() {

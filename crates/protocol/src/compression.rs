@@ -1,4 +1,4 @@
-//! Compressed bytes, read and written with a bound on what comes out.
+//! Compression, and decompression with a limit on the output size.
 
 use std::io::{self, Read};
 
@@ -6,23 +6,23 @@ use flate2::Compression;
 use flate2::read::{ZlibDecoder, ZlibEncoder};
 use thiserror::Error;
 
-/// Why compressed bytes cannot be read.
+/// A decompression error.
 #[derive(Debug, Error)]
 pub enum CompressionError {
-    /// They are broken.
+    /// The stream is corrupt.
     #[error("{format} stream is broken")]
     Broken {
-        /// What they should be.
+        /// The compression format.
         format: &'static str,
-        /// What the decoder says.
+        /// The decoder's error.
         source: io::Error,
     },
-    /// More would come out than is allowed.
+    /// The output would exceed the limit.
     #[error("{format} stream holds more than the limit of {limit} bytes")]
     TooLong {
-        /// What they are.
+        /// The compression format.
         format: &'static str,
-        /// The most that may come out.
+        /// The maximum output size in bytes.
         limit: usize,
     },
 }
@@ -30,7 +30,7 @@ pub enum CompressionError {
 /// Inflates a zlib stream to at most `bytes_max` bytes.
 ///
 /// # Errors
-/// If it is broken or too long.
+/// Fails if the stream is corrupt or the output is too long.
 pub fn inflate(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, CompressionError> {
     read_limited("zlib", ZlibDecoder::new(bytes), bytes_max)
 }
@@ -51,7 +51,7 @@ pub fn deflate(bytes: &[u8]) -> Vec<u8> {
 /// Decompresses LZ4 frames to at most `bytes_max` bytes.
 ///
 /// # Errors
-/// If they are broken or too long.
+/// Fails if the frames are corrupt or the output is too long.
 pub fn lz4(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, CompressionError> {
     read_limited("lz4", lz4_flex::frame::FrameDecoder::new(bytes), bytes_max)
 }
@@ -59,9 +59,9 @@ pub fn lz4(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, CompressionError> 
 /// Decompresses Zstandard frames to at most `bytes_max` bytes.
 ///
 /// # Errors
-/// If they are broken or too long, or ask for a window above 8 MiB.
+/// Fails if the frames are corrupt or need a window above 8 MiB, or if the output is too long.
 pub fn zstd(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, CompressionError> {
-    /// Binary logarithm of the largest window, which the decoder allocates before the first byte comes out.
+    /// Log2 of the largest window, which the decoder allocates before it produces any output.
     const WINDOW_LOG_MAX: u32 = 23;
     let corrupt = |source| CompressionError::Broken { format: "zstd", source };
     let mut decoder = zstd::stream::read::Decoder::with_buffer(bytes).map_err(corrupt)?;
@@ -69,8 +69,8 @@ pub fn zstd(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, CompressionError>
     read_limited("zstd", decoder, bytes_max)
 }
 
-/// Reads to the end, or to one byte more than allowed: memory grows with what comes out, never with what a header
-/// claims.
+/// Reads at most one byte more than `limit`, so that memory use follows the actual output rather than a size
+/// that a header claims.
 fn read_limited(format: &'static str, reader: impl Read, limit: usize) -> Result<Vec<u8>, CompressionError> {
     let mut out = Vec::new();
     let mut reader = reader.take(limit as u64 + 1);

@@ -2,23 +2,23 @@
 
 use thiserror::Error;
 
-/// The levels a broker has unless configured otherwise.
+/// The default delay levels.
 pub const DEFAULT_LEVELS: &str = "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h";
 
-/// Why a text has no delay levels.
+/// An invalid delay level.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("delay level {level} is {text:?}, expected a number and one of s, m, h, d, separated by one space")]
 pub struct DelayLevelError {
-    /// Which level, from 1.
+    /// The level, starting at 1.
     pub level: usize,
-    /// What stands there.
+    /// The invalid value.
     pub text: String,
 }
 
-/// The delays of a text in milliseconds; level 1 is the first.
+/// Parses delay levels into milliseconds, starting with level 1.
 ///
 /// # Errors
-/// At the first level that is not a time. Java stops there and keeps those before it.
+/// Fails at the first invalid level. Java stops there too, but keeps the earlier levels.
 pub fn parse_levels(text: &str) -> Result<Vec<i64>, DelayLevelError> {
     let level_of = |(index, text): (usize, &str)| {
         delay_ms(text).ok_or_else(|| DelayLevelError { level: index + 1, text: text.to_owned() })

@@ -5,32 +5,33 @@ use std::fmt::{self, Display, Write};
 
 use thiserror::Error;
 
-/// Beyond this many decoded fields duplicates are looked for by sorting instead of by comparing all pairs, so
-/// that a header stuffed with names costs `n log n`.
+/// Above this many fields, duplicates are found by sorting rather than pairwise, so that a header stuffed
+/// with names costs `O(n log n)`.
 const PAIRWISE_FIELDS_MAX: usize = 32;
 
-/// The custom header fields of one command, in the order they were put in; a name occurs once.
+/// The custom header fields of a command, in insertion order and with unique names.
 ///
-/// All texts lie in one string, the fields are spans of it: a decoded header costs two allocations, however many
-/// fields it has. A replaced or removed value stays in the string as dead text, which is fine for a value that
-/// lives as long as one request.
+/// Names and values are spans of one shared string, so decoding a header takes two allocations however many
+/// fields it has. A replaced or removed value stays in the string, which is fine for a map that lives for one
+/// request.
 #[derive(Clone, Default)]
 pub struct ExtFields {
     text: String,
     fields: Vec<Span>,
 }
 
-/// Where one field lies in the text: its name, directly followed by its value.
+/// The position of a field in the shared string: its name, directly followed by its value.
 #[derive(Debug, Clone, Copy)]
 struct Span {
     start: u32,
     name_bytes: u32,
     value_bytes: u32,
-    /// Of the name, see [`fingerprint`].
+    /// The name's [`fingerprint`].
     fingerprint: u32,
 }
 
-/// Tells most names apart without a look at the text: a header is asked for a dozen fields on its way, and has a dozen.
+/// A cheap hash that distinguishes most names without comparing them. Handling a request takes about a dozen
+/// lookups among a dozen fields.
 #[inline]
 fn fingerprint(name: &str) -> u32 {
     match name.as_bytes() {
@@ -42,72 +43,72 @@ fn fingerprint(name: &str) -> u32 {
     }
 }
 
-/// What is wrong with one field of a header.
+/// A missing or invalid header field.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FieldError {
-    /// A field that the sender must set is not there.
+    /// A required field is absent.
     #[error("header field {name} is missing")]
     Missing {
         /// The wire name of the field.
         name: String,
     },
-    /// A field is there and cannot be read as what it has to be.
+    /// A field cannot be parsed as its type.
     #[error("header field {name} is not a {expected}: {value:?}")]
     Invalid {
         /// The wire name of the field.
         name: String,
-        /// What was sent, cut after 64 characters.
+        /// The value, truncated to 64 characters.
         value: String,
-        /// What it should be, such as `32-bit number`.
+        /// The expected type, such as `32-bit number`.
         expected: &'static str,
     },
 }
 
 impl FieldError {
-    /// The error for a field that must be there and is not.
+    /// Creates the error for a missing field.
     pub fn missing(name: &str) -> Self {
         Self::Missing { name: name.to_owned() }
     }
 
-    /// The error for a field whose value is not what it has to be.
+    /// Creates the error for an invalid value.
     pub fn invalid(name: &str, value: &str, expected: &'static str) -> Self {
         Self::Invalid { name: name.to_owned(), value: value.chars().take(64).collect(), expected }
     }
 }
 
 impl ExtFields {
-    /// No fields.
+    /// Creates an empty map.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// No fields yet, but room for `text_bytes` of names and values.
+    /// Creates an empty map with capacity for `text_bytes` of names and values.
     pub fn with_capacity(text_bytes: usize) -> Self {
         Self { text: String::with_capacity(text_bytes), fields: Vec::with_capacity(16) }
     }
 
-    /// How many fields there are.
+    /// The number of fields.
     pub fn len(&self) -> usize {
         self.fields.len()
     }
 
-    /// Whether there is no field.
+    /// Whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.fields.is_empty()
     }
 
-    /// The value of a field, if it is there.
+    /// Returns the value of a field.
     #[inline]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.find(name).map(|index| self.value_of(self.fields[index]))
     }
 
-    /// Whether a field is there.
+    /// Whether a field is present.
     pub fn contains(&self, name: &str) -> bool {
         self.find(name).is_some()
     }
 
-    /// The fields as name and value, in the order they were put in.
+    /// Iterates over the names and values in insertion order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.fields.iter().map(|span| (self.name_of(*span), self.value_of(*span)))
     }
@@ -118,7 +119,7 @@ impl ExtFields {
         (self.name_of(self.fields[index]), self.value_of(self.fields[index]))
     }
 
-    /// Sets a field; a value it had is replaced, at the place it had.
+    /// Sets a field. An existing field keeps its position.
     pub fn insert(&mut self, name: impl AsRef<str>, value: impl AsRef<str>) {
         self.insert_with(name.as_ref(), |text| text.push_str(value.as_ref()));
     }
@@ -128,66 +129,66 @@ impl ExtFields {
         self.insert_with(name, |text| write!(text, "{value}").expect("writing to a string never fails"));
     }
 
-    /// Sets a field to the digits of a number: sooner done than by way of `Display`, for what every message takes.
+    /// Sets a field to an integer. Faster than [`Self::insert_display`], so use it on the message path.
     pub fn insert_number(&mut self, name: &str, value: impl itoa::Integer) {
         self.insert(name, itoa::Buffer::new().format(value));
     }
 
-    /// Takes a field out and returns its value.
+    /// Removes a field and returns its value.
     pub fn remove(&mut self, name: &str) -> Option<String> {
         let index = self.find(name)?;
         let span = self.fields.remove(index);
         Some(self.value_of(span).to_owned())
     }
 
-    /// The field as a 32-bit number.
+    /// Parses an optional field as an `i32`.
     ///
     /// # Errors
-    /// If it is there and is not a number, or one that does not fit.
+    /// Fails if the value is not a number in range.
     pub fn i32(&self, name: &str) -> Result<Option<i32>, FieldError> {
         self.parsed(name, "32-bit number")
     }
 
-    /// The field as a 64-bit number.
+    /// Parses an optional field as an `i64`.
     ///
     /// # Errors
-    /// If it is there and is not a number, or one that does not fit.
+    /// Fails if the value is not a number in range.
     pub fn i64(&self, name: &str) -> Result<Option<i64>, FieldError> {
         self.parsed(name, "64-bit number")
     }
 
-    /// The field as Java's `parseBoolean` reads it: `true` in any case is true, everything else is false, never
-    /// an error; `None` if it is not there.
+    /// Parses an optional field like Java's `parseBoolean`: `true`, ignoring case, is true, and anything else
+    /// is false.
     pub fn bool(&self, name: &str) -> Option<bool> {
         self.get(name).map(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// The field as text.
+    /// Returns a required field.
     ///
     /// # Errors
-    /// If it is not there.
+    /// Fails if the field is missing.
     pub fn required(&self, name: &str) -> Result<&str, FieldError> {
         self.get(name).ok_or_else(|| FieldError::missing(name))
     }
 
-    /// The field as a 32-bit number.
+    /// Parses a required field as an `i32`.
     ///
     /// # Errors
-    /// If it is not there, or is not such a number.
+    /// Fails if the field is missing or is not a number in range.
     pub fn required_i32(&self, name: &str) -> Result<i32, FieldError> {
         self.i32(name)?.ok_or_else(|| FieldError::missing(name))
     }
 
-    /// The field as a 64-bit number.
+    /// Parses a required field as an `i64`.
     ///
     /// # Errors
-    /// If it is not there, or is not such a number.
+    /// Fails if the field is missing or is not a number in range.
     pub fn required_i64(&self, name: &str) -> Result<i64, FieldError> {
         self.i64(name)?.ok_or_else(|| FieldError::missing(name))
     }
 
-    /// Appends a field without looking whether its name is there already; `write` appends the value's text.
-    /// The decoder calls [`Self::drop_shadowed`] when all are in.
+    /// Appends a field without checking for duplicates; `write` appends the value. The decoder calls
+    /// [`Self::drop_shadowed`] after the last field.
     pub(crate) fn push_with<E>(
         &mut self,
         name: &str,
@@ -207,7 +208,7 @@ impl ExtFields {
         Ok(())
     }
 
-    /// Drops every field that a later one of the same name shadows: the last one counts.
+    /// Removes duplicate fields, keeping the last of each name.
     pub(crate) fn drop_shadowed(&mut self) {
         let count = self.fields.len();
         let keep: Vec<bool> = if count <= PAIRWISE_FIELDS_MAX {
@@ -217,7 +218,7 @@ impl ExtFields {
                 let word = &mut seen[bit as usize / 64];
                 std::mem::replace(word, *word | 1 << (bit % 64)) != *word
             };
-            // Names with different marks differ.
+            // Distinct fingerprints imply distinct names.
             if self.fields.iter().all(is_new) {
                 return;
             }
@@ -242,7 +243,7 @@ impl ExtFields {
         self.fields.retain(|_| kept.next().expect("one flag a field"));
     }
 
-    /// The length of all names and values together, for sizing a buffer. Dead text counts too.
+    /// The size of the shared string, including replaced values, for sizing a buffer.
     pub(crate) fn text_bytes(&self) -> usize {
         self.text.len()
     }
@@ -264,10 +265,10 @@ impl ExtFields {
         self.find_from(0, name)
     }
 
-    /// The first field of that name at `from` or behind it.
+    /// Finds the first field called `name`, starting at index `from`.
     #[inline]
     fn find_from(&self, from: usize, name: &str) -> Option<usize> {
-        // The mark of a short name has all of its bytes.
+        // The fingerprint of a short name contains all of its bytes.
         let (fingerprint, is_whole) = (fingerprint(name), name.len() <= 3);
         let found = |span: &Span| {
             span.fingerprint == fingerprint
@@ -296,8 +297,8 @@ impl ExtFields {
     }
 }
 
-/// A place in the text of one header. A frame holds at most 16 MiB and a header we write is refused beyond that,
-/// so this only fails on our own mistake.
+/// Converts a position in the shared string to `u32`. Frames are limited to 16 MiB in both directions, so
+/// only a bug can overflow it.
 #[inline]
 fn offset(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("the fields of one header stay below 4 GiB")
@@ -309,7 +310,7 @@ impl fmt::Debug for ExtFields {
     }
 }
 
-/// Equal names with equal values; the order does not matter.
+/// Compares names and values, ignoring their order.
 impl PartialEq for ExtFields {
     fn eq(&self, other: &Self) -> bool {
         self.len() == other.len() && self.iter().all(|(name, value)| other.get(name) == Some(value))

@@ -1,5 +1,5 @@
-//! Frames: `length i32, mark (type u8, header length u24), header, body`. Source: Java's `RemotingCommand` and
-//! `NettyDecoder`.
+//! Frames: `length i32, mark (type u8, header length u24), header, body`. Source: Java's `RemotingCommand`
+//! and `NettyDecoder`.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -8,23 +8,24 @@ use crate::header::{binary, json};
 
 pub use crate::frame_error::FrameError;
 
-/// The longest frame, its 4 length bytes included; Java closes the connection on a longer one, and so do we.
+/// The maximum frame size, including the 4 length bytes. Like Java, we close the connection on a longer
+/// frame.
 pub const FRAME_BYTES_MAX: usize = 16_777_216;
 
 const LENGTH_BYTES: usize = size_of::<i32>();
 const MARK_BYTES: usize = size_of::<u32>();
-/// What stands before the header.
+/// The length and the mark, which precede the header.
 const PREFIX_BYTES: usize = LENGTH_BYTES + MARK_BYTES;
 const HEADER_BYTES_MAX: usize = 0x00FF_FFFF;
 const _: () = assert!(PREFIX_BYTES == 8);
 const _: () = assert!(FRAME_BYTES_MAX - LENGTH_BYTES <= i32::MAX as usize);
 
-/// Takes one whole frame off the front of `buf`; `None` if it has not all arrived yet, and then `buf` is as it was.
-/// The body of the command shares the memory of `buf`.
+/// Removes one frame from the front of `buf`. Returns `None`, leaving `buf` unchanged, if the frame is
+/// incomplete. The command's body shares memory with `buf`.
 ///
 /// # Errors
-/// As soon as the announced lengths are impossible, or when the header cannot be read. The stream has lost its
-/// boundaries then: close it.
+/// Fails as soon as a declared length is invalid, or if the header is malformed. Frame boundaries are lost at
+/// that point, so the caller must close the stream.
 pub fn decode(buf: &mut BytesMut) -> Result<Option<Command>, FrameError> {
     let Some(prefix) = Prefix::parse(buf)? else { return Ok(None) };
     if buf.len() < prefix.frame_bytes {
@@ -36,22 +37,22 @@ pub fn decode(buf: &mut BytesMut) -> Result<Option<Command>, FrameError> {
         HeaderEncoding::Json => json::decode(header)?,
         HeaderEncoding::Binary => binary::decode(header)?,
     };
-    // An empty slice would hold the whole buffer.
+    // An empty slice would keep the whole buffer alive.
     body.advance(PREFIX_BYTES + prefix.header_bytes);
     command.body = if body.is_empty() { Bytes::new() } else { body };
     Ok(Some(command))
 }
 
-/// How many bytes the frame at the front of `buf` has in all; `None` until its first 8 bytes are there. For readers
-/// that make room before they read on.
+/// Returns the total size of the frame at the front of `buf`, or `None` until its first 8 bytes have arrived.
+/// Readers use it to reserve space.
 ///
 /// # Errors
-/// As [`decode`], for the lengths only.
+/// Fails if a declared length is invalid.
 pub fn frame_bytes(buf: &[u8]) -> Result<Option<usize>, FrameError> {
     Ok(Prefix::parse(buf)?.map(|prefix| prefix.frame_bytes))
 }
 
-/// The lengths at the front of a frame; every bound of theirs is checked in [`Self::parse`], and only there.
+/// The lengths at the start of a frame. [`Self::parse`] is the only place that validates them.
 struct Prefix {
     /// The whole frame, this prefix included.
     frame_bytes: usize,
@@ -87,7 +88,8 @@ impl Prefix {
     }
 }
 
-/// The protocol of a client that has the wrong port, by its first bytes. As the length of a frame they exceed the limit.
+/// Recognizes a client that has connected to the wrong port. Read as a frame length, each of these prefixes
+/// exceeds the limit.
 fn detect_foreign_protocol(buf: &[u8]) -> Option<&'static str> {
     const FIRST_BYTES: [(&[u8], &str); 7] = [
         (b"PRI ", "HTTP/2, with which gRPC clients begin"),
@@ -102,21 +104,21 @@ fn detect_foreign_protocol(buf: &[u8]) -> Option<&'static str> {
 }
 
 impl Command {
-    /// The front of the frame, length, mark and header, for a body of `body_bytes` that follows it on the wire.
-    /// [`Command::body`] is not looked at: the body may lie elsewhere, in several pieces.
+    /// Encodes the length, mark and header for a body of `body_bytes` that the caller writes separately,
+    /// possibly in pieces. [`Command::body`] is ignored.
     ///
     /// # Errors
-    /// If the frame would be too long, or a number does not fit the binary header.
+    /// Fails if the frame would be too long, or a number does not fit the binary header.
     pub fn encode_head(&self, body_bytes: usize) -> Result<Bytes, FrameError> {
         let mut out = Vec::with_capacity(estimate_head_bytes(self));
         encode_head(self, body_bytes, &mut out)?;
         Ok(out.into())
     }
 
-    /// Puts the whole frame behind what is in `out`, [`Command::body`] included.
+    /// Appends the whole frame, including [`Command::body`], to `out`.
     ///
     /// # Errors
-    /// As [`Command::encode_head`]; `out` is as it was then.
+    /// Fails like [`Command::encode_head`], leaving `out` unchanged.
     pub fn encode_to(&self, out: &mut Vec<u8>) -> Result<(), FrameError> {
         let before = out.len();
         out.reserve(estimate_head_bytes(self) + self.body.len());
@@ -125,10 +127,10 @@ impl Command {
         Ok(())
     }
 
-    /// The whole frame in one piece, [`Command::body`] included.
+    /// Encodes the whole frame, including [`Command::body`].
     ///
     /// # Errors
-    /// As [`Command::encode_head`].
+    /// Fails like [`Command::encode_head`].
     pub fn encode(&self) -> Result<Bytes, FrameError> {
         let mut out = Vec::new();
         self.encode_to(&mut out)?;
@@ -136,18 +138,17 @@ impl Command {
     }
 }
 
-/// About how many bytes the front of a frame has, rather more than fewer.
+/// A generous estimate of the size of a frame without its body.
 fn estimate_head_bytes(command: &Command) -> usize {
-    /// What the JSON header has around its fields and remark, generously.
+    /// The overhead of a JSON header, apart from its fields and remark.
     const JSON_BYTES: usize = 192;
-    /// What JSON puts around one field, with some room for escapes.
+    /// The overhead per field, with some room for escapes.
     const FIELD_BYTES: usize = 12;
     let remark_bytes = command.remark.as_ref().map_or(0, String::len);
     PREFIX_BYTES + JSON_BYTES + command.ext.text_bytes() + command.ext.len() * FIELD_BYTES + remark_bytes
 }
 
-/// Appends the front of the frame of `command`, up to and without the body, which has `body_bytes` bytes. After an error `out`
-/// holds a part of it.
+/// Appends the length, mark and header for a body of `body_bytes`. On error, `out` may hold partial output.
 fn encode_head(command: &Command, body_bytes: usize, out: &mut Vec<u8>) -> Result<(), FrameError> {
     let start = out.len();
     out.put_bytes(0, PREFIX_BYTES);

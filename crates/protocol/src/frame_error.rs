@@ -1,42 +1,42 @@
-//! Why bytes are not a frame, or a command cannot become one.
+//! Errors in encoding and decoding frames.
 
 use thiserror::Error;
 
 use crate::header::HeaderError;
 
-/// Why bytes are not a frame, or a command cannot become one. After a failed [`decode`](crate::frame::decode) the stream
-/// has lost its boundaries: close it.
+/// An error encoding or decoding a frame. After a failed [`decode`](crate::frame::decode), frame boundaries
+/// are lost and the stream must be closed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FrameError {
-    /// The announced length is negative or does not even cover the mark.
+    /// The declared length is negative or too short to hold the mark.
     #[error("frame length {length} is impossible")]
     Length {
-        /// The length as it stands there.
+        /// The declared length.
         length: i32,
     },
-    /// The first bytes are those of another protocol.
+    /// The peer speaks another protocol.
     #[error("this is {protocol}, and not RocketMQ's remoting protocol, which this port speaks")]
     Foreign {
-        /// Which.
+        /// The protocol's name.
         protocol: &'static str,
     },
     /// The frame would be too long.
     #[error("frame of {bytes} bytes exceeds the limit of {limit} bytes")]
     TooLong {
-        /// Its bytes, the length included.
+        /// The frame's size, including the length field.
         bytes: u64,
         /// [`FRAME_BYTES_MAX`](crate::FRAME_BYTES_MAX)
         limit: usize,
     },
-    /// The header is announced to be longer than what the frame has left for it.
+    /// The declared header length exceeds the rest of the frame.
     #[error("header of {header_bytes} bytes does not fit the {left} bytes of its frame")]
     HeaderTooLong {
-        /// The announced header.
+        /// The declared header length.
         header_bytes: usize,
-        /// What the frame has left for it, or the most that can be announced.
+        /// The bytes left in the frame, or the longest header that can be declared.
         left: usize,
     },
-    /// The header has an encoding that does not exist.
+    /// The header encoding is unknown.
     #[error("unknown header type {header_type}")]
     HeaderType {
         /// The type byte.
@@ -58,9 +58,9 @@ pub enum FrameError {
     FieldTooLong {
         /// The field.
         field: &'static str,
-        /// Its bytes.
+        /// Its size in bytes.
         bytes: usize,
-        /// The most it can have.
+        /// The maximum size.
         limit: usize,
     },
 }

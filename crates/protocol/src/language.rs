@@ -5,10 +5,10 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[repr(u8)]
 pub enum Language {
-    /// Java, and every answer of a broker.
+    /// Java. Broker responses always use it.
     #[default]
     Java = 0,
-    /// C++ and what is built on it.
+    /// C++, and clients built on it.
     Cpp = 1,
     /// .NET
     Dotnet = 2,
@@ -20,7 +20,7 @@ pub enum Language {
     Erlang = 5,
     /// Ruby
     Ruby = 6,
-    /// Any other, also what we read for a number or name we do not know.
+    /// Any other language, including unknown numbers and names.
     Other = 7,
     /// An HTTP gateway
     Http = 8,
@@ -80,12 +80,12 @@ impl Language {
         }
     }
 
-    /// The language of a number; [`Language::Other`] for one we do not know, which is harmless.
+    /// Looks up a language by number. Unknown numbers map to [`Language::Other`].
     pub fn from_number(number: u8) -> Self {
         Self::ALL.get(usize::from(number)).copied().unwrap_or(Self::Other)
     }
 
-    /// The language of a name; [`Language::Other`] for one we do not know, which is harmless.
+    /// Looks up a language by name. Unknown names map to [`Language::Other`].
     pub fn from_name(name: &str) -> Self {
         Self::ALL.into_iter().find(|language| language.name() == name).unwrap_or(Self::Other)
     }

@@ -1,11 +1,11 @@
-//! RocketMQ's words and byte formats: frames, headers, codes, the stored message unit, JSON bodies.
+//! RocketMQ's wire formats: frames, headers, codes, stored messages and JSON bodies.
 //!
-//! No I/O, no async, no clock, no randomness: bytes and values in, bytes and values out. Everything that comes
-//! from the outside is checked here once and answered with a typed error; nothing in this crate panics on input,
-//! and nothing allocates by a length that the input merely claims.
+//! This crate does no I/O and uses no clock or randomness. It validates all external input and reports
+//! problems as typed errors. No input can make it panic, or allocate memory for a length that the input
+//! merely claims.
 //!
-//! Where to start reading: [`frame`] (bytes to [`Command`]), [`command`] (typed headers of each request family),
-//! [`message`] (the unit that is stored and pulled byte for byte).
+//! Start with [`frame`], which decodes bytes into a [`Command`]. [`command`] has the typed headers of each
+//! request family, and [`message`] has the *unit*, the layout in which a message is both stored and pulled.
 
 pub mod allocate;
 mod base64;

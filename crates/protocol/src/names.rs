@@ -1,39 +1,39 @@
-//! Names of topics and groups: which are allowed, and which the system keeps for itself. Source: Java's
-//! `TopicValidator`, `MixAll`.
+//! Validation of topic and group names, and the reserved system names. Source: Java's `TopicValidator` and
+//! `MixAll`.
 
 use thiserror::Error;
 
-/// The longest topic that a client may send to, characters.
+/// The maximum length of a topic that clients can send to.
 pub const TOPIC_CHARS_MAX: usize = 127;
-/// The longest consumer group, characters, as in 5.3.3.
+/// The maximum length of a consumer group name, as in RocketMQ 5.3.3.
 pub const GROUP_CHARS_MAX: usize = 255;
 
-/// What a consumer group's retry topic begins with.
+/// The prefix of a consumer group's retry topic.
 pub const RETRY_PREFIX: &str = "%RETRY%";
-/// What a broker group's second name begins with.
+/// The prefix of a broker group's second name.
 pub const SECOND_PREFIX: &str = "zz-";
-/// Stands between group and topic in the name of a pop's retry topic: neither can have it.
+/// Separates the group from the topic in a pop retry topic. Neither name can contain it.
 pub const POP_RETRY_SEPARATOR: char = '+';
-/// What a consumer group's dead letter topic begins with.
+/// The prefix of a consumer group's dead letter topic.
 pub const DLQ_PREFIX: &str = "%DLQ%";
-/// What a light queue's name begins with.
+/// The prefix of light queues.
 pub const LMQ_PREFIX: &str = "%LMQ%";
-/// What names of system topics begin with.
+/// The prefix of system topics.
 pub const SYSTEM_TOPIC_PREFIX: &str = "rmq_sys_";
-/// What names of system consumer groups begin with.
+/// The prefix of system consumer groups.
 pub const SYSTEM_GROUP_PREFIX: &str = "CID_RMQ_SYS_";
 
 /// The template of automatically created topics.
 pub const AUTO_CREATE_TOPIC: &str = "TBW102";
-/// Where delayed messages wait.
+/// Holds delayed messages.
 pub const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
 /// For benchmarks.
 pub const BENCHMARK_TOPIC: &str = "BenchmarkTest";
-/// Where half messages wait.
+/// Holds half messages.
 pub const HALF_TOPIC: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
 /// Where the outcome of half messages is kept.
 pub const OP_HALF_TOPIC: &str = "RMQ_SYS_TRANS_OP_HALF_TOPIC";
-/// Where half messages end whose producer never answered.
+/// Holds half messages whose producer never responded to a check.
 pub const TRANS_CHECK_MAX_TIME_TOPIC: &str = "TRANS_CHECK_MAX_TIME_TOPIC";
 /// Where clients send their traces.
 pub const TRACE_TOPIC: &str = "RMQ_SYS_TRACE_TOPIC";
@@ -43,13 +43,13 @@ pub const SELF_TEST_TOPIC: &str = "SELF_TEST_TOPIC";
 pub const OFFSET_MOVED_EVENT: &str = "OFFSET_MOVED_EVENT";
 /// Legacy.
 pub const CHECKPOINT_TOPIC: &str = "CHECKPOINT_TOPIC";
-/// Where messages with a delivery time wait.
+/// Holds messages with a delivery time.
 pub const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
-/// What the name of a broker's log of popped messages begins with; its cluster follows.
+/// The prefix of RocketMQ's log of popped messages, followed by the cluster name.
 pub const REVIVE_LOG_PREFIX: &str = "rmq_sys_REVIVE_LOG_";
-/// What the name of a broker's member topic begins with; its broker group follows.
+/// The prefix of a broker's member topic, followed by the broker group.
 pub const SYNC_MEMBER_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
-/// What the name of a cluster's reply topic ends with.
+/// The suffix of a cluster's reply topic.
 pub const REPLY_TOPIC_SUFFIX: &str = "_REPLY_TOPIC";
 
 /// Key-value namespace of the order configuration of topics.
@@ -58,8 +58,8 @@ pub const ORDER_TOPIC_NAMESPACE: &str = "ORDER_TOPIC_CONFIG";
 /// The producer group that every Java client has for its own messages.
 pub const CLIENT_INNER_PRODUCER_GROUP: &str = "CLIENT_INNER_PRODUCER";
 
-/// The topics that every broker keeps for itself. Its cluster, its broker group, its reply topic and everything with
-/// [`SYSTEM_TOPIC_PREFIX`] come on top.
+/// The topics that every broker reserves, in addition to the names of its cluster and group, its reply topic,
+/// and anything that starts with [`SYSTEM_TOPIC_PREFIX`].
 pub const SYSTEM_TOPICS: [&str; 10] = [
     AUTO_CREATE_TOPIC,
     SCHEDULE_TOPIC,
@@ -83,7 +83,7 @@ pub const NOT_SENDABLE_TOPICS: [&str; 6] = [
     OFFSET_MOVED_EVENT,
 ];
 
-/// The consumer groups that a broker has from its first boot on.
+/// The consumer groups that a broker creates on its first start.
 pub const SYSTEM_GROUPS: [&str; 8] = [
     "TOOLS_CONSUMER",
     "FILTERSRV_CONSUMER",
@@ -95,7 +95,7 @@ pub const SYSTEM_GROUPS: [&str; 8] = [
     "CID_RMQ_SYS_TRANS",
 ];
 
-/// Why a name is not allowed. The messages about topics are Java's, word for word: tools show them.
+/// An invalid name. The messages for topics match Java's exactly, because tools display them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum NameError {
     /// Empty, or only white space.
@@ -109,18 +109,18 @@ pub enum NameError {
     TooLong(&'static str),
 }
 
-/// Checks the name of a topic that a client gives.
+/// Validates a topic name from a client.
 ///
 /// # Errors
-/// If it is not allowed.
+/// Fails if the name is blank, too long, or contains an illegal character.
 pub fn validate_topic(topic: &str) -> Result<(), NameError> {
     validate("topic", topic, TOPIC_CHARS_MAX)
 }
 
-/// Checks the name of a consumer group that is to be created.
+/// Validates the name of a new consumer group.
 ///
 /// # Errors
-/// If it is not allowed.
+/// Fails if the name is blank, too long, or contains an illegal character.
 pub fn validate_group(group: &str) -> Result<(), NameError> {
     validate("group", group, GROUP_CHARS_MAX)
 }
@@ -138,7 +138,7 @@ fn validate(kind: &'static str, name: &str, chars_max: usize) -> Result<(), Name
     Ok(())
 }
 
-/// Whether a topic belongs to every broker's system, whatever the names of its cluster and group are.
+/// Whether a topic is a system topic on every broker, regardless of its cluster and group names.
 pub fn is_system_topic(topic: &str) -> bool {
     SYSTEM_TOPICS.contains(&topic) || topic.starts_with(SYSTEM_TOPIC_PREFIX)
 }
@@ -153,8 +153,8 @@ pub fn is_system_group(group: &str) -> bool {
     group.starts_with(SYSTEM_GROUP_PREFIX)
 }
 
-/// The second name of a broker group, for writing only: route lists are sorted by name, and all second names are to stand behind all
-/// first ones.
+/// The write-only second name of a broker group. Routes are sorted by name, and the prefix puts all second
+/// names after the primary ones.
 pub fn second_name(group: &str) -> String {
     format!("{SECOND_PREFIX}{group}")
 }
@@ -169,7 +169,7 @@ pub fn retry_topic(group: &str) -> String {
     format!("{RETRY_PREFIX}{group}")
 }
 
-/// Where messages of `topic` come again that `group` has popped and not acknowledged.
+/// The topic that redelivers messages of `topic` that `group` popped but did not acknowledge.
 pub fn pop_retry_topic(group: &str, topic: &str) -> String {
     format!("{RETRY_PREFIX}{group}{POP_RETRY_SEPARATOR}{topic}")
 }

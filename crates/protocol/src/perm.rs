@@ -9,7 +9,7 @@ pub const INHERIT: i32 = 1;
 /// Read and write: what a topic has by default.
 pub const READ_WRITE: i32 = READ | WRITE;
 
-/// Every bit there is; no permission is above it.
+/// All permission bits.
 pub const ALL: i32 = READ | WRITE | INHERIT;
 
 /// Whether `perm` allows reading.
@@ -22,7 +22,7 @@ pub fn is_writable(perm: i32) -> bool {
     perm & WRITE != 0
 }
 
-/// Whether `perm` allows to be a template.
+/// Whether `perm` allows the topic to be used as a template.
 pub fn is_inherited(perm: i32) -> bool {
     perm & INHERIT != 0
 }

@@ -1,4 +1,4 @@
-//! What names popped messages: handles, and the texts beside a pop's answer of which clients make them. Source: Java's
+//! Handles of popped messages, and the pop response fields from which clients build them. Source: Java's
 //! `ExtraInfoUtil`.
 
 use std::collections::BTreeMap;
@@ -9,24 +9,24 @@ use thiserror::Error;
 
 use crate::names;
 
-/// The most messages of one pop.
+/// The maximum number of messages per pop.
 pub const MESSAGES_MAX: i32 = 32;
-/// Stands in handles of order pops where others have the number of a queue.
+/// The revive queue id that marks the handle of an ordered pop.
 pub const ORDER_REVIVE_QUEUE: i32 = 999;
 
-/// Where a popped message lies.
+/// The topic in which a popped message is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Origin {
-    /// In the topic itself.
+    /// The topic itself.
     Topic,
-    /// In the retry topic as brokers before 5.2 name it: `%RETRY%group_topic`.
+    /// The retry topic of brokers before 5.2: `%RETRY%group_topic`.
     OldRetry,
-    /// In the retry topic `%RETRY%group+topic`.
+    /// The retry topic `%RETRY%group+topic`.
     Retry,
 }
 
 impl Origin {
-    /// As texts have it.
+    /// The wire form.
     pub fn word(self) -> &'static str {
         match self {
             Self::Topic => "0",
@@ -35,12 +35,12 @@ impl Origin {
         }
     }
 
-    /// What a word stands for.
+    /// Parses the wire form.
     pub fn from_word(word: &str) -> Option<Self> {
         [Self::Topic, Self::OldRetry, Self::Retry].into_iter().find(|origin| origin.word() == word)
     }
 
-    /// The origin of a message that lies in `topic`.
+    /// The origin of a message stored in `topic`.
     pub fn of_topic(topic: &str) -> Self {
         match names::group_of_retry_topic(topic) {
             None => Self::Topic,
@@ -49,7 +49,7 @@ impl Origin {
         }
     }
 
-    /// The topic that messages of this origin lie in, popped by `group` as ones of `topic`.
+    /// The topic that stores messages of this origin when `group` pops `topic`.
     pub fn real_topic(self, group: &str, topic: &str) -> String {
         match self {
             _ if names::group_of_retry_topic(topic).is_some() => topic.to_owned(),
@@ -60,18 +60,18 @@ impl Origin {
     }
 }
 
-/// Names one message that a consumer has for a time. Text on the wire, words separated by blanks.
+/// Identifies a popped message while it is invisible. On the wire, the fields are separated by spaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Handle {
-    /// Where its queue's part of the pop began.
+    /// The queue offset at which the pop started in this queue.
     pub start_offset: i64,
-    /// When it was popped, by the broker.
+    /// The pop time, by the broker's clock.
     pub pop_ms: i64,
-    /// For how long.
+    /// The invisible time.
     pub invisible_ms: i64,
-    /// [`ORDER_REVIVE_QUEUE`] for an order pop.
+    /// [`ORDER_REVIVE_QUEUE`] for an ordered pop.
     pub revive_queue_id: i32,
-    /// Where it lies.
+    /// The topic in which the message is stored.
     pub origin: Origin,
     /// The broker group.
     pub broker_name: String,
@@ -81,24 +81,24 @@ pub struct Handle {
     pub offset: Option<i64>,
 }
 
-/// A handle that is none.
+/// An invalid handle.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum HandleError {
-    /// It has fewer words than a handle.
+    /// The handle has too few fields.
     #[error("a handle has 7 or 8 words, this one has {0}")]
     Words(usize),
-    /// A word that is not what it has to be.
+    /// A field is invalid.
     #[error("word {at} of a handle is {word:?}")]
     Word {
-        /// Which, from 0.
+        /// The index of the field.
         at: usize,
-        /// What stands there.
+        /// The invalid value.
         word: String,
     },
 }
 
 impl Handle {
-    /// Whether it is of an order pop.
+    /// Whether the handle is from an ordered pop.
     pub fn is_order(&self) -> bool {
         self.revive_queue_id == ORDER_REVIVE_QUEUE
     }
@@ -150,18 +150,18 @@ impl FromStr for Handle {
     }
 }
 
-/// What one queue contributes to a pop.
+/// One queue's share of a pop.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Part {
-    /// Where it began.
+    /// The queue offset at which the pop started.
     pub start_offset: i64,
     /// The messages' queue offsets, ascending.
     pub offsets: Vec<i64>,
-    /// With an order pop, how often each was popped before.
+    /// In an ordered pop, the number of times each message was popped before.
     pub counts: Vec<u32>,
 }
 
-/// What a pop's answer says beside its messages, by origin and queue. Each has one part at most, or Java drops the answer.
+/// The offsets in a pop response, by origin and queue. Java drops a response that lists a queue twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Parts(pub BTreeMap<(Origin, i32), Part>);
 
@@ -176,7 +176,7 @@ impl Parts {
         self.text(|part| part.offsets.iter().map(i64::to_string).collect::<Vec<_>>().join(","))
     }
 
-    /// `orderCountInfo`: of each message that was popped before, and of each queue the least.
+    /// `orderCountInfo`: the count of each redelivered message, and the minimum count of each queue.
     pub fn order_counts(&self) -> String {
         let mut text = String::new();
         for ((origin, queue_id), part) in &self.0 {
@@ -198,7 +198,7 @@ impl Parts {
         items.collect::<Vec<_>>().join(";")
     }
 
-    /// Reads `startOffsetInfo` and `msgOffsetInfo`; what cannot be read is left out.
+    /// Parses `startOffsetInfo` and `msgOffsetInfo`, skipping malformed items.
     pub fn read(start_offsets: &str, offsets: &str) -> Self {
         let mut parts = Self::default();
         let items = |text: &str| -> Vec<((Origin, i32), String)> {

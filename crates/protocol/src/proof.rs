@@ -1,35 +1,35 @@
-//! Proof of a registration: with a secret, a broker proves to the name server that it may say who leads.
+//! Authentication of broker registrations with a shared secret. A Trireme extension.
 //!
 //! ```text
 //! broker                                   name server
 //!   request                            ->
-//!                                      <-  refused, with a challenge for this connection
+//!                                      <-  rejected, with a challenge for this connection
 //!   request, HMAC(challenge, request)  ->
 //! ```
-//! The fields are our own. HMAC-SHA256 (RFC 2104) over the challenge and everything the request says: what was overheard
-//! serves on no other connection and for no other request.
+//! The HMAC-SHA256 (RFC 2104) covers the challenge and the whole request, so a captured MAC cannot be reused
+//! on another connection or for another request.
 
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
 
 use crate::Command;
 
-/// In an answer: what a proof on this connection has to be made with.
+/// Response field: the challenge for this connection.
 pub const CHALLENGE: &str = "triremeChallenge";
-/// In a request: the proof, in hexadecimal digits.
+/// Request field: the MAC, in hex.
 pub const PROOF: &str = "triremeProof";
 
-/// What name servers and their brokers share. Never shown, not even in debug output.
+/// The secret shared by name servers and brokers. `Debug` does not print it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RegisterSecret(String);
 
 impl RegisterSecret {
-    /// Takes a secret.
+    /// Wraps a secret.
     pub fn new(secret: impl Into<String>) -> Self {
         Self(secret.into())
     }
 
-    /// `request` with the proof that an answer's `challenge` asks for.
+    /// Adds the MAC for `challenge` to `request`.
     #[must_use]
     pub fn prove(&self, mut request: Command, challenge: &str) -> Command {
         request.ext.remove(PROOF);
@@ -37,13 +37,13 @@ impl RegisterSecret {
         request.with(PROOF, proof)
     }
 
-    /// Whether `request` proves that its sender knows this secret.
+    /// Whether `request` carries a valid MAC for `challenge`.
     pub fn is_proved(&self, request: &Command, challenge: &str) -> bool {
         let Some(proof) = request.ext.get(PROOF).and_then(unhex) else { return false };
         self.mac(request, challenge).verify_slice(&proof).is_ok()
     }
 
-    /// A text that only the holder of this secret can make out of `number`.
+    /// Derives a challenge from `number` that only holders of the secret can predict.
     pub fn challenge(&self, number: u64) -> String {
         let mut mac = self.keyed();
         mac.update(&number.to_be_bytes());
@@ -54,7 +54,7 @@ impl RegisterSecret {
         Hmac::<Sha256>::new_from_slice(self.0.as_bytes()).expect("HMAC takes a key of any length")
     }
 
-    /// Every part goes in behind its length, so that no two requests have the same bytes.
+    /// Each part is length-prefixed, so that different requests never hash the same bytes.
     fn mac(&self, request: &Command, challenge: &str) -> Hmac<Sha256> {
         let mut fields: Vec<_> = request.ext.iter().filter(|(name, _)| *name != PROOF).collect();
         fields.sort_unstable();

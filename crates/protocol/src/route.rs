@@ -1,4 +1,4 @@
-//! Who has which queues of a topic: what name servers tell clients, and brokers tell name servers.
+//! Topic routes and topic configuration, as exchanged between brokers, name servers and clients.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ impl FromJson for MessageQueue {
     }
 }
 
-/// As a key of a map the queue is the text of its object.
+/// As a map key, a queue is its JSON object in text form.
 impl FromKey for MessageQueue {
     fn from_key(key: &str) -> Option<Self> {
         crate::json::from_slice(key.as_bytes()).ok()
@@ -50,39 +50,39 @@ impl FromKey for MessageQueue {
 }
 
 json_enum! {
-    /// How a topic's tags are read. Brokers treat both alike but for one bit of the system flag.
+    /// The filter type of a topic. It affects only one bit of the system flag.
     pub enum TopicFilterType {
-        /// One tag a message.
+        /// One tag per message.
         #[default]
         SingleTag = "SINGLE_TAG",
-        /// Several tags a message.
+        /// Several tags per message.
         MultiTag = "MULTI_TAG",
     }
 }
 
 json_body! {
-    /// Which state of a table this is. Equal in all three, or different; the state version goes first where two are
-    /// compared. A Raft group puts its term there.
+    /// The version of a table. Versions are equal only if all three fields are, and are ordered by the state
+    /// version first, which a Raft group sets to its term.
     #[derive(Copy, Eq)]
     pub struct DataVersion {
         /// Counts changes.
         pub counter: i64 => "counter",
         /// The term of the leader that registered; 0 for a plain broker.
         pub state_version: i64 => "stateVersion",
-        /// When it changed last, ms.
+        /// The time of the last change, in milliseconds.
         pub timestamp: i64 => "timestamp",
     }
 
-    /// A topic on one broker group. What is absent is 16 queues, read and write.
+    /// The configuration of a topic on one broker group. Defaults to 16 readable and writable queues.
     #[derive(Eq)]
     pub struct TopicConfig {
         /// Such as `message.type` = `FIFO`.
         pub attributes: BTreeMap<String, String> => "attributes",
-        /// Ordered: its queue count is fixed in the name servers.
+        /// Whether the topic is ordered, in which case the name servers fix its queue count.
         pub order: bool => "order",
         /// See [`crate::perm`].
         pub perm: i32 => "perm" = perm::READ_WRITE,
-        /// Queues that consumers see.
+        /// The number of readable queues.
         pub read_queue_nums: i32 => "readQueueNums" = DEFAULT_QUEUE_NUMS,
         /// How its tags are read.
         pub topic_filter_type: TopicFilterType => "topicFilterType",
@@ -90,7 +90,7 @@ json_body! {
         pub topic_name: String => "topicName",
         /// Bit 0: unit. Bit 1: unit subscription.
         pub topic_sys_flag: i32 => "topicSysFlag",
-        /// Queues that producers see.
+        /// The number of writable queues.
         pub write_queue_nums: i32 => "writeQueueNums" = DEFAULT_QUEUE_NUMS,
     }
 
@@ -101,16 +101,16 @@ json_body! {
         pub broker_name: String => "brokerName",
         /// See [`crate::perm`].
         pub perm: i32 => "perm",
-        /// Queues that consumers see.
+        /// The number of readable queues.
         pub read_queue_nums: i32 => "readQueueNums",
         /// Bit 0: unit. Bit 1: unit subscription.
         pub topic_sys_flag: i32 => "topicSysFlag",
-        /// Queues that producers see.
+        /// The number of writable queues.
         pub write_queue_nums: i32 => "writeQueueNums",
     }
 
-    /// The nodes of one broker group. Keys are always written quoted; Go takes this text apart by hand and the Rust
-    /// client wants every member.
+    /// The nodes of one broker group. Keys are always quoted. The Go client parses this JSON by hand, and the
+    /// Rust client requires every member.
     #[derive(Eq)]
     pub struct BrokerData {
         /// Broker id to `ip:port`. Id 0 is the leader.
@@ -119,9 +119,9 @@ json_body! {
         pub broker_name: String => "brokerName",
         /// The broker cluster.
         pub cluster: String => "cluster",
-        /// Of Java's master and slave mode; always false for a Raft group.
+        /// Used by RocketMQ's master-slave mode; always false for a Raft group.
         pub enable_acting_master: bool => "enableActingMaster",
-        /// The zone, if the brokers said one.
+        /// The zone, if the brokers registered one.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub zone_name: Option<String> => "zoneName",
     }
@@ -131,16 +131,16 @@ json_body! {
     pub struct TopicRouteData {
         /// The nodes of each broker group that has the topic.
         pub broker_datas: Vec<BrokerData> => "brokerDatas",
-        /// Legacy, but must be there.
+        /// Legacy, but required.
         pub filter_server_table: BTreeMap<String, Vec<String>> => "filterServerTable",
-        /// `group:queues` joined by `;`, without one at the end: Go panics on that.
+        /// `group:queues` items separated by `;`. A trailing separator makes the Go client panic.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub order_topic_conf: Option<String> => "orderTopicConf",
         /// The queues on each broker group that has the topic.
         pub queue_datas: Vec<QueueData> => "queueDatas",
     }
 
-    /// All that a name server knows of brokers.
+    /// All brokers that a name server knows.
     #[derive(Eq)]
     pub struct ClusterInfo {
         /// Broker group to its nodes.
@@ -152,14 +152,14 @@ json_body! {
     /// Names and values.
     #[derive(Eq)]
     pub struct KvTable {
-        /// The values by their names.
+        /// The values, by name.
         pub table: BTreeMap<String, String> => "table",
     }
 
     /// A list of topics.
     #[derive(Eq)]
     pub struct TopicList {
-        /// Some broker, for tools that ask on there.
+        /// The address of some broker, which tools query next.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub broker_addr: Option<String> => "brokerAddr",
         /// The topics.
@@ -167,7 +167,7 @@ json_body! {
     }
 }
 
-/// How many queues a topic has whose configuration does not say.
+/// The queue count of a topic whose configuration omits it.
 const DEFAULT_QUEUE_NUMS: i32 = 16;
 
 impl BrokerData {
@@ -177,33 +177,33 @@ impl BrokerData {
     }
 }
 
-/// Why the text of a topic's configuration cannot be read.
+/// An error parsing the text form of a topic configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TopicConfigError {
     /// It has too few parts.
     #[error("topic configuration has {parts} parts, the least is {least}")]
     TooFewParts {
-        /// What it has.
+        /// The number of parts.
         parts: usize,
-        /// What it needs.
+        /// The minimum number of parts.
         least: usize,
     },
-    /// A part is not what it has to be.
+    /// A part is invalid.
     #[error("{part} of a topic configuration is {text:?}")]
     Part {
-        /// Which part.
+        /// The name of the part.
         part: &'static str,
-        /// What stands there.
+        /// The invalid value.
         text: String,
     },
 }
 
 impl TopicConfig {
-    /// Reads the line of a compressed registration: `name reads writes perm filterType [attributes]`. Attributes that
-    /// cannot be read are left out.
+    /// Parses a line of a compressed registration: `name reads writes perm filterType [attributes]`.
+    /// Malformed attributes are ignored.
     ///
     /// # Errors
-    /// If a part is missing or is not a number or filter type.
+    /// Fails if a part is missing or invalid.
     pub fn from_text(text: &str) -> Result<Self, TopicConfigError> {
         const PARTS_MIN: usize = 5;
         let parts: Vec<&str> = text.splitn(PARTS_MIN + 1, ' ').collect();
@@ -228,7 +228,8 @@ impl TopicConfig {
         })
     }
 
-    /// The line of a compressed registration, in the form of 5.x: order and system flag do not travel in it.
+    /// Formats a line of a compressed registration as 5.x does. The line does not include `order` or the
+    /// system flag.
     pub fn to_text(&self) -> String {
         let attributes = crate::json::to_bytes(&self.attributes);
         format!(

@@ -1,7 +1,7 @@
-//! Signatures of requests: a client proves by a secret who it is. Source: RocketMQ `AclClientRPCHook`, `AclUtils`.
+//! Request signatures, with which clients authenticate. Source: RocketMQ's `AclClientRPCHook` and `AclUtils`.
 //!
-//! HMAC-SHA1 over the values of all header fields, in the order of their names, and then the body. Neither a time nor a number goes in:
-//! what was overheard can be sent again, which TLS prevents.
+//! A signature is the HMAC-SHA1 of all header field values, sorted by name, followed by the body. It covers
+//! no timestamp or nonce, so a captured request can be replayed. Use TLS to prevent that.
 
 use hmac::{Hmac, Mac};
 use sha1::Sha1;
@@ -12,16 +12,16 @@ use crate::version::V4_9_3;
 
 /// The field with the user's name.
 pub const ACCESS_KEY: &str = "AccessKey";
-/// The field with a token of a session. Servers do not look at it, but it is signed.
+/// The field with a session token. It is signed, but servers ignore it.
 pub const SECURITY_TOKEN: &str = "SecurityToken";
 /// The field with the signature.
 pub const SIGNATURE: &str = "Signature";
-/// Old clients add it after they have signed.
+/// A field that old clients add after signing.
 const UNIQUE_KEY_QUERY: &str = "_UNIQUE_KEY_QUERY";
-/// Room for the values of a usual send.
+/// Enough capacity for the field values of a typical send.
 const VALUES_BYTES: usize = 256;
 
-/// Whom a client says it is, and how it proves that. Debug output leaves the secret out.
+/// A user's name and password. `Debug` does not print the password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     access_key: String,
@@ -30,12 +30,13 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Of the user `access_key`, whose password is `secret_key`.
+    /// Creates credentials for the user `access_key` with the password `secret_key`.
     pub fn new(access_key: impl Into<String>, secret_key: impl Into<String>) -> Self {
         Self { access_key: access_key.into(), secret_key: secret_key.into(), security_token: None }
     }
 
-    /// Reads an `Authorization` header as `curl -u` sends it (RFC 7617); `None` if it is of another scheme.
+    /// Parses a Basic `Authorization` header (RFC 7617), as sent by `curl -u`. Returns `None` for other
+    /// schemes.
     pub fn from_basic(header: &str) -> Option<Self> {
         let (_, encoded) =
             header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("Basic"))?;
@@ -43,7 +44,7 @@ impl Credentials {
         text.split_once(':').map(|(name, password)| Self::new(name, password))
     }
 
-    /// The same with the token of a session.
+    /// Adds a session token.
     #[must_use]
     pub fn with_security_token(self, token: impl Into<String>) -> Self {
         Self { security_token: Some(token.into()), ..self }
@@ -54,7 +55,7 @@ impl Credentials {
         &self.access_key
     }
 
-    /// The request, signed. Nothing of it may change afterwards but its number.
+    /// Signs a request. Only its opaque may change afterwards.
     #[must_use]
     pub fn sign(&self, request: Command) -> Command {
         let mut request = request.with(ACCESS_KEY, &self.access_key);
@@ -65,7 +66,7 @@ impl Credentials {
         request.with(SIGNATURE, signature)
     }
 
-    /// The user's secret, for many signatures.
+    /// Prepares the password for signing many requests.
     pub fn key(&self) -> Key {
         Key::new(&self.secret_key)
     }
@@ -80,8 +81,8 @@ impl std::fmt::Debug for Credentials {
 /// The scheme of [`HttpProof`] in an `Authorization` header.
 pub const HTTP_SCHEME: &str = "Trireme-HMAC-SHA1";
 
-/// Proves who makes a call over HTTP. It is our own, and has a time: what was overheard serves for some minutes, and for the same
-/// call only.
+/// The signature of an HTTP request, a Trireme extension. It includes a timestamp, so a captured signature is
+/// valid only for a few minutes and for the same request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpProof {
     /// The user's name.
@@ -92,20 +93,20 @@ pub struct HttpProof {
 }
 
 impl HttpProof {
-    /// Signs a call of `path` with its query.
+    /// Signs a request. `path` includes the query string.
     pub fn new(user: &Credentials, method: &str, path: &str, now_ms: u64) -> Self {
         let signature = to_base64(&http_mac(method, path, now_ms, &user.secret_key).finalize().into_bytes());
         Self { access_key: user.access_key.clone(), signed_ms: now_ms, signature }
     }
 
-    /// Reads the value of a header; `None` if it is of another scheme.
+    /// Parses an `Authorization` header. Returns `None` for other schemes.
     pub fn read(header: &str) -> Option<Self> {
         let mut parts = header.strip_prefix(HTTP_SCHEME)?.trim().splitn(3, ':');
         let (signed_ms, signature) = (parts.next()?.parse().ok()?, parts.next()?.to_owned());
         Some(Self { access_key: parts.next()?.to_owned(), signed_ms, signature })
     }
 
-    /// Whether it was made for this call with this secret.
+    /// Whether the signature is valid for this request and secret.
     pub fn is_of(&self, method: &str, path: &str, secret_key: &str) -> bool {
         let mac = http_mac(method, path, self.signed_ms, secret_key);
         from_base64(&self.signature).is_some_and(|signature| mac.verify_slice(&signature).is_ok())
@@ -129,22 +130,22 @@ fn keyed(secret_key: &str) -> Hmac<Sha1> {
     Hmac::<Sha1>::new_from_slice(secret_key.as_bytes()).expect("HMAC takes a key of any length")
 }
 
-/// Whether the signature of `request` was made with this secret. Takes the same time wherever they differ.
+/// Whether `request` was signed with this secret. The comparison runs in constant time.
 pub fn is_signed_with(request: &Command, secret_key: &str) -> bool {
     Key::new(secret_key).has_signed(request)
 }
 
-/// A secret that is hashed once for many signatures.
+/// A precomputed HMAC key, for signing or verifying many requests.
 pub struct Key {
     keyed: Hmac<Sha1>,
-    /// The values of a header, end to end: the hash takes one long text faster than a dozen short ones.
+    /// The concatenated field values. Hashing one long string is faster than hashing a dozen short ones.
     values: String,
-    /// The places of the last request's fields, by name. A client writes all its sends alike.
+    /// The last request's field indexes, sorted by name. A client uses the same order for all of its sends.
     order: Vec<usize>,
 }
 
 impl Key {
-    /// Of a user's password.
+    /// Creates a key from a user's password.
     pub fn new(secret_key: &str) -> Self {
         Self { keyed: keyed(secret_key), values: String::with_capacity(VALUES_BYTES), order: Vec::new() }
     }
@@ -155,7 +156,7 @@ impl Key {
         signature.is_some_and(|signature| self.mac(request).verify_slice(&signature).is_ok())
     }
 
-    /// The signature of a request that is written by hand: `values` are those of its fields, in the order of their names.
+    /// Signs a request that the caller encodes itself. `values` are its field values, sorted by name.
     pub fn signature_of<'a>(&mut self, values: impl IntoIterator<Item = &'a str>, body: &[u8]) -> String {
         to_base64(&self.mac_of(values, body).finalize().into_bytes())
     }
@@ -167,7 +168,7 @@ impl Key {
         if order.len() != ext.len() {
             order = (0..ext.len()).collect();
         }
-        // Most differ in their first byte, which is compared without a call.
+        // Most names differ in the first byte, which can be compared without a function call.
         let name = |index: &usize| {
             let (name, _) = ext.at(*index);
             (name.bytes().next(), name)
@@ -192,7 +193,7 @@ impl Key {
 mod tests {
     use super::*;
 
-    /// The two of RocketMQ 4.9.7, 5.3.3 and 5.5.0 that were recorded.
+    /// Two signatures recorded from RocketMQ 4.9.7, 5.3.3 and 5.5.0.
     #[test]
     fn signatures_match_java() {
         let pull =

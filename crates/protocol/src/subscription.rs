@@ -1,4 +1,4 @@
-//! What a consumer group wants of a topic. Source: Java's `FilterAPI` and `SubscriptionData`.
+//! Subscriptions and tag expressions. Source: Java's `FilterAPI` and `SubscriptionData`.
 
 use std::collections::HashSet;
 
@@ -11,16 +11,16 @@ use crate::message::java_hash_code;
 pub const TAG: &str = "TAG";
 /// Expression type: SQL over properties.
 pub const SQL92: &str = "SQL92";
-/// The expression for everything.
+/// The expression that matches every message.
 pub const ALL: &str = "*";
 
-/// Why a tag expression cannot be read. The message is Java's.
+/// An invalid tag expression. The message matches Java's.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("subString split error")]
 pub struct SubscriptionError;
 
 json_body! {
-    /// One subscription, as it travels in a heartbeat.
+    /// A subscription, as sent in a heartbeat.
     pub struct SubscriptionData {
         /// Legacy; a filter server decides.
         pub class_filter_mode: bool => "classFilterMode",
@@ -32,7 +32,7 @@ json_body! {
         /// The expression as the application gave it.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub sub_string: Option<String> => "subString",
-        /// Grows with each change, by the client's clock.
+        /// The client's timestamp of the last change.
         pub sub_version: i64 => "subVersion",
         /// The tags; empty for everything.
         pub tags_set: Vec<String> => "tagsSet",
@@ -42,18 +42,18 @@ json_body! {
 }
 
 impl SubscriptionData {
-    /// Reads a tag expression: `*` or nothing for everything, else tags separated by `||`.
+    /// Parses a tag expression: tags separated by `||`. `*` or an empty string matches every message.
     ///
     /// # Errors
-    /// If it has separators only.
+    /// Fails if the expression contains only separators.
     pub fn parse(topic: &str, expression: &str) -> Result<Self, SubscriptionError> {
         let mut data = Self { topic: topic.to_owned(), ..Self::default() };
         if expression.is_empty() || expression == ALL {
             data.sub_string = Some(ALL.to_owned());
             return Ok(data);
         }
-        // Java trims what is at most a space, and drops what is then empty; text of separators alone splits into
-        // nothing, which is its one error.
+        // Java trims control characters and spaces, and drops empty tags. Its only error is an expression
+        // that consists of separators.
         if expression.split("||").all(str::is_empty) {
             return Err(SubscriptionError);
         }
@@ -73,13 +73,13 @@ impl SubscriptionData {
         self.sub_string.as_deref().filter(|text| !text.is_empty()).unwrap_or(ALL)
     }
 
-    /// Whether the expression is one of tags. No type at all counts as one.
+    /// Whether this is a tag expression, which is the default if no type is given.
     pub fn is_tag_type(&self) -> bool {
         self.expression_type.is_empty() || self.expression_type == TAG
     }
 
-    /// The hash codes of the tags, computed from the tags themselves; what the client sent only if it sent no tags
-    /// and its expression has none.
+    /// Computes the hash codes of the tags. The client's codes are used only if it sent no tags and the
+    /// expression has none.
     pub fn tag_codes(&self) -> Vec<i32> {
         if !self.tags_set.is_empty() {
             return self.tags_set.iter().map(|tag| java_hash_code(tag)).collect();
@@ -99,7 +99,7 @@ impl SubscriptionData {
         self
     }
 
-    /// Whether a consume queue's tag hash passes. Two tags of one hash both pass; consumers look again.
+    /// Whether a consume queue's tag hash matches. Hashes can collide, so consumers check the tag again.
     pub fn matches(&self, tag_hash: i64) -> bool {
         self.class_filter_mode || self.expression() == ALL || self.code_set.contains(&(tag_hash as i32))
     }

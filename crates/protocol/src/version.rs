@@ -1,26 +1,27 @@
-//! Release numbers as they travel in the `version` member of a header: the ordinal in Java's `MQVersion`.
+//! Release numbers for the `version` member of a header. Each is an ordinal in Java's `MQVersion`.
 
-/// The release whose behaviour our answers claim: 5.3.3.
+/// The release that Trireme reports: 5.3.3.
 ///
-/// Java refuses SQL filters when a broker claims less than 232, and a name server below 401 would be asked for
-/// old route JSON. Above 475 a client may be sent `GO_AWAY`, which we never do.
+/// Java clients reject SQL filters if a broker reports less than 232, and request the old route JSON from a
+/// name server below 401. Above 475 a server may send `GO_AWAY`, which Trireme never does.
 pub const VERSION: i32 = 479;
 
-/// 3.0.11: from here on the body of a broker registration is JSON (or compressed), not a bare topic table.
+/// 3.0.11: the first release whose broker registration is JSON (or compressed) rather than a bare topic
+/// table.
 pub const V3_0_11: i32 = 37;
-/// 3.1.8-SNAPSHOT: the oldest consumer that answers a request for its running info.
+/// 3.1.8-SNAPSHOT: the oldest consumer that can report its running info.
 pub const V3_1_8_SNAPSHOT: i32 = 62;
-/// 3.4.9: from here on a client's own `maxReconsumeTimes` overrides its group's.
+/// 3.4.9: the first release in which a client's `maxReconsumeTimes` overrides its group's.
 pub const V3_4_9: i32 = 121;
-/// 4.9.3: up to here a client adds a field to a request that it has signed already.
+/// 4.9.3: the last release whose clients add a field to a request after signing it.
 pub const V4_9_3: i32 = 399;
-/// 4.9.4: from here on a client asks for strictly quoted route JSON.
+/// 4.9.4: the first release whose clients request strictly quoted route JSON.
 pub const V4_9_4: i32 = 401;
-/// 5.0.0: from here on a compressed registration ends with a section on static topics.
+/// 5.0.0: the first release whose compressed registration ends with a section on static topics.
 pub const V5_0_0: i32 = 413;
 
-/// The name Java prints for `version`, such as `V5_3_3` for [`VERSION`], as far as it follows the regular
-/// numbering of the releases we talk to; `None` for others.
+/// Returns Java's name for `version`, such as `V5_3_3` for [`VERSION`], or `None` if the release is not
+/// listed here.
 pub fn name(version: i32) -> Option<&'static str> {
     NAMES.iter().find(|(ordinal, _)| *ordinal == version).map(|(_, name)| *name)
 }

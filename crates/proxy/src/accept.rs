@@ -1,5 +1,5 @@
-//! The limit on client connections. It applies before TLS, so that clients that send nothing cannot take the files that upstream
-//! connections need.
+//! The limit on client connections. It applies before TLS, so that idle clients cannot use up the file
+//! descriptors that upstream connections need.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,7 +14,8 @@ use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::warn;
 
-/// Files for listeners, HTTP, name servers and the polls of nodes, beyond a tenth of the limit.
+/// File descriptors reserved for listeners, HTTP, name servers and node polls, on top of a tenth of the
+/// limit.
 const RESERVED_FILES: u64 = 24;
 
 /// The network on which clients connect.
@@ -37,7 +38,7 @@ struct LimitedReader {
 }
 
 impl ClientNet {
-    /// Admits as many clients as the process has files for. Each takes two.
+    /// Admits as many clients as the open file limit allows. Each needs two descriptors.
     pub fn new() -> Self {
         let files = (platform::open_files_max() / 10 * 9).saturating_sub(RESERVED_FILES);
         let limit = ((files / 2) as usize).clamp(1, Semaphore::MAX_PERMITS);

@@ -17,7 +17,7 @@ pub(crate) const VIP_PORT_OFFSET: u16 = 2;
 const VOCABULARY: Vocabulary =
     Vocabulary { aliases: &[], without_effect: &[], security: &["tls.*", "trustedProx*"] };
 
-/// Everything that a proxy is configured with.
+/// The configuration of a proxy.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// `namesrvAddr`: the real name servers.
@@ -34,11 +34,14 @@ pub struct Config {
     pub group_ports: BTreeMap<String, u16>,
     /// `groupPortRange`: where other groups get their ports; `None` if they are not served.
     pub group_port_range: Option<RangeInclusive<u16>>,
-    /// `maxBufferedBytes`: the limit for unanswered requests of all clients, and again for their unwritten responses.
+    /// `maxBufferedBytes`: the limit for unanswered requests of all clients, and again for their unwritten
+    /// responses.
     pub buffered_bytes_max: usize,
-    /// `serverChannelMaxIdleTimeSeconds`: a client connection without traffic for this long is closed. Default 120 s.
+    /// `serverChannelMaxIdleTimeSeconds`: a client connection without traffic for this long is closed.
+    /// Default 120 s.
     pub idle_close: Duration,
-    /// `trustedProxies`: load balancers in front of this proxy, from which it accepts a PROXY protocol header.
+    /// `trustedProxies`: load balancers in front of this proxy, from which it accepts a PROXY protocol
+    /// header.
     pub trusted_proxies: TrustedProxies,
     /// TLS towards clients.
     pub tls: ServerSettings,
@@ -49,10 +52,10 @@ pub struct Config {
 }
 
 impl Config {
-    /// Reads the properties; `home` is what `$HOME` stands for. Also returns the warnings.
+    /// Reads the properties, expanding `$HOME` to `home`. Also returns the warnings.
     ///
     /// # Errors
-    /// Every invalid value, with its place.
+    /// Returns every invalid value with its location.
     pub fn read(properties: Properties, home: &Path) -> Result<(Self, Vec<Notice>), SettingErrors> {
         let mut reader = Reader::new(properties, VOCABULARY, home);
         let allowed = format!("{HOST_AND_PORT};{HOST_AND_PORT}");

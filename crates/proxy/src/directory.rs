@@ -31,7 +31,7 @@ const CONNECTION_RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// A group without a leader is logged after the first of these times, and then at intervals of the second.
 const OUTAGE_LOG: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(60));
 
-/// See the module.
+/// The served groups, with their ports and listeners.
 pub(crate) struct Directory {
     pub config: Config,
     pub upstream: Arc<Upstream>,
@@ -117,7 +117,7 @@ impl Directory {
         }
     }
 
-    /// Why `group` has no leader, for people.
+    /// Explains why `group` has no leader.
     pub fn describe_outage(&self, group: &Group) -> String {
         group
             .describe_nodes()
@@ -182,7 +182,7 @@ impl Directory {
         }
     }
 
-    /// The groups that any name server knows, since one that has just restarted knows none.
+    /// Merges the groups from all name servers, since one that has just restarted knows none.
     async fn list_groups(&self) -> Result<BTreeMap<String, BrokerData>, NamesrvError> {
         let request = Command::request_of_broker(RequestCode::GET_BROKER_CLUSTER_INFO);
         let mut groups = Err(NamesrvError::NotConfigured);

@@ -30,7 +30,8 @@ impl Frontend {
         lock(&self.relays).values().cloned().collect()
     }
 
-    /// Starts the relay of a connection. This waits for the first request, so that a port check costs the leader nothing.
+    /// Starts the relay of a connection. This waits for the first request, so that a port check costs the
+    /// leader nothing.
     fn start(&self, connection: &Arc<Connection>) -> Arc<Relay> {
         let memory = self.memory.share(connection);
         let relay = Arc::new(Relay::new(Arc::clone(connection), Arc::clone(&self.group), memory));

@@ -1,6 +1,7 @@
 //! One broker group as the proxy sees it: its nodes, and which of them leads.
 //!
-//! The proxy long-polls every node. A new leader announces itself with a higher term, so a silent predecessor causes no extra delay.
+//! The proxy long-polls every node. A new leader announces itself with a higher term, so a silent predecessor
+//! causes no extra delay.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -22,7 +23,8 @@ use crate::upstream::Upstream;
 const WATCH_TIMEOUT: Duration = Duration::from_millis(WATCH_HOLD_MS + 2_000);
 /// How often a node without sessions is checked for being alive.
 const LEGACY_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a node that is down and unlisted is still polled. It may come back while the name servers are down.
+/// How long a node that is down and unlisted is still polled. It may come back while the name servers are
+/// down.
 const FORGET_AFTER: Duration = Duration::from_secs(600);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -83,7 +85,7 @@ pub(crate) struct Counters {
     pub unknown: AtomicU64,
 }
 
-/// See the module.
+/// A broker group's nodes, its current leader and its counters.
 pub(crate) struct Group {
     pub name: String,
     pub leader: watch::Sender<Option<Leader>>,
@@ -108,7 +110,7 @@ impl Group {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the name servers' list of nodes, and starts polling the new ones.
+    /// Updates the list of nodes from the name servers, and starts polling the new ones.
     pub fn set_nodes(self: &Arc<Self>, listed: BrokerData, upstream: &Arc<Upstream>) {
         let mut nodes = self.lock();
         for addr in listed.broker_addrs.values() {
@@ -121,7 +123,7 @@ impl Group {
         self.choose_leader(&nodes);
     }
 
-    /// Why none of the nodes leads, for people; `None` if no node is known.
+    /// Explains why none of the nodes is the leader, or returns `None` if no node is known.
     pub fn describe_nodes(&self) -> Option<String> {
         let describe = |(addr, state): (&String, &NodeState)| match state {
             NodeState::Down(reason) => format!("{addr}: {reason}"),

@@ -1,4 +1,5 @@
-//! `trireme proxy`: a stateless relay that keeps a client's connection open while its broker group changes leaders.
+//! `trireme proxy`: a stateless relay that keeps a client's connection open while its broker group changes
+//! leaders.
 //!
 //! | file | role |
 //! |---|---|
@@ -101,8 +102,8 @@ pub async fn run(
     let _ = shutdown.wait_for(|stop| *stop).await; // a dropped sender means the same
     drain(&directory).await;
     servers.extend(directory.take_servers());
-    // Long polls fail only once the ports are closed, and the reset follows at once. The C++ client polls again without a pause, and
-    // would wait out its timeout for a poll that went to this process.
+    // Long polls fail only once the ports are closed, and the reset follows at once. The C++ client polls
+    // again without a pause, and would wait out its timeout for a poll that went to this process.
     let fail_open_requests = async {
         sleep(POLL_INTERVAL).await;
         for relay in relays(&directory) {

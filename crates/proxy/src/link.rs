@@ -77,7 +77,7 @@ pub(crate) async fn run(relay: Arc<Relay>, upstream: Arc<Upstream>) {
             () = expire_until_finished(&relay, since) => return,
             linked = linker.link() => linked,
         };
-        // The client does not wait for these any more, and may have sent them again itself.
+        // Clients have stopped waiting for these, and may have resent them.
         relay.expire(since);
         relay.attach(Arc::clone(&link.connection.0));
         linker.previous.clone_from(&link.session);

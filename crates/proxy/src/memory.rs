@@ -1,7 +1,8 @@
 //! The limit on responses that wait for slow clients.
 //!
-//! Each connection buffers little, because the proxy stops reading from the leader while a client's write queue is full. But one response
-//! can be large, and there can be many connections. When the total exceeds the limit, the client with the largest share is disconnected.
+//! Each connection buffers little, because the proxy stops reading from the leader while a client's write
+//! queue is full. But one response can be large, and there can be many connections. When the total exceeds
+//! the limit, the client with the largest share is disconnected.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -20,7 +21,7 @@ pub(crate) struct ResponseMemory {
     log_limit: LogLimit,
 }
 
-/// The part of one client connection.
+/// One client connection's share of the total.
 pub(crate) struct MemoryShare {
     memory: Arc<ResponseMemory>,
     client: Weak<Connection>,
@@ -76,7 +77,7 @@ impl ResponseMemory {
 }
 
 impl MemoryShare {
-    /// The same body, counted until it is dropped.
+    /// Wraps `body` so that it is counted until it is dropped.
     pub fn count(self: &Arc<Self>, body: Bytes) -> Bytes {
         self.bytes.fetch_add(body.len(), Ordering::Relaxed);
         if self.memory.total.fetch_add(body.len(), Ordering::Relaxed) + body.len() > self.memory.limit {

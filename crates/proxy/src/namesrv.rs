@@ -1,4 +1,5 @@
-//! The port at which the proxy acts as a name server: passes requests on, and puts its own address into topic routes.
+//! The port at which the proxy acts as a name server: passes requests on, and puts its own address into topic
+//! routes.
 
 use std::sync::Arc;
 
@@ -49,7 +50,8 @@ async fn handle(directory: &Directory, request: &Command, host: &str) -> Result<
         | code::UNREGISTER_BROKER
         | code::BROKER_HEARTBEAT
         | code::QUERY_DATA_VERSION => Err(RelayError::Registration),
-        // Tools send these to every name server they know, and they know only the proxy. The first failure is reported.
+        // Tools send these to every name server they know, and they know only the proxy. The first failure is
+        // reported.
         code::PUT_KV_CONFIG
         | code::DELETE_KV_CONFIG
         | code::WIPE_WRITE_PERM_OF_BROKER
@@ -73,7 +75,8 @@ async fn handle(directory: &Directory, request: &Command, host: &str) -> Result<
     }
 }
 
-/// Makes the proxy the only address of each group that it serves. Works on the JSON tree, to keep members that we do not know.
+/// Makes the proxy the only address of each group that it serves. Works on the JSON tree, to keep members
+/// that we do not know.
 async fn rewrite_route(directory: &Directory, body: &[u8], host: &str) -> Result<Bytes, RelayError> {
     let mut route = json::parse(body)?;
     let groups: Vec<String> = entries(&mut route, "brokerDatas")

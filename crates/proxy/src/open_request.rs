@@ -20,9 +20,10 @@ const QUERY_AGE_MAX: Duration = Duration::from_secs(30);
 /// A repeated long poll is held for its full time again, which an older one's client would not wait for.
 const POLL_REPEAT_AGE_MAX: Duration = Duration::from_secs(5);
 
-/// See the module.
+/// A request that the client is still waiting for.
 pub(crate) struct OpenRequest {
-    /// Never one-way, so that the proxy learns when it is done. Its opaque is its sequence number on the last upstream connection.
+    /// Never one-way, so that the proxy learns when it is done. Its opaque is its sequence number on the last
+    /// upstream connection.
     pub request: Command,
     pub responder: Responder,
     pub arrived: Instant,
@@ -35,7 +36,7 @@ impl OpenRequest {
         Self { request: Command { flag: 0, ..request }, responder, arrived, applied_index: 0 }
     }
 
-    /// When it fails if the connection has been without a leader since `since`.
+    /// Returns when the request fails, if the connection has been without a leader since `since`.
     pub fn deadline(&self, since: Instant) -> Instant {
         if self.is_long_poll() {
             since.max(self.arrived) + PATIENT_LEADER_TIMEOUT
@@ -60,7 +61,8 @@ impl OpenRequest {
         }
     }
 
-    /// Whether it may be repeated without asking. This matters only for brokers without sessions; others decide for themselves.
+    /// Whether it may be repeated without asking. This matters only for brokers without sessions; others
+    /// decide for themselves.
     pub fn is_idempotent(&self) -> bool {
         matches!(
             self.request.code,

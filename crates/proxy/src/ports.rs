@@ -1,7 +1,7 @@
 //! The ports of broker groups that have none in `groupPorts`.
 //!
-//! Clients keep their routes while the proxy restarts, so a port must lead to the same group afterwards. The proxy stores nothing and
-//! therefore derives the port from the group's name.
+//! Clients keep their routes while the proxy restarts, so a port must lead to the same group afterwards. The
+//! proxy stores nothing and therefore derives the port from the group's name.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ use crate::config::{Config, VIP_PORT_OFFSET};
 /// Hash functions that are tried for a group.
 const ATTEMPTS: u32 = 16;
 
-/// The ports to try for `group`, best first. A port that one of `groups` may take is left out, and that group leaves it out too: otherwise
-/// the winner could differ after a restart.
+/// The ports to try for `group`, best first. A port that one of `groups` may take is left out, and that group
+/// leaves it out too: otherwise the winner could differ after a restart.
 pub(crate) fn candidates<'a>(
     config: &Config,
     group: &str,

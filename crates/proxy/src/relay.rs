@@ -1,6 +1,7 @@
 //! The state of one client connection: its open requests, and the upstream connection that they travel on.
 //!
-//! Requests and responses pass through here on the read tasks of the two connections. `link.rs` replaces the upstream connection.
+//! Requests and responses pass through here on the read tasks of the two connections. `link.rs` replaces the
+//! upstream connection.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
@@ -26,7 +27,7 @@ const OPEN_TIME_MAX: Duration = Duration::from_secs(300);
 const SEQUENCE_MAX: i32 = i32::MAX - (1 << 20);
 const STOPPING: &str = "the proxy is shutting down";
 
-/// See the module.
+/// Relays one client connection to the leader.
 pub(crate) struct Relay {
     pub client: Arc<Connection>,
     pub group: Arc<Group>,
@@ -42,7 +43,8 @@ struct State {
     upstream: Option<Arc<Connection>>,
     /// Sent on the current upstream connection or else on the last one, by sequence number.
     sent: BTreeMap<i32, OpenRequest>,
-    /// Not sent yet, in order. Like `sent`, it is bounded by the client connection's limits on requests in flight.
+    /// Not sent yet, in order. Like `sent`, it is bounded by the client connection's limits on requests in
+    /// flight.
     waiting: VecDeque<OpenRequest>,
     /// What registers the client at another node: its last accepted heartbeat, and the unregistrations since.
     registration: Vec<Command>,
@@ -58,7 +60,7 @@ impl Relay {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the requests of one read from the client.
+    /// Handles the requests of one read from the client.
     pub fn on_requests(&self, requests: Vec<(Command, Responder)>) {
         self.group.counters.requests.fetch_add(requests.len() as u64, Ordering::Relaxed);
         let (mut state, now) = (self.lock(), Instant::now());
@@ -83,7 +85,8 @@ impl Relay {
             code if session::CODES.contains(&code) => {
                 (ResponseCode::REQUEST_CODE_NOT_SUPPORTED, format!("request type {code} not supported"))
             }
-            // A node lets callers on its own machine create the first super user, and may take the proxy's clients for such.
+            // A node lets callers on its own machine create the first super user, and may take the proxy's
+            // clients for such.
             RequestCode::AUTH_CREATE_USER | RequestCode::AUTH_UPDATE_USER
                 if !self.client.peer().ip().is_loopback() =>
             {
@@ -119,7 +122,7 @@ impl Relay {
         }
     }
 
-    /// Takes the responses of one read from a node.
+    /// Handles the responses of one read from a node.
     pub fn on_responses(&self, from: &Connection, responses: Vec<Command>) {
         let mut state = self.lock();
         // The requests of an earlier connection are resolved at the next leader instead.
@@ -146,7 +149,8 @@ impl Relay {
         self.lock().upstream = None;
     }
 
-    /// The requests that are open on the last upstream connection, without their bodies, each with the log index it was sent after.
+    /// The requests that are open on the last upstream connection, without their bodies, each with the log
+    /// index it was sent after.
     pub fn unresolved(&self) -> Vec<(Command, i64)> {
         let header =
             |open: &OpenRequest| (Command { body: Bytes::new(), ..open.request.clone() }, open.applied_index);
@@ -178,7 +182,8 @@ impl Relay {
         self.lock().registration.clone()
     }
 
-    /// Sends the requests that are still open on the last upstream connection, then those that waited, and all later ones.
+    /// Sends the requests that are still open on the last upstream connection, then those that waited, and
+    /// all later ones.
     pub fn attach(&self, upstream: Arc<Connection>) {
         let (mut state, now) = (self.lock(), Instant::now());
         self.group.counters.repeated.fetch_add(state.sent.len() as u64, Ordering::Relaxed);
@@ -193,7 +198,8 @@ impl Relay {
         self.send_waiting(&mut state);
     }
 
-    /// Fails the requests that have waited too long for a leader, which is missing since `since`. Returns the next deadline.
+    /// Fails the requests that have waited too long for a leader, which is missing since `since`. Returns the
+    /// next deadline.
     pub fn expire(&self, since: Instant) -> Option<Instant> {
         let (mut state, now) = (self.lock(), Instant::now());
         let next_deadline = |state: &State| state.all().map(|open| open.deadline(since)).min();
@@ -260,7 +266,7 @@ impl State {
         self.sent.values().chain(&self.waiting)
     }
 
-    /// Takes out the requests that these responses answer.
+    /// Removes the requests that these responses answer, and pairs each response with its responder.
     fn match_responses(&mut self, responses: Vec<Command>) -> Vec<(Responder, Command)> {
         let mut matched = Vec::with_capacity(responses.len());
         for response in responses {

@@ -60,7 +60,8 @@ impl Upstream {
         })
     }
 
-    /// Opens a connection to a node. With `on_behalf_of`, it begins with a PROXY protocol header for that client connection.
+    /// Opens a connection to a node. With `on_behalf_of`, it begins with a PROXY protocol header for that
+    /// client connection.
     pub async fn connect(
         &self,
         addr: &str,
@@ -81,7 +82,7 @@ impl Upstream {
         Ok(OwnedConnection(self.client.adopt(socket, handler)))
     }
 
-    /// Asks the name servers in turn, until one answers.
+    /// Tries the name servers in turn until one responds.
     pub async fn call_any(&self, request: &Command) -> Result<Command, NamesrvError> {
         let (first, count) = (self.preferred.load(Ordering::Relaxed), self.namesrv_addrs.len());
         let mut result = Err(NamesrvError::NotConfigured);
@@ -106,7 +107,7 @@ impl Upstream {
         result
     }
 
-    /// Asks all name servers at once. Returns each one's address and response.
+    /// Calls all name servers concurrently. Returns each one's address and response.
     pub async fn call_all(&self, request: &Command) -> Vec<(&String, Result<Command, NamesrvError>)> {
         join_all(self.namesrv_addrs.iter().map(|addr| async move { (addr, self.call(addr, request).await) }))
             .await

@@ -1,4 +1,4 @@
-//! How much one connection may hold in memory at a time for the requests its peer sent.
+//! The per-connection limit on memory and requests in flight.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,18 +6,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::lifecycle::Lifecycle;
 use crate::shared::SharedLimits;
 
-/// What the unanswered requests of a connection, and the replies not yet written, add up to.
+/// Tracks a connection's unanswered requests and unwritten replies.
 ///
-/// The bound is soft by one frame: a request is admitted while there is any room, whatever its size, so a
-/// frame larger than the whole bound still gets through, alone.
+/// The limit is soft by one frame: a request of any size is admitted as long as some capacity is left, so a
+/// frame larger than the whole limit still gets through on its own.
 pub(crate) struct Budget {
     bytes: AtomicUsize,
     requests: AtomicUsize,
     bytes_max: usize,
     requests_max: usize,
-    /// What all connections take together.
+    /// The limits shared by all connections.
     shared: Arc<SharedLimits>,
-    /// Whose reader waits for room, and whose writer, when finishing, for the last request.
+    /// Used to wake the reader when capacity frees up, and a finishing writer after the last request.
     lifecycle: Arc<Lifecycle>,
 }
 
@@ -38,7 +38,7 @@ impl Budget {
             || self.requests.load(Ordering::Acquire) >= self.requests_max
     }
 
-    /// Whether no request is open.
+    /// Whether no request is in flight.
     pub fn is_idle(&self) -> bool {
         self.requests() == 0
     }
@@ -49,13 +49,14 @@ impl Budget {
     }
 }
 
-/// The share of one request, or of several that are answered together, from their reading until the replies are written or given up.
+/// The budget share of one request, or of several that are answered together. It is held from the read until
+/// the replies are written or dropped.
 pub(crate) struct Permit {
     budget: Arc<Budget>,
     bytes: usize,
-    /// Those of the request, which count against all connections too.
+    /// The request's own bytes, which also count against the shared limit.
     request_bytes: usize,
-    /// How many requests share it; 0 once another has taken it in.
+    /// Number of requests covered; 0 after being merged into another permit.
     requests: usize,
 }
 
@@ -73,7 +74,7 @@ impl Permit {
         self.budget.bytes.fetch_add(bytes, Ordering::AcqRel);
     }
 
-    /// Takes in the share of another request of the same connection.
+    /// Absorbs the permit of another request on the same connection.
     pub fn merge(&mut self, mut other: Self) {
         debug_assert!(Arc::ptr_eq(&self.budget, &other.budget), "of another connection");
         self.bytes += std::mem::take(&mut other.bytes);

@@ -1,4 +1,4 @@
-//! Connections to others: one an address, made when first needed and again when lost.
+//! The remoting client: one connection per address, opened on first use and reopened when lost.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -16,7 +16,7 @@ use crate::registry::Registry;
 use crate::reply::{Handler, Responder};
 use crate::shared::SharedLimits;
 
-/// Calls other nodes. Cloning gives another handle to the same connections.
+/// Sends requests to other nodes. Clones share the connections.
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -28,20 +28,20 @@ struct Inner {
     handler: Arc<dyn Handler>,
     registry: Arc<Registry>,
     shared: Arc<SharedLimits>,
-    /// By address as given. `None` once shut down.
+    /// Keyed by the address as the caller wrote it. `None` after shutdown.
     slots: Mutex<Option<BTreeMap<String, Slot>>>,
 }
 
-/// What is known of the connection to one address.
+/// The state of the connection to one address.
 enum Slot {
     Open(Arc<Connection>),
-    /// A task is at it; all who want the connection share its outcome.
+    /// A task is connecting, and all callers share its outcome.
     Connecting(watch::Receiver<Option<Result<Arc<Connection>, NotSent>>>),
 }
 
 impl Client {
-    /// A client without connections. `handler` gets the requests that servers send to us; without one they
-    /// are answered with code 3.
+    /// Creates a client. `handler` receives the requests that servers send to it; without one, they get
+    /// response code 3.
     pub fn new(platform: Platform, config: ClientConfig, handler: Option<Arc<dyn Handler>>) -> Self {
         let handler = handler.unwrap_or_else(|| Arc::new(RejectAll));
         let inner = Inner {
@@ -55,8 +55,8 @@ impl Client {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Sends a request to `addr` (`host:port`), connecting first if need be, and waits for its response; all
-    /// of it within `timeout`. The response's code is the caller's to judge.
+    /// Sends a request to `addr` (`host:port`) and waits for the response, connecting first if needed.
+    /// `timeout` covers all of it. The caller must check the response code.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -70,7 +70,7 @@ impl Client {
         connection.call(command, remaining).await.map_err(|error| with_addr(error, addr))
     }
 
-    /// Sends a request that gets no response. On return it is queued on an open connection, not written.
+    /// Sends a one-way request. On return it is queued on an open connection, but not necessarily written.
     ///
     /// # Errors
     /// Always [`CallError::NotSent`].
@@ -78,7 +78,7 @@ impl Client {
         self.connection(addr).await?.oneway(command).map_err(|error| with_addr(error, addr))
     }
 
-    /// The open connection to `addr`, made now if there is none.
+    /// Returns the open connection to `addr`, connecting if there is none.
     ///
     /// # Errors
     /// Always [`CallError::NotSent`].
@@ -88,17 +88,18 @@ impl Client {
             Some(Slot::Connecting(outcome)) => outcome,
             None => return Err(not_sent(addr, NotSent::Stopped)),
         };
-        // An error here: the connecting task was cancelled with its runtime.
+        // An error means that the connecting task was canceled with its runtime.
         let outcome = outcome.wait_for(Option::is_some).await.ok().and_then(|outcome| outcome.clone());
         outcome.unwrap_or(Err(NotSent::Stopped)).map_err(|reason| not_sent(addr, reason))
     }
 
-    /// Runs a connection that the caller has established, with a handler of its own. No call of this client shares it.
+    /// Runs a connection that the caller has established, with its own handler. The client's other calls do
+    /// not use it.
     pub fn adopt(&self, socket: platform::Connection, handler: Arc<dyn Handler>) -> Arc<Connection> {
         self.inner.registry.start(socket, handler, self.inner.config.limits(&self.inner.shared), None)
     }
 
-    /// Closes the connection to `addr`, if there is one. The next call makes a new one.
+    /// Closes the connection to `addr`, if there is one. The next call reconnects.
     pub fn close_addr(&self, addr: &str) {
         let slot = self.inner.lock().as_mut().and_then(|slots| slots.remove(addr));
         if let Some(Slot::Open(connection)) = slot {
@@ -106,7 +107,7 @@ impl Client {
         }
     }
 
-    /// Closes all connections and refuses further calls. On return none of its connections' tasks runs.
+    /// Closes all connections, rejects further calls, and waits for the connections' tasks to end.
     pub async fn shutdown(&self) {
         self.inner.lock().take();
         for connection in self.inner.registry.all() {
@@ -115,7 +116,8 @@ impl Client {
         self.inner.registry.wait_until_empty().await;
     }
 
-    /// What there is for `addr`, starting to connect if there is nothing; `None` if shut down.
+    /// Returns the slot for `addr`, and starts connecting if it has no open connection. Returns `None` after
+    /// shutdown.
     fn get_or_connect(&self, addr: &str) -> Option<Slot> {
         let mut slots = self.inner.lock();
         let slots = slots.as_mut()?;
@@ -126,7 +128,7 @@ impl Client {
             Some(Slot::Connecting(outcome)) => return Some(Slot::Connecting(outcome.clone())),
             Some(Slot::Open(_)) | None => {}
         }
-        // A moment when work is done anyway: forget the closed ones, so that addresses do not pile up.
+        // This is the slow path anyway, so drop closed connections here to keep the map from growing.
         slots.retain(|_, slot| !matches!(slot, Slot::Open(connection) if connection.is_closed()));
         let (done, outcome) = watch::channel(None);
         slots.insert(addr.to_owned(), Slot::Connecting(outcome.clone()));
@@ -136,8 +138,8 @@ impl Client {
 }
 
 impl Inner {
-    /// Connects within the configured time and tells all who wait. A task of its own, because the first who
-    /// asked may give up while others still wait.
+    /// Connects within the configured timeout and notifies all waiters. It runs as its own task because the
+    /// first caller may give up while others still wait.
     async fn connect(
         self: Arc<Self>,
         addr: String,
@@ -178,7 +180,7 @@ fn not_sent(addr: &str, reason: NotSent) -> CallError {
     CallError::NotSent { addr: addr.to_owned(), reason }
 }
 
-/// The address as the caller wrote it says more than the one it resolved to.
+/// Reports the address as the caller wrote it, which is more useful than the resolved one.
 fn with_addr(error: CallError, addr: &str) -> CallError {
     let addr = addr.to_owned();
     match error {
@@ -187,7 +189,7 @@ fn with_addr(error: CallError, addr: &str) -> CallError {
     }
 }
 
-/// Answers every request with code 3.
+/// Rejects every request with response code 3.
 struct RejectAll;
 
 impl Handler for RejectAll {

@@ -1,11 +1,11 @@
-//! What an operator or a test may set about connections.
+//! Server and client connection settings.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::shared::SharedLimits;
 
-/// Bounds of one connection, the same for both ends.
+/// The limits of one connection, on either a server or a client.
 #[derive(Clone, Debug)]
 pub(crate) struct Limits {
     pub idle_timeout: Duration,
@@ -16,31 +16,31 @@ pub(crate) struct Limits {
     pub outbound_bytes_max: usize,
 }
 
-/// How a [`Server`](crate::Server) treats its connections.
+/// Connection settings for a [`Server`](crate::Server).
 #[derive(Clone, Debug)]
 pub struct ServerConfig {
     /// A connection without traffic in either direction for this long is closed.
     /// RocketMQ: `serverChannelMaxIdleTimeSeconds`, 120.
     pub idle_timeout: Duration,
-    /// A frame whose first byte has come and whose last has not by then closes its connection.
+    /// A connection is closed if a frame takes longer than this from its first byte to its last.
     pub frame_timeout: Duration,
-    /// What its connections and those of other servers may take together.
+    /// Limits shared with the connections of other servers.
     pub shared: Arc<SharedLimits>,
-    /// More connections than this are closed as soon as they are accepted.
+    /// Connections beyond this number are closed as soon as they are accepted.
     pub connections_max: usize,
-    /// Reading from a connection stops while its unanswered requests and its unwritten replies hold this
-    /// many bytes or more. The last frame read may go beyond it.
+    /// Reading from a connection pauses while its unanswered requests and unwritten replies hold at least
+    /// this many bytes. The last frame read may exceed the limit.
     pub in_flight_bytes_max: usize,
-    /// Reading from a connection stops while this many of its requests are neither answered nor dropped.
-    /// A consumer holds one long poll open per queue, so this is not small.
+    /// Reading from a connection pauses while this many of its requests are in flight. The default is large
+    /// because a consumer holds one long poll per queue.
     pub in_flight_requests_max: usize,
-    /// Requests of our own to the peer wait, and one-way ones are refused, while this many bytes are queued.
+    /// While this many bytes are queued for the peer, outgoing calls wait and one-way requests are rejected.
     pub outbound_bytes_max: usize,
     /// How long [`Server::shutdown`](crate::Server::shutdown) lets requests in flight finish.
     pub drain_timeout: Duration,
 }
 
-/// Long enough for the largest frame over a poor line.
+/// Long enough for the largest frame on a slow link.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Default for ServerConfig {
@@ -71,10 +71,10 @@ impl ServerConfig {
     }
 }
 
-/// How a [`Client`](crate::Client) treats its connections. One connection an address.
+/// Connection settings for a [`Client`](crate::Client), which keeps one connection per address.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// How long a connection may take to come up. RocketMQ: 3 s.
+    /// The time limit for establishing a connection. RocketMQ: 3 s.
     pub connect_timeout: Duration,
     /// As in [`ServerConfig`].
     pub idle_timeout: Duration,
@@ -99,7 +99,7 @@ impl Default for ClientConfig {
 }
 
 impl ClientConfig {
-    /// `shared` is that of all connections of one client.
+    /// `shared` covers all connections of one client.
     pub(crate) fn limits(&self, shared: &Arc<SharedLimits>) -> Limits {
         Limits {
             idle_timeout: self.idle_timeout,

@@ -1,4 +1,4 @@
-//! One connection, of a server or of a client: its state, and sending through it.
+//! A server or client connection: its state, and the methods that send on it.
 
 use std::any::Any;
 use std::fmt;
@@ -17,15 +17,16 @@ use crate::lifecycle::Lifecycle;
 use crate::outbox::{Frame, Outbox, PushError};
 use crate::pending::{CallAborted, PendingCalls};
 
-/// Relayed bodies up to this size are copied next to their headers, so that a burst of small frames is one buffer.
+/// Relayed bodies up to this size are copied next to their headers, so that a burst of small frames is one
+/// buffer.
 const COPIED_BODY_BYTES_MAX: usize = 4 << 10;
 
-/// Numbers connections from 1, over the whole process.
+/// The next connection id. Ids start at 1 and are unique within the process.
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
-/// One established connection. Both ends may send requests over it.
+/// An established connection. Both ends may send requests over it.
 ///
-/// It lives on as a value after it is closed; nothing goes through it any more then.
+/// The value remains usable after the connection closes, but all sends then fail.
 pub struct Connection {
     id: u64,
     peer: SocketAddr,
@@ -35,7 +36,7 @@ pub struct Connection {
     pub(crate) budget: Arc<Budget>,
     pub(crate) outbox: Outbox,
     pub(crate) pending: PendingCalls,
-    /// Number of our next request. Its own space: the peer's numbers mean nothing here.
+    /// The opaque (request id) of our next request. The peer numbers its requests independently.
     next_opaque: AtomicI32,
     opened: Instant,
     /// Milliseconds from `opened` to the last write that made progress.
@@ -70,33 +71,33 @@ impl Connection {
         }
     }
 
-    /// Unique in this process, never used again.
+    /// An id that is unique within this process.
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// The other end. IPv4 where both ends speak it.
+    /// The remote address. IPv4 is preferred if both ends support it.
     pub fn peer(&self) -> SocketAddr {
         self.peer
     }
 
-    /// This end.
+    /// The local address.
     pub fn local(&self) -> SocketAddr {
         self.local
     }
 
-    /// Whether requests go through. What it says may be old when you read it.
+    /// Whether the connection accepts requests. The result may be stale.
     pub fn is_open(&self) -> bool {
         self.lifecycle.is_open()
     }
 
-    /// Whether it is closed for good: nothing is read from it or written any more.
+    /// Whether the connection is fully closed, with no further reads or writes.
     pub fn is_closed(&self) -> bool {
         self.lifecycle.is_closed()
     }
 
-    /// Closes the connection, and marks it as closed for the peer to reconnect elsewhere, not because the peer left. The mark may also
-    /// be set on a connection that is already closed.
+    /// Closes the connection and marks it as displaced: the peer is expected to reconnect elsewhere, and has
+    /// not left. A connection that is already closed can be marked too.
     pub fn displace(&self) {
         self.is_displaced.store(true, Ordering::Release);
         self.close();
@@ -107,7 +108,8 @@ impl Connection {
         self.is_displaced.load(Ordering::Acquire)
     }
 
-    /// Stores the handler's own state with the connection. Returns `false`, and drops `value`, if there already is an attachment.
+    /// Stores the handler's own state with the connection. Returns `false`, and drops `value`, if there
+    /// already is an attachment.
     pub fn attach<T: Any + Send + Sync>(&self, value: T) -> bool {
         self.attachment.set(Box::new(value)).is_ok()
     }
@@ -117,13 +119,14 @@ impl Connection {
         self.attachment.get()?.downcast_ref()
     }
 
-    /// Takes the next request number, for a request that goes through [`relay`](Self::relay).
+    /// Allocates an opaque for a request sent with [`relay`](Self::relay).
     pub fn next_opaque(&self) -> i32 {
         self.next_opaque.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Queues requests in order and as they are, however full the queue is: the caller bounds them. Their responses go to
-    /// [`Handler::on_responses`](crate::Handler::on_responses). Returns the numbers of those that cannot be encoded.
+    /// Queues requests unchanged and in order, ignoring the queue limit; the caller must bound them. Their
+    /// responses go to [`Handler::on_responses`](crate::Handler::on_responses). Returns the opaques of those
+    /// that failed to encode.
     pub fn relay<'a>(&self, requests: impl IntoIterator<Item = &'a Command>) -> Vec<(i32, FrameError)> {
         let (mut frames, mut failed) = (Vec::new(), Vec::new());
         let (mut small, mut count) = (Vec::new(), 0);
@@ -141,7 +144,7 @@ impl Connection {
         failed
     }
 
-    /// Queues a request that gets no response. On return it is queued, not written.
+    /// Queues a one-way request, without waiting for it to be written.
     ///
     /// # Errors
     /// Always [`CallError::NotSent`]: closed, overloaded, or too large for a frame.
@@ -151,10 +154,10 @@ impl Connection {
         self.outbox.try_push(&mut Some(frame)).map_err(|push_error| self.push_error(&push_error))
     }
 
-    /// Sends a request and waits for its response, up to `timeout` in all. The request number is set here.
-    /// The response's code is the caller's to judge.
+    /// Assigns the request an opaque, sends it, and waits for the response, all within `timeout`. The caller
+    /// must check the response code.
     ///
-    /// Dropping the future gives the wait up; what is queued then is not sent any more.
+    /// Dropping the future cancels the call. A request that is still queued is then not sent.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -185,8 +188,7 @@ impl Connection {
         }
     }
 
-    /// Closes at once: what is queued is not written, calls that wait fail, the socket goes. May be called
-    /// more than once.
+    /// Closes the connection immediately, discarding queued frames and failing pending calls. Idempotent.
     pub fn close(&self) {
         if !self.lifecycle.close() {
             return;
@@ -197,18 +199,18 @@ impl Connection {
         self.lifecycle.stop_tasks();
     }
 
-    /// Reads no further request, and closes when those in flight are answered and written.
+    /// Stops reading requests, and closes once those in flight have been answered.
     pub(crate) fn finish(&self) {
         self.lifecycle.finish();
     }
 
-    /// Whether nothing remains to be done before closing. Meant for the write task, between two batches.
+    /// Whether a finishing connection can close. The write task checks this between batches.
     pub(crate) fn is_finished(&self) -> bool {
         self.lifecycle.is_finishing() && self.budget.is_idle() && self.outbox.is_empty()
     }
 
-    /// Whether the peer waits for more answers, or callers of ours for more responses, than frames are queued: others
-    /// may be about to queue theirs.
+    /// Whether more requests are in flight, in either direction, than frames are queued. If so, other tasks
+    /// may be about to queue more.
     pub(crate) fn expects_more_frames(&self) -> bool {
         self.budget.requests() + self.pending.len() > self.outbox.len()
     }
@@ -263,7 +265,7 @@ impl fmt::Debug for Connection {
     }
 }
 
-/// Ends the wait of a call however its future ends: answered, timed out, or dropped.
+/// Cleans up a call that times out or is canceled.
 struct CallGuard<'a> {
     connection: &'a Connection,
     opaque: i32,

@@ -1,4 +1,4 @@
-//! How a call fails, and above all: whether the peer can have seen it.
+//! Call errors, classified by whether the peer can have seen the request.
 
 use std::io;
 use std::sync::Arc;
@@ -6,24 +6,24 @@ use std::time::Duration;
 
 use protocol::FrameError;
 
-/// A request without a response.
+/// The error of a call that got no response.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
-    /// No byte of it left this process: trying it elsewhere repeats nothing.
+    /// The request never left this process, so it is safe to retry elsewhere.
     #[error("request to {addr} was not sent: {reason}")]
     NotSent {
-        /// Whom it was for, `host:port`.
+        /// The target, as `host:port`.
         addr: String,
-        /// What stopped it.
+        /// The cause.
         #[source]
         reason: NotSent,
     },
-    /// It was handed to the socket, at least in part, and no response came. It may have taken effect.
+    /// The request was at least partly written, and no response arrived. It may have taken effect.
     #[error("outcome of a request to {addr} is unknown: {reason}")]
     Unknown {
-        /// Whom it was for, `host:port`.
+        /// The target, as `host:port`.
         addr: String,
-        /// Why no response came.
+        /// The cause.
         #[source]
         reason: Unknown,
     },
@@ -35,7 +35,7 @@ impl CallError {
         matches!(self, Self::NotSent { .. })
     }
 
-    /// Whom the request was for, `host:port`.
+    /// The target of the request, as `host:port`.
     pub fn addr(&self) -> &str {
         match self {
             Self::NotSent { addr, .. } | Self::Unknown { addr, .. } => addr,
@@ -43,30 +43,30 @@ impl CallError {
     }
 }
 
-/// Why a request never left.
+/// The reason a request was not sent.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum NotSent {
-    /// The connection could not be made.
+    /// Connecting failed.
     #[error("cannot connect: {0}")]
     Connect(Arc<io::Error>),
-    /// The connection did not come up in time.
+    /// Connecting timed out.
     #[error("no connection after {} ms", .0.as_millis())]
     ConnectTimeout(Duration),
-    /// Its time was over before its turn to be written.
+    /// The call timed out while the request was still queued.
     #[error("still queued after {} ms", .0.as_millis())]
     Timeout(Duration),
-    /// The connection closed before its turn to be written.
+    /// The connection closed while the request was still queued.
     #[error("connection closed")]
     Closed,
-    /// The peer does not take what is queued for it already (only one-way requests; others wait).
+    /// The outbound queue is full. Only one-way requests fail this way; calls wait.
     #[error("{queued_bytes} bytes are queued already, of at most {limit_bytes}")]
     Overloaded {
-        /// What waits to be written.
+        /// Bytes currently queued.
         queued_bytes: usize,
-        /// The bound in force.
+        /// The queue limit.
         limit_bytes: usize,
     },
-    /// It does not fit in a frame.
+    /// The request does not fit in a frame.
     #[error("cannot encode: {0}")]
     Encode(Arc<FrameError>),
     /// The client was shut down.
@@ -74,10 +74,10 @@ pub enum NotSent {
     Stopped,
 }
 
-/// Why a request that left has no response.
+/// The reason a sent request got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unknown {
-    /// None came in time.
+    /// The call timed out.
     #[error("no response after {} ms", .0.as_millis())]
     Timeout(Duration),
     /// The connection closed first.

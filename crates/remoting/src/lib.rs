@@ -1,15 +1,15 @@
-//! Frames over TCP: accept, connect, match replies to requests, shut down. What the frames mean is the
-//! business of the [`Handler`]; this crate never asks.
+//! The transport for RocketMQ's remoting protocol: accepting and opening TCP connections, matching responses
+//! to requests, and shutting down. The meaning of a frame is up to the [`Handler`].
 //!
-//! A connection has two tasks. One reads, takes whole frames off the bytes and calls the handler in place.
-//! The other gathers the queued frames into vectored writes. Between them stand two bounds: reading stops
-//! while the requests that are not answered yet, with their replies, hold too many bytes (see
-//! [`ServerConfig`]), and requests of our own wait while the queue to the peer is full.
+//! Each connection has two tasks. The reader decodes frames and calls the handler inline, and the writer
+//! gathers queued frames into vectored writes. There is backpressure in both directions: reading pauses while
+//! the requests in flight and their replies hold too many bytes (see [`ServerConfig`]), and outgoing calls
+//! wait while the write queue is full.
 //!
-//! - One reply is one frame and is written whole; frames of different replies never interleave.
-//! - Requests may flow both ways over one connection. Each side numbers its own.
-//! - A closed connection fails the calls that wait on it at once.
-//! - What was never written is told apart from what was written and not answered: see [`CallError`].
+//! - Each reply is one frame, and frames never interleave.
+//! - Requests can flow both ways on one connection. Each side numbers its own.
+//! - Closing a connection fails its pending calls immediately.
+//! - Errors distinguish a request that was never written from one that got no response; see [`CallError`].
 
 mod budget;
 mod client;

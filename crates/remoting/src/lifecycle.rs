@@ -1,4 +1,4 @@
-//! How one connection comes to its end, and how its two tasks are woken on the way there.
+//! A connection's life cycle, and the signals that wake its two tasks.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -6,20 +6,20 @@ use tokio::sync::Notify;
 
 /// Requests are read and answered.
 const OPEN: u8 = 0;
-/// No further request is read; it closes when those in flight are answered.
+/// No more requests are read. The connection closes once those in flight are answered.
 const FINISHING: u8 = 1;
-/// Final.
+/// The final phase.
 const CLOSED: u8 = 2;
 
-/// The phase of one connection: open, finishing, closed, and never back.
+/// The phase of a connection. It only moves forward: open, finishing, closed.
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
     phase: AtomicU8,
-    /// The read task looks at its surroundings again when told so.
+    /// Wakes the read task to recheck the phase and its limits.
     reader_wake: Notify,
-    /// The write task looks at its queue and at the phase again when told so.
+    /// Wakes the write task to recheck its queue and the phase.
     writer_wake: Notify,
-    /// Told once, when closed: the write task may be stuck in a write.
+    /// Signaled once on close, to interrupt a blocked write.
     writer_stop: Notify,
 }
 
@@ -45,7 +45,7 @@ impl Lifecycle {
         self.phase.load(Ordering::Acquire) == CLOSED
     }
 
-    /// From open to finishing; nothing in any other phase.
+    /// Moves from open to finishing. Does nothing in any other phase.
     pub fn finish(&self) {
         let result = self.phase.compare_exchange(OPEN, FINISHING, Ordering::AcqRel, Ordering::Acquire);
         if result.is_ok() {
@@ -54,13 +54,13 @@ impl Lifecycle {
         }
     }
 
-    /// From any phase to closed. Whether it was not closed before; [`stop_tasks`](Self::stop_tasks) is the caller's
-    /// then.
+    /// Moves to closed. Returns `true` the first time, in which case the caller must call
+    /// [`stop_tasks`](Self::stop_tasks).
     pub fn close(&self) -> bool {
         self.phase.swap(CLOSED, Ordering::AcqRel) != CLOSED
     }
 
-    /// Has both tasks see that the connection is closed, wherever they wait.
+    /// Wakes both tasks, wherever they are waiting, so that they see the close.
     pub fn stop_tasks(&self) {
         self.wake_reader();
         self.wake_writer();
@@ -75,17 +75,17 @@ impl Lifecycle {
         self.writer_wake.notify_one();
     }
 
-    /// Resolves when the read task was woken, be it before the call.
+    /// Waits for a reader wakeup. One that was sent before the call counts.
     pub async fn reader_woken(&self) {
         self.reader_wake.notified().await;
     }
 
-    /// Resolves when the write task was woken, be it before the call.
+    /// Waits for a writer wakeup. One that was sent before the call counts.
     pub async fn writer_woken(&self) {
         self.writer_wake.notified().await;
     }
 
-    /// Resolves when closed, for one who waits.
+    /// Waits for the close. Supports a single waiter.
     pub async fn writer_stopped(&self) {
         self.writer_stop.notified().await;
     }

@@ -1,4 +1,4 @@
-//! Log lines that a peer can cause at will, held to one a second.
+//! Rate limiting for log lines that a peer can trigger at will.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -7,14 +7,14 @@ use tokio::time::Instant;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Admits one line a second and counts the others.
+/// Admits one log line per second and counts the others.
 #[derive(Default)]
 pub struct LogLimit {
     state: Mutex<(Option<Instant>, u64)>,
 }
 
 impl LogLimit {
-    /// `Some(suppressed)` if a line may be logged now, with the number of those that were not since the last.
+    /// If a line may be logged now, returns the number of lines suppressed since the last one.
     pub fn admit(&self) -> Option<u64> {
         self.admit_at(Instant::now())
     }

@@ -1,4 +1,4 @@
-//! What waits to be written to one peer.
+//! The write queue of a connection.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -10,17 +10,17 @@ use tokio::sync::Notify;
 use crate::budget::Permit;
 use crate::lifecycle::Lifecycle;
 
-/// One frame, or several that leave together, encoded, in pieces that follow each other on the wire.
+/// One or more encoded frames, as a sequence of buffers that are written back to back.
 pub(crate) struct Frame {
     pub head: Bytes,
     pub body: Bytes,
     pub chunks: Vec<Bytes>,
-    /// Number of our own request, if it is one and waits for a response.
+    /// The opaque, if this is an outgoing call that expects a response.
     pub call: Option<i32>,
-    /// Given back when the frame is written or dropped.
+    /// Released when the frame is written or dropped.
     pub permit: Option<Permit>,
     bytes: usize,
-    /// How many frames it is on the wire.
+    /// Number of wire frames it contains.
     count: usize,
 }
 
@@ -32,7 +32,7 @@ impl Frame {
         Ok(Self { head, body: command.body.clone(), chunks, call: None, permit: None, bytes, count: 1 })
     }
 
-    /// So many replies in one piece, with the permits of all.
+    /// Wraps `count` encoded replies in one buffer, with their merged permit.
     pub fn replies(frames: Vec<u8>, count: usize, permit: Permit) -> Self {
         let bytes = frames.len();
         let (head, permit) = (frames.into(), Some(permit));
@@ -58,28 +58,28 @@ impl Frame {
         self.bytes
     }
 
-    /// Its pieces in the order of the wire; some may be empty.
+    /// Its buffers in wire order. Some may be empty.
     pub fn buffers(&self) -> impl Iterator<Item = &Bytes> {
         [&self.head, &self.body].into_iter().chain(&self.chunks)
     }
 }
 
-/// Why a frame was not queued.
+/// The reason a frame was not queued.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PushError {
     Full { queued_bytes: usize },
     Closed,
 }
 
-/// The queue between whoever sends and the write task.
+/// The queue between senders and the write task.
 ///
-/// Replies are always taken: the in-flight bound of the connection is their bound. Requests of our own are
-/// taken while fewer than `bytes_max` are queued.
+/// Replies are always accepted, because the connection's in-flight limit already bounds them. Outgoing
+/// requests are accepted while fewer than `bytes_max` bytes are queued.
 pub(crate) struct Outbox {
     state: Mutex<State>,
-    /// Whose write task is woken when the queue stops being empty.
+    /// Used to wake the write task when the queue becomes non-empty.
     lifecycle: Arc<Lifecycle>,
-    /// Callers wait here for room.
+    /// Wakes the callers that wait for capacity.
     capacity_freed: Notify,
     bytes_max: usize,
 }
@@ -88,7 +88,7 @@ pub(crate) struct Outbox {
 struct State {
     frames: VecDeque<Frame>,
     bytes: usize,
-    /// Frames on the wire: some go in one piece.
+    /// Number of wire frames queued. One `Frame` can hold several.
     count: usize,
     closed: bool,
 }
@@ -106,7 +106,7 @@ impl Outbox {
     pub fn push_replies(&self, frames: impl IntoIterator<Item = Frame>) {
         let mut state = self.lock();
         if state.closed {
-            drop(state); // before the frames, whose permits wake others
+            drop(state); // unlock before dropping the frames, whose permits wake other tasks
             return;
         }
         for frame in frames {
@@ -114,7 +114,7 @@ impl Outbox {
         }
     }
 
-    /// Queues a request of our own if there is room now, and takes it out of `frame` then.
+    /// Queues an outgoing request if there is capacity, taking it out of `frame`.
     pub fn try_push(&self, frame: &mut Option<Frame>) -> Result<(), PushError> {
         let mut state = self.lock();
         if state.closed {
@@ -129,13 +129,13 @@ impl Outbox {
         Ok(())
     }
 
-    /// Queues a request of our own as soon as there is room.
+    /// Queues an outgoing request, waiting for capacity.
     pub async fn push_request(&self, frame: Frame) -> Result<(), PushError> {
         let mut frame = Some(frame);
         loop {
             let capacity_freed = self.capacity_freed.notified();
             tokio::pin!(capacity_freed);
-            capacity_freed.as_mut().enable(); // before looking, so that room made in between is not missed
+            capacity_freed.as_mut().enable(); // register before checking, so that no wakeup is missed
             match self.try_push(&mut frame) {
                 Err(PushError::Full { .. }) => capacity_freed.await,
                 done => return done,
@@ -143,13 +143,13 @@ impl Outbox {
         }
     }
 
-    /// Returns once the queue is below its bound, or closed.
+    /// Waits until the queue is below its limit, or closed.
     pub async fn wait_for_capacity(&self) {
         let is_full = || self.lock().bytes >= self.bytes_max;
         while is_full() {
             let capacity_freed = self.capacity_freed.notified();
             tokio::pin!(capacity_freed);
-            capacity_freed.as_mut().enable(); // before checking again, so that room made in between is not missed
+            capacity_freed.as_mut().enable(); // register before checking again, so that no wakeup is missed
             if is_full() {
                 capacity_freed.await;
             }
@@ -166,7 +166,8 @@ impl Outbox {
         }
     }
 
-    /// Takes our own request back if no byte of it was handed to the socket.
+    /// Removes an outgoing request that is still queued. Returns `false` if the write task has already taken
+    /// it.
     pub fn cancel(&self, call: i32) -> bool {
         let mut state = self.lock();
         let Some(index) = state.frames.iter().position(|frame| frame.call == Some(call)) else {
@@ -206,7 +207,7 @@ impl Outbox {
         self.lock().count
     }
 
-    /// Takes nothing more, and gives up what is queued.
+    /// Closes the queue and returns the unwritten frames.
     pub fn close(&self) -> VecDeque<Frame> {
         let queued = {
             let mut state = self.lock();

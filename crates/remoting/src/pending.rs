@@ -1,4 +1,4 @@
-//! Requests of our own that wait for a response, by the number we gave them.
+//! Outgoing calls that are waiting for a response, keyed by opaque.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard};
@@ -6,18 +6,18 @@ use std::sync::{Mutex, MutexGuard};
 use protocol::Command;
 use tokio::sync::oneshot;
 
-/// Why the wait for a response ended without one.
+/// The reason a call ended without a response.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum CallAborted {
-    /// The connection closed, and the request had not been taken up for writing.
+    /// The connection closed while the request was still queued.
     BeforeWriting,
-    /// The connection closed afterwards.
+    /// The connection closed after the write task took the request.
     AfterWriting,
 }
 
 type Waiter = oneshot::Sender<Result<Command, CallAborted>>;
 
-/// `None` once closed: nobody may wait any more.
+/// The waiters of one connection. The map is `None` after close.
 pub(crate) struct PendingCalls {
     waiters: Mutex<Option<HashMap<i32, Waiter>>>,
 }
@@ -27,8 +27,8 @@ impl PendingCalls {
         Self { waiters: Mutex::new(Some(HashMap::new())) }
     }
 
-    /// Waits for the response `opaque` from now on; `None` if closed. Forgotten when the receiver's owner
-    /// calls [`remove`](Self::forget).
+    /// Registers a waiter for the response to `opaque`. Returns `None` after close. A caller that stops
+    /// waiting must call [`remove`](Self::remove).
     pub fn register(&self, opaque: i32) -> Option<oneshot::Receiver<Result<Command, CallAborted>>> {
         let (tx, rx) = oneshot::channel();
         let previous = self.lock().as_mut()?.insert(opaque, tx);
@@ -36,7 +36,7 @@ impl PendingCalls {
         Some(rx)
     }
 
-    /// How many wait.
+    /// Number of pending calls.
     pub fn len(&self) -> usize {
         self.lock().as_ref().map_or(0, HashMap::len)
     }
@@ -47,7 +47,7 @@ impl PendingCalls {
         }
     }
 
-    /// Hands a response to whoever waits for it; gives it back if nobody does (any more).
+    /// Delivers a response to its waiter. Returns it if there is none.
     pub fn complete(&self, response: Command) -> Option<Command> {
         let waiter = self.lock().as_mut().and_then(|waiters| waiters.remove(&response.opaque));
         match waiter {
@@ -56,15 +56,15 @@ impl PendingCalls {
         }
     }
 
-    /// Fails all waits at once: those in `unwritten` as never written, the others as written.
+    /// Fails all pending calls: those in `unwritten` as never written, and the others as written.
     pub fn close(&self, unwritten: &[i32]) {
         let Some(mut waiters) = self.lock().take() else { return };
         for opaque in unwritten {
             if let Some(waiter) = waiters.remove(opaque) {
-                let _ = waiter.send(Err(CallAborted::BeforeWriting)); // its caller may have gone
+                let _ = waiter.send(Err(CallAborted::BeforeWriting)); // the caller may be gone
             }
         }
-        // In the order in which they came: a simulation wants one that follows from its seed.
+        // Fail them in request order, which keeps simulations deterministic.
         let mut waiters: Vec<_> = waiters.into_iter().collect();
         waiters.sort_unstable_by_key(|(opaque, _)| *opaque);
         for (_, waiter) in waiters {

@@ -1,5 +1,5 @@
-//! The read task of one connection: takes whole frames off the bytes, and hands requests to the handler and
-//! responses to whoever waits for them.
+//! The read task of a connection. It decodes frames, and passes requests to the handler and responses to
+//! their callers.
 
 use std::io;
 use std::sync::Arc;
@@ -16,30 +16,31 @@ use crate::log_limit::LogLimit;
 use crate::reply::{Handler, Responder};
 use crate::shared::SharedLimits;
 
-/// The buffer of a busy connection is made this large. Bodies are slices of it, so it is neither tiny nor huge.
+/// The read buffer size of a busy connection. Bodies are slices of this buffer, so it should be neither tiny
+/// nor huge.
 const READ_BYTES: usize = 64 << 10;
-/// With less room than this a new one is made.
+/// The buffer is replaced when its spare capacity falls below this.
 const SPARE_BYTES_MIN: usize = 4 << 10;
 /// First byte of a TLS handshake record. A frame cannot start with it: its length would be over 16 MiB.
 const TLS_HANDSHAKE: u8 = 0x16;
 
 type Reader = Box<dyn AsyncRead + Send + Unpin>;
 
-/// Why reading ended.
+/// The reason the read loop ended.
 enum ReadEnd {
-    /// The peer closed.
+    /// The peer closed the connection.
     Eof,
-    /// We closed, or finish.
+    /// This side closed the connection, or is finishing.
     Stopped,
     Idle(Duration),
-    /// A frame was begun and not ended in time.
+    /// A frame did not arrive completely in time.
     FrameTimeout(Duration),
     Io(io::Error),
     Malformed(FrameError),
     Tls,
 }
 
-/// Runs until the connection ends, and leaves it closed and the handler told.
+/// Runs until the connection ends, then closes it and notifies the handler.
 pub(crate) async fn run(
     mut reader: Reader,
     connection: &Arc<Connection>,
@@ -51,7 +52,7 @@ pub(crate) async fn run(
     let end = read_all(&mut reader, connection, &*handler).await;
     log(&end, log_limit);
     if matches!(end, ReadEnd::Stopped) {
-        // Finishing: answers are still to be written. The write task closes.
+        // Finishing: replies are still to be written, and the write task closes the connection.
         while !connection.is_closed() {
             connection.lifecycle.reader_woken().await;
         }
@@ -59,7 +60,7 @@ pub(crate) async fn run(
     drop(guard);
 }
 
-/// Closes and tells the handler, also when the handler panicked.
+/// Closes the connection and calls `on_close`, even if the handler panicked.
 struct CloseGuard<'a> {
     connection: &'a Arc<Connection>,
     handler: &'a dyn Handler,
@@ -72,7 +73,7 @@ impl Drop for CloseGuard<'_> {
             self.handler.on_close(self.connection);
             return;
         }
-        // A second panic while the first unwinds would end the process.
+        // A second panic during unwinding would abort the process.
         let on_close = std::panic::AssertUnwindSafe(|| self.handler.on_close(self.connection));
         if std::panic::catch_unwind(on_close).is_err() {
             tracing::error!("handler panicked again on close");
@@ -90,7 +91,7 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
         loop {
             let may_wait = !connection.is_open() || !has_capacity(connection, &reservation);
             if may_wait {
-                // What is read gives its room back only once it is answered.
+                // Dispatch before waiting, since these requests only release capacity once they are answered.
                 batch.dispatch();
             }
             if let Err(end) = wait_for_capacity(connection, &reservation, &mut idle).await {
@@ -119,7 +120,7 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
             }
         }
         if !buf.is_empty() {
-            // The decoder has passed the lengths, if they are there.
+            // The decoder has already validated the length fields, if they have arrived.
             let frame_bytes = frame::frame_bytes(&buf).ok().flatten().unwrap_or(0);
             if let Err(end) = reservation.reserve(frame_bytes, connection, &mut idle).await {
                 return end;
@@ -130,7 +131,7 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
         reserve_buffer(&mut buf, read_bytes);
         let read = tokio::select! {
            biased;
-            () = connection.lifecycle.reader_woken() => continue, // the loop above looks at what changed
+            () = connection.lifecycle.reader_woken() => continue, // the inner loop rechecks the state
             read = reader.read_buf(&mut buf) => read,
             end = idle.expired() => return end,
         };
@@ -145,12 +146,13 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
     }
 }
 
-/// Whether the next request may be read. Whoever has taken the memory for a frame already finishes it: others wait for that.
+/// Whether the next request may be read. A reader that has reserved memory for a frame always finishes it,
+/// because others are waiting for that memory.
 fn has_capacity(connection: &Connection, reservation: &LargeFrameReservation<'_>) -> bool {
     !connection.budget.is_full() && (reservation.bytes > 0 || !reservation.shared.is_full())
 }
 
-/// Returns when the next request may be read, or with the reason why none will be.
+/// Waits until the next request may be read, or returns the reason why reading must end.
 async fn wait_for_capacity(
     connection: &Connection,
     reservation: &LargeFrameReservation<'_>,
@@ -163,14 +165,14 @@ async fn wait_for_capacity(
         if has_capacity(connection, reservation) {
             return Ok(());
         }
-        // It is not the peer that keeps its frame from coming in.
+        // This wait is not the peer's fault, so it does not count against the frame timeout.
         let was_mid_frame = idle.frame_started.take().is_some();
         wait_for_change(connection, || has_capacity(connection, reservation), idle).await?;
         idle.frame_started = was_mid_frame.then(Instant::now);
     }
 }
 
-/// Waits until `condition` may have come true, unless it is so already.
+/// Returns at once if `condition` holds, and otherwise waits until it may have changed.
 async fn wait_for_change(
     connection: &Connection,
     condition: impl FnOnce() -> bool,
@@ -178,7 +180,7 @@ async fn wait_for_change(
 ) -> Result<(), ReadEnd> {
     let freed = connection.limits.shared.freed();
     tokio::pin!(freed);
-    freed.as_mut().enable(); // before looking, so that nothing is missed in between
+    freed.as_mut().enable(); // register before checking, so that no wakeup is missed
     if condition() {
         return Ok(());
     }
@@ -190,14 +192,14 @@ async fn wait_for_change(
     }
 }
 
-/// What a frame that does not fit the usual buffer has taken of the memory of all connections.
+/// The shared memory reserved for a frame that is larger than the usual buffer.
 struct LargeFrameReservation<'a> {
     shared: &'a SharedLimits,
     bytes: usize,
 }
 
 impl LargeFrameReservation<'_> {
-    /// Takes a frame's whole length, or waits for it; once a frame.
+    /// Reserves the full length of a large frame, waiting if necessary. Reserves at most once per frame.
     async fn reserve(
         &mut self,
         frame_bytes: usize,
@@ -238,17 +240,17 @@ impl Drop for LargeFrameReservation<'_> {
     }
 }
 
-/// The requests that one read has brought.
+/// The frames decoded from one socket read.
 struct ReadBatch<'a> {
     connection: &'a Arc<Connection>,
     handler: &'a dyn Handler,
     requests: Vec<(Command, Responder)>,
-    /// Those that no call waits for.
+    /// Responses that no call is waiting for.
     responses: Vec<Command>,
 }
 
 impl ReadBatch<'_> {
-    /// Takes a frame: a request waits for the others of its read, a response goes to whoever waits for it.
+    /// Adds a request to the batch, or delivers a response to its caller.
     fn push(&mut self, command: Command, frame_bytes: usize) {
         if command.is_response() {
             self.responses.extend(self.connection.pending.complete(command));
@@ -269,10 +271,11 @@ impl ReadBatch<'_> {
     }
 }
 
-/// Makes room for the next read. A long frame grows the buffer with what has arrived, not with what its
-/// length claims; short ones share one allocation until it is used up.
+/// Reserves buffer space for the next read. A long frame grows the buffer in proportion to what has arrived,
+/// not to its claimed length. Short frames share one allocation until it is used up.
 ///
-/// `read_bytes`: what the last reads brought. A burst like those fits in one read, and a quiet connection keeps a small buffer.
+/// `read_bytes` is the size of recent reads, so that a similar burst fits in one read while a quiet
+/// connection keeps a small buffer.
 fn reserve_buffer(buf: &mut BytesMut, read_bytes: usize) {
     let frame_bytes = frame::frame_bytes(buf).ok().flatten().unwrap_or(0);
     let expected = frame_bytes.saturating_sub(buf.len()).max(read_bytes.min(READ_BYTES));
@@ -282,11 +285,11 @@ fn reserve_buffer(buf: &mut BytesMut, read_bytes: usize) {
     }
 }
 
-/// Watches for traffic in both directions, and for frames that do not end, with one timer, set anew only when it fires.
+/// Enforces the idle timeout and the frame timeout with a single timer, which is only reset when it fires.
 struct IdleTimer<'a> {
     connection: &'a Connection,
     last_read: Instant,
-    /// When the frame began of which a part has been read.
+    /// When the partially read frame started.
     frame_started: Option<Instant>,
     timer: std::pin::Pin<Box<Sleep>>,
 }
@@ -300,8 +303,8 @@ impl<'a> IdleTimer<'a> {
         Self { connection, last_read: now, frame_started: None, timer }
     }
 
-    /// Returns when there was no traffic for the configured time, or a frame has not ended in its time or, at the
-    /// latest, twice that.
+    /// Waits until the connection has been idle for too long, or a frame has timed out. A frame timeout is
+    /// detected within twice its limit.
     async fn expired(&mut self) -> ReadEnd {
         let (idle_timeout, frame_timeout) =
             (self.connection.limits.idle_timeout, self.connection.limits.frame_timeout);

@@ -1,4 +1,4 @@
-//! The connections of one server or one client, from their start until both their tasks have ended.
+//! The connections of one server or client, tracked until both of their tasks have ended.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,13 +12,13 @@ use crate::log_limit::LogLimit;
 use crate::reply::Handler;
 use crate::{read, write};
 
-/// Owns the connections' tasks: they are over when it is empty.
+/// Owns the connections' tasks. When it is empty, none of them is running.
 #[derive(Default)]
 pub(crate) struct Registry {
     connections: Mutex<BTreeMap<u64, Arc<Connection>>>,
-    /// Told when the last connection has ended.
+    /// Notified when the last connection has ended.
     emptied: Notify,
-    /// One for all lines about peers that misbehave.
+    /// Shared by all log lines about misbehaving peers.
     pub log_limit: LogLimit,
 }
 
@@ -31,12 +31,12 @@ impl Registry {
         self.lock().values().cloned().collect()
     }
 
-    /// Waits until no connection's task runs.
+    /// Waits until every connection's tasks have ended.
     pub async fn wait_until_empty(&self) {
         loop {
             let emptied = self.emptied.notified();
             tokio::pin!(emptied);
-            emptied.as_mut().enable(); // before looking, so that none is missed in between
+            emptied.as_mut().enable(); // register before checking, so that no wakeup is missed
             if self.len() == 0 {
                 return;
             }
@@ -44,7 +44,7 @@ impl Registry {
         }
     }
 
-    /// Starts both tasks of a connection. `permit` is free again when both are over.
+    /// Starts both tasks of a connection. `permit` is released when both have ended.
     pub fn start(
         self: &Arc<Self>,
         socket: platform::Connection,
@@ -61,10 +61,10 @@ impl Registry {
             platform::spawn(write::run(socket.writer, connection.clone()).instrument(span.clone()));
         platform::spawn(
             async move {
-                let registration = registration; // dropped last, also when the handler panics
+                let registration = registration; // dropped last, even if the handler panics
                 read::run(socket.reader, &registration.connection, handler, &registration.registry.log_limit)
                     .await;
-                // It can only have failed by being cancelled with its whole runtime.
+                // This only fails if the runtime is shutting down.
                 let _ = write_task.await;
             }
             .instrument(span),

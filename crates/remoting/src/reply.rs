@@ -1,4 +1,4 @@
-//! The door to whoever understands the requests: [`Handler`], and what it answers with.
+//! The interface to the application: [`Handler`] receives requests, and [`Responder`] sends their replies.
 
 use std::sync::Arc;
 
@@ -9,35 +9,38 @@ use crate::budget::Permit;
 use crate::connection::Connection;
 use crate::outbox::Frame;
 
-/// What a server or a client does with the requests of its peers.
+/// Handles the requests that a server or client receives.
 pub trait Handler: Send + Sync + 'static {
-    /// Takes one request, in the order of arrival on its connection. Runs on the read task: it must not
-    /// block, and spawns or queues what takes longer. The answer goes through `responder`, now or later.
+    /// Handles one request, in arrival order. It runs on the read task, so it must not block; longer work
+    /// must be spawned or queued. The reply goes through `responder`, now or later.
     fn on_request(&self, connection: &Arc<Connection>, request: Command, responder: Responder);
 
-    /// Takes all requests that one read has brought, in the order of arrival. Those that belong together can be done together.
+    /// Handles all requests from one socket read, in arrival order. Override it to process related requests
+    /// as a batch.
     fn on_requests(&self, connection: &Arc<Connection>, requests: Vec<(Command, Responder)>) {
         for (request, responder) in requests {
             self.on_request(connection, request, responder);
         }
     }
 
-    /// Takes the responses of one read that no [`Connection::call`] waits for, in the order of arrival.
+    /// Handles the responses from one socket read that no [`Connection::call`] is waiting for, in arrival
+    /// order.
     fn on_responses(&self, _connection: &Arc<Connection>, responses: Vec<Command>) {
         for response in responses {
             tracing::debug!(opaque = response.opaque, code = response.code, "nobody waits for this response");
         }
     }
 
-    /// The connection to which this handler relays what it reads. Reading pauses while that one's write queue is full.
+    /// The connection to which this handler relays what it reads. Reading pauses while that one's write queue
+    /// is full.
     fn relays_to(&self) -> Option<&Connection> {
         None
     }
 
-    /// A connection is up; no request of it has been seen yet.
+    /// Called when a connection opens, before its first request.
     fn on_open(&self, _connection: &Arc<Connection>) {}
 
-    /// The connection is closed; no further request of it will be seen. Called once for each `on_open`.
+    /// Called when a connection has closed, after its last request. There is one call for each `on_open`.
     fn on_close(&self, _connection: &Arc<Connection>) {}
 }
 
@@ -46,7 +49,7 @@ pub trait Handler: Send + Sync + 'static {
 pub struct Reply {
     /// Code, remark, ext fields, and the first part of the body.
     pub head: Command,
-    /// The rest of the body, written behind `head.body` without being copied.
+    /// The rest of the body, written after `head.body` without being copied.
     pub chunks: Vec<Bytes>,
 }
 
@@ -56,10 +59,10 @@ impl From<Command> for Reply {
     }
 }
 
-/// The right to answer one request, once. Dropped without an answer, there is none.
+/// Sends the reply to one request. If it is dropped instead, the peer gets no response.
 ///
-/// It holds the request's share of the connection's in-flight bounds, so one that is kept forever keeps
-/// the peer's next requests out in the end.
+/// It holds the request's share of the connection's in-flight limits, so leaking responders eventually blocks
+/// the peer's requests.
 pub struct Responder {
     connection: Arc<Connection>,
     permit: Permit,
@@ -72,30 +75,30 @@ impl Responder {
         Self { connection: connection.clone(), permit, opaque: request.opaque, oneway: request.is_oneway() }
     }
 
-    /// Whether the peer wants no answer; [`send`](Self::send) does nothing then.
+    /// Whether the request is one-way, in which case [`send`](Self::send) does nothing.
     pub fn is_oneway(&self) -> bool {
         self.oneway
     }
 
-    /// The number the peer gave its request.
+    /// The request's opaque, as assigned by the peer.
     pub fn opaque(&self) -> i32 {
         self.opaque
     }
 
-    /// Where the request came from.
+    /// The connection the request arrived on.
     pub fn connection(&self) -> &Arc<Connection> {
         &self.connection
     }
 
-    /// Queues the answer. Request number and response bit are set here, whatever `reply` says. Does nothing
-    /// if the connection is closed or the request was one-way.
+    /// Queues the reply, overwriting its opaque and response flag. Does nothing if the connection is closed
+    /// or the request is one-way.
     pub fn send(self, reply: impl Into<Reply>) {
         if let Some((connection, frame)) = self.encode(reply.into()) {
             connection.queue_replies([frame]);
         }
     }
 
-    /// The same for answers that are ready together: what goes over one connection leaves in one piece.
+    /// Queues several replies. Consecutive ones for the same connection are encoded into a single buffer.
     pub fn send_all(responses: impl IntoIterator<Item = (Self, Command)>) {
         let responses = responses.into_iter();
         let count_max = responses.size_hint().1.unwrap_or_default();
@@ -121,7 +124,7 @@ impl Responder {
         }
     }
 
-    /// The answer as it goes over the wire; `None` if there is none.
+    /// Encodes the reply. Returns `None` if there is nothing to send.
     fn encode(self, mut reply: Reply) -> Option<(Arc<Connection>, Frame)> {
         if self.oneway {
             return None;
@@ -139,7 +142,7 @@ impl Responder {
         Some((self.connection, frame))
     }
 
-    /// Puts a whole answer behind what is in `out`. Returns whether it is there; the connection is closed if not.
+    /// Appends the encoded reply to `out`. If that fails, it closes the connection and returns `false`.
     fn encode_to(&self, mut reply: Command, out: &mut Vec<u8>) -> bool {
         self.mark_as_response(&mut reply);
         let encoded = reply
@@ -152,13 +155,14 @@ impl Responder {
         encoded
     }
 
-    /// Makes a command the answer to this request.
+    /// Turns a command into the response to this request.
     fn mark_as_response(&self, reply: &mut Command) {
         reply.opaque = self.opaque;
         reply.flag = RESPONSE_FLAG;
     }
 
-    /// What the peer gets instead of a reply that does not fit, so that it need not wait for its time-out.
+    /// Replaces a reply that cannot be encoded with an error, so that the peer does not have to wait for its
+    /// timeout.
     fn to_error_response(&self, mut reply: Command, error: &FrameError) -> Command {
         tracing::error!(connection = self.connection.id(), code = reply.code, %error, "reply cannot be sent");
         reply.code = code::response::SYSTEM_ERROR;
@@ -170,7 +174,7 @@ impl Responder {
     }
 }
 
-/// Answers that leave over one connection in one piece.
+/// Replies for one connection, encoded into a single buffer.
 struct ReplyBatch {
     connection: Arc<Connection>,
     frames: Vec<u8>,
@@ -179,10 +183,10 @@ struct ReplyBatch {
 }
 
 impl ReplyBatch {
-    /// Of the answer to a send, with some room.
+    /// A generous estimate of the size of a send response.
     const RESPONSE_BYTES: usize = 448;
 
-    /// `count_max`: how many answers there may be.
+    /// Starts a batch, with capacity for up to `count_max` replies.
     fn start(responder: Responder, reply: Command, count_max: usize) -> Option<Self> {
         let mut frames = Vec::with_capacity(count_max.clamp(1, 256) * Self::RESPONSE_BYTES);
         if !responder.encode_to(reply, &mut frames) {

@@ -1,4 +1,4 @@
-//! Accepting connections on one address.
+//! The remoting server, which accepts connections on one address.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,10 +15,11 @@ use crate::connection::Connection;
 use crate::registry::Registry;
 use crate::reply::Handler;
 
-/// Pause after a failed accept (out of file descriptors, mostly): trying at once would only burn a core.
+/// Delay after a failed accept, which usually means that file descriptors ran out. Retrying at once would
+/// just spin.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// A listening address and its connections. Dropped without [`shutdown`](Self::shutdown), it closes them all.
+/// A listener and its connections. Dropping it without [`shutdown`](Self::shutdown) closes them all at once.
 pub struct Server {
     local: SocketAddr,
     registry: Arc<Registry>,
@@ -28,10 +29,10 @@ pub struct Server {
 }
 
 impl Server {
-    /// Listens on `addr` (port 0: one that is free) and serves from then on.
+    /// Starts serving on `addr`. Port 0 picks a free port.
     ///
     /// # Errors
-    /// As the system says (in use, no permission), with the address in the text.
+    /// If the address cannot be bound. The message includes the address.
     pub async fn start(
         net: &dyn Net,
         addr: SocketAddr,
@@ -50,22 +51,22 @@ impl Server {
         Ok(Self { local, registry, drain_timeout, stop, accept_task: Some(accept_task) })
     }
 
-    /// The address in force.
+    /// The bound address.
     pub fn local_addr(&self) -> SocketAddr {
         self.local
     }
 
-    /// Those open now, in no order.
+    /// The open connections, in no particular order.
     pub fn connections(&self) -> Vec<Arc<Connection>> {
         self.registry.all()
     }
 
-    /// Stops accepting and reading, lets what is in flight be answered for the configured drain time, closes
-    /// the rest. On return no task of it runs and the address is free.
+    /// Stops accepting and reading, gives requests in flight the drain timeout to finish, and closes the
+    /// rest. On return, all tasks have ended and the address is free.
     pub async fn shutdown(mut self) {
         self.stop.send_replace(true);
         if let Some(accept_task) = self.accept_task.take() {
-            let _ = accept_task.await; // fails only if the runtime is going away
+            let _ = accept_task.await; // fails only if the runtime is shutting down
         }
         for connection in self.registry.all() {
             connection.finish();

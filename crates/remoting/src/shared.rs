@@ -1,37 +1,39 @@
-//! What all connections of a process may take together: a number of sockets, and memory for requests.
+//! Process-wide limits on the number of connections and on the memory held by requests.
 //!
-//! A bound for each connection alone is not a bound: a thousand of them may each have a large frame half sent. So a frame that
-//! does not fit the usual buffer takes its whole length from here before more of it is read, and waits where there is
-//! not so much left; a request keeps its bytes until it is answered.
+//! Per-connection limits are not enough, because a thousand connections could each have a large frame half
+//! sent. A frame that exceeds the usual buffer therefore reserves its full length here before it is read any
+//! further, and waits if that much is not available. A request holds its bytes until it is answered.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-/// Part of the process' open files that clients may have; the rest is for segments, queues, peers and HTTP.
+/// The fraction of the open file limit that clients may use. The rest is for segments, queues, peers and
+/// HTTP.
 const FILES_FOR_CLIENTS: (u64, u64) = (1, 2);
-/// Part of the machine's memory that requests may take, and its bounds in bytes.
+/// Requests may use one eighth of the available memory, clamped to `MEMORY_BYTES`.
 const MEMORY_DIVISOR: u64 = 8;
 const MEMORY_BYTES: std::ops::RangeInclusive<u64> = (64 << 20)..=(512 << 20);
 
-/// Taken from by all servers whose configuration has it.
+/// Limits shared by all servers that are configured with this value.
 #[derive(Debug)]
 pub struct SharedLimits {
     sockets: Arc<Semaphore>,
     bytes: AtomicUsize,
     bytes_max: usize,
-    /// What frames on their way in may take: less, so that they never keep out what is small.
+    /// The lower limit that applies to reservations for large frames, so that they never lock out small
+    /// requests.
     large_bytes_max: usize,
-    /// Told when bytes came back that somebody may wait for.
+    /// Notified when a release may have unblocked a waiter.
     freed: Notify,
 }
 
 impl SharedLimits {
-    /// Room for this many connections, and this many bytes of requests.
+    /// Creates limits of `connections_max` connections and `bytes_max` bytes of requests.
     ///
     /// # Panics
-    /// If there is room for nothing.
+    /// If either limit is zero.
     pub fn new(connections_max: usize, bytes_max: usize) -> Self {
         assert!(
             connections_max > 0 && bytes_max > 0,
@@ -46,7 +48,7 @@ impl SharedLimits {
         }
     }
 
-    /// As much as this machine and this process' limit of open files suggest.
+    /// Derives the limits from the available memory and the open file limit.
     pub fn for_this_process() -> Self {
         let (part, of) = FILES_FOR_CLIENTS;
         let connections = platform::open_files_max() / of * part;
@@ -55,22 +57,23 @@ impl SharedLimits {
         Self::new(connections.max(1) as usize, bytes as usize)
     }
 
-    /// A place for one more connection, if there is one.
+    /// Acquires a slot for one more connection, if there is one.
     pub(crate) fn try_acquire_socket(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.sockets).try_acquire_owned().ok()
     }
 
-    /// Whether requests take all there is.
+    /// Whether the memory limit is reached.
     pub(crate) fn is_full(&self) -> bool {
         self.bytes.load(Ordering::Relaxed) >= self.bytes_max
     }
 
-    /// Takes `bytes`, whether they are there or not.
+    /// Acquires `bytes` unconditionally.
     pub(crate) fn acquire(&self, bytes: usize) {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Takes `bytes` for a frame on its way in, if they are there; one that is larger than all there is goes alone.
+    /// Reserves `bytes` for an incoming frame if they are available. A frame larger than the limit is
+    /// admitted when nothing else is held.
     pub(crate) fn try_acquire(&self, bytes: usize) -> bool {
         let fits = |used: usize| (used == 0 || used + bytes <= self.large_bytes_max).then_some(used + bytes);
         self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_ok()
@@ -79,13 +82,13 @@ impl SharedLimits {
     pub(crate) fn release(&self, bytes: usize) {
         let before = self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         assert!(before >= bytes, "{bytes} bytes given back of {before}");
-        // Whoever waits needs more than what was left, and that is at most a frame.
+        // A waiter needs at most one frame, so there can only be one if usage was that close to the limit.
         if before + protocol::frame::FRAME_BYTES_MAX >= self.bytes_max {
             self.freed.notify_waiters();
         }
     }
 
-    /// Resolves when bytes came back after it was first polled or enabled.
+    /// Completes at the first release after the future was first polled or enabled.
     pub(crate) fn freed(&self) -> tokio::sync::futures::Notified<'_> {
         self.freed.notified()
     }

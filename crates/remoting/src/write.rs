@@ -1,10 +1,9 @@
-//! The write task of one connection: what is queued leaves in as few system calls as the system allows.
+//! The write task of a connection, which writes queued frames with as few system calls as possible.
 //!
-//! Whoever queues a frame wakes this task, and the runtime runs a task that was just woken before others that have been
-//! ready for longer. On its own it would find one frame each time, although the tasks that are about to queue
-//! the next ones are ready to run. It lets them go first, once, when the connection has more under way than is queued.
-//! That is a turn of the runtime, no wait: with nobody else ready it goes on at once, and a lone call is written as it
-//! comes.
+//! Queuing a frame wakes this task, and tokio runs a just-woken task before others that have been ready for
+//! longer. Left alone, it would find one frame each time, even though the tasks about to queue the next ones
+//! are ready to run. It therefore yields once if more requests are in flight than frames are queued. A yield
+//! is not a delay: if no other task is ready it continues at once, so a lone call is written immediately.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -16,20 +15,20 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use crate::connection::Connection;
 use crate::outbox::Frame;
 
-/// What is taken off the queue at a time. Enough for full socket buffers, little enough that the memory of
-/// what is written comes back soon.
+/// Maximum batch size: enough to fill the socket buffer, but small enough that the memory is released
+/// promptly.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 const BATCH_FRAMES_MAX: usize = SLICES_MAX / 2;
-/// Pieces in one system call: Linux refuses more (`IOV_MAX`).
+/// Maximum buffers per system call (Linux's `IOV_MAX`).
 const SLICES_MAX: usize = 1_024;
-/// Batches of at most this many pieces use a small array, which costs less to lay out.
+/// Batches with at most this many buffers use a smaller array, which is cheaper to initialize.
 const SLICES_FEW: usize = 64;
 
 type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 
-/// Runs until the connection is closed, finished, or cannot be written to, and leaves it closed.
+/// Runs until the connection is closed or finished, or a write fails, and then closes it.
 pub(crate) async fn run(mut writer: Writer, connection: Arc<Connection>) {
-    // Pinned once, not made anew for each write.
+    // Pinned once rather than recreated for each write.
     let stop = connection.lifecycle.writer_stopped();
     tokio::pin!(stop);
     let mut batch = Vec::new();
@@ -57,11 +56,11 @@ pub(crate) async fn run(mut writer: Writer, connection: Arc<Connection>) {
             tracing::debug!(%error, "write failed");
             break;
         }
-        batch.clear(); // gives the permits back
+        batch.clear(); // releases the permits
     }
     connection.close();
     drop(batch);
-    // FIN behind what was written; a socket that cannot do even that is gone anyway.
+    // Send a FIN after the written data. If even that fails, the socket is gone anyway.
     let _ = tokio::time::timeout(std::time::Duration::from_millis(100), writer.shutdown()).await;
 }
 
@@ -79,11 +78,11 @@ async fn write_batch(writer: &mut Writer, batch: &[Frame], connection: &Connecti
         connection.record_write();
         unwritten.advance(wrote);
     }
-    // Without TLS there is nothing to do.
+    // Only TLS has anything to flush.
     writer.flush().await
 }
 
-/// One system call, or a wait for room and one behind it. Returns the bytes that went.
+/// Performs one vectored write, waiting for the socket if needed. Returns the number of bytes written.
 async fn write_some<const SLICES: usize>(
     writer: &mut Writer,
     unwritten: &Unwritten<'_>,
@@ -96,10 +95,10 @@ async fn write_some<const SLICES: usize>(
     .await
 }
 
-/// What of a batch is still to be written.
+/// The unwritten rest of a batch.
 struct Unwritten<'a> {
     frames: &'a [Frame],
-    /// Bytes of the first frame that are gone; fewer than it has.
+    /// Bytes of the first frame that are already written; always less than its length.
     written: usize,
 }
 
@@ -112,7 +111,7 @@ impl<'a> Unwritten<'a> {
         })
     }
 
-    /// Points the slices at what comes next, and says how many of them; no slice is empty.
+    /// Fills `slices` with the next non-empty buffers, and returns how many it used.
     fn gather(&self, slices: &mut [IoSlice<'a>]) -> usize {
         let (mut skip, mut used) = (self.written, 0);
         for buffer in self.frames.iter().flat_map(Frame::buffers) {
@@ -120,7 +119,7 @@ impl<'a> Unwritten<'a> {
                 break;
             }
             if skip >= buffer.len() {
-                skip -= buffer.len(); // all of it is written, or it is empty
+                skip -= buffer.len(); // already written, or empty
                 continue;
             }
             slices[used] = IoSlice::new(&buffer[skip..]);
@@ -149,7 +148,7 @@ mod tests {
 
     use super::*;
 
-    /// Takes at most `at_most` bytes a call.
+    /// Accepts at most `at_most` bytes per call.
     struct ShortWriter {
         taken: Arc<std::sync::Mutex<Vec<u8>>>,
         at_most: usize,

@@ -1,21 +1,21 @@
-//! A host and a port, as properties have them.
+//! A `host:port` property value.
 
 use std::fmt;
 
-/// What a value of this form is called in errors.
+/// The description of this format in error messages.
 pub const HOST_AND_PORT: &str = "host:port";
 
-/// `host:port`; an IPv6 host stands in brackets when written.
+/// `host:port`, with an IPv6 host written in brackets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// A name or an address, without brackets.
+    /// A host name or an IP address, without brackets.
     pub host: String,
     /// Never 0.
     pub port: u16,
 }
 
 impl Endpoint {
-    /// Reads `host:port`; `None` if it is something else.
+    /// Parses `host:port`. Returns `None` if `text` has another form.
     pub fn parse(text: &str) -> Option<Self> {
         let (host, port) = text.trim().rsplit_once(':')?;
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));

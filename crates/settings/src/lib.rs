@@ -1,10 +1,10 @@
-//! Java property files: read with line numbers, overridden from the command line, and taken apart by a typed
-//! [`Reader`] that gathers *every* error and warning, so that an operator mends a file in one go.
+//! Java property files, with command-line overrides and a typed [`Reader`] that collects *every* error and
+//! warning, so that an operator can fix a file in one pass.
 //!
-//! Four steps: [`Properties::parse`] one file, [`Properties::set`] what the command line says, ask a [`Reader`]
-//! for each known name, and [`Reader::finish`]. The names asked for *are* the table of known names: there is no
-//! second list that could differ. This crate knows no property by name, and reads no file but those that hold a
-//! secret.
+//! Usage has four steps: [`Properties::parse`] a file, apply overrides with [`Properties::set`], read each
+//! known property from a [`Reader`], and call [`Reader::finish`]. The properties that were read *are* the
+//! list of known properties, so there is no second list to keep in sync. This crate knows no property by
+//! name, and opens no files except secret files.
 
 mod encoding;
 mod endpoint;

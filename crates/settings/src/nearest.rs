@@ -1,12 +1,12 @@
-//! Which known name a mistyped one was meant to be.
+//! Spelling suggestions for unknown property names.
 
 use strsim::{damerau_levenshtein, normalized_damerau_levenshtein};
 
-/// Below this likeness (0 to 1) a suggestion would only mislead.
+/// Below this similarity (0 to 1), a suggestion would be misleading.
 const SIMILARITY_MIN: f64 = 0.6;
 
-/// The known name most like `key`, if one is like it. Case does not count, nor does the order of the words in
-/// it: `enableAcl` is `aclEnable`.
+/// The known name that is most similar to `key`, if any is close. Case and word order are ignored, so
+/// `enableAcl` matches `aclEnable`.
 pub(crate) fn nearest<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     known
         .map(|name| (similarity(key, name), name))
@@ -23,8 +23,8 @@ pub(crate) fn is_typo_of(key: &str, name: &str) -> bool {
     damerau_levenshtein(&letters(key), &letters(name)) <= 2
 }
 
-/// Whether `key` is `name` with its words reordered or abbreviated, or with one word left out or added: `enableAuth` is
-/// `authenticationEnabled`, and `tls.mode` is `tls.server.mode`.
+/// Whether `key` is `name` with its words reordered or abbreviated, or with one word left out or added:
+/// `enableAuth` is `authenticationEnabled`, and `tls.mode` is `tls.server.mode`.
 pub(crate) fn is_rewording_of(key: &str, name: &str) -> bool {
     let words = |text: &str| -> Vec<String> {
         sorted_words(text).split(' ').map(|word| word.replace(|c: char| !c.is_alphanumeric(), "")).collect()

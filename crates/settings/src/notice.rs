@@ -1,76 +1,76 @@
-//! What the reader has to say: notices that let the process start, and refusals that do not.
+//! Configuration diagnostics: notices, which let the process start, and errors, which do not.
 
 use std::fmt;
 
 use crate::Place;
 
-/// Something the operator should know; the process starts all the same.
+/// Something that the operator should know, but that does not prevent startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// No known name: the property does nothing.
+    /// An unknown property, which is ignored.
     Unknown {
-        /// As written.
+        /// The name as written.
         key: String,
-        /// Where.
+        /// Where it was set.
         place: Place,
-        /// The known name most like it, if one is.
+        /// The most similar known name, if any.
         nearest: Option<String>,
     },
-    /// Another spelling of a known name, taken for it.
+    /// An alternative spelling of a known name.
     Alias {
-        /// As written.
+        /// The name as written.
         key: String,
-        /// The name it stands for.
+        /// The canonical name.
         name: String,
-        /// Where.
+        /// Where it was set.
         place: Place,
     },
-    /// A name of RocketMQ's that changes nothing here.
+    /// A RocketMQ property that has no effect in Trireme.
     NoEffect {
-        /// As written.
+        /// The name as written.
         key: String,
-        /// Where.
+        /// Where it was set.
         place: Place,
     },
-    /// Set more than once in one file.
+    /// A property that is set more than once in one file.
     Repeated {
         /// The name.
         key: String,
-        /// Where the value stands that is not in force.
+        /// The location of the overridden value.
         earlier: Place,
-        /// Where the one stands that is.
+        /// The location of the effective value.
         place: Place,
     },
-    /// Neither `true` nor `false`, and so false, as in Java.
+    /// A boolean that is neither `true` nor `false`, and is therefore false, as in Java.
     InvalidBoolean {
         /// The name.
         key: String,
-        /// As written.
+        /// The value as written.
         value: String,
-        /// Where.
+        /// Where it was set.
         place: Place,
     },
-    /// Something else is in force than what was written.
+    /// A value that was replaced by a different one, such as the nearest bound.
     Adjusted {
         /// The name.
         key: String,
-        /// As written.
+        /// The value as written.
         value: String,
-        /// Where.
+        /// Where it was set.
         place: Place,
-        /// What is in force.
+        /// The effective value.
         effective: String,
-        /// What may be written.
+        /// A description of the valid values.
         allowed: String,
     },
-    /// What else is worth a warning.
+    /// Any other warning.
     Warning(String),
     /// Any other information.
     Note(String),
 }
 
 impl Notice {
-    /// Whether it deserves a warning; the others only inform.
+    /// Whether to log this as a warning rather than as information.
     pub fn is_warning(&self) -> bool {
         !matches!(self, Self::Alias { .. } | Self::NoEffect { .. } | Self::Note(_))
     }
@@ -103,19 +103,19 @@ impl fmt::Display for Notice {
     }
 }
 
-/// Why the process must not start.
+/// A configuration error that prevents startup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
-    /// A known name with a value it cannot have.
+    /// A known property with an invalid value.
     #[error("{place}: {key} = {value:?} is refused; allowed is {allowed}{}", comment_hint(.value))]
     Value {
         /// The name.
         key: String,
-        /// As written.
+        /// The value as written.
         value: String,
-        /// Where.
+        /// Where it was set.
         place: Place,
-        /// What it may be, for people.
+        /// A description of the valid values.
         allowed: String,
     },
     /// A line that looks like a security setting and would be ignored.
@@ -123,9 +123,9 @@ pub enum SettingError {
         "{place}: this looks like the security setting {name} but would be ignored; write {name}=VALUE, or remove the line"
     )]
     Misspelled {
-        /// The name that was probably meant.
+        /// The name that was probably intended.
         name: &'static str,
-        /// Where.
+        /// Where it was set.
         place: Place,
     },
     /// A security setting that became part of another value.
@@ -135,15 +135,15 @@ pub enum SettingError {
     Swallowed {
         /// The setting.
         name: &'static str,
-        /// Where the value begins.
+        /// Where the value starts.
         place: Place,
     },
-    /// Values that are each allowed, but not together.
+    /// Values that are valid individually, but not in combination.
     #[error("{}{why}", quote_settings(.set))]
     Conflict {
-        /// Those of the names that were set, with their values and places.
+        /// The properties involved that were set, with their values and locations.
         set: Vec<(String, String, Place)>,
-        /// Why not, and what to do.
+        /// The reason, and how to fix it.
         why: String,
     },
 }
@@ -162,12 +162,12 @@ fn quote_settings(set: &[(String, String, Place)]) -> String {
     if parts.is_empty() { String::new() } else { format!("{}: ", parts.join(" with ")) }
 }
 
-/// Every reason why the process must not start, one a line. Never empty.
+/// All configuration errors, displayed one per line. Never empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingErrors {
-    /// In the order they were met.
+    /// The errors, in the order they were found.
     pub errors: Vec<SettingError>,
-    /// What would have been said besides.
+    /// The notices that were collected along with them.
     pub notices: Vec<Notice>,
 }
 

@@ -1,4 +1,4 @@
-//! Paths: expansion of the home directory, and refusal of placeholders that nothing expands.
+//! Path properties: expands the home directory, and rejects other placeholders.
 
 use std::path::{Path, PathBuf};
 

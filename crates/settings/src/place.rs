@@ -1,4 +1,4 @@
-//! Where a property was set, for people to find it again.
+//! The source location of a property, for diagnostics.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ pub enum Place {
     Line {
         /// The file, as the user named it.
         file: Arc<str>,
-        /// Counted from 1; the first line where continuation lines follow.
+        /// One-based. For a continued line, this is its first line.
         line: usize,
     },
-    /// An option of the command line.
+    /// A command-line option.
     CommandLine,
     /// An environment variable, by name.
     Environment(&'static str),

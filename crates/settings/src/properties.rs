@@ -1,4 +1,4 @@
-//! Properties as they were set, each with its place. Later ones win.
+//! Raw properties, each with its source location. Later ones override earlier ones.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -6,51 +6,51 @@ use std::sync::{Arc, Mutex};
 use crate::syntax::{self, SyntaxError};
 use crate::{Place, nearest};
 
-/// One property as it was set.
+/// One property assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// As written; case counts.
+    /// The name as written. Names are case-sensitive.
     pub key: String,
-    /// Trimmed.
+    /// The value, trimmed.
     pub value: String,
-    /// Where.
+    /// Where it was set.
     pub place: Place,
 }
 
 impl Entry {
-    /// Whether it stands in a file, and not on the command line or in the environment.
+    /// Whether it comes from a file, rather than the command line or the environment.
     pub fn is_from_file(&self) -> bool {
         matches!(self.place, Place::Line { .. })
     }
 }
 
-/// A text that is not a property.
+/// A command-line override that is not of the form `key=value`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}: expected key=value")]
 pub struct InvalidPair {
-    /// The whole text.
+    /// The offending text.
     pub text: String,
 }
 
-/// Properties in the order they were set; of several with one name the last is in force.
+/// Properties in the order they were set. If a name occurs more than once, the last value wins.
 #[derive(Clone, Debug, Default)]
 pub struct Properties {
     entries: Vec<Entry>,
-    /// Secrets by file name, shared between clones: a running process that reads its properties again keeps the
-    /// secrets that it started with, even if their files are gone.
+    /// Secrets by file name, shared between clones: a running process that reads its properties again keeps
+    /// the secrets that it started with, even if their files are gone.
     pub(crate) secrets: Arc<Mutex<BTreeMap<String, String>>>,
 }
 
 impl Properties {
-    /// None at all.
+    /// Creates an empty set.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Reads the bytes of a file in the format of `java.util.Properties`; `file_name` is only quoted.
+    /// Parses a file in the `java.util.Properties` format. `file_name` is used only in diagnostics.
     ///
     /// # Errors
-    /// A malformed `\u` escape, or a file in mixed encodings.
+    /// On a malformed `\u` escape, or a file in mixed encodings.
     pub fn parse(bytes: &[u8], file_name: &str) -> Result<Self, SyntaxError> {
         let file: Arc<str> = file_name.into();
         let entries = syntax::pairs(bytes, file_name)?
@@ -64,15 +64,15 @@ impl Properties {
         Ok(Self { entries, ..Self::default() })
     }
 
-    /// Sets a property over all earlier ones of that name.
+    /// Sets a property, overriding any earlier value.
     pub fn set(&mut self, key: &str, value: &str, place: Place) {
         self.entries.push(Entry { key: key.trim().to_owned(), value: value.trim().to_owned(), place });
     }
 
-    /// Sets `key=value` as it stands on a command line.
+    /// Sets a property from a `key=value` argument.
     ///
     /// # Errors
-    /// If it has no `=`, or nothing before it.
+    /// If there is no `=`, or the key is empty.
     pub fn set_pair(&mut self, pair: &str) -> Result<(), InvalidPair> {
         match pair.split_once('=') {
             Some((key, value)) if !key.trim().is_empty() => {
@@ -83,17 +83,17 @@ impl Properties {
         }
     }
 
-    /// Sets a property below all others: it holds only where nothing else sets that name.
+    /// Sets a property at the lowest precedence, so that it applies only if nothing else sets that name.
     pub fn set_fallback(&mut self, key: &str, value: &str, place: Place) {
         self.entries.insert(0, Entry { key: key.to_owned(), value: value.trim().to_owned(), place });
     }
 
-    /// What is in force for `key`; `None` where it is not set.
+    /// The effective entry for `key`, if it is set.
     pub fn get(&self, key: &str) -> Option<&Entry> {
         self.entries.iter().rev().find(|entry| entry.key == key)
     }
 
-    /// All of them as they were set, those not in force included.
+    /// All entries in order, including overridden ones.
     pub fn entries(&self) -> &[Entry] {
         &self.entries
     }
@@ -110,7 +110,7 @@ impl Properties {
     }
 }
 
-/// Whether `pattern`, which may hold one `*`, covers `name`.
+/// Whether `name` matches `pattern`, which may contain one `*`.
 pub(crate) fn matches_pattern(pattern: &str, name: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == name,
@@ -118,7 +118,7 @@ pub(crate) fn matches_pattern(pattern: &str, name: &str) -> bool {
     }
 }
 
-/// The known name that `key` was probably meant to be.
+/// The known name that `key` is probably a misspelling of.
 pub(crate) fn suggest<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     nearest::nearest(key, known)
 }

@@ -1,4 +1,4 @@
-//! The typed side: asks for one name after the other, and gathers what is wrong instead of stopping at it.
+//! Typed access to properties. The reader collects errors instead of stopping at the first one.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -10,29 +10,30 @@ use crate::notice::has_comment;
 use crate::properties::{matches_pattern, suggest};
 use crate::{Entry, Notice, Place, Properties, SettingError, SettingErrors};
 
-/// Names that are known without being asked for.
+/// Property names that get special treatment.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Vocabulary {
-    /// Other spellings, each with the name it is taken for.
+    /// Alternative spellings, each with its canonical name.
     pub aliases: &'static [(&'static str, &'static str)],
-    /// Accepted and without effect. A pattern may hold one `*`.
+    /// Properties that are accepted but have no effect. A pattern may contain one `*`.
     pub without_effect: &'static [&'static str],
-    /// Security settings: a misspelling of one is refused, not ignored. A pattern may hold one `*`.
+    /// Security settings, for which a misspelling is an error rather than a warning. A pattern may contain
+    /// one `*`.
     pub security: &'static [&'static str],
 }
 
-/// One value in force.
+/// The effective value of one property.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EffectiveValue {
-    /// The name asked for.
+    /// The property name.
     pub name: &'static str,
-    /// As a file would have it; empty where unset.
+    /// The value as it would appear in a file; empty if unset.
     pub value: String,
-    /// Where it was set; `None` is the default.
+    /// Where it was set, or `None` for the default.
     pub place: Option<Place>,
 }
 
-/// A line of a property file that sets this value.
+/// Formats the value as a line of a property file.
 impl fmt::Display for EffectiveValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let value = self.value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r");
@@ -40,19 +41,19 @@ impl fmt::Display for EffectiveValue {
     }
 }
 
-/// What a reader leaves behind when nothing was refused.
+/// The result of reading a valid configuration.
 #[derive(Clone, Debug)]
 pub struct Values {
-    /// Every name asked for, in that order.
+    /// Every property that was read, in order.
     pub effective: Vec<EffectiveValue>,
-    /// What the operator should know.
+    /// Warnings and notes for the operator.
     pub notices: Vec<Notice>,
 }
 
-/// Reads known names out of [`Properties`].
+/// Reads typed values from [`Properties`].
 ///
-/// Each getter returns a usable value even where the written one is refused (then the default), so that reading
-/// goes on and finds the other errors; [`Reader::finish`] tells all of them.
+/// A getter that finds an invalid value records the error and returns the default, so that reading continues
+/// and finds the remaining errors. [`Reader::finish`] returns them all.
 pub struct Reader {
     pub(crate) properties: Properties,
     pub(crate) home: PathBuf,
@@ -63,7 +64,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Takes aliases for the names they stand for. `home` is what `~` means in paths.
+    /// Resolves aliases to their canonical names. `home` is the expansion of `~` in paths.
     pub fn new(mut properties: Properties, vocabulary: Vocabulary, home: &Path) -> Self {
         let mut notices = Vec::new();
         for (alias, name) in vocabulary.aliases {
@@ -77,8 +78,8 @@ impl Reader {
         Self { properties, home, vocabulary, effective: Vec::new(), notices, errors: Vec::new() }
     }
 
-    /// Any text; `default` where the name is not set. Warns about comments, placeholders and quotes, which
-    /// count as part of the value.
+    /// Reads a string. Warns about trailing comments, placeholders and quotes, which become part of the
+    /// value.
     pub fn text(&mut self, name: &'static str, default: &str) -> String {
         let written = self.raw_value(name).unwrap_or_default();
         let is_quoted =
@@ -97,12 +98,13 @@ impl Reader {
         self.parsed(name, default.to_owned(), "", |text| Some(text.to_owned()), Clone::clone)
     }
 
-    /// Any text; `None` where the name is not set, or set to nothing.
+    /// Reads a string. Returns `None` if the property is unset or empty.
     pub fn optional_text(&mut self, name: &'static str) -> Option<String> {
         Some(self.text(name, "")).filter(|text| !text.is_empty())
     }
 
-    /// Java's rule: `true` in any case is true, all else is false. What is neither earns a notice.
+    /// Reads a boolean as Java does: `true` in any case is true, and anything else is false. Warns about a
+    /// value that is neither `true` nor `false`.
     pub fn bool(&mut self, name: &'static str, default: bool) -> bool {
         let value = self.parsed(
             name,
@@ -121,7 +123,8 @@ impl Reader {
         value
     }
 
-    /// `true` or `false` in any case, and nothing else: for what is too grave to be taken for false by a slip.
+    /// Reads a boolean that must be `true` or `false`, in any case. Use it where a typo must not silently
+    /// mean false.
     pub fn strict_bool(&mut self, name: &'static str, default: bool) -> bool {
         let parse = |text: &str| match text {
             _ if text.eq_ignore_ascii_case("true") => Some(true),
@@ -131,8 +134,8 @@ impl Reader {
         self.parsed(name, default, "true or false", parse, ToString::to_string)
     }
 
-    /// A switch that must not be turned off by accident. It is false only if the value clearly says so (`false`, `no`,
-    /// `off`, `0`); any other value except `true` is refused.
+    /// A switch that must not be turned off by accident. It is false only if the value clearly says so
+    /// (`false`, `no`, `off`, `0`); any other value except `true` is refused.
     pub fn safety_switch(&mut self, name: &'static str, default: bool) -> bool {
         let word = self.raw_value(name).and_then(|text| text.split('#').next()).unwrap_or_default().trim();
         if ["false", "no", "off", "0"].iter().any(|off| word.eq_ignore_ascii_case(off)) {
@@ -142,7 +145,8 @@ impl Reader {
         }
     }
 
-    /// A whole number of `range`; `unit` stands in the message, as in `a whole number of ms from 1 to 10`.
+    /// Reads an integer in `range`. `unit` appears in the error message, as in
+    /// `an integer from 1 to 10 (ms)`.
     pub fn integer(
         &mut self,
         name: &'static str,
@@ -156,8 +160,8 @@ impl Reader {
         self.parsed(name, default, &allowed, parse, ToString::to_string)
     }
 
-    /// As [`Reader::integer`], but a number beyond the range is taken for its nearest bound, with a warning: right for what other
-    /// programs take as it is, where the bound does no harm.
+    /// Like [`Reader::integer`], but clamps an out-of-range number with a warning. Use it where RocketMQ
+    /// accepts any value and clamping is harmless.
     pub fn bounded_integer(
         &mut self,
         name: &'static str,
@@ -174,7 +178,8 @@ impl Reader {
         effective_value
     }
 
-    /// Takes `taken` for what is written, with a warning. The name must not have been asked for.
+    /// Records `effective_value` in place of the written value, with a warning. The property must not have
+    /// been read yet.
     pub fn adjust(&mut self, name: &'static str, effective_value: String, allowed: String) {
         let Some(entry) = self.properties.get(name) else { return };
         let (key, value, place) = (entry.key.clone(), entry.value.clone(), entry.place.clone());
@@ -186,7 +191,7 @@ impl Reader {
         self.notices.push(Notice::Adjusted { key, value, place, effective: effective_value, allowed });
     }
 
-    /// As [`Reader::integer`]; `None` where the name is not set, or set to nothing.
+    /// Like [`Reader::integer`], but returns `None` if the property is unset or empty.
     pub fn optional_integer(
         &mut self,
         name: &'static str,
@@ -204,7 +209,7 @@ impl Reader {
         })
     }
 
-    /// One of a few words (case counts), each with what it means.
+    /// Reads one of a fixed set of case-sensitive words, and returns its associated value.
     pub fn one_of<T: Clone + PartialEq>(
         &mut self,
         name: &'static str,
@@ -226,7 +231,7 @@ impl Reader {
         )
     }
 
-    /// An IP address that this machine may listen on.
+    /// Reads an IP address to listen on.
     pub fn ip(&mut self, name: &'static str, default: IpAddr) -> IpAddr {
         self.parsed(
             name,
@@ -237,7 +242,7 @@ impl Reader {
         )
     }
 
-    /// Texts between `separator`, trimmed, empty ones left out.
+    /// Reads a list. Items are trimmed, and empty ones are dropped.
     pub fn list(&mut self, name: &'static str, separator: char) -> Vec<String> {
         let parse = |text: &str| {
             let parts = text.split(separator).map(str::trim).filter(|part| !part.is_empty());
@@ -246,7 +251,8 @@ impl Reader {
         self.parsed(name, Vec::new(), "", parse, |parts| parts.join(&separator.to_string()))
     }
 
-    /// Anything: `parse` returns `None` for what is not `allowed`, `write` is how a file would have it.
+    /// Reads a value of any type. `parse` returns `None` for invalid text, `allowed` describes the valid
+    /// values, and `write` formats a value for the listing.
     pub fn parsed<T>(
         &mut self,
         name: &'static str,
@@ -272,26 +278,26 @@ impl Reader {
         value
     }
 
-    /// What stands in the file, if the name is set.
+    /// The raw value, if the property is set.
     pub fn raw_value(&self, name: &str) -> Option<&str> {
         self.properties.get(name).map(|entry| entry.value.as_str())
     }
 
-    /// Whether the name is set to anything, well or badly.
+    /// Whether the property has a non-empty value, valid or not.
     pub fn is_set(&self, name: &str) -> bool {
         self.properties.get(name).is_some_and(|entry| !entry.value.is_empty())
     }
 
-    /// Replaces the value in force of a name already asked for by one that follows from others, for the listing.
+    /// Replaces the listed value of a property with one that was derived from other properties.
     ///
     /// # Panics
-    /// If the name was not asked for.
+    /// If the property has not been read.
     pub fn derive(&mut self, name: &'static str, value: impl Into<String>) {
         let known = self.effective.iter_mut().find(|known| known.name == name);
         known.unwrap_or_else(|| panic!("{name} is derived before it is read")).value = value.into();
     }
 
-    /// Refuses a value that parsed: `allowed` says what it may be.
+    /// Rejects a value that parsed but is invalid. `allowed` describes the valid values.
     pub fn reject_value(&mut self, name: &str, allowed: impl Into<String>) {
         if let Some(entry) = self.properties.get(name) {
             self.errors.push(SettingError::Value {
@@ -305,14 +311,14 @@ impl Reader {
         }
     }
 
-    /// Refuses values that cannot stand together; those of `names` that are set are quoted.
+    /// Rejects a combination of values. The error quotes those of `names` that are set.
     pub fn reject(&mut self, names: &[&str], reason: impl Into<String>) {
         let set = names.iter().filter_map(|name| self.properties.get(name));
         let set = set.map(|entry| (entry.key.clone(), entry.value.clone(), entry.place.clone())).collect();
         self.errors.push(SettingError::Conflict { set, why: reason.into() });
     }
 
-    /// Says that a name already asked for changes nothing here, where it is set.
+    /// Notes that a property has no effect, if it is set. The property must already have been read.
     pub fn note_no_effect(&mut self, name: &str) {
         if let Some(Entry { key, place, .. }) = self.properties.get(name) {
             self.notices.push(Notice::NoEffect { key: key.clone(), place: place.clone() });
@@ -324,7 +330,8 @@ impl Reader {
         self.notices.push(Notice::Warning(text.into()));
     }
 
-    /// Adds a warning about the value of `name`, if it is set. The value is not quoted, since it may be a secret.
+    /// Adds a warning about the value of `name`, if it is set. The value is not quoted, since it may be a
+    /// secret.
     pub fn warn_about(&mut self, name: &str, problem: &str) {
         if let Some(Entry { place, .. }) = self.properties.get(name) {
             self.notices.push(Notice::Warning(format!("{place}: the value of {name} {problem}")));
@@ -345,7 +352,8 @@ impl Reader {
         self.unset_security_settings().find(is_intended)
     }
 
-    /// The security setting whose line became part of this entry, because the line before it ends in a backslash.
+    /// The security setting whose line became part of this entry, because the line before it ends in a
+    /// backslash.
     fn swallowed(&self, entry: &Entry) -> Option<&'static str> {
         let is_assigned = |rest: &str| rest.trim_start().starts_with('=');
         self.unset_security_settings()
@@ -358,10 +366,10 @@ impl Reader {
         self.effective.iter().map(|known| known.name).filter(is_security).filter(|name| !self.is_set(name))
     }
 
-    /// Ends the reading: what was never asked for is unknown, or without effect.
+    /// Finishes reading. Any property that was never read is reported as unknown or as having no effect.
     ///
     /// # Errors
-    /// Every refusal there was.
+    /// All errors that were recorded.
     pub fn finish(mut self) -> Result<Values, SettingErrors> {
         let mut seen: Vec<&Entry> = Vec::new();
         for entry in self.properties.entries() {
@@ -395,7 +403,7 @@ impl Reader {
     }
 }
 
-/// Twice in one file is probably a slip; a file overruled by the command line is not.
+/// Setting a property twice in one file is probably a mistake. Overriding a file on the command line is not.
 fn repeated(earlier: &Entry, later: &Entry) -> Option<Notice> {
     match (&earlier.place, &later.place) {
         (Place::Line { file: one, .. }, Place::Line { file: other, .. }) if one == other => {

@@ -1,4 +1,4 @@
-//! Secrets: in the file itself, or in a file of their own. No listing shows them.
+//! Secrets, given inline or in a separate file. They never appear in a configuration listing.
 
 use std::collections::btree_map::Entry;
 use std::path::Path;
@@ -9,14 +9,14 @@ use platform::{Disk, OpenMode, OsDisk};
 use crate::Reader;
 use crate::encoding::WideEncoding;
 
-/// Shortest secret: 16 random characters cannot be guessed over a network.
+/// The minimum length of a secret. Sixteen random characters cannot be guessed over a network.
 pub const SECRET_CHARS_MIN: usize = 16;
 /// Far more than a secret needs.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
 impl Reader {
-    /// The secret that property `name` is, or the first line of the file that `file_name` names; `None` if neither is set, or
-    /// what is set is refused.
+    /// Reads a secret from the property `name`, or from the first line of the file that the property
+    /// `file_name` points to. Returns `None` if neither is set or the secret is invalid.
     pub fn secret(&mut self, name: &'static str, file_name: &'static str) -> Option<String> {
         let written = self.optional_text(name);
         let file = self.optional_path(file_name);

@@ -3,7 +3,7 @@
 use crate::Notice;
 use crate::nearest::is_typo_of;
 
-/// Up to this many names are reported with their places.
+/// Up to this many names are reported individually, with their locations.
 const DETAILED_MAX: usize = 5;
 
 /// Merges all unknown names into one warning, and long lists of names without effect into one note.

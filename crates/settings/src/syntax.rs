@@ -1,18 +1,18 @@
-//! The text format of `java.util.Properties.load`: comments, continuation lines, escapes.
+//! A parser for the format of `java.util.Properties.load`: comments, continuation lines and escapes.
 //!
-//! Our own rather than the `java-properties` crate's, because that one takes escapes apart in comments too: a
-//! file with `# C:\users` in it would be refused. Two leniences beyond Java: Unicode encodings are detected (Java takes
-//! every file for ISO-8859-1), and byte order marks are skipped.
+//! The `java-properties` crate is not used because it also processes escapes in comments, and so rejects a
+//! file that contains `# C:\users`. This parser is more lenient than Java in two ways: it detects Unicode
+//! encodings (Java assumes ISO-8859-1), and it skips byte order marks.
 
 use crate::encoding;
 
-/// A line that is not in the format.
+/// A syntax error in a property file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{file} line {line}: {problem}")]
 pub struct SyntaxError {
     /// The file, as the user named it.
     pub file: String,
-    /// Counted from 1.
+    /// One-based.
     pub line: usize,
     problem: Problem,
 }
@@ -27,19 +27,19 @@ enum Problem {
     Nul,
 }
 
-/// One `key = value`, escapes undone, not yet trimmed.
+/// One `key = value`, unescaped but not yet trimmed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Pair {
-    /// Counted from 1; the first of its lines.
+    /// One-based. For a continued line, this is its first line.
     pub line: usize,
     pub key: String,
     pub value: String,
 }
 
-/// All pairs in the order of the file.
+/// Returns all pairs in file order.
 ///
 /// # Errors
-/// A file in mixed encodings, or the first malformed `\u` escape.
+/// On a file in mixed encodings, or the first malformed `\u` escape.
 pub(crate) fn pairs(bytes: &[u8], file: &str) -> Result<Vec<Pair>, SyntaxError> {
     let error = |line, problem| SyntaxError { file: file.to_owned(), line, problem };
     let text = encoding::decode(bytes)
@@ -63,8 +63,8 @@ fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\u{c}')
 }
 
-/// Joins lines that end in an odd number of backslashes with the next one, whose indent goes. Comments and
-/// blank lines are left out; inside a continued line nothing is a comment.
+/// Joins each line that ends in an odd number of backslashes with the next, dropping that line's indentation.
+/// Skips comments and blank lines. A continuation line is never a comment.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut lines = (1..).zip(text.split('\n'));
@@ -86,7 +86,7 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
     logical
 }
 
-/// Parts at the first bare `=`, `:` or blank; blanks around the separator belong to neither side.
+/// Splits at the first unescaped `=`, `:` or whitespace. Whitespace around the separator is dropped.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let key_end = line.find(|c| {
@@ -100,7 +100,7 @@ fn split(line: &str) -> (&str, &str) {
     (key, rest.trim_start_matches(is_blank))
 }
 
-/// Undoes the escapes, or returns what follows a bad `\u`. Unpaired surrogates become U+FFFD.
+/// Decodes escapes. On a malformed `\u`, returns the text that follows it. Unpaired surrogates become U+FFFD.
 fn unescape(text: &str) -> Result<String, &str> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut rest = text.chars();

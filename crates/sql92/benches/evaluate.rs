@@ -1,6 +1,7 @@
-//! How many messages one core holds against an expression in a second, their properties read from the stored text.
+//! Benchmark of filter evaluation on one core, including parsing the stored properties.
 //!
-//! `cargo bench -p trireme-sql92`; more than a million a second is what consumers with filters may ask of a broker.
+//! Run with `cargo bench -p trireme-sql92`. Filtering consumers can require more than a million evaluations
+//! per second.
 #![expect(missing_docs, reason = "the macro makes a public function")]
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
@@ -8,7 +9,7 @@ use protocol::message::properties;
 use sql92::Expression;
 use std::hint::black_box;
 
-/// Expressions from plain to rich, over what clients and brokers put into a message beside its own properties.
+/// Expressions of increasing complexity.
 const EXPRESSIONS: [(&str, &str); 4] = [
     ("compare", "price > 100"),
     ("tags", "TAGS IS NOT NULL AND TAGS IN ('TagA', 'TagB')"),

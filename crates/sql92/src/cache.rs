@@ -1,25 +1,25 @@
-//! Expressions that were read, by their text.
+//! A bounded cache of parsed expressions.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::{Expression, SqlError};
 
-/// What came of reading a text.
 type ParseResult = Result<Arc<Expression>, SqlError>;
 
-/// So many bytes of texts are kept in each of the two halves. What was read of a text takes up to twenty times as much.
+/// The text bytes kept per generation. A parsed expression takes up to twenty times the size of its text.
 const GENERATION_BYTES_MAX: usize = 1 << 20;
-/// What an entry counts beside its text.
+/// The size charged for each entry in addition to its text.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
 
-/// Reads each text once, as long as it is asked for now and then. So are texts that cannot be read.
+/// Caches the parse results of recently used expressions, including errors.
 #[derive(Debug, Default)]
 pub struct Cache {
     generations: Mutex<Generations>,
 }
 
-/// When the new half is full it becomes the old one, and what nobody asked for since is forgotten.
+/// When the new generation is full, it replaces the old one, which evicts the entries that were not used in
+/// between.
 #[derive(Debug, Default)]
 struct Generations {
     new: HashMap<Box<str>, ParseResult>,
@@ -28,15 +28,15 @@ struct Generations {
 }
 
 impl Cache {
-    /// The expression of that text.
+    /// Returns the parsed expression for `text`.
     ///
     /// # Errors
-    /// If it is none.
+    /// Fails if the expression is invalid.
     pub fn get(&self, text: &str) -> Result<Arc<Expression>, SqlError> {
         if let Some(parsed) = self.generations.lock().unwrap_or_else(PoisonError::into_inner).get(text) {
             return parsed;
         }
-        // Not under the lock. Two may read the same text: they get the same.
+        // Parse outside the lock. Two threads may parse the same text, with the same result.
         let parsed = Expression::parse(text).map(Arc::new);
         if !matches!(parsed, Err(SqlError::TooLong { .. })) {
             self.generations.lock().unwrap_or_else(PoisonError::into_inner).put(text.into(), parsed.clone());

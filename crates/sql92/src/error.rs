@@ -1,17 +1,17 @@
-//! Why a text is not an expression, and how large one may be.
+//! Parse errors and the size limits on expressions.
 
 use std::fmt::{Display, Write};
 
-/// Longer expressions are refused. A list of a thousand ids fits.
+/// The maximum length of an expression, which is enough for a list of a thousand ids.
 pub const TEXT_BYTES_MAX: usize = 64 * 1024;
 
-/// Parentheses, signs and comparisons of comparisons lie in each other at most so deep.
+/// The maximum nesting depth of parentheses, unary operators and chained comparisons.
 pub const DEPTH_MAX: usize = 40;
 
-/// Parts of an expression are quoted in errors up to this length.
+/// The maximum length of an excerpt in an error message.
 const QUOTED_CHARS_MAX: usize = 200;
 
-/// Why a text is not an expression.
+/// An invalid expression.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum SqlError {
@@ -45,12 +45,13 @@ pub enum SqlError {
     BetweenReversed { low: String, high: String },
 }
 
-/// A part of the expression as an error quotes it.
+/// Formats part of an expression for an error message.
 pub fn excerpt(part: impl Display) -> String {
     truncate(part, QUOTED_CHARS_MAX)
 }
 
-/// The beginning of a text. No more of it is made: the long form of a short expression may have no end that anybody waits for.
+/// Formats at most `chars_max` characters, and stops there: the full form of a short expression can be
+/// exponentially long.
 pub fn truncate(part: impl Display, chars_max: usize) -> String {
     let mut text = BoundedWriter { text: String::new(), chars_left: chars_max };
     if write!(text, "{part}").is_err() {

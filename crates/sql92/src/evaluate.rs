@@ -1,11 +1,11 @@
-//! What an expression says of one message.
+//! Evaluation of an expression against one message, with three-valued logic.
 
 use std::cmp::Ordering;
 
 use crate::number;
 use crate::tree::{Literal, Node, Order, Search};
 
-/// A text is not of the type that a comparison needs.
+/// A property cannot be converted to the type that it is compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a property is not of the type that it is compared with")]
 pub struct TypeMismatch;
@@ -20,10 +20,10 @@ enum Value<'a> {
     Text(&'a str),
 }
 
-/// Whether an expression holds; `values` are its properties by their slots.
+/// Evaluates `node` to true, false or unknown. `values` holds the properties, by slot.
 ///
 /// # Errors
-/// `TypeMismatch`.
+/// Fails if a property cannot be converted for a comparison.
 pub fn eval_bool(node: &Node, values: &[Option<&str>]) -> Result<Option<bool>, TypeMismatch> {
     match eval(node, values)? {
         Value::Bool(holds) => Ok(Some(holds)),
@@ -61,7 +61,7 @@ fn eval<'a>(node: &'a Node, values: &[Option<&'a str>]) -> Result<Value<'a>, Typ
             Value::Text(text) => Value::Bool(texts.contains(text) != *is_not),
             _ => Value::Null,
         },
-        // Nothing is found in no text, nor left out of it.
+        // An empty needle yields false, with or without `NOT`.
         Node::Search { needle, .. } if needle.is_empty() => Value::Bool(false),
         Node::Search { kind, haystack: within, needle, is_not } => match eval(within, values)? {
             Value::Text(text) => Value::Bool(search(*kind, text, needle) != *is_not),
@@ -70,7 +70,8 @@ fn eval<'a>(node: &'a Node, values: &[Option<&'a str>]) -> Result<Value<'a>, Typ
     })
 }
 
-/// The first that is `decisive` decides; those behind it are not looked at. Else it is neither if any is neither.
+/// Evaluates `AND` or `OR`, stopping at the first operand equal to `decisive`. Otherwise, any unknown operand
+/// makes the result unknown.
 fn short_circuit(
     nodes: &[Node],
     values: &[Option<&str>],
@@ -87,7 +88,7 @@ fn short_circuit(
     Ok(all)
 }
 
-/// Two comparisons of one value, `decisive` as in [`short_circuit`].
+/// Compares one value with two bounds, combining the results like [`short_circuit`].
 fn between(
     parts: &[Node; 3],
     values: &[Option<&str>],
@@ -121,7 +122,7 @@ fn equal(left: Value<'_>, right: Value<'_>) -> Result<Option<bool>, TypeMismatch
 fn ordered(order: Order, left: Value<'_>, right: Value<'_>) -> Result<Option<bool>, TypeMismatch> {
     let ordering = match (left, right) {
         (Value::Null, _) | (_, Value::Null) => return Ok(None),
-        // Texts have no order but that of the numbers they are.
+        // Strings are ordered only as numbers.
         (Value::Text(left), Value::Text(right)) => double(left)?.total_cmp(&double(right)?),
         _ => compare(left, right)?,
     };
@@ -133,8 +134,8 @@ fn ordered(order: Order, left: Value<'_>, right: Value<'_>) -> Result<Option<boo
     }))
 }
 
-/// Two values that are there, the text among them read as what the other one is. Types that have nothing in common are
-/// "less", as at RocketMQ.
+/// Compares two non-null values, converting a string to the other value's type. As in RocketMQ, unrelated
+/// types compare as less.
 fn compare(left: Value<'_>, right: Value<'_>) -> Result<Ordering, TypeMismatch> {
     use Value::{Bool, Double, Int, Long, Text};
     Ok(match (left, right) {

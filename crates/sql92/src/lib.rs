@@ -1,11 +1,14 @@
-//! SQL92 over the properties of messages, as RocketMQ's consumers write it: text in, yes or no out.
+//! RocketMQ's SQL92 filters over message properties.
 //!
-//! [`Expression::parse`] reads the text once, [`Expression::matches`] is asked for each message, and [`Cache`] keeps what
-//! was read. All three are pure. Grammar and meaning are those of RocketMQ's `filter` module, to the odd corners: a property
-//! is a text or absent, a comparison with something absent is neither true nor false, and a text where a number
-//! is needed ends the evaluation with "does not match". What follows a complete expression is left out, as there.
+//! [`Expression::parse`] compiles an expression, [`Expression::matches`] evaluates it for a message, and
+//! [`Cache`] keeps compiled expressions. The crate does no I/O.
 //!
-//! Clients write these texts, so nothing here grows with them but by their length: it is limited, and so is their depth.
+//! The grammar and semantics match RocketMQ's `filter` module, quirks included. A property is either a string
+//! or absent, and comparing an absent property yields unknown. If a number is needed and the string is not
+//! one, the message does not match. Text after a complete expression is ignored.
+//!
+//! Expressions come from clients, so their length and depth are limited, and their cost is linear in their
+//! length.
 
 mod cache;
 mod error;
@@ -21,42 +24,42 @@ pub use evaluate::TypeMismatch;
 
 use tree::Node;
 
-/// An expression that was read.
+/// A parsed expression.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Expression {
     root: Node,
-    /// The properties that it names, sorted, each with its place among the values of an evaluation.
+    /// The properties that it references, sorted by name, each with its slot.
     names: Vec<(Box<str>, usize)>,
-    /// How many values, properties and signs it has.
+    /// The number of literals, properties and unary operators.
     parts: usize,
 }
 
 impl Expression {
-    /// Reads an expression.
+    /// Parses an expression.
     ///
     /// # Errors
-    /// If it is none, or too large. Messages are RocketMQ's where it has one of its own.
+    /// Fails if it is invalid or too large. The messages match RocketMQ's where it has an equivalent.
     pub fn parse(text: &str) -> Result<Self, SqlError> {
         let parse::Parsed { root, names, parts } = parse::parse(text)?;
         Ok(Self { root, names, parts })
     }
 
-    /// Whether a message with these properties passes. Of a name that comes twice the last value counts.
+    /// Whether a message with these properties matches. The last duplicate of a name wins.
     pub fn matches<'a>(&self, properties: impl IntoIterator<Item = (&'a str, &'a str)>) -> bool {
         self.evaluate(properties) == Ok(Some(true))
     }
 
-    /// About how much work it is at most to evaluate it for a message with so many bytes of properties. An everyday expression
-    /// on an everyday message: some thousands.
+    /// An approximate upper bound on the cost of evaluating a message with `property_bytes` of properties.
+    /// Typical values are a few thousand.
     pub fn cost(&self, property_bytes: usize) -> u64 {
         const COST_PER_PART: usize = 64;
         (property_bytes + COST_PER_PART) as u64 * self.parts as u64
     }
 
-    /// True, false, or neither of them.
+    /// Evaluates to true, false or unknown (`None`).
     ///
     /// # Errors
-    /// If a property is not of the type that a comparison needs: the message does not pass.
+    /// Fails if a property cannot be converted for a comparison, in which case the message does not match.
     pub fn evaluate<'a>(
         &self,
         properties: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -80,10 +83,10 @@ impl Expression {
     }
 }
 
-/// Its printed form is cut here.
+/// The maximum length of the printed form.
 const PRINTED_CHARS_MAX: usize = 4_096;
 
-/// In the form that RocketMQ prints, or the beginning of it.
+/// Prints the expression as RocketMQ does, truncated if it is very long.
 impl std::fmt::Display for Expression {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&error::truncate(&self.root, PRINTED_CHARS_MAX))

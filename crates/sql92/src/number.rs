@@ -1,14 +1,15 @@
-//! Texts as numbers, by the rules of Java's `Integer.valueOf`, `Long.valueOf` and `Double.valueOf`.
+//! Number parsing that follows Java's `Integer.valueOf`, `Long.valueOf` and `Double.valueOf`.
 
-/// Longer texts are taken for no number: nobody writes one, and reading it costs by its length.
+/// Longer strings are not treated as numbers, which bounds the cost of parsing.
 const DIGITS_MAX: usize = 1_000;
 
-/// A whole number: a sign and digits, nothing around them.
+/// Parses an optional sign and digits, with no surrounding whitespace.
 pub fn integer<T: std::str::FromStr>(text: &str) -> Option<T> {
     (text.len() <= DIGITS_MAX).then(|| text.parse().ok()).flatten()
 }
 
-/// A number with blanks around it and Java's suffix for its type, if there are any. Hexadecimal forms are not read.
+/// Parses a float, allowing surrounding whitespace and Java's type suffixes. Hexadecimal floats are not
+/// supported.
 pub fn double(text: &str) -> Option<f64> {
     let text = text.trim_matches(|c| c <= ' ');
     if text.len() > DIGITS_MAX {
@@ -22,7 +23,7 @@ pub fn double(text: &str) -> Option<f64> {
     let value = match digits {
         "NaN" => return Some(f64::NAN.copysign(1.0)),
         "Infinity" => f64::INFINITY,
-        // Rust reads more words for these than Java does, and a second sign would pass for the first.
+        // Rust accepts more spellings of NaN and infinity than Java does, and would accept a second sign.
         _ if !digits.starts_with(|c: char| c.is_ascii_digit() || c == '.') => return None,
         _ => digits.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(digits).parse().ok()?,
     };

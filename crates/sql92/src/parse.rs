@@ -1,4 +1,5 @@
-//! From a text to a tree. Source of the grammar: RocketMQ `SelectorParser.jj`; it is drawn in `docs/filters.md`.
+//! A recursive descent parser. The grammar follows RocketMQ's `SelectorParser.jj` and is described in
+//! `docs/filters.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,19 +7,19 @@ use crate::error::{DEPTH_MAX, SqlError, TEXT_BYTES_MAX, excerpt};
 use crate::token::{Lexer, Token};
 use crate::tree::{Literal, Node, Order, Search};
 
-/// What was read of a text.
+/// The result of parsing an expression.
 pub struct Parsed {
     pub root: Node,
-    /// The properties that it names, sorted, each with its slot.
+    /// The properties that it references, sorted by name, each with its slot.
     pub names: Vec<(Box<str>, usize)>,
-    /// How many values, properties and signs it has.
+    /// The number of literals, properties and unary operators.
     pub parts: usize,
 }
 
-/// Reads an expression. What follows it is left out, but for the token right behind it, which has to be one.
+/// Parses an expression. Trailing text is ignored, except that its first token must be valid.
 ///
 /// # Errors
-/// As [`SqlError`] says.
+/// Fails if the expression is invalid or exceeds a limit.
 pub fn parse(text: &str) -> Result<Parsed, SqlError> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(SqlError::TooLong { bytes: text.len() });
@@ -37,11 +38,11 @@ struct Parser<'a> {
     tokens: Lexer<'a>,
     next: (Token<'a>, usize),
     slots: BTreeMap<&'a str, usize>,
-    /// How many signs and parentheses are open.
+    /// The current nesting of unary operators and parentheses.
     depth: usize,
-    /// Comparisons whose left side is a comparison, in the whole text: each makes the tree one deeper.
+    /// The total number of chained comparisons, each of which makes the tree one level deeper.
     chained: usize,
-    /// How many values, properties and signs were read.
+    /// The number of literals, properties and unary operators so far.
     parts: usize,
 }
 
@@ -51,7 +52,7 @@ impl<'a> Parser<'a> {
         Ok(std::mem::replace(&mut self.next, next).0)
     }
 
-    /// Goes on behind the next token if it is this one.
+    /// Consumes the next token if it equals `token`.
     fn eat(&mut self, token: Token<'static>) -> Result<bool, SqlError> {
         let is_match = self.next.0 == token;
         if is_match {
@@ -94,7 +95,7 @@ impl<'a> Parser<'a> {
         Ok(nodes)
     }
 
-    /// A comparison begins, of what was compared already unless `is_first`.
+    /// Counts a comparison against the depth limit, unless it is the first in its chain.
     fn count_comparison(&mut self, is_first: &mut bool) -> Result<(), SqlError> {
         self.chained += usize::from(!std::mem::take(is_first));
         if self.chained > DEPTH_MAX { Err(SqlError::TooDeep) } else { Ok(()) }
@@ -276,7 +277,7 @@ fn equal(left: Node, right: Node) -> Result<Node, SqlError> {
     Ok(Node::Equal(Box::new([left, right])))
 }
 
-/// Only numbers have an order, and properties, which may be some.
+/// Only numbers, and properties that may hold numbers, can be ordered.
 fn comparable(node: Node) -> Result<Node, SqlError> {
     let is_text = matches!(node, Node::Literal(Literal::Text(_)));
     if is_text || node.is_boolean() { Err(SqlError::NotOrdered(excerpt(node))) } else { Ok(node) }
@@ -292,7 +293,7 @@ fn check_bounds(low: &Literal, high: &Literal) -> Result<(), SqlError> {
     if matches!(low, Literal::Null) || matches!(high, Literal::Null) {
         return Err(SqlError::BetweenNull);
     }
-    // Both whole: not as doubles, which are too coarse for the largest.
+    // Compare two longs directly, since doubles lose precision for large values.
     let is_reversed = match (low, high) {
         (Literal::Long(low), Literal::Long(high)) => high < low,
         _ => number(high) < number(low),

@@ -1,8 +1,8 @@
-//! Words, numbers, texts and signs of an expression, one after the other. Source: RocketMQ `SelectorParser.jj`.
+//! The lexer. Source: RocketMQ's `SelectorParser.jj`.
 
 use crate::error::SqlError;
 
-/// A property cannot have such a name, in whatever case.
+/// Reserved words, which are case-insensitive and cannot be property names.
 const KEYWORDS: [&str; 12] = [
     "NOT",
     "AND",
@@ -18,27 +18,27 @@ const KEYWORDS: [&str; 12] = [
     "ENDSWITH",
 ];
 
-/// What `Lexer::next_token` finds.
+/// A token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Token<'a> {
-    /// One of [`KEYWORDS`], in capitals.
+    /// One of [`KEYWORDS`], in uppercase.
     Keyword(&'static str),
     /// The name of a property.
     Name(&'a str),
-    /// Digits, without the `L` behind them.
+    /// Digits, without the `L` suffix.
     Integer(&'a str),
     /// Digits with a point or an exponent.
     Float(&'a str),
-    /// What stands between quotes; a quote in it is still doubled.
+    /// A string literal without its enclosing quotes. Inner quotes are still doubled.
     Text(&'a str),
-    /// A comparison, a parenthesis, a comma, plus or minus.
+    /// A comparison operator, parenthesis, comma, plus or minus.
     Symbol(&'static str),
-    /// Nothing more.
+    /// The end of the input.
     End,
 }
 
 impl Token<'_> {
-    /// As it is quoted in an error.
+    /// The token's text, for error messages.
     #[expect(clippy::match_same_arms, reason = "the texts of one arm live longer than those of the other")]
     pub fn text(&self) -> &str {
         match self {
@@ -49,12 +49,12 @@ impl Token<'_> {
     }
 }
 
-/// Reads an expression from its beginning. What comes behind an error, or is never asked for, is not looked at.
+/// Produces tokens on demand, so input after an error or after the last token requested is never examined.
 #[derive(Clone, Debug)]
 pub struct Lexer<'a> {
     text: &'a str,
     start: usize,
-    /// Behind it no line ends, so that no comment of one line does.
+    /// The position of the last line break. A `--` after it does not start a comment.
     last_line_end: Option<usize>,
 }
 
@@ -63,17 +63,17 @@ impl<'a> Lexer<'a> {
         Self { text, start: 0, last_line_end: text.rfind(['\n', '\r']) }
     }
 
-    /// Line and column of a byte, both from 1.
+    /// The 1-based line and column of a byte offset.
     pub fn line_and_column(&self, offset: usize) -> (usize, usize) {
         let before = &self.text[..offset];
         let line_start = before.rfind('\n').map_or(0, |end| end + 1);
         (before.matches('\n').count() + 1, before[line_start..].chars().count() + 1)
     }
 
-    /// The next one, and the byte where it begins.
+    /// Returns the next token and its byte offset.
     ///
     /// # Errors
-    /// If none begins there.
+    /// Fails if the input does not start with a valid token.
     pub fn next_token(&mut self) -> Result<(Token<'a>, usize), SqlError> {
         self.skip_trivia();
         let (rest, start) = (&self.text[self.start..], self.start);
@@ -97,7 +97,7 @@ impl<'a> Lexer<'a> {
         SqlError::Lexical { line, column }
     }
 
-    /// Passes over blanks and comments. One that does not end is none.
+    /// Skips whitespace and comments. An unterminated comment is not a comment.
     fn skip_trivia(&mut self) {
         loop {
             let rest = &self.text[self.start..];
@@ -114,7 +114,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// A text ends at the first quote that is not doubled; if there is none, at the last one that is.
+    /// A string ends at the first quote that is not doubled or, failing that, at the last doubled one.
     fn quoted_text(&self, rest: &'a str) -> Result<(Token<'a>, usize), SqlError> {
         let (mut from, mut end) = (1, None);
         while let Some(quote) = rest[from..].find('\'').map(|at| from + at) {

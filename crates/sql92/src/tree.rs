@@ -1,4 +1,4 @@
-//! An expression as a tree, and in the form that RocketMQ prints.
+//! The syntax tree, and its printed form, which matches RocketMQ's.
 
 use std::collections::BTreeSet;
 use std::fmt::{Display, Formatter, Result};
@@ -14,7 +14,7 @@ pub enum Literal {
     Text(Box<str>),
 }
 
-/// Which order a comparison wants.
+/// An ordering operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     Less,
@@ -23,7 +23,7 @@ pub enum Order {
     GreaterOrEqual,
 }
 
-/// Where in a value another text is looked for.
+/// A substring operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Search {
     Contains,
@@ -31,27 +31,27 @@ pub enum Search {
     EndsWith,
 }
 
-/// A part of an expression.
+/// A node of the syntax tree.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Node {
     Literal(Literal),
     Property {
         name: Box<str>,
-        /// Its place among the values of an evaluation.
+        /// Its index in the values passed to an evaluation.
         slot: usize,
     },
-    /// A property where true or false is wanted: it is a text, so it is not true.
+    /// A property used as a boolean. Properties are strings, so this is never true.
     AsBool(Box<Node>),
     Negated(Box<Node>),
     Not(Box<Node>),
-    /// Two and more; each is asked for only if those before it do not decide.
+    /// Two or more operands, evaluated with short-circuiting.
     And(Vec<Node>),
-    /// Likewise.
+    /// Two or more operands, evaluated with short-circuiting.
     Or(Vec<Node>),
-    /// `IS NULL` too, with the literal on the right.
+    /// Also represents `IS NULL`, with the literal on the right.
     Equal(Box<[Node; 2]>),
     Ordered(Order, Box<[Node; 2]>),
-    /// A value, and its bounds.
+    /// A value and its two bounds.
     Between(Box<[Node; 3]>),
     NotBetween(Box<[Node; 3]>),
     In {
@@ -68,7 +68,7 @@ pub enum Node {
 }
 
 impl Node {
-    /// Whether it can only be true, false or neither.
+    /// Whether it can only evaluate to true, false or unknown.
     pub fn is_boolean(&self) -> bool {
         !matches!(
             self,
@@ -144,7 +144,7 @@ impl Display for Node {
     }
 }
 
-/// From the left, two at a time.
+/// Prints the operands as left-associative pairs.
 fn chain(f: &mut Formatter<'_>, nodes: &[Node], sign: &str) -> Result {
     for _ in 1..nodes.len() {
         f.write_str("(")?;

@@ -81,7 +81,8 @@ pub(crate) fn decrypt(key: &Path) -> String {
     )
 }
 
-/// Replaces the library's debug text for the one handshake failure that following RocketMQ's TLS guide causes.
+/// Replaces the library's debug text for the one handshake failure that following RocketMQ's TLS guide
+/// causes.
 pub(crate) fn explain_handshake(error: io::Error) -> io::Error {
     if !error.to_string().contains("UnsupportedCertVersion") {
         return error;

@@ -1,4 +1,4 @@
-//! Certificates and keys: from files, and made for the moment.
+//! Loading certificates and keys from files, and generating self-signed ones.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 /// An alarm is raised this long before a certificate expires.
 const EXPIRY_WARNING_MS: u64 = 14 * 24 * 3_600_000;
 
-/// The alarm for a certificate that has expired or soon will. `what` names it.
+/// Returns the alarm for a certificate that has expired or soon will.
 pub(crate) fn expiry_alarm(name: &str, not_after_ms: Option<u64>, now_ms: u64) -> Option<String> {
     let not_after_ms = not_after_ms.filter(|not_after_ms| *not_after_ms < now_ms + EXPIRY_WARNING_MS)?;
     Some(match not_after_ms.checked_sub(now_ms) {
@@ -51,14 +51,14 @@ pub(crate) fn reload_alarm(error: &TlsError) -> String {
     format!("new certificate not used, the old one stays: {error}{cause}")
 }
 
-/// A certificate with its key, and when it ends.
+/// A certificate with its key and expiry time.
 pub(crate) struct Certified {
     pub(crate) key: Arc<CertifiedKey>,
-    /// Wall time in milliseconds; `None` for one that lives as long as the process.
+    /// Wall time in milliseconds; `None` for a generated certificate.
     pub(crate) not_after_ms: Option<u64>,
 }
 
-/// A certificate that nobody has signed, for this process alone.
+/// Generates a self-signed certificate that lasts for this process.
 pub(crate) fn self_signed() -> Result<Certified, TlsError> {
     let generated = rcgen::generate_simple_self_signed(["trireme".to_owned()])?;
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(generated.signing_key.serialize_der()));
@@ -66,7 +66,7 @@ pub(crate) fn self_signed() -> Result<Certified, TlsError> {
     Ok(Certified { key: Arc::new(key), not_after_ms: None })
 }
 
-/// Reads a PEM file, without byte order marks and without blanks around its lines.
+/// Reads a PEM file, stripping byte order marks and the whitespace around each line.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, TlsError> {
     let read = || {
         let file = disk.open(path, OpenMode::Read)?;
@@ -87,7 +87,7 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, TlsError> {
     read().map_err(|source| TlsError::File { path: path.display().to_string(), source })
 }
 
-/// Certificate and key, and then those whom one trusts, as far as there are any.
+/// Reads the certificate, the key and the trust file in that order, skipping those that are not configured.
 pub(crate) fn read_all(
     disk: &dyn Disk,
     identity: Option<&Identity>,
@@ -107,7 +107,7 @@ fn chain(pem: &[u8], path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsErr
     Err(TlsError::Pem { path: path.display().to_string(), what: "certificate", reason })
 }
 
-/// The certificate and the key that two files have, which were read.
+/// Parses and validates the contents of a certificate file and its key file.
 pub(crate) fn parse(identity: &Identity, certificate: &[u8], key: &[u8]) -> Result<Certified, TlsError> {
     let chain = chain(certificate, &identity.certificate)?;
     let unsupported = |path: &Path, cause, remedy| TlsError::Unsupported {
@@ -155,7 +155,7 @@ fn private_key(pem: &[u8], path: &Path) -> Result<PrivateKeyDer<'static>, TlsErr
     PrivateKeyDer::from_pem_slice(pem).map_err(|reason| error(reason.to_string()))
 }
 
-/// Those whose signatures are believed.
+/// Parses the trusted CA certificates.
 pub(crate) fn roots(pem: &[u8], path: &Path) -> Result<Arc<RootCertStore>, TlsError> {
     let chain = chain(pem, path)?;
     // A bundle may contain some CAs that are not supported, but one of them must be.

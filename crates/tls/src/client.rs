@@ -1,4 +1,4 @@
-//! Connections that speak TLS.
+//! The client side of TLS.
 
 use std::future::Future;
 use std::io;
@@ -27,10 +27,10 @@ type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// [`Client::alarm`] reads the files at most this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The same network, whose connections speak TLS. What listens there speaks plain text.
+/// Wraps `net` so that outgoing connections use TLS. Listeners are unchanged.
 ///
 /// # Errors
-/// If a file that the settings name cannot be used.
+/// If a configured file cannot be used.
 pub fn wrap_client(
     net: Arc<dyn Net>,
     settings: &ClientSettings,
@@ -39,7 +39,7 @@ pub fn wrap_client(
     Ok(Client::new(settings.clone(), platform)?.wrap(net))
 }
 
-/// The connecting side of TLS. Each new connection uses the certificates that the files hold at that moment.
+/// A TLS client. Each new connection uses the current contents of the certificate files.
 pub struct Client {
     settings: ClientSettings,
     disk: Arc<dyn Disk>,
@@ -49,13 +49,13 @@ pub struct Client {
 
 struct State {
     loaded: Loaded,
-    /// Why the newest files are not used.
+    /// The error that kept the newest files from loading.
     error: Option<String>,
     /// When the files were last read, on the monotonic clock.
     checked_at: Duration,
 }
 
-/// The last set of files that could be used.
+/// The last set of files that loaded successfully.
 struct Loaded {
     files: Vec<Vec<u8>>,
     connector: TlsConnector,
@@ -86,7 +86,7 @@ impl Client {
     /// Loads the certificates.
     ///
     /// # Errors
-    /// If a file that the settings name cannot be used.
+    /// If a configured file cannot be used.
     pub fn new(settings: ClientSettings, platform: &Platform) -> Result<Arc<Self>, TlsError> {
         let (disk, clock) = (Arc::clone(&platform.disk), Arc::clone(&platform.clock));
         let files = certificate::read_all(&*disk, settings.identity.as_ref(), settings.trust.as_ref())?;
@@ -95,7 +95,7 @@ impl Client {
         Ok(Arc::new(Self { settings, disk, clock, state: Mutex::new(state) }))
     }
 
-    /// The same network, with TLS on outgoing connections.
+    /// Wraps `net` so that outgoing connections use TLS.
     pub fn wrap(self: &Arc<Self>, net: Arc<dyn Net>) -> Arc<dyn Net> {
         Arc::new(TlsNet { net, client: Arc::clone(self) })
     }
@@ -165,16 +165,17 @@ impl Net for TlsNet {
     }
 }
 
-/// Who is believed to be the server.
+/// Which server certificates are accepted.
 #[derive(Debug)]
 pub(crate) enum ServerTrust {
-    /// Everybody, as RocketMQ's clients do by default: it keeps listeners out, and nobody who stands in between.
+    /// Any certificate, which is the default in RocketMQ's clients. This stops eavesdropping, but not a man
+    /// in the middle.
     Any,
-    /// Those whom one of these has signed, whatever their names: nodes are known by their addresses.
+    /// Certificates signed by one of these CAs. Host names are not checked, since nodes are known by address.
     SignedBy(Arc<RootCertStore>),
 }
 
-/// In either case the other end must hold the key of its certificate.
+/// In either case, the server must prove that it holds the certificate's key.
 impl ServerCertVerifier for ServerTrust {
     fn verify_server_cert(
         &self,

@@ -19,7 +19,8 @@ const PENDING_MAX: usize = 4_096;
 
 /// The first exchange on an accepted connection.
 pub(crate) trait Handshaker: Send + Sync + 'static {
-    /// Returns the connection and whether it is encrypted, or `None` to close it. Must enforce its own deadline.
+    /// Returns the connection and whether it is encrypted, or `None` to close it. Must enforce its own
+    /// deadline.
     fn handshake(&self, connection: Connection) -> BoxFuture<'_, Option<(Connection, bool)>>;
 }
 

@@ -1,15 +1,15 @@
-//! TLS over [`platform::Net`], so that code that listens and connects there needs no change.
+//! TLS as a wrapper around [`platform::Net`], so code that listens or connects through it needs no changes.
 //!
-//! | file | is for |
+//! | file | contents |
 //! |---|---|
-//! | `server.rs` | ports that take TLS and plain text, told apart by their first byte |
+//! | `server.rs` | ports that accept both TLS and plain text, distinguished by the first byte |
 //! | `proxy_protocol.rs` | the header that a load balancer sends ahead of TLS |
 //! | `handshake.rs` | the listener that runs both of these handshakes |
-//! | `client.rs` | connections to such ports |
-//! | `peers.rs` | nodes of one group, which need no certificates and may have some |
-//! | `certificate.rs` | certificates and keys: from files, and made for the moment |
-//! | `advice.rs` | why a certificate or key cannot be used, and how to get a good one |
-//! | `settings.rs` | RocketMQ's properties for all that |
+//! | `client.rs` | outgoing TLS connections |
+//! | `peers.rs` | TLS between the nodes of a group, with optional certificates |
+//! | `certificate.rs` | loading and generating certificates and keys |
+//! | `advice.rs` | why a certificate or key is unusable, and how to get a good one |
+//! | `settings.rs` | RocketMQ's TLS properties |
 
 mod advice;
 mod certificate;
@@ -33,34 +33,34 @@ pub use server::Server;
 pub use settings::{ClientAuth, ClientSettings, Identity, Mode, ServerSettings};
 pub use stream::{FIRST_BYTE, peek_first_byte};
 
-/// Why TLS cannot be had as it is configured.
+/// An error in the TLS configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file cannot be read.
     #[error("cannot read {path}")]
     File {
-        /// Which.
+        /// The file.
         path: String,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// A file has no certificate or key in PEM form.
+    /// A file has no PEM-encoded certificate or key.
     #[error("{path} has no {what} in PEM form: {reason}")]
     Pem {
-        /// Which.
+        /// The file.
         path: String,
         /// `certificate` or `private key`.
         what: &'static str,
-        /// What the reader says.
+        /// The parser's error.
         reason: String,
     },
-    /// Certificate and key are there, and cannot be used together.
+    /// The TLS library rejected a certificate or its key.
     #[error("{path} cannot be used: {source}")]
     Unusable {
         /// The certificate's file.
         path: String,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: rustls::Error,
     },
@@ -69,15 +69,15 @@ pub enum TlsError {
     Unsupported {
         /// The file.
         path: String,
-        /// What is wrong with it.
+        /// The cause.
         cause: String,
         /// How to get one that works.
         remedy: String,
     },
-    /// A certificate for the moment cannot be made.
+    /// A self-signed certificate could not be generated.
     #[error("no certificate can be made: {0}")]
     NotMade(#[from] rcgen::Error),
-    /// The parts do not go together.
+    /// The TLS library rejected the configuration.
     #[error(transparent)]
     Setup(#[from] rustls::Error),
 }

@@ -1,10 +1,11 @@
-//! TLS between the nodes of one group, from the secret that they share.
+//! TLS between the nodes of a group, authenticated by their shared secret.
 //!
-//! Each process makes a certificate for itself, which nobody checks. What is checked is the secret: both sides prove that they know it
-//! together with a key that only the two ends of this very connection have (RFC 5705, RFC 9266). Someone in between has two
-//! connections with two keys, and no proof for either.
+//! By default each process generates a certificate that nobody verifies. Instead, both sides prove knowledge
+//! of the secret together with a key that is unique to the TLS connection (channel binding; RFC 5705, RFC
+//! 9266). A man in the middle has two connections with different keys, and can authenticate on neither.
 //!
-//! Nodes that have a certificate of their own show that one, and may want to see one from the others, beside the proof.
+//! A node can also be configured with a certificate, and can require certificates from its peers in addition
+//! to the secret.
 
 use std::io;
 use std::path::PathBuf;
@@ -24,35 +25,35 @@ use crate::settings::Identity;
 use crate::stream::{into_connection, join_halves};
 use crate::{TlsError, advice, certificate, provider};
 
-/// What the two ends of one connection have and nobody else.
+/// Keying material that only the two ends of one TLS connection know.
 pub type ChannelKey = [u8; 32];
 
 /// Source: RFC 9266.
 const LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 
-/// Certificates of nodes that have some. The files are read again when they change.
+/// Optional certificates for peer connections. The files are reloaded when they change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerSettings {
-    /// What this node shows. `None`: it makes a certificate for itself.
+    /// This node's certificate. If `None`, a self-signed one is generated.
     pub identity: Option<Identity>,
-    /// Who signs the certificates of the others. `None`: nobody looks at them.
+    /// The CA that signs the peers' certificates. If `None`, they are not verified.
     pub trust: Option<PathBuf>,
 }
 
-/// Both sides of connections between nodes.
+/// The TLS acceptor and connector for peer connections.
 pub struct Peers {
     settings: PeerSettings,
     disk: Arc<dyn Disk>,
     loaded: Mutex<Loaded>,
 }
 
-/// What is in force.
+/// The active configuration.
 struct Loaded {
-    /// The files as they were read last.
+    /// The contents of the files it was built from.
     files: Vec<Vec<u8>>,
     acceptor: TlsAcceptor,
     connector: TlsConnector,
-    /// Why the newest files are not used.
+    /// The error that kept the newest files from loading.
     error: Option<String>,
 }
 
@@ -97,16 +98,17 @@ impl PeerSettings {
 }
 
 impl Peers {
-    /// Reads the certificates, or makes one.
+    /// Loads the certificates, or generates one.
     ///
     /// # Errors
-    /// If a file cannot be used, or the machine gives no randomness.
+    /// If a file cannot be used, or the system provides no randomness.
     pub fn new(settings: PeerSettings, disk: Arc<dyn Disk>) -> Result<Self, TlsError> {
         let loaded = Loaded::new(&settings, settings.read(&*disk)?)?;
         Ok(Self { settings, disk, loaded: Mutex::new(loaded) })
     }
 
-    /// Both sides with the certificates as the files have them. One that cannot be used leaves the old one in force.
+    /// Returns the acceptor and connector, reloading changed files first. If those are unusable, the old ones
+    /// stay active.
     fn endpoints(&self) -> (TlsAcceptor, TlsConnector) {
         let files = self.settings.read(&*self.disk);
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
@@ -132,10 +134,10 @@ impl Peers {
         (loaded.acceptor.clone(), loaded.connector.clone())
     }
 
-    /// The caller's side.
+    /// Runs the client side of the handshake.
     ///
     /// # Errors
-    /// If the connection breaks, or the other end speaks no TLS.
+    /// If the connection breaks, or the handshake fails.
     pub async fn connect(&self, connection: Connection) -> io::Result<(Connection, ChannelKey)> {
         let Connection { reader, writer, peer, local } = connection;
         let name = ServerName::IpAddress(peer.ip().into());
@@ -149,10 +151,10 @@ impl Peers {
         Ok((into_connection(stream, (peer, local)), key.map_err(io::Error::other)?))
     }
 
-    /// The listener's side.
+    /// Runs the server side of the handshake.
     ///
     /// # Errors
-    /// If the connection breaks, or the other end speaks no TLS.
+    /// If the connection breaks, or the handshake fails.
     pub async fn accept(&self, connection: Connection) -> io::Result<(Connection, ChannelKey)> {
         let Connection { reader, writer, peer, local } = connection;
         let stream = self
@@ -180,13 +182,13 @@ mod tests {
         Peers::new(settings, Platform::os().disk).unwrap()
     }
 
-    /// Both ends of a connection over which a word came.
+    /// Connects the two, exchanges some data, and returns the channel key of each end.
     async fn handshake(caller: &Peers, listener: &Peers) -> io::Result<(ChannelKey, ChannelKey)> {
         let port = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await?;
         let addr = port.local_addr().to_string();
         let call = async {
             let (mut connection, key) = caller.connect(TokioNet.connect(&addr).await?).await?;
-            // A caller hears only now that its certificate is refused.
+            // A client only learns on its first read that its certificate was rejected.
             connection.reader.read_exact(&mut [0; 4]).await?;
             io::Result::Ok(key)
         };
@@ -207,7 +209,7 @@ mod tests {
         assert!(first.0 == first.1 && second.0 == second.1 && first.0 != second.0);
     }
 
-    /// Signs certificates, and writes them into a directory.
+    /// A CA that issues certificates into a directory.
     struct Authority {
         issuer: Issuer<'static, KeyPair>,
         pem: String,
@@ -247,7 +249,7 @@ mod tests {
         let shows = peers(PeerSettings { trust: None, ..settings.clone() });
         let (checks, checks_too) = (peers(settings.clone()), peers(settings));
         let (has_none, stranger) = (peers(PeerSettings::default()), peers(theirs.issue(dirs[1].path())));
-        // In the order in which a group gets them: all show one, then one after the other checks.
+        // In rollout order: first all nodes present a certificate, then one by one they start verifying.
         for (one, other, should_connect) in [
             (&shows, &has_none, true),
             (&checks, &shows, true),
@@ -260,7 +262,7 @@ mod tests {
                 (should_connect, should_connect)
             );
         }
-        // The next connection goes by the files as they are then.
+        // The next connection picks up the changed files.
         let newer = ours.issue(dirs[1].path());
         assert!(handshake(&checks, &stranger).await.is_ok() && newer.identity.is_some());
     }

@@ -27,7 +27,8 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Minimum interval between two log lines about rejected headers.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Wraps `net` so that accepted connections report the client in their PROXY header as their peer. Put TLS on top of the result.
+/// Wraps `net` so that accepted connections report the client in their PROXY header as their peer. Put TLS on
+/// top of the result.
 pub fn wrap(net: Arc<dyn Net>, trusted: TrustedProxies) -> Arc<dyn Net> {
     handshake::wrap(net, Arc::new(Acceptor { trusted, logged_at: Mutex::new(None) }))
 }
@@ -99,8 +100,8 @@ impl Acceptor {
     }
 }
 
-/// The address of a client that `proxy` reports as `source`. The loopback of another machine is that machine, and must not get the rights
-/// of a local caller.
+/// The address of a client that `proxy` reports as `source`. The loopback of another machine is that machine,
+/// and must not get the rights of a local caller.
 fn client_address(proxy: SocketAddr, source: Option<SocketAddr>) -> SocketAddr {
     match source {
         Some(source) if source.ip().to_canonical().is_loopback() && !proxy.ip().is_loopback() => {

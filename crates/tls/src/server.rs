@@ -1,4 +1,4 @@
-//! Ports that take TLS, plain text, or both: the first byte of a connection tells which it speaks.
+//! The server side of TLS. A port can accept TLS, plain text or both, distinguished by the first byte.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,14 +20,14 @@ use crate::settings::{ClientAuth, Mode, ServerSettings};
 use crate::stream::{FIRST_BYTE, into_connection, join_halves, peek_first_byte};
 use crate::{TlsError, advice, provider};
 
-/// How often the files of certificates are looked at.
+/// How often the certificate files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
-/// A client has so long for its part of a handshake.
+/// The time limit for a client's TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between two log lines about connections that were closed for the same reason.
+/// Minimum interval between log lines about connections rejected for the same reason.
 const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What listening ports need for TLS. Certificates are read again when their files change.
+/// The TLS state for listening ports. Certificates are reloaded when their files change.
 pub struct Server {
     settings: ServerSettings,
     disk: Arc<dyn Disk>,
@@ -38,17 +38,17 @@ pub struct Server {
 
 #[derive(Default)]
 struct State {
-    /// The files as they were read last.
+    /// The contents of the files last loaded.
     files: Vec<Vec<u8>>,
     not_after_ms: Option<u64>,
-    /// Why the newest files are not used.
+    /// The error that kept the newest files from loading.
     error: Option<String>,
-    /// When a client was refused and logged last (monotonic), by reason.
+    /// The monotonic time at which each rejection reason was last logged.
     rejections_logged_at: BTreeMap<&'static str, Duration>,
 }
 
 impl Server {
-    /// Reads the certificate, or makes one.
+    /// Loads the certificate, or generates one.
     ///
     /// # Errors
     /// If a file cannot be used.
@@ -70,7 +70,7 @@ impl Server {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts the files in force; says whether they have changed.
+    /// Loads and activates the files. Returns whether they changed.
     fn load(&self) -> Result<bool, TlsError> {
         let (identity, trust) = (self.settings.identity.as_ref(), self.settings.trust.as_ref());
         let files = certificate::read_all(&*self.disk, identity, trust)?;
@@ -101,7 +101,8 @@ impl Server {
         Ok(true)
     }
 
-    /// Takes up new certificates as long as it is polled. One that cannot be used leaves the old one in force, and is an alarm.
+    /// Reloads changed certificates for as long as it is polled. An unusable one raises an alarm, and the old
+    /// one stays active.
     pub async fn watch_files(self: Arc<Self>) {
         if self.config.load().is_none() || self.lock().files.is_empty() {
             return;
@@ -121,12 +122,12 @@ impl Server {
         }
     }
 
-    /// When the certificate ends, wall time in milliseconds; `None` for one that lives as long as the process.
+    /// The certificate's expiry as wall time in milliseconds; `None` for a generated certificate.
     pub fn not_after_ms(&self) -> Option<u64> {
         self.lock().not_after_ms
     }
 
-    /// What an operator has to see to, in a sentence.
+    /// Returns the alarm for a failed reload or an expiring certificate, if there is one.
     pub fn alarm(&self) -> Option<String> {
         let state = self.lock();
         let expiry =
@@ -134,7 +135,7 @@ impl Server {
         state.error.clone().or(expiry)
     }
 
-    /// The same network, whose listeners speak TLS as the settings say. What connects there speaks plain text.
+    /// Wraps `net` so that its listeners accept TLS as configured. Outgoing connections are unchanged.
     pub fn wrap(self: &Arc<Self>, net: Arc<dyn Net>) -> Arc<dyn Net> {
         match self.settings.mode {
             Mode::Disabled => net,
@@ -142,7 +143,7 @@ impl Server {
         }
     }
 
-    /// Finds out whether a connection speaks TLS. `None` if it is of no more use.
+    /// Detects whether a connection uses TLS, and runs the handshake if so. Returns `None` to close it.
     async fn detect_and_accept(&self, connection: Connection) -> Option<(Connection, bool)> {
         let from = connection.peer;
         let (first, connection) =
@@ -208,7 +209,7 @@ mod tests {
     async fn response(server: &Arc<Server>, net: &dyn Net, payload: &[u8]) -> io::Result<Vec<u8>> {
         let listener = server.wrap(Arc::new(TokioNet)).listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = listener.local_addr().to_string();
-        // Says nothing, and holds up nobody where the first byte is waited for.
+        // A silent connection must not block others while the listener waits for its first byte.
         let _silent = match server.settings.mode {
             Mode::Disabled => None,
             _ => Some(TokioNet.connect(&addr).await.unwrap()),
@@ -304,7 +305,7 @@ mod tests {
             &first.signing_key.serialize_pem(),
         );
         assert!(server.load().unwrap_err().to_string().contains("it has expired"));
-        // Half of a change: the key does not fit.
+        // A half-finished renewal: the key does not match.
         write(&identity, &second.cert.pem(), &first.signing_key.serialize_pem());
         assert!(server.load().is_err());
         assert!(response(&server, &*by_first, b"oars").await.is_ok());

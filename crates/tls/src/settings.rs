@@ -1,4 +1,5 @@
-//! RocketMQ's properties for TLS. Source: RocketMQ `TlsSystemConfig`; there most of them are properties of the Java process.
+//! RocketMQ's TLS properties, from its `TlsSystemConfig`. In RocketMQ, most of them are JVM system
+//! properties.
 
 use std::path::PathBuf;
 
@@ -6,13 +7,13 @@ use settings::Reader;
 
 use crate::advice;
 
-/// What a port does with connections that speak TLS, and with others.
+/// Whether a port accepts TLS, plain text, or both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Mode {
     /// Plain text only.
     #[default]
     Disabled,
-    /// Both.
+    /// TLS and plain text.
     Permissive,
     /// TLS only.
     Enforcing,
@@ -21,42 +22,42 @@ pub enum Mode {
 /// A certificate with its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// PEM: the certificate, and those between it and whom others trust.
+    /// A PEM file with the certificate, followed by any intermediates.
     pub certificate: PathBuf,
-    /// PEM, without a password.
+    /// A PEM file with the unencrypted private key.
     pub key: PathBuf,
 }
 
-/// Whether clients have to show a certificate.
+/// Whether clients must present a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum ClientAuth {
-    /// They are not asked.
+    /// No certificate is requested.
     #[default]
     None,
-    /// One that is shown must be good.
+    /// A certificate is optional, but must be valid if presented.
     Optional,
-    /// Nobody comes in without one.
+    /// A valid certificate is required.
     Require,
 }
 
-/// What listens.
+/// TLS settings for listeners.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct ServerSettings {
     /// `tls.server.mode`: `disabled`, `permissive` or `enforcing`. Default `permissive`.
     pub mode: Mode,
-    /// `tls.server.certPath` and `tls.server.keyPath`. Default none: the process makes a certificate for itself.
+    /// `tls.server.certPath` and `tls.server.keyPath`. By default, a self-signed certificate is generated.
     pub identity: Option<Identity>,
     /// `tls.server.need.client.auth`: `none`, `optional` or `require`. Default `none`.
     pub client_auth: ClientAuth,
-    /// `tls.server.trustCertPath`: who signs the certificates of clients.
+    /// `tls.server.trustCertPath`: the CA that signs client certificates.
     pub trust: Option<PathBuf>,
 }
 
-/// What connects.
+/// TLS settings for outgoing connections.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct ClientSettings {
-    /// `tls.client.trustCertPath`, with `tls.client.authServer`: who signs the certificates of servers. Default none: everybody is
-    /// believed.
+    /// `tls.client.trustCertPath`, with `tls.client.authServer`: the CA that signs server certificates. By
+    /// default, any certificate is accepted.
     pub trust: Option<PathBuf>,
     /// `tls.client.certPath` and `tls.client.keyPath`. Default none.
     pub identity: Option<Identity>,
@@ -83,7 +84,7 @@ fn read_identity(reader: &mut Reader, names: [&'static str; 3]) -> Option<Identi
 }
 
 impl ServerSettings {
-    /// Reads them.
+    /// Reads the `tls.server.*` properties.
     pub fn read(reader: &mut Reader) -> Self {
         // The caller has already merged this file into the properties.
         reader.optional_path("tls.config.file");
@@ -118,7 +119,7 @@ impl ServerSettings {
 }
 
 impl ClientSettings {
-    /// Reads them; `None` if plain text is spoken (`tls.enable=false`, the default).
+    /// Reads the `tls.client.*` properties. Returns `None` if TLS is off (`tls.enable=false`, the default).
     pub fn read(reader: &mut Reader) -> Option<Self> {
         // RocketMQ writes `useTLS=false` back into its files, which must not override `tls.enable`.
         let is_enabled =

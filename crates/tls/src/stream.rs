@@ -1,4 +1,4 @@
-//! Between connections of two halves and TLS streams of one piece.
+//! Adapters between split connections and the single streams that TLS works with.
 
 use std::io;
 use std::pin::Pin;
@@ -7,18 +7,18 @@ use std::task::{Context, Poll};
 use platform::Connection;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, Join, ReadBuf};
 
-/// What TLS begins with. A frame of RocketMQ begins with its length, and would have 369 MB.
+/// The first byte of a TLS handshake. A RocketMQ frame that started with it would be 369 MB long.
 pub const FIRST_BYTE: u8 = 0x16;
 
 type Reader = Box<dyn AsyncRead + Send + Unpin>;
 type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 
-/// The halves of a connection as one stream.
+/// Joins the halves of a connection into one stream.
 pub(crate) fn join_halves(reader: Reader, writer: Writer) -> Join<Reader, Writer> {
     tokio::io::join(reader, writer)
 }
 
-/// A stream as the halves of `connection`.
+/// Splits a stream into the halves of a [`Connection`].
 pub(crate) fn into_connection<S: AsyncRead + AsyncWrite + Send + 'static>(
     stream: S,
     (peer, local): (std::net::SocketAddr, std::net::SocketAddr),
@@ -27,10 +27,10 @@ pub(crate) fn into_connection<S: AsyncRead + AsyncWrite + Send + 'static>(
     Connection { reader: Box::new(reader), writer: Box::new(writer), peer, local }
 }
 
-/// Waits for the first byte that the other end sends. The connection still has it.
+/// Waits for the peer's first byte without consuming it.
 ///
 /// # Errors
-/// If the connection ends before.
+/// If the connection ends first.
 pub async fn peek_first_byte(mut connection: Connection) -> io::Result<(u8, Connection)> {
     let first = connection.reader.read_u8().await?;
     Ok((first, with_prefix(connection, vec![first])))

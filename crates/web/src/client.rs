@@ -1,4 +1,5 @@
-//! Asking our own HTTP views: one connection a question, small answers, a bound on everything.
+//! A minimal HTTP client for Trireme's own endpoints: one connection per request, with limits on time and
+//! size.
 
 use std::io;
 use std::time::Duration;
@@ -12,15 +13,15 @@ use platform::Net;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// Answers of ours are far smaller; anything above is not ours.
+/// Our responses are far smaller, so anything above this comes from some other server.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
-/// Status code and body of an answer.
+/// The status code and body of a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpResponse {
-    /// 200 and its like.
+    /// The HTTP status code.
     pub status: u16,
-    /// The body as it came.
+    /// The raw body.
     pub body: Bytes,
 }
 
@@ -30,55 +31,55 @@ impl HttpResponse {
         self.status == 200
     }
 
-    /// The body, if it is JSON; otherwise its text as a JSON string.
+    /// The body parsed as JSON, or as a JSON string if it is not JSON.
     pub fn json(&self) -> Value {
         let as_text = |_| Value::String(String::from_utf8_lossy(&self.body).into_owned());
         serde_json::from_slice(&self.body).unwrap_or_else(as_text)
     }
 
-    /// The body as one of the [views](crate::views).
+    /// Deserializes the body as one of the [views](crate::views).
     ///
     /// # Errors
-    /// If it is not JSON, or lacks what the view must have.
+    /// If it is not JSON, or lacks a required field.
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
         serde_json::from_slice(&self.body)
     }
 }
 
-/// A question without an answer.
+/// A request that got no response.
 #[derive(Debug, thiserror::Error)]
 #[error("no answer to {method} http://{addr}{path}: {reason}")]
 pub struct HttpError {
     /// `GET` or `POST`.
     pub method: Method,
-    /// Whom it was for, `host:port`.
+    /// The server, as `host:port`.
     pub addr: String,
-    /// With its query.
+    /// The path, including the query.
     pub path: String,
-    /// What stopped it.
+    /// The cause.
     #[source]
     pub reason: TransportError,
 }
 
-/// Why there is no answer.
+/// The reason that a request got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum TransportError {
-    /// The connection could not be made.
+    /// The connection could not be established.
     #[error("cannot connect: {0}")]
     Connect(io::Error),
-    /// No whole answer in time.
+    /// No complete response arrived in time.
     #[error("none within {} ms", .0.as_millis())]
     Timeout(Duration),
-    /// What came is not HTTP, or the connection ended early.
+    /// The response is not HTTP, or the connection closed early.
     #[error("{0}")]
     Http(#[from] hyper::Error),
-    /// Address or path cannot stand in a request.
+    /// The address or path is not valid in a request.
     #[error("{0}")]
     Request(#[from] hyper::http::Error),
-    /// The body is longer than any of ours.
+    /// The body exceeds the size limit.
     #[error("it is longer than {limit} bytes")]
     TooLong {
-        /// The bound in force.
+        /// The limit in bytes.
         limit: usize,
     },
     /// The body ended early.
@@ -86,10 +87,11 @@ pub enum TransportError {
     Body(Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// `GET path` at `addr`, `host:port`.
+/// Sends `GET path` to `addr` (`host:port`).
 ///
 /// # Errors
-/// Nobody there, no whole answer within `timeout`, or one that is not HTTP. Any status is an answer.
+/// If the connection fails, or no complete HTTP response arrives within `timeout`. An error status is not an
+/// error here.
 pub async fn get(
     net: &dyn Net,
     addr: &str,
@@ -99,10 +101,10 @@ pub async fn get(
     request(net, Method::GET, addr, path, None, timeout).await
 }
 
-/// `POST path` at `addr`, `host:port`, without a body.
+/// Sends `POST path` to `addr` (`host:port`), without a body.
 ///
 /// # Errors
-/// As [`get`].
+/// See [`get`].
 pub async fn post(
     net: &dyn Net,
     addr: &str,
@@ -112,10 +114,10 @@ pub async fn post(
     request(net, Method::POST, addr, path, None, timeout).await
 }
 
-/// The same with an `Authorization` header.
+/// Like [`post`], with an `Authorization` header.
 ///
 /// # Errors
-/// As [`get`].
+/// See [`get`].
 pub async fn post_authorized(
     net: &dyn Net,
     addr: &str,
@@ -173,7 +175,7 @@ async fn exchange(
     tokio::select! {
         biased;
         response = &mut result => response,
-        // What the connection had to say is on its way to the answer, its failure included.
+        // The connection has ended, and its data or its error will now reach the response future.
         _ = connection => result.await,
     }
 }
@@ -188,7 +190,7 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(20);
 
-    /// Answers one request with these bytes and closes; returns what it was asked.
+    /// Responds to one request with these bytes, then closes. Also returns the request.
     async fn serve_once(response: &'static str) -> (Result<HttpResponse, HttpError>, String) {
         let listener = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = listener.local_addr().to_string();
@@ -198,7 +200,7 @@ mod tests {
             while !request.ends_with(b"\r\n\r\n") {
                 request.push(socket.reader.read_u8().await.unwrap());
             }
-            let _ = socket.writer.write_all(response.as_bytes()).await; // some askers leave early
+            let _ = socket.writer.write_all(response.as_bytes()).await; // the client may have disconnected
             String::from_utf8(request).unwrap()
         };
         tokio::join!(post(&TokioNet, &addr, "/leader/transfer?to=n1", LONG), served)

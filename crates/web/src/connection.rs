@@ -1,4 +1,4 @@
-//! One HTTP connection within its bounds: a place among those there may be, and an end to silence.
+//! An HTTP connection with an idle timeout, holding one of the server's connection permits.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -9,12 +9,12 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 
-/// A connection on which nothing came for this long is closed, also in the middle of a request's head.
+/// A connection that is idle for this long is closed, even in the middle of a request header.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 type Socket = tokio::io::Join<Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send + Unpin>>;
 
-/// Reads and writes; the place is free when it is dropped.
+/// A socket that times out when idle, and releases its permit on drop.
 pub struct LimitedConnection {
     socket: Socket,
     deadline: Pin<Box<Sleep>>,

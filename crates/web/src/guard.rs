@@ -1,9 +1,9 @@
-//! Keeps pages of other sites from giving orders to a node through the browser of whoever looks at them.
+//! Protection against cross-site request forgery and DNS rebinding.
 //!
-//! A browser sends a request to `127.0.0.1` for any page, and after a change of what the page's own name resolves to
-//! (DNS rebinding) even takes it for the page's own. It tells by `Origin` and `Sec-Fetch-Site` where a request comes
-//! from, and by `Host` which name it used: a name that is not ours is refused, an address is not. Programs send neither
-//! of the first two.
+//! Any web page can make a browser send a request to `127.0.0.1`, and with DNS rebinding the browser even
+//! treats it as same-origin. Browsers reveal a request's source in `Origin` and `Sec-Fetch-Site`, which other
+//! clients do not send. They also reveal in `Host` which name they used: an IP address is accepted, but a
+//! name must be one of ours.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use axum::middleware::Next;
 use axum::response::Response;
 use serde_json::json;
 
-/// Host names by which a node may be called, beside addresses and `localhost`.
+/// The host names that a node accepts, in addition to IP addresses and `localhost`.
 pub type AllowedHosts = Arc<Vec<String>>;
 
-/// Refuses, before a route that changes something, what a page of another site asks for; for
+/// Middleware that rejects cross-site requests to routes that change state. Install it with
 /// `axum::middleware::from_fn_with_state`.
 pub async fn reject_cross_site(State(names): State<AllowedHosts>, request: Request, next: Next) -> Response {
     match cross_site_reason(request.headers(), &names) {
@@ -26,7 +26,7 @@ pub async fn reject_cross_site(State(names): State<AllowedHosts>, request: Reque
     }
 }
 
-/// Why a request is taken for one of a foreign page, in a sentence.
+/// Returns why a request looks cross-site, or `None` if it does not.
 fn cross_site_reason(headers: &HeaderMap, names: &[String]) -> Option<String> {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?").trim());
     if let Some(site) = text("sec-fetch-site")
@@ -47,7 +47,7 @@ fn cross_site_reason(headers: &HeaderMap, names: &[String]) -> Option<String> {
     })
 }
 
-/// An address cannot be made to lead elsewhere.
+/// An IP address is always allowed, since it cannot be rebound.
 fn is_allowed_host(host: &str, names: &[String]) -> bool {
     let bare = match host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((bare, _)) => bare,
@@ -66,7 +66,6 @@ mod tests {
         pairs.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect()
     }
 
-    /// S26: a foreign page could hand the lead over.
     #[test]
     fn only_cross_site_requests_are_rejected() {
         let names = ["broker-0.mq".to_owned()];

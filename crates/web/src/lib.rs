@@ -1,6 +1,6 @@
-//! What the HTTP views of name server and broker have in common: serving over the network seam within bounds, JSON
-//! answers that end with a line break, because people read them in a terminal, metrics, and a guard against foreign pages.
-//! And the other end: one client that asks them, and what they say as types.
+//! HTTP support shared by the broker, the name server and the proxy: a server with connection limits on top
+//! of `platform::Net`, JSON responses, metrics, and a cross-site request guard. It also has the client side:
+//! a small HTTP client, and the status documents ("views") as types.
 
 pub mod client;
 mod connection;
@@ -25,9 +25,10 @@ use tokio::sync::Semaphore;
 use connection::LimitedConnection;
 pub use guard::{AllowedHosts, reject_cross_site};
 
-/// How long to wait after an accept that failed: with all file descriptors in use, the next one fails too.
+/// The delay after a failed accept. If file descriptors have run out, an immediate retry would fail too.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Connections at a time. Whoever looks at a node has a few; each costs a file descriptor that clients need.
+/// The maximum number of open connections. Monitoring needs only a few, and each takes a file descriptor away
+/// from clients.
 const CONNECTIONS_MAX: usize = 256;
 
 struct ListenerAdapter {
@@ -42,7 +43,7 @@ impl axum::serve::Listener for ListenerAdapter {
     async fn accept(&mut self) -> (Self::Io, Self::Addr) {
         loop {
             match self.listener.accept_with_encryption().await {
-                // One too many is closed: the others must not wait for it, nor it for them.
+                // Close an excess connection immediately instead of queuing it.
                 Ok((socket, is_encrypted)) => match Arc::clone(&self.permits).try_acquire_owned() {
                     Ok(permit) => {
                         let caller = Caller { addr: socket.peer, is_encrypted };
@@ -65,12 +66,12 @@ impl axum::serve::Listener for ListenerAdapter {
     }
 }
 
-/// Who sends a request, for `axum::extract::ConnectInfo`.
+/// The client of a request, for `axum::extract::ConnectInfo`.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller {
-    /// The other end of the connection.
+    /// The remote address.
     pub addr: SocketAddr,
-    /// Whether it speaks TLS.
+    /// Whether the connection uses TLS.
     pub is_encrypted: bool,
 }
 
@@ -80,18 +81,18 @@ impl Connected<IncomingStream<'_, ListenerAdapter>> for Caller {
     }
 }
 
-/// Serves `views` on `listener` until `shutdown` says true; requests under way are finished. At most 256 connections at
-/// a time, none of which stays silent for longer than a minute.
+/// Serves `router` on `listener` until `shutdown` becomes true, then finishes the requests in flight. Allows
+/// at most 256 connections, and closes any that is idle for a minute.
 ///
 /// # Errors
-/// If the socket fails for good.
+/// If the listener fails permanently.
 pub async fn serve(
     listener: Box<dyn platform::Listener>,
     router: Router,
     mut shutdown: watch::Receiver<bool>,
 ) -> io::Result<()> {
     let stop = async move {
-        // An error says that the sender is gone, which means the same.
+        // An error means that the sender was dropped, which is also a reason to stop.
         let _ = shutdown.wait_for(|stop| *stop).await;
     };
     let adapter = ListenerAdapter { listener, permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)) };
@@ -99,7 +100,8 @@ pub async fn serve(
     axum::serve(adapter, router).with_graceful_shutdown(stop).await
 }
 
-/// `value` as JSON, with a line break behind it. One that has no form in JSON is answered with 500.
+/// A JSON response. It ends with a newline, since people read it in a terminal. If `value` cannot be
+/// serialized, the status is 500.
 pub fn json(code: StatusCode, value: &impl Serialize) -> Response {
     let (code, mut text) = match serde_json::to_string(value) {
         Ok(text) => (code, text),
@@ -119,7 +121,7 @@ mod tests {
     use platform::{Net, TokioNet};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-    /// S22: connections without end took every file descriptor.
+    /// Without a limit, idle connections could use up every file descriptor.
     #[tokio::test]
     async fn connections_are_limited_and_permits_are_reused() {
         let listener = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();

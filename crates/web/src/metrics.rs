@@ -1,6 +1,5 @@
-//! Numbers for Prometheus, in the form that the asker reads: `OpenMetrics` for a Prometheus that asks for it, else the older
-//! text that every scraper, script and person reads. What the numbers are is the caller's business, who reads them from
-//! where they live at the moment of asking.
+//! Metrics encoding. A scraper that asks for `OpenMetrics` gets it, and everyone else gets the Prometheus
+//! text format. No registry is kept: the caller reads each value from its owner at scrape time.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -15,24 +14,24 @@ use prometheus_client::encoding::{
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
-/// What a Prometheus says in `Accept` that reads the newer form.
+/// The media type by which a scraper requests `OpenMetrics`.
 const OPEN_METRICS: &str = "application/openmetrics-text";
 const OPEN_METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// For a value that has none but the common labels.
+/// The label set of a series that has only the common labels.
 pub const NO_LABELS: [(&str, &str); 0] = [];
 
-/// How the numbers are written.
+/// The exposition format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// Prometheus' text, version 0.0.4.
+    /// The Prometheus text format, version 0.0.4.
     Text,
     /// `OpenMetrics` 1.0.
     OpenMetrics,
 }
 
 impl Format {
-    /// What a request asks for.
+    /// Chooses the format from a request's `Accept` header.
     pub fn negotiate(headers: &HeaderMap) -> Self {
         let accepted = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
         if accepted.into_iter().any(|value| value.contains(OPEN_METRICS)) {
@@ -42,10 +41,10 @@ impl Format {
         }
     }
 
-    /// All that `collect` tells, in this form. `common` are labels of every value.
+    /// Encodes the metrics that `collect` writes. The `common` labels are added to every series.
     ///
     /// # Panics
-    /// If `collect` fails, which it does only if it wants to: the text takes everything.
+    /// If `collect` returns an error of its own; writing to a string cannot fail.
     pub fn write(
         self,
         common: Vec<(&'static str, String)>,
@@ -63,7 +62,7 @@ impl Format {
         out
     }
 
-    /// The answer with a text in this form.
+    /// Wraps encoded metrics in a response with the right content type.
     pub fn response(self, text: String) -> Response {
         let content_type = match self {
             Self::Text => prometheus_text::CONTENT_TYPE,
@@ -87,22 +86,22 @@ impl<F: Fn(&mut Families<'_>) -> fmt::Result + Send + Sync + 'static> Collector 
     }
 }
 
-/// Takes values in, a family of one name at a time. Each function fails only if nothing more can be written.
+/// Writes metric families, one at a time. A method fails only if the underlying writer does.
 pub struct Families<'a>(DescriptorEncoder<'a>);
 
 impl Families<'_> {
-    /// A value that goes up and down.
+    /// Writes a gauge.
     ///
     /// # Errors
-    /// If it cannot be written.
+    /// If the writer fails.
     pub fn gauge(&mut self, name: &str, help: &str, value: impl EncodeGaugeValue) -> fmt::Result {
         self.gauges(name, help, [(NO_LABELS, value)])
     }
 
-    /// The same for several sets of labels.
+    /// Writes a gauge with several label sets.
     ///
     /// # Errors
-    /// If they cannot be written.
+    /// If the writer fails.
     pub fn gauges<L: EncodeLabelSet, V: EncodeGaugeValue>(
         &mut self,
         name: &str,
@@ -113,18 +112,18 @@ impl Families<'_> {
         rows.into_iter().try_for_each(|(labels, value)| family.encode_family(&labels)?.encode_gauge(&value))
     }
 
-    /// A count since the start. `name` goes without its `_total`, which is added.
+    /// Writes a counter. The `_total` suffix is appended to `name`.
     ///
     /// # Errors
-    /// If it cannot be written.
+    /// If the writer fails.
     pub fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
         self.counters(name, help, [(NO_LABELS, value)])
     }
 
-    /// The same for several sets of labels.
+    /// Writes a counter with several label sets.
     ///
     /// # Errors
-    /// If they cannot be written.
+    /// If the writer fails.
     pub fn counters<L: EncodeLabelSet>(
         &mut self,
         name: &str,
@@ -137,11 +136,11 @@ impl Families<'_> {
         })
     }
 
-    /// Counts by size for several sets of labels. `unit` is how many of what was counted are one of what is told: 1,000
-    /// where microseconds were counted and milliseconds are told.
+    /// Writes a histogram with several label sets. Recorded values are divided by `unit`: use 1,000 to export
+    /// microseconds as milliseconds.
     ///
     /// # Errors
-    /// If they cannot be written.
+    /// If the writer fails.
     pub fn histograms<L: EncodeLabelSet>(
         &mut self,
         name: &str,
@@ -181,7 +180,7 @@ mod tests {
         text.lines().map(str::to_owned).collect()
     }
 
-    /// Names and labels are the same in both; only what stands around them differs.
+    /// The two formats differ only in their metadata lines.
     #[test]
     fn both_formats_have_the_same_series() {
         let old = written(Format::Text);

@@ -1,8 +1,9 @@
-//! What our nodes say of themselves over HTTP, as types: `/leader` and `/status` of a broker, `/groups/…/leader` of a
-//! name server.
+//! The JSON status documents ("views") as types: a broker's `/leader` and `/status`, and a name server's
+//! `/groups/…/leader`.
 //!
-//! Reading is lenient: what a view does not have is left at its default, what this build does not know is skipped, so
-//! that builds may differ. Only [`Leader::term`] and [`Status::node`] must be there: what lacks them is not ours.
+//! Parsing is lenient so that different builds can interoperate: missing fields get their defaults, and
+//! unknown fields are ignored. Only [`Leader::term`] and [`Status::node`] are required, since a document
+//! without them is not ours.
 
 mod access;
 
@@ -16,48 +17,48 @@ use serde::{Deserialize, Serialize};
 use crate::client::{self, HttpError, HttpResponse};
 pub use access::{Access, Denial};
 
-/// Why there is no view.
+/// A failure to fetch a view.
 #[derive(Debug, thiserror::Error)]
 pub enum ViewError {
-    /// Nothing came.
+    /// The request got no response.
     #[error(transparent)]
     NoResponse(#[from] HttpError),
-    /// The node answered that it cannot say.
+    /// The node responded with an error status.
     #[error("status {status}: {}", .refusal.error)]
     Refused {
-        /// Such as 503.
+        /// The HTTP status, such as 503.
         status: u16,
-        /// What it says instead.
+        /// The error body.
         refusal: ErrorBody,
     },
-    /// The answer is not the view.
+    /// The response is not the expected document.
     #[error("unexpected answer to {path}")]
     Malformed {
-        /// What was asked for.
+        /// The requested path.
         path: String,
-        /// What is wrong with it.
+        /// The parse error.
         source: serde_json::Error,
     },
 }
 
-/// What a node says that refuses; of what is not JSON, the text.
+/// The body of an error response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ErrorBody {
-    /// Why, in a sentence.
+    /// The error message.
     pub error: String,
     /// The node's term.
     pub term: Option<u64>,
-    /// Whom the node takes for the leader.
+    /// The node that it believes to be the leader.
     #[serde(alias = "leader")]
     pub believed_leader: Option<String>,
-    /// False where a majority was asked.
+    /// False if a quorum was asked and did not confirm.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub linearizable: Option<bool>,
 }
 
 impl ErrorBody {
-    /// What stands in `response`.
+    /// Parses an error response. A body that is not JSON becomes the message.
     pub fn from_response(response: &HttpResponse) -> Self {
         let text = || String::from_utf8_lossy(&response.body).into_owned();
         response.parse().unwrap_or_else(|_| Self { error: text(), ..Self::default() })
@@ -80,46 +81,46 @@ async fn fetch_view<T: DeserializeOwned>(
     response.parse().map_err(|source| ViewError::Malformed { path: path.to_owned(), source })
 }
 
-/// `GET /leader`: who leads a broker group.
+/// `GET /leader`: the leader of a broker group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Leader {
-    /// The term it leads, or the newest that the node knows.
+    /// The leader's term, or the highest term that the node knows.
     pub term: u64,
-    /// Its name, such as `n0`; of one that is only believed there may be none.
+    /// The leader's id, such as `n0`. May be absent in a local view.
     #[serde(default)]
     pub leader: Option<String>,
-    /// Its address for clients, if the node knows it.
+    /// The leader's client address, if the node knows it.
     #[serde(default)]
     pub addr: Option<String>,
-    /// The commit index as of which it is confirmed.
+    /// The commit index at which leadership was confirmed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_index: Option<u64>,
-    /// Whether the node asked may serve as the leader; not told of one that is confirmed.
+    /// Whether the queried node is ready to serve as leader. Local views only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready: Option<bool>,
-    /// Whether the node asked has no vote yet; not told of one that is confirmed.
+    /// Whether the queried node is fenced and cannot vote yet. Local views only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fenced: Option<bool>,
-    /// Whether a majority confirmed it after the question came.
+    /// Whether a quorum confirmed the leader after the request arrived.
     #[serde(default)]
     pub linearizable: bool,
 }
 
-/// How `/leader` is to be answered.
+/// The consistency of a `/leader` request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consistency {
-    /// With a majority's word.
+    /// Confirm the leader with a quorum.
     Quorum,
-    /// With what the node believes, at once.
+    /// Return the node's local belief immediately.
     Local,
 }
 
 impl Leader {
-    /// Asks a node.
+    /// Fetches the view from a node.
     ///
     /// # Errors
-    /// No answer, a refusal (503: no majority confirms), or one that is not the view.
+    /// If there is no response, an error status (503 if no quorum confirms the leader), or a malformed body.
     pub async fn fetch(
         net: &dyn Net,
         addr: &str,
@@ -134,23 +135,24 @@ impl Leader {
     }
 }
 
-/// `GET /groups/…/leader` of a name server: where clients are sent. What else it says is for people.
+/// `GET /groups/…/leader` on a name server: where it routes clients. Fields meant only for people are
+/// omitted.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct RoutedLeader {
-    /// Its address for clients; `None` while there is none.
+    /// The leader's client address, or `None` if there is no leader.
     pub leader: Option<String>,
-    /// The term it registered in.
+    /// The term in which the leader registered.
     pub term: i64,
-    /// What topic routes show instead of the nodes.
+    /// The address that topic routes show instead of the nodes.
     #[serde(default, rename = "groupAddress")]
     pub group_address: Option<String>,
 }
 
 impl RoutedLeader {
-    /// Asks a name server about a broker group.
+    /// Fetches the view of one broker group from a name server.
     ///
     /// # Errors
-    /// No answer, a refusal (404: no broker of it is registered), or one that is not the view.
+    /// If there is no response, an error status (404 if the group is not registered), or a malformed body.
     pub async fn fetch(net: &dyn Net, addr: &str, group: &str, timeout: Duration) -> Result<Self, ViewError> {
         fetch_view(net, addr, &format!("/groups/{group}/leader"), timeout).await
     }
@@ -160,22 +162,22 @@ impl RoutedLeader {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// It proposes.
+    /// Accepts proposals and replicates them.
     Leader,
-    /// It follows.
+    /// Replicates the leader's log.
     Follower,
-    /// It asks for votes.
+    /// Is requesting votes.
     Candidate,
-    /// It replicates without a vote.
+    /// Replicates the log but does not vote.
     Learner,
-    /// Not told, or by a word of a newer build.
+    /// Not reported, or a role that only a newer build knows.
     #[default]
     #[serde(other)]
     Unknown,
 }
 
 impl Role {
-    /// In lower case.
+    /// The role's lowercase name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Leader => "leader",
@@ -193,7 +195,7 @@ impl fmt::Display for Role {
     }
 }
 
-/// `GET /status`: how a node stands.
+/// `GET /status`: the state of one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Status {
@@ -203,215 +205,215 @@ pub struct Status {
     pub group: String,
     /// The node's name, such as `n0`.
     pub node: String,
-    /// The build.
+    /// The build's version.
     pub version: String,
-    /// Its role.
+    /// The Raft role.
     pub role: Role,
-    /// Its term.
+    /// The current term.
     pub term: u64,
-    /// Whom it takes for the leader.
+    /// The node that it believes to be the leader.
     pub leader: Option<String>,
-    /// It is caught up with its group, and serves clients.
+    /// Whether it has caught up with its group and serves clients.
     pub ready: bool,
     /// The group's random id.
     pub group_id: Option<String>,
-    /// It may have forgotten something, and does not vote.
+    /// Whether it may have lost data, and therefore does not vote.
     pub fenced: bool,
-    /// Why it applies nothing any more.
+    /// Why it has stopped applying entries.
     pub halted: Option<String>,
-    /// What it waits for before it goes on applying.
+    /// What it is waiting for before it resumes applying.
     pub waits_for: Option<String>,
-    /// Why it stopped for good.
+    /// Why it has stopped permanently.
     pub fatal: Option<String>,
-    /// Why the newest checkpoint is not on disk.
+    /// Why the latest checkpoint could not be written.
     pub checkpoint_error: Option<String>,
     /// How its configuration differs from the group's membership.
     pub configuration_differs: Option<String>,
-    /// What it and the group can read and write.
+    /// The feature levels of this build and of the group.
     pub feature_level: FeatureLevel,
-    /// The members as the log has them.
+    /// The membership recorded in the log.
     pub membership: Vec<Membership>,
-    /// Highest log index in its log.
+    /// The last index in its log.
     pub last_log_index: u64,
-    /// Highest log index known committed.
+    /// The highest log index known to be committed.
     pub commit_index: u64,
-    /// Highest log index applied.
+    /// The highest applied log index.
     pub applied_index: u64,
-    /// Highest log index purged.
+    /// The highest purged log index.
     pub purged_index: u64,
     /// Commitlog offsets.
     pub commitlog: CommitlogOffsets,
     /// `SYNC_FLUSH` or `ASYNC_FLUSH`.
     pub flush: String,
-    /// Of a leader, how long ago a majority was heard, in milliseconds.
+    /// On a leader, the milliseconds since a quorum last acknowledged it.
     pub quorum_ack_age_ms: Option<u64>,
-    /// Who votes.
+    /// The ids of the voters.
     pub voters: Vec<String>,
-    /// How the voters are, as far as this node may know.
+    /// The state of each voter, as far as this node knows.
     pub members: Vec<Member>,
-    /// The second name of its group, if this node has it.
+    /// The group's second name, if this node holds it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub second_name: Option<String>,
-    /// Of a node that is about to be stopped: in how many milliseconds no client needs it any more.
+    /// On a draining node, the milliseconds until no client needs it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drained_in_ms: Option<u64>,
-    /// What is wrong, a sentence each.
+    /// The current problems, one sentence each.
     pub alarms: Vec<String>,
-    /// Room on the disk of the log.
+    /// Space on the log's disk.
     pub disk: Option<DiskSpace>,
-    /// The others, as this node knows them.
+    /// The other nodes, as seen from this one.
     pub peers: Vec<Peer>,
-    /// How many topics there are.
+    /// The number of topics.
     pub topics: Option<u64>,
-    /// How many consumer groups there are.
+    /// The number of consumer groups.
     pub groups: Option<u64>,
-    /// Half messages that wait for a commit or a rollback.
+    /// The number of half messages awaiting a commit or rollback.
     pub half_messages: u64,
-    /// When the oldest of them was stored, in milliseconds; `None` without one.
+    /// The store time of the oldest half message, in milliseconds since the epoch.
     pub oldest_half_message_ms: Option<u64>,
-    /// Sends are refused for want of room.
+    /// Whether sends are rejected because the disk is full.
     pub disk_full: bool,
-    /// What of consume queues and key index waits in memory for a file.
+    /// Consume queue and key index data that is not yet written to a file.
     pub unwritten: Unwritten,
-    /// What is damaged of the log.
+    /// The damaged ranges of the log.
     pub damaged: Vec<Damage>,
-    /// Entries mended since the start.
+    /// The number of entries repaired since startup.
     pub repaired: u64,
-    /// Pulls that wait for a message.
+    /// The number of pulls waiting for a message.
     pub held_pulls: u64,
-    /// Requests that read what may not be in memory, or wait for their turn.
+    /// The number of running or queued reads of data that may not be in memory.
     pub cold_reads: u64,
-    /// Client connections.
+    /// The number of client connections.
     pub connections: u64,
-    /// Wall time of the start, milliseconds.
+    /// The start time, in milliseconds since the epoch.
     pub started_ms: u64,
-    /// Address for clients.
+    /// The client address.
     pub remoting: String,
 }
 
-/// What can be read and written, by number.
+/// Feature levels, which determine the formats that may be written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FeatureLevel {
-    /// By this build.
+    /// The highest level that this build supports.
     pub build: u16,
-    /// By all members.
+    /// The level that the group runs at, which all members support.
     pub group: u16,
 }
 
-/// A member as the log has it; what the log does not know yet is `None`.
+/// A member as recorded in the log. An address is `None` until the log has it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Membership {
-    /// Its name.
+    /// The node's id.
     pub id: String,
-    /// Its address for peers.
+    /// The peer address.
     pub raft: Option<String>,
-    /// Its address for clients.
+    /// The client address.
     pub remoting: Option<String>,
-    /// Its address for HTTP.
+    /// The HTTP address.
     pub http: Option<String>,
 }
 
-/// Commitlog offsets; each end is exclusive.
+/// Commitlog offsets. Each end offset is exclusive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CommitlogOffsets {
-    /// Where the log begins.
+    /// The start of the log.
     pub min: u64,
-    /// On disk to here.
+    /// The end of the flushed data.
     pub flushed: u64,
-    /// Committed to here.
+    /// The end of the committed data.
     pub committed: u64,
-    /// Written to here.
+    /// The end of the written data.
     pub appended: u64,
 }
 
-/// How a voter is.
+/// The liveness of a voter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Member {
-    /// Its name.
+    /// The node's id.
     pub id: String,
-    /// Whether it answers; `None` where it is not this node's to know.
+    /// Whether it responds; `None` if this node cannot know.
     pub up: Option<bool>,
-    /// Whether this node takes it for the leader.
+    /// Whether this node believes it to be the leader.
     pub leads: bool,
-    /// How long ago it was heard, in milliseconds.
+    /// The milliseconds since the last contact.
     pub last_contact_ms: Option<u64>,
-    /// Why it does not answer.
+    /// Why it is unreachable.
     pub error: Option<String>,
-    /// Since when it does not answer, wall time in milliseconds.
+    /// When it became unreachable, in milliseconds since the epoch.
     pub down_since_ms: Option<u64>,
 }
 
-/// Room on a disk.
+/// Disk usage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct DiskSpace {
-    /// All of it.
+    /// The size of the file system.
     pub total_bytes: u64,
-    /// What is free for us.
+    /// The space available to this process.
     pub available_bytes: u64,
-    /// The part in use, 0 to 100.
+    /// The percentage in use.
     pub used_percent: u64,
 }
 
-/// Another node of the group, as this one knows it.
+/// Another node of the group, as seen from this one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Peer {
-    /// Its name.
+    /// The node's id.
     pub id: String,
-    /// Its address for peers.
+    /// The peer address.
     pub addr: String,
-    /// Its address for clients, once it has told.
+    /// The client address, once it has reported it.
     pub remoting: Option<String>,
-    /// Its address for HTTP, once it has told.
+    /// The HTTP address, once it has reported it.
     pub http: Option<String>,
-    /// The highest log index that it is known to have; only a leader knows.
+    /// The highest log index that it is known to have. Only a leader knows this.
     pub matched_index: Option<u64>,
-    /// How many entries it lacks; `None` where nobody can know.
+    /// How many entries it is behind; `None` if unknown.
     pub lag_entries: Option<u64>,
-    /// How long ago it was heard, in milliseconds.
+    /// The milliseconds since the last contact.
     pub last_contact_ms: Option<u64>,
-    /// Why it does not answer.
+    /// Why it is unreachable.
     pub error: Option<String>,
 }
 
-/// What waits in memory for a file.
+/// Data that is buffered in memory, waiting to be written to a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Unwritten {
-    /// All of it.
+    /// The total size.
     pub bytes: u64,
-    /// Why it cannot be written out.
+    /// Why it cannot be written.
     pub error: Option<String>,
 }
 
-/// A damaged stretch of the log.
+/// A damaged range of the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Damage {
     /// Its first commitlog offset.
     pub from: u64,
-    /// The commitlog offset behind it.
+    /// The commitlog offset of its end, exclusive.
     pub to: u64,
-    /// The first log index in it, if it is known.
+    /// The first log index in the range, if known.
     pub first_index: Option<u64>,
-    /// The log index behind it, if it is known.
+    /// The first log index after the range, if known.
     pub next_index: Option<u64>,
-    /// What is wrong with it.
+    /// A description of the damage.
     pub reason: String,
-    /// No node has it intact.
+    /// Whether no node has an intact copy.
     pub everywhere: bool,
 }
 
 impl Status {
-    /// Asks a node.
+    /// Fetches the view from a node.
     ///
     /// # Errors
-    /// No answer, a refusal, or one that is not the view.
+    /// If there is no response, an error status, or a malformed body.
     pub async fn fetch(net: &dyn Net, addr: &str, timeout: Duration) -> Result<Self, ViewError> {
         let status: Self = fetch_view(net, addr, "/status", timeout).await?;
         if status.node.is_empty() {
@@ -421,7 +423,7 @@ impl Status {
         Ok(status)
     }
 
-    /// Whether it leads and may serve.
+    /// Whether the node is the leader and is ready to serve.
     pub fn is_ready_leader(&self) -> bool {
         self.role == Role::Leader && self.ready
     }

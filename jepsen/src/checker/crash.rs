@@ -1,9 +1,9 @@
-//! C20, crash: a node that ended though nobody had ended it, or that applies nothing any more. A failed assertion is one.
+//! C20, crash: no node exits unexpectedly or stops applying its log. A failed assertion counts as a crash.
 
 use super::verdict::Verdict;
 use crate::history::History;
 
-/// Checks that no node gave up by itself.
+/// Checks that no node exited on its own.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C20", "crash");
     for (at, message) in &history.exits {

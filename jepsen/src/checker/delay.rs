@@ -1,10 +1,12 @@
-//! C13, delay: what is to be delivered later comes once, not early, and not much later than asked for.
+//! C13, delay: a delayed message is delivered exactly once, never early, and not much later than requested.
 //!
-//! Times are those of the harness's one monotonic clock: a message was stored between the beginning and the end of its
-//! send, and delivered before the answer that brought it. Being late is excused by a fault in force, up to a bound after
-//! it was healed; a wall clock that is wrong is not such a fault. Being early is excused by a wall clock that was set in
-//! between, forward or right again. In a run with retention the load itself fills the disks, so a period in which the
-//! group refuses sends counts as a fault; C24 checks that it ends.
+//! All times come from the harness's monotonic clock. A message was stored between the invocation and the
+//! completion of its send, and delivered before the poll that returned it completed.
+//!
+//! An active fault excuses late delivery until `RECOVERY_NS` after it is healed; a clock jump does not. A
+//! clock jump in either direction between the send and the delivery excuses early delivery. In a run with
+//! retention the workload itself fills the disks, so a period in which the group rejects sends counts as a
+//! fault. C24 checks that this period ends.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -13,14 +15,15 @@ use super::deliveries::{deliveries, drained_at};
 use super::verdict::{Verdict, events_of_read, events_of_send};
 use crate::history::{EventTime, Function, History, Outcome, Send};
 
-/// Stored times are cut to milliseconds, and a tick of the broker may come within one.
+/// Tolerance for early delivery. Store timestamps are truncated to milliseconds, and the broker's timer may
+/// fire within one.
 pub const EARLY_NS: u64 = 50_000_000;
-/// How late a message may come to be seen, pollers and a busy machine included.
+/// Tolerance for late delivery, which allows for the poll interval and a busy machine.
 pub const LATE_NS: u64 = 3_000_000_000;
-/// How long a group may take to serve after a fault is healed.
+/// How long a group may take to resume service after a fault is healed.
 pub const RECOVERY_NS: u64 = 5_000_000_000;
 
-/// Checks every message that was to be delivered later.
+/// Checks every delayed message.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C13", "delay");
     let seen = deliveries(&history.delayed, &mut verdict);
@@ -98,10 +101,10 @@ fn clock_jumped(history: &History, send: &Send, seen: EventTime) -> bool {
     jumps.any(|fault| fault.at > send.invoked && fault.at < seen)
 }
 
-/// Until when a message due at `due` may be seen first.
+/// The latest acceptable delivery time for a message that is due at `due`.
 fn deadline(due: u64, spans: &[Range<u64>]) -> u64 {
     let mut deadline = due + LATE_NS;
-    // In order of their beginnings, so that one fault's excuse can lead into the next.
+    // Spans are ordered by start time, so one fault's grace period can extend into the next.
     for span in spans {
         let recovered = span.end.saturating_add(RECOVERY_NS);
         if span.start <= deadline && recovered >= due {
@@ -117,7 +120,7 @@ mod tests {
     use crate::checker::Validity;
     use crate::checker::script::{Script, assert_only, assert_valid};
 
-    /// A message that is to come after one second.
+    /// A history with one message that is delayed by a second.
     fn script() -> Script {
         let mut script = Script::new();
         script.acked(1, "a", 0).drain_all(&["a"]).delayed(5, "x", 1_000);

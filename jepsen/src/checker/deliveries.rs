@@ -1,11 +1,11 @@
-//! When and where messages came that are not there at once: those with a delay, and those of transactions.
+//! Deliveries of delayed and transactional messages, which become visible some time after they are sent.
 
 use std::collections::{BTreeMap, HashMap};
 
 use super::verdict::{Verdict, events_of_read};
 use crate::history::{EventTime, MessageOps, Outcome, Read, Send};
 
-/// Where a message was seen first, and where else.
+/// When a message was first read, and every position at which it was found.
 pub(super) struct Delivery<'a> {
     pub(super) first: EventTime,
     pub(super) first_read: &'a Read,
@@ -13,7 +13,7 @@ pub(super) struct Delivery<'a> {
 }
 
 impl Delivery<'_> {
-    /// A message comes once.
+    /// Rejects a message that was delivered at more than one position.
     pub(super) fn reject_duplicates(&self, send: &Send, verdict: &mut Verdict) {
         if self.positions.len() > 1 {
             let positions: Vec<_> =
@@ -25,7 +25,7 @@ impl Delivery<'_> {
     }
 }
 
-/// What came, by attempt. What nobody sent, or is damaged, is rejected.
+/// The deliveries, by attempt ID. Rejects messages that are corrupt or were never sent.
 pub(super) fn deliveries<'a>(ops: &'a MessageOps, verdict: &mut Verdict) -> HashMap<&'a str, Delivery<'a>> {
     let sent: HashMap<&str, &Send> = ops.sends.iter().map(|send| (&*send.attempt, send)).collect();
     let mut seen: HashMap<&str, Delivery<'_>> = HashMap::new();
@@ -55,7 +55,7 @@ pub(super) fn deliveries<'a>(ops: &'a MessageOps, verdict: &mut Verdict) -> Hash
     seen
 }
 
-/// Until when each queue was read to its end, in nanoseconds.
+/// The last time at which each queue was read to its end, in nanoseconds.
 pub(super) fn drained_at(reads: &[Read]) -> HashMap<&str, u64> {
     let mut until: HashMap<&str, u64> = HashMap::new();
     for read in reads.iter().filter(|read| read.done && read.outcome == Outcome::Acked) {

@@ -1,8 +1,8 @@
-//! C4, duplicate: one attempt to send takes two places.
+//! C4, duplicate: a single send attempt is stored at most once.
 //!
-//! Counted at each node by itself: nodes that put one attempt at different places disagree (C3), they
-//! do not duplicate. Several attempts of one message are the client's doing; they count, and are an
-//! anomaly only in a run whose clients never try again.
+//! Each node is checked separately. Nodes that store one attempt at different positions are inconsistent
+//! (C3), not duplicating. Several attempts of the same message come from client retries: they are counted,
+//! but are an anomaly only in a run whose clients never retry.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -16,7 +16,7 @@ struct Positions<'a> {
     events: Vec<u64>,
 }
 
-/// Checks that the broker made no message twice.
+/// Checks that the broker duplicated no message.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C4", "duplicate");
     let mut positions: HashMap<(&str, &str), Positions<'_>> = HashMap::new();

@@ -1,5 +1,5 @@
-//! C5, hole: a queue offset between the queue's bounds that no drain of the node gives out, or bounds
-//! that a leader gives out smaller than an earlier leader did.
+//! C5, holes: every offset within a queue's bounds holds a message, and no leader reports smaller bounds than
+//! an earlier one did.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -55,8 +55,8 @@ fn missing_ranges(seen: &BTreeSet<u64>, lowest: u64, end: u64) -> Vec<(u64, u64)
     ranges
 }
 
-/// Only answers that bear a leader's term are compared: a follower that restarts may show an older end
-/// until it has caught up, and that is not a lie.
+/// Compares only responses that carry a leader's term. A restarted follower may legitimately report an older
+/// maximum until it has caught up.
 fn check_bounds(history: &History, verdict: &mut Verdict) {
     let mut responses: HashMap<&str, Vec<&Read>> = HashMap::new();
     for read in history.successful_reads().filter(|read| read.term.is_some()) {
@@ -65,9 +65,9 @@ fn check_bounds(history: &History, verdict: &mut Verdict) {
     let mut queues: Vec<_> = responses.into_iter().collect();
     queues.sort_by_key(|(queue, _)| *queue);
     for (queue, reads) in queues {
-        // Reads stand in order of invocation. `best` are the highest bounds of the reads completed
-        // before the one looked at, by order of completion, and for each term by itself: what a later
-        // leader told must not hide what this one's predecessors did.
+        // Reads are in invocation order. `best` holds the highest bounds among the reads that completed
+        // before the current one. It is kept per term, so that a later leader's response cannot mask those of
+        // earlier leaders.
         let mut completed: Vec<&Read> = reads.clone();
         completed.sort_by_key(|read| read.completed);
         let mut done = completed.into_iter().peekable();

@@ -1,24 +1,24 @@
-//! C3, inconsistent offset: one place names two messages, or reply and reads disagree on a place.
+//! C3, inconsistent offset: each position holds one message, and acknowledgements and reads agree on it.
 //!
-//! A place is (queue, queue offset), and apart from that the commitlog offset, which all queues share.
-//! One attempt *read* at two queue offsets of one node is a duplicate (C4) and not judged here.
+//! A position is checked both as a queue offset and as a commitlog offset, which all queues share. An attempt
+//! that one node returns at two queue offsets is a duplicate (C4) and is not reported here.
 
 use std::collections::{HashMap, HashSet};
 
 use super::verdict::Verdict;
 use crate::history::{History, Position};
 
-/// Who said what of a place.
+/// A claim, by an acknowledgement or a read, that a message is stored at a position.
 struct Claim<'a> {
     queue: &'a str,
     attempt: &'a str,
     position: Position,
     event: u64,
-    /// The node read from; `None` for the reply to the send.
+    /// The node that served the read, or `None` for an acknowledgement.
     reader: Option<&'a str>,
 }
 
-/// Checks that every place names one message, for every reader, forever.
+/// Checks that each position holds the same message for every reader, at all times.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C3", "inconsistent-offset");
     let claims = claims(history);
@@ -60,7 +60,7 @@ pub fn check(history: &History) -> Verdict {
     verdict
 }
 
-/// An acknowledged attempt that was read, but never where the reply had put it.
+/// Rejects an acknowledged attempt that was read, but never at its acknowledged offset.
 fn compare_acks_with_reads(claims: &[Claim<'_>], reported: &HashSet<(&str, u64)>, verdict: &mut Verdict) {
     let mut reads: HashMap<(&str, &str), Vec<&Claim<'_>>> = HashMap::new();
     for claim in claims.iter().filter(|claim| claim.reader.is_some()) {

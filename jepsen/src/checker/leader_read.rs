@@ -1,15 +1,15 @@
-//! C15, leader read: what `GET /leader` confirms is linearizable.
+//! C15, leader read: `GET /leader` is linearizable.
 //!
-//! Of two reads one after the other, the later one is of no lower term and no lower read index; one term has one
-//! leader, the one that nodes were seen to lead as; and what was acknowledged before the question lies at or below the
-//! read index. At rest, the name server names the leader.
+//! Across successive reads, neither the term nor the read index decreases. Each term has one leader, and it
+//! matches the nodes' own status. Every send acknowledged before a read is at or below its read index. Once
+//! the group is idle, the name server's route points to the leader.
 
 use std::collections::HashMap;
 
 use super::verdict::{Verdict, events, events_of_send};
 use crate::history::{Function, History, Op, Send, StatusSample};
 
-/// Checks the confirmed reads, and the route at rest.
+/// Checks the quorum-confirmed reads and the final route.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C15", "leader-read");
     let completed = |function| {
@@ -22,7 +22,7 @@ pub fn check(history: &History) -> Verdict {
     for route in completed(Function::Route).filter(|route| route.done) {
         let newest = history.samples.iter().filter(|seen| seen.is_leader && seen.at < route.invoked);
         let Some(newest) = newest.max_by_key(|seen| seen.term) else { continue };
-        // Whoever watches looks now and then: a read may have heard of a later leader already.
+        // Status is only sampled, so a read may already have seen a later leader.
         let is_later = |read: &&&Op| read.completed < Some(route.invoked) && read.term > Some(newest.term);
         let later = reads.iter().filter(is_later).max_by_key(|read| read.term);
         let leader = later.and_then(|read| read.leader.as_deref()).unwrap_or(&newest.node);
@@ -149,7 +149,7 @@ mod tests {
                 "a was acknowledged at log index 9, and a later confirmed read told read index 8",
             ),
             (|s| s.route(7, Some("n1")), "n0 leads, and at rest the name server names n1"),
-            // A read heard of a leader that no watch has seen yet.
+            // A read saw a leader that the status monitor has not sampled yet.
             (
                 |s| s.leader(7, 5, "n1", 12).route(7, Some("n0")),
                 "n1 leads, and at rest the name server names n0",

@@ -1,8 +1,9 @@
-//! C24, liveness: after the faults end, sends resume and every consumer reaches the end of its queue within a limit.
+//! C24, liveness: after the faults end, sends resume and every consumer reaches the end of its queue within a
+//! limit.
 //!
-//! The runner marks the end of the faults in the history, and then sends to every queue until one send is acknowledged.
-//! That message is the end which the queue's consumers must reach. The other checkers test safety only, and a group that
-//! does nothing at all satisfies them.
+//! The runner marks the end of the faults in the history, and then sends to every queue until one send is
+//! acknowledged. That message is the end which the queue's consumers must reach. The other checkers test
+//! safety only, and a group that does nothing at all satisfies them.
 
 use std::collections::BTreeMap;
 

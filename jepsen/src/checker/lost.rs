@@ -1,12 +1,12 @@
-//! C1, lost write: an acknowledged message, or one that a consumer has seen, is not there at the end.
+//! C1, lost write: every message that was acknowledged, or returned to a consumer, still exists at the end.
 //!
-//! The end is the final drain: every queue read from its first offset at every node, until its maximum
-//! stands still. A drain counts as complete when its last page says so and it holds an acknowledged
-//! sentinel, a message sent to that queue after healing. Without all drains the verdict is at most
-//! *unknown*, but a message that a drain has read past is lost, complete or not.
+//! The final drain reads every queue on every node from its first offset until its maximum stops changing. A
+//! drain is complete when its last page is marked as such and the queue has an acknowledged sentinel, a
+//! message sent after healing. If a drain is missing, the verdict is at best *unknown*. A message that a
+//! drain has read past is lost whether or not the drain is complete.
 //!
-//! Only process faults are judged here, and those excuse no loss in either flush mode. In a run with retention, a
-//! message may be missing if it lies below the first offset that the node reports for its queue.
+//! No fault excuses a loss, in either flush mode. In a run with retention, a message may be missing if it is
+//! below the first offset that the node reports for its queue.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use super::verdict::{Verdict, events_of_read, events_of_send, node_of};
 use crate::history::{History, Read, Send};
 
-/// What one node gave out of one queue.
+/// The result of draining one queue on one node.
 struct Drain<'a> {
     last: &'a Read,
     attempts: HashSet<&'a str>,
@@ -26,7 +26,7 @@ struct Drain<'a> {
     done: bool,
 }
 
-/// Checks that nothing acknowledged and nothing seen is missing.
+/// Checks that no acknowledged or polled message is missing.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C1", "lost");
     let drains = drains(history);
@@ -51,7 +51,7 @@ pub fn check(history: &History) -> Verdict {
                         .push_str(&other.map_or_else(String::new, |other| describe_collision(send, other)));
                 }
                 verdict.reject(message, [send.invoked.event, acked.event, drain.last.invoked.event]);
-                break; // one message counts once, however many nodes miss it
+                break; // count each message once, however many nodes lack it
             }
         }
     }
@@ -71,7 +71,7 @@ fn check_polled_messages(
     let mut reported = HashSet::new();
     for read in history.successful_reads().filter(|read| !read.drain) {
         for record in read.records.iter().filter(|record| record.damage.is_none()) {
-            // What was acknowledged is judged above; what was never sent is a phantom.
+            // Acknowledged messages were checked above, and one that was never sent is a phantom (C2).
             let Some(send) = sent.get(&*record.value).filter(|_| !acked.contains(&*record.value)) else {
                 continue;
             };
@@ -101,7 +101,7 @@ fn attempts_by_offset(history: &History) -> HashMap<u64, &str> {
     records.map(|record| (record.commitlog_offset, &*record.attempt)).collect()
 }
 
-/// Says that a lost message was acknowledged with the place of another one.
+/// Describes a lost message that was acknowledged with the position of another one.
 fn describe_collision(send: &Send, other: &Send) -> String {
     let has_same_key = send.unique_key.is_some() && send.unique_key == other.unique_key;
     let key = if has_same_key { ", which has the same unique key" } else { "" };
@@ -134,7 +134,7 @@ fn drains(history: &History) -> HashMap<(Arc<str>, Arc<str>), Drain<'_>> {
     drains
 }
 
-/// Which (node, queue) pairs were read to the end. Notes the others.
+/// The (node, queue) pairs that were read to the end. Any other pair makes the verdict *unknown*.
 fn complete_drains(
     history: &History,
     drains: &HashMap<(Arc<str>, Arc<str>), Drain<'_>>,
@@ -158,8 +158,8 @@ fn complete_drains(
                 Some(drain) if !drain.done => {
                     verdict.mark_unknown(format!("the drain of {queue} at {node} did not come to an end"));
                 }
-                // A drain that ended without the sentinel is complete all the same: the sentinel, an
-                // acknowledged message, is then what it has lost.
+                // A drain that finished without the sentinel is still complete. The sentinel was
+                // acknowledged, so it is reported as lost.
                 Some(_) => _ = complete.insert(key),
             }
         }
@@ -191,7 +191,8 @@ mod tests {
         assert_eq!(verdict.witnesses[0].what, "b was acknowledged at t/0 offset 1, and n2 does not have it");
     }
 
-    /// One message object sent to two topics: the second send got the place of the first.
+    /// One message object is sent to two topics, and the second send is acknowledged with the position of the
+    /// first.
     #[test]
     fn a_message_acknowledged_for_another_of_the_same_unique_key_is_lost_in_its_own_topic() {
         let mut script = Script::new();

@@ -1,18 +1,18 @@
-//! The judges: one file a property, each a pure function from a [`History`] to a [`Verdict`].
+//! The checkers. Each file checks one property, as a pure function from a [`History`] to a [`Verdict`].
 //!
-//! No checker reads a clock, a file or another checker's mind, so the same ones judge a run over real
-//! processes, a simulation and a file. An anomaly belongs to the checker whose name it bears: places
-//! that disagree are C3's, not C4's, and so on; each file says where its border lies.
+//! Checkers use no clock, no files and no results of other checkers, so they work equally on a live run, a
+//! simulation or a saved history. Each anomaly belongs to one checker: positions that disagree are reported
+//! by C3 and not by C4, for example. Each file states where its responsibility ends.
 //!
-//! What a judge of a Raft group looks for, and where it is looked for here (figure 3 and sections of the paper, "In Search
-//! of an Understandable Consensus Algorithm"; the model of votes is `raft/tests/it/dead_leader_model.rs`):
+//! The table maps Raft's safety properties (figure 3 of "In Search of an Understandable Consensus Algorithm")
+//! to checkers. The model of voting is in `raft/tests/it`.
 //!
-//! | property | paper | checked by |
+//! | property | section | checked by |
 //! |---|---|---|
-//! | Election Safety: one leader a term | 5.2 | `one_leader`, `leader_read` |
-//! | Leader Append-Only, Log Matching | 5.3 | `inconsistent_offset`, `holes`; C18 over digests of all logs |
-//! | Leader Completeness: what is committed stays | 5.4 | `lost`, `stale_ack` |
-//! | State Machine Safety: one entry an index, everywhere | 5.4.3 | `inconsistent_offset`, `duplicate`; C18 |
+//! | Election Safety: one leader per term | 5.2 | `one_leader`, `leader_read` |
+//! | Leader Append-Only, Log Matching | 5.3 | `inconsistent_offset`, `holes`; C18 compares digests of all logs |
+//! | Leader Completeness: committed entries survive | 5.4 | `lost`, `stale_ack` |
+//! | State Machine Safety: the same entry at each index | 5.4.3 | `inconsistent_offset`, `duplicate`; C18 |
 //! | Linearizable reads and writes | 8 | `register`, `stale_read`, `leader_read`, `order` |
 
 pub mod crash;
@@ -44,7 +44,7 @@ use crate::history::{Function, History};
 pub use properties::{PROPERTIES, Property};
 pub use verdict::{Validity, Verdict, WITNESSES_MAX, Witness};
 
-/// All checkers over one history, C3 first, as the others lean on agreeing offsets.
+/// Runs all checkers. C3 runs first, because the others assume that offsets are consistent.
 pub fn check_all(history: &History) -> Vec<Verdict> {
     let offsets = inconsistent_offset::check(history);
     let mut order = order::check(history);
@@ -78,8 +78,8 @@ pub fn check_all(history: &History) -> Vec<Verdict> {
     .collect()
 }
 
-/// A property of which the history holds nothing that could break it is not judged. It is not *unknown* either: nobody
-/// asked for it.
+/// Marks a property as not checked if no workload exercised it. That is different from *unknown*, which means
+/// that the scenario wanted evidence and got too little.
 fn skip_if_unexercised(history: &History, verdict: Verdict) -> Verdict {
     let has_ops = |functions: &[Function]| history.ops.iter().any(|op| functions.contains(&op.function));
     let offsets = [Function::Commit, Function::Query, Function::Reset];
@@ -99,7 +99,7 @@ fn skip_if_unexercised(history: &History, verdict: Verdict) -> Verdict {
     verdict.skip(reason)
 }
 
-/// A run is invalid if one property is, else unknown if one is, else valid.
+/// The verdict of the whole run: the worst of the individual verdicts.
 pub fn overall<'a>(verdicts: impl IntoIterator<Item = &'a Verdict>) -> Validity {
     verdicts.into_iter().map(|verdict| verdict.validity).max().unwrap_or(Validity::Unknown)
 }

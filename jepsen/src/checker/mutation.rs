@@ -1,4 +1,5 @@
-//! Property tests: random sound histories raise no alarm, and one planted anomaly raises the right one.
+//! Property tests for the checkers: random valid histories pass, and each injected anomaly is caught by the
+//! right checker.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ const NODES: [&str; 3] = ["n0", "n1", "n2"];
 const QUEUES: [&str; 2] = ["t/0", "t/1"];
 const SENTINEL: &str = "end-";
 
-/// An honest broker and its clients, one random step at a time.
+/// A model of a correct broker and its clients, advanced one random step at a time.
 struct World {
     rng: StdRng,
     events: Vec<Event>,
@@ -23,16 +24,16 @@ struct World {
     queues: [Vec<(Arc<str>, u64)>; QUEUES.len()],
     commitlog_end: u64,
     senders: Vec<Sender>,
-    /// Sends given up by their clients that may still come to pass.
+    /// Sends that timed out but may still take effect.
     orphans: Vec<(usize, Arc<str>)>,
     readers: [usize; QUEUES.len()],
     processes: u64,
     term: u64,
-    /// The term that was begun last.
+    /// The most recent term that had a leader.
     leader_term: u64,
-    /// Committed consumer offsets by group and queue; each value once.
+    /// Committed consumer offsets, by queue. No value is committed twice.
     offsets: [u64; QUEUES.len()],
-    /// Delayed messages that wait: attempt, queue, and when they are due.
+    /// Pending delayed messages: attempt ID and due time.
     delayed: Vec<(Arc<str>, u64)>,
     delivered: Vec<Arc<str>>,
     now_ns: u64,
@@ -86,7 +87,7 @@ impl World {
         self.events.push(Event { index, time_ns: self.now_ns, process, kind, function, facts });
     }
 
-    /// An operation that is answered at once.
+    /// Records an operation that succeeds immediately.
     fn op(&mut self, process: u64, function: Function, request: Fields, response: Fields) {
         self.push(Process::Worker(process), Kind::Invoke, function, request);
         self.push(Process::Worker(process), Kind::Ok, function, response);
@@ -134,7 +135,7 @@ impl World {
         self.delayed.push((attempt, self.now_ns + 1_000_000_000));
     }
 
-    /// What is due is delivered and read.
+    /// Delivers and polls the delayed messages that are due.
     fn deliver(&mut self, done: bool) {
         let now_ns = self.now_ns;
         let due = self.delayed.iter().filter(|(_, due)| *due <= now_ns).map(|(attempt, _)| attempt.clone());
@@ -152,7 +153,7 @@ impl World {
         self.op(75, Function::DelayPoll, request, response);
     }
 
-    /// A leader of its own for every term; the others follow it.
+    /// Starts a term with a new leader, and records the status of every node.
     fn status(&mut self) {
         self.leader_term = self.term;
         let leader = (self.term % 3) as usize;
@@ -342,7 +343,7 @@ fn violations(events: &[Event]) -> Vec<&'static str> {
     verdicts.iter().filter(|verdict| verdict.validity > Validity::Valid).map(|verdict| verdict.id).collect()
 }
 
-/// Plants one anomaly in each of [`CASES`] histories. A history that offers no place for it is left out.
+/// Injects one anomaly into each of [`CASES`] histories, skipping those that `mutate` cannot change.
 fn assert_detected(
     expected: &str,
     related: &[&str],
@@ -366,7 +367,7 @@ fn assert_detected(
     }
 }
 
-/// The sends with the index of their completion.
+/// The event indexes of the invocation and the completion of each send that ended with `kind`.
 fn completed(events: &[Event], kind: Kind) -> Vec<(usize, usize)> {
     let invoked = |process, before: usize| {
         events[..before].iter().rposition(|event| event.process == process && event.kind == Kind::Invoke)
@@ -380,7 +381,7 @@ fn attempt(events: &[Event], at: usize) -> Arc<str> {
     events[at].facts.attempt.clone().unwrap()
 }
 
-/// Records of all answers of `function`, with the answering event's index.
+/// The records of every response to `function`, with the index of its event.
 fn records_of(events: &mut [Event], function: Function) -> impl Iterator<Item = (usize, &mut Vec<Record>)> {
     let responses = events.iter_mut().enumerate().filter(move |(_, event)| event.function == function);
     responses.filter_map(|(at, event)| Some((at, event.facts.records.as_mut()?)))
@@ -602,7 +603,7 @@ fn a_term_that_goes_back_is_flagged() {
     });
 }
 
-/// The answered operations of one function, by the index of their completion.
+/// The completion indexes of the successful operations of `function`.
 fn succeeded(events: &[Event], function: Function) -> Vec<usize> {
     let responses = events.iter().enumerate();
     let responses = responses.filter(|(_, event)| event.function == function && event.kind == Kind::Ok);

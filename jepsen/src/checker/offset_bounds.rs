@@ -1,14 +1,14 @@
-//! C11, bounds of consumer offsets: none lies beyond the end of its queue, and none goes back by itself.
+//! C11, offset bounds: no consumer offset exceeds the end of its queue or decreases without a reset.
 //!
-//! Whether an offset is the right one is C9's question. This one asks less, and so finds what C9 must leave open: it
-//! needs no value to be told by whoever stored it.
+//! C9 checks that an offset has the right value. This checker is weaker, but it also works where C9 must give
+//! up, because it does not need to know which commit wrote a value.
 
 use std::collections::{BTreeMap, HashMap};
 
 use super::verdict::{Verdict, events};
 use crate::history::{EventTime, Function, History, Op};
 
-/// Checks every offset that was told.
+/// Checks every consumer offset that a query returned.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C11", "offset-bounds");
     let ends = max_offsets(history);
@@ -26,7 +26,7 @@ pub fn check(history: &History) -> Verdict {
     for ((group, queue), register) in &registers {
         for (read_time, op) in &register.reads {
             let Some(offset) = op.number else { continue };
-            // What a later question was told as the end bounds everything before it.
+            // The maximum offset that a later query returned is an upper bound for all earlier offsets.
             let later =
                 ends.get(queue).and_then(|ends| ends.iter().find(|(invoked, ..)| invoked > read_time));
             if let Some((_, end, witness)) = later
@@ -48,10 +48,10 @@ struct Register<'a> {
     is_reset: bool,
 }
 
-/// An end of a queue: when it was asked for, what was told, and the events that show it.
+/// A query for a queue's maximum offset: its invocation time, its result and its two events.
 type MaxOffset = (EventTime, u64, [u64; 2]);
 
-/// Ends of queues, in order of the questions.
+/// The maximum offsets of each queue, in invocation order.
 fn max_offsets(history: &History) -> HashMap<&str, Vec<MaxOffset>> {
     let mut ends: HashMap<&str, Vec<MaxOffset>> = HashMap::new();
     for op in history.ops.iter().filter(|op| op.function == Function::Max) {
@@ -62,10 +62,11 @@ fn max_offsets(history: &History) -> HashMap<&str, Vec<MaxOffset>> {
     ends
 }
 
-/// An offset that is below one told before must have been stored, or be under way, after that one was stored.
+/// An offset may be lower than one returned earlier only if its commit was concurrent with, or later than,
+/// the commit of the higher one.
 fn check_monotonic(group: &str, queue: &str, register: &Register<'_>, verdict: &mut Verdict) {
     if register.is_reset {
-        return; // then only C9 can tell
+        return; // only C9 can check a register with resets
     }
     let commit_of = |value: u64| register.commit_of.iter().find(|op| op.number == Some(value));
     let mut reads = register.reads.clone();

@@ -1,12 +1,12 @@
-//! C14, election safety: at most one leader a term, and a node's term never goes back, not even over a
-//! restart. A node whose disk was taken or put back has forgotten its term honestly.
+//! C14, election safety: each term has at most one leader, and a node's term never decreases, even across a
+//! restart. A node whose disk was wiped or rolled back may forget its term.
 
 use std::collections::HashMap;
 
 use super::verdict::Verdict;
 use crate::history::{EventTime, Function, History, StatusSample};
 
-/// Checks what the nodes said of themselves.
+/// Checks the status that the nodes reported.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C14", "one-leader");
     let mut leaders: HashMap<u64, &StatusSample> = HashMap::new();
@@ -46,7 +46,7 @@ pub fn check(history: &History) -> Verdict {
     verdict
 }
 
-/// A sighting is taken down at most this long after the node spoke.
+/// The longest delay between a node reporting its status and the sample being recorded.
 const SAMPLE_DELAY_NS: u64 = 2_000_000_000;
 
 fn lost_its_disk(history: &History, node: &str, from: EventTime, to: EventTime) -> bool {

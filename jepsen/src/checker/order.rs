@@ -1,12 +1,13 @@
-//! C6, order: a message acknowledged before another was sent lies before it, in the commitlog and,
-//! where they share a queue, in the queue. Messages of one connection lie in a queue in the order in which that connection
-//! sent them, also where their sender did not wait for answers.
+//! C6, order: a message that was acknowledged before another was sent precedes it in the commitlog and, if
+//! they share a queue, in that queue. Messages that one connection sends to one queue are stored in send
+//! order, even if they are pipelined.
 //!
-//! A send of unknown outcome takes part with the place where it was read: whatever was acknowledged
-//! before it began must lie before it. Within a connection only acknowledged sends are compared. Equal places are C3's.
+//! A send with an unknown outcome is checked at the position where it was read: everything acknowledged
+//! before it was invoked must precede it. Within a connection, only acknowledged sends are compared. Equal
+//! positions are left to C3.
 //!
-//! The proxy promises more: all stored sends of a connection are in the commitlog in the order in which they were sent,
-//! whatever their queue and whether or not they were acknowledged.
+//! The proxy guarantees more: all stored sends of a connection are in the commitlog in send order, whatever
+//! their queue and whether or not they were acknowledged.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -35,7 +36,8 @@ pub fn check(history: &History) -> Verdict {
     verdict
 }
 
-/// Rejects each acknowledged send that lies behind one which the same connection sent to the same queue later.
+/// Rejects each acknowledged send that is stored after one that the same connection sent to the same queue
+/// later.
 fn check_connection_order(stored: &[(&Send, Position)], verdict: &mut Verdict) {
     let mut streams: BTreeMap<(u64, &str), Vec<(u64, &Send)>> = BTreeMap::new();
     for &(send, position) in stored.iter().filter(|(send, _)| send.acked().is_some()) {
@@ -92,19 +94,19 @@ fn check_proxied_order(stored: &[(&Send, Position)], verdict: &mut Verdict) {
     }
 }
 
-/// When it was sent, in seconds of the run.
+/// Formats the send's invocation time, in seconds since the start of the run.
 fn seconds(send: &Send) -> String {
     format!("{:.6} s", send.invoked.ns as f64 / 1e9)
 }
 
-/// Whether [`check_connection_order`] compares the two.
+/// Whether [`check_connection_order`] compares the two sends.
 fn is_same_stream(a: &Send, b: &Send) -> bool {
     let stream = |send: &Send| send.connection.filter(|_| send.acked().is_some());
     stream(a).is_some() && stream(a) == stream(b) && a.queue == b.queue
 }
 
-/// Walks from the highest place down and keeps the earliest acknowledgement seen so far: a send that
-/// began after it lies below something that it must lie above.
+/// Walks down from the highest offset, tracking the earliest acknowledgement so far. A send that was invoked
+/// after that acknowledgement is stored too early.
 fn check_real_time_order<'a>(
     mut sends: Vec<(u64, &'a Send)>,
     scope: &str,
@@ -135,8 +137,8 @@ fn check_real_time_order<'a>(
     }
 }
 
-/// Every send with a known place: where it was read first, or else where its reply has put it. A reply that names the place
-/// of another message says nothing of order.
+/// Every send with a known position: where it was first read or, failing that, where it was acknowledged. An
+/// acknowledgement that names another message's position is ignored.
 fn stored_sends(history: &History) -> Vec<(&Send, Position)> {
     let mut read: HashMap<(&str, &str), Position> = HashMap::new();
     let mut occupied: HashSet<u64> = HashSet::new();
@@ -165,8 +167,8 @@ mod tests {
     const CASES: u64 = 500;
     const CONNECTIONS: u64 = 3;
 
-    /// Messages of connections that wait for no answer, stored as each sent them. If wanted, two of one connection have
-    /// changed places.
+    /// A history of pipelined sends that are stored in send order. With `is_swapped`, two messages of one
+    /// connection are swapped.
     fn pipelined(seed: u64, is_swapped: bool) -> History {
         let mut rng = SeededRng(seed).rng("pipelined");
         let mut script = Script::new();

@@ -1,21 +1,23 @@
-//! C10, owner: a queue that is consumed in order has one owner at a time, and nobody else says how far the group is.
+//! C10, owner: a queue that is consumed in order has one owner at a time, and only the owner commits its
+//! offset.
 //!
-//! A lock is certainly its owner's from the moment he knows of it until he gives it back, or until it runs out after he last
-//! asked for it. It may be his from the moment he asks. So one that is granted while another owner's certain time covers the
-//! whole question was granted twice; and an offset is taken from somebody else if another owner's certain time covers the
-//! whole telling. Wall clocks that were set are excused: locks go by them.
+//! A client definitely holds a lock from the moment it is granted until the client unlocks it, or until the
+//! lease expires, counted from the last lock request. A lock was therefore granted twice if another client's
+//! lease covers the whole lock request. Likewise, a commit was accepted from a non-owner if another client's
+//! lease covers the whole commit. Leases depend on wall clocks, so runs with clock jumps are not checked.
 
 use std::collections::BTreeMap;
 
 use super::verdict::{Verdict, events};
 use crate::history::{EventTime, Function, History, Op, Outcome};
 
-/// Times of brokers are cut to milliseconds.
+/// Brokers truncate times to milliseconds.
 const ROUNDING_NS: u64 = 50_000_000;
-/// A node that is back knows its clients from their next heartbeat only, and what was never answered may still take effect.
+/// Grace period after a fault. A restarted node learns its clients only from their next heartbeat, and
+/// requests that got no response may still take effect.
 const SETTLING_NS: u64 = 5_000_000_000;
 
-/// When a lock was certainly somebody's.
+/// A period in which a client definitely held a lock.
 struct Lease<'a> {
     owner: &'a str,
     from: EventTime,
@@ -59,7 +61,7 @@ fn check_queue(queue: &str, ops: &[&Op], is_settling: impl Fn(u64) -> bool, verd
     let other_lease = |op: &Op, completed: EventTime| {
         leases.iter().find(|lease| Some(lease.owner) != op.client.as_deref() && lease.covers(op, completed))
     };
-    // The last offset that an owner told, unless somebody else's may have been taken since.
+    // The last offset that an owner committed, unless another client's commit may have been accepted since.
     let mut last: Option<&Op> = None;
     let mut disturbed_to_ns = 0;
     let mut completed: Vec<_> = ops.iter().filter_map(|op| Some((op.completed?, *op))).collect();
@@ -112,8 +114,8 @@ fn is_owner(leases: &[Lease<'_>], op: &Op, completed: EventTime) -> bool {
     leases.iter().any(|lease| Some(lease.owner) == op.client.as_deref() && lease.covers(op, completed))
 }
 
-/// The time that a lock gives its owner for certain, if it was granted. A request of his to give it back that was never
-/// answered may still be on its way, and then nothing is certain.
+/// The lease that results from a lock request, if it was granted. An earlier unlock with an unknown outcome
+/// may still be in flight, in which case there is no definite lease.
 fn lease_of<'a>(lock: &'a Op, ops: &[&'a Op]) -> Option<Lease<'a>> {
     if lock.function != Function::Lock {
         return None;
@@ -137,7 +139,7 @@ mod tests {
     use super::*;
     use crate::checker::script::{Script, assert_only, assert_valid};
 
-    /// `m1` has the lock for five seconds.
+    /// A history in which `m1` holds the lock for five seconds.
     fn script() -> Script {
         let mut script = Script::new();
         script.acked(1, "a", 0).drain_all(&["a"]).member(2, "m1", Function::Lock, 5_000, true);
@@ -156,7 +158,7 @@ mod tests {
             8,
             false,
         );
-        // The second one sleeps, and its lock runs out.
+        // `m2` stalls, and its lease expires.
         script.later(5_100).member(2, "m1", Function::Lock, 5_000, true);
         assert_valid(&script.history());
     }

@@ -1,12 +1,12 @@
-//! C2, phantom and aborted read: a message came out that nobody sent to that queue, whose sends all
-//! certainly failed, or whose bytes are not what was sent.
+//! C2, phantom and aborted reads: every message that is read was sent to that queue by a send that did not
+//! definitely fail, and its bytes are intact.
 
 use std::collections::{HashMap, HashSet};
 
 use super::verdict::{Verdict, events_of_read, events_of_send, node_of};
 use crate::history::{History, Outcome, Send};
 
-/// Checks that every message read was sent, to that queue, and is whole.
+/// Checks that every message that was read had been sent to that queue and is intact.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C2", "phantom");
     let mut sends: HashMap<(&str, &str), Vec<&Send>> = HashMap::new();

@@ -1,19 +1,18 @@
-//! C7, poll: what one consumer is given goes on without a skip and never back, inside one answer and
-//! from one answer to the next, unless it went somewhere else on purpose. Nor is it told to: clients read on where the
-//! broker says.
+//! C7, poll: a consumer receives consecutive offsets, both within a poll and across polls, unless it seeks.
+//! The next offset in each response must be right too, because clients continue from there.
 
 use std::collections::HashMap;
 
 use super::verdict::{Verdict, events_of_read, node_of};
 use crate::history::{History, Read};
 
-/// Where a process stands in a queue, and by which read.
+/// A consumer's position in a queue, and the read that advanced it there.
 struct Cursor<'a> {
     next: u64,
     last_read: Option<&'a Read>,
 }
 
-/// Checks the polls of each process and queue in their order.
+/// Checks the sequence of polls of each process and queue.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C7", "poll");
     let mut cursors: HashMap<(u64, &str), Cursor<'_>> = HashMap::new();
@@ -27,7 +26,7 @@ pub fn check(history: &History) -> Verdict {
             continue;
         }
         let key = (read.process, &*read.queue);
-        // The first poll goes where it was asked to go, or to the first offset still readable.
+        // The first poll starts at the requested offset, or at the first one that is still readable.
         let start = read.from.max(read.min.unwrap_or(0));
         let cursor = cursors.remove(&key).unwrap_or(Cursor { next: start, last_read: None });
         let last = check_offsets(read, &cursor, &mut verdict);
@@ -36,13 +35,13 @@ pub fn check(history: &History) -> Verdict {
     verdict
 }
 
-/// What an answer tells its consumer to read next is what comes behind its messages or, without any, what was asked for.
+/// The next offset in a response must follow its last message or, if it has none, equal the requested offset.
 fn check_next(read: &Read, verdict: &mut Verdict) {
     let (Some(returned), Some(min), Some(max)) = (read.next, read.min, read.max) else { return };
     let expected = match read.records.last() {
         Some(last) => last.queue_offset + 1,
         None if (min..=max).contains(&read.from) => read.from,
-        // There is nothing at that place, and never was or is no more.
+        // The requested offset is out of range.
         None => return,
     };
     if returned != expected {
@@ -56,7 +55,7 @@ fn check_next(read: &Read, verdict: &mut Verdict) {
     }
 }
 
-/// Compares the answer's offsets with what must come, and gives back the last of them.
+/// Checks that the response's offsets continue from the cursor, and returns the last one.
 fn check_offsets(read: &Read, cursor: &Cursor<'_>, verdict: &mut Verdict) -> u64 {
     let mut expected = cursor.next;
     for (at, record) in read.records.iter().enumerate() {

@@ -1,17 +1,19 @@
-//! C23, popped: a message is one consumer's for the time that he popped it for, comes again until it is done, and never after.
+//! C23, popped: a popped message stays invisible to other consumers for its invisible time, is redelivered
+//! until it is acknowledged, and is never delivered after that.
 //!
-//! A pop takes effect between its beginning and its end. So of two pops that brought the same message one must have been able
-//! to come when the other's time was over; a consumer that asked for another time may have ended it as early as he asked.
+//! A pop takes effect at some point between its invocation and its completion. If two pops return the same
+//! message, one of them must have been able to take effect after the other's lease expired. A request to
+//! change the invisible time may shorten the lease, counted from its invocation.
 
 use std::collections::{BTreeMap, HashMap};
 
 use super::verdict::{Verdict, events, events_of_read, events_of_send};
 use crate::history::{EventTime, Function, History, Op, Outcome, Read, Send};
 
-/// Times of brokers are cut to milliseconds.
+/// Brokers truncate times to milliseconds.
 const ROUNDING_NS: u64 = 50_000_000;
 
-/// Everything about one message.
+/// All operations on one message.
 #[derive(Default)]
 struct Lifecycle<'a> {
     pops: Vec<(EventTime, &'a Read)>,
@@ -19,7 +21,7 @@ struct Lifecycle<'a> {
     lease_changes: Vec<&'a Op>,
 }
 
-/// Checks every message that was to be popped.
+/// Checks every message of the `pop` workload.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C23", "popped");
     let lifecycles = lifecycles(history, &mut verdict);
@@ -39,7 +41,7 @@ pub fn check(history: &History) -> Verdict {
                 lifecycle.check_leases(send, &mut verdict);
             }
         }
-        // Done, or perhaps done: then nobody need ever see it again.
+        // A message that was or may have been acknowledged need not be delivered again.
         if lifecycle.is_some_and(|lifecycle| lifecycle.acks.iter().any(|ack| ack.outcome != Outcome::Failed))
         {
             continue;
@@ -66,13 +68,13 @@ fn topic_of(queue: &str) -> &str {
     queue.split('/').next().unwrap_or(queue)
 }
 
-/// When the pop of each topic began that showed that nothing was left.
+/// For each topic, the invocation time of the final pop, which found it empty.
 fn last_pops(pops: &[Read]) -> HashMap<&str, EventTime> {
     let done = pops.iter().filter(|pop| pop.done && pop.outcome == Outcome::Acked);
     done.map(|pop| (&*pop.queue, pop.invoked)).collect()
 }
 
-/// By attempt. What nobody sent, or is damaged, is rejected.
+/// The lifecycles, by attempt ID. Rejects messages that are corrupt or were never sent.
 fn lifecycles<'a>(history: &'a History, verdict: &mut Verdict) -> BTreeMap<&'a str, Lifecycle<'a>> {
     let mut lifecycles: BTreeMap<&str, Lifecycle<'_>> =
         history.popped.sends.iter().map(|send| (&*send.attempt, Lifecycle::default())).collect();
@@ -107,7 +109,7 @@ fn lifecycles<'a>(history: &'a History, verdict: &mut Verdict) -> BTreeMap<&'a s
 }
 
 impl Lifecycle<'_> {
-    /// What is done never comes again.
+    /// Rejects a pop that follows a successful acknowledgement.
     fn check_not_redelivered(&self, send: &Send, verdict: &mut Verdict) {
         let done = self.acks.iter().filter_map(|ack| Some((ack.succeeded_at()?, ack)));
         let Some((done, ack)) = done.min_by_key(|(done, _)| *done) else { return };
@@ -117,7 +119,7 @@ impl Lifecycle<'_> {
         }
     }
 
-    /// Nobody gets it while it is somebody's.
+    /// Rejects a pop during another consumer's lease.
     fn check_leases(&self, send: &Send, verdict: &mut Verdict) {
         for pair in self.pops.windows(2) {
             let [(first_at, first), (second_at, second)] = pair else { continue };
@@ -133,7 +135,7 @@ impl Lifecycle<'_> {
         }
     }
 
-    /// The earliest time at which somebody else may have the message after `pop`, in nanoseconds.
+    /// The earliest time at which the message may be delivered again after `pop`, in nanoseconds.
     fn visible_from(&self, pop: &Read) -> u64 {
         let end = |from: EventTime, for_ms: u64| (from.ns + for_ms * 1_000_000).saturating_sub(ROUNDING_NS);
         let mut ns = end(pop.invoked, pop.lease_ms);
@@ -150,7 +152,7 @@ mod tests {
     use crate::checker::Validity;
     use crate::checker::script::{Script, assert_only, assert_valid};
 
-    /// `x` is to be popped; a pop is for a second.
+    /// A history in which `x` is ready to be popped. Leases last a second.
     fn script() -> Script {
         let mut script = Script::new();
         script.acked(1, "a", 0).drain_all(&["a"]).send_to_pop(5, "x");

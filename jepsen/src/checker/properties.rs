@@ -1,10 +1,10 @@
-//! What each verdict is about, in words for whoever reads a report.
+//! The description of each checked property, as shown in the report.
 
-/// A promise of the group, or a condition of a run.
+/// A guarantee of the group, or a requirement on the run.
 pub struct Property {
-    /// Its number.
+    /// The check's ID, such as `C1`.
     pub id: &'static str,
-    /// What holds.
+    /// The property, in one sentence.
     pub promise: &'static str,
 }
 
@@ -14,7 +14,7 @@ macro_rules! properties {
     };
 }
 
-/// All of them, in order of their numbers.
+/// All properties, ordered by ID.
 pub const PROPERTIES: &[Property] = properties![
     "C1": "What was acknowledged, or seen by a consumer once, is on every node at the end.",
     "C2": "Whatever a consumer reads was sent, was not refused, and has its bytes intact.",

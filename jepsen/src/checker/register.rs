@@ -1,20 +1,21 @@
-//! C9, register: a consumer group's offset in a queue is one linearizable register.
+//! C9, register: a consumer group's offset in a queue behaves as a linearizable register.
 //!
-//! Every value is written once at most, so the test by zones decides it (Gibbons and Korach, *Testing Shared
-//! Memories*, section 4): all operations on one value have a zone, from its earliest completion to its latest
-//! invocation. No read may end before its write begins, no two zones that run forward may overlap, and none that runs
-//! backward may lie inside one that runs forward. A value that comes twice makes its register *unknown*.
+//! Each value is written at most once, so the zone test decides this (Gibbons and Korach, *Testing Shared
+//! Memories*, section 4). The operations on one value form a zone, from their earliest completion to their
+//! latest invocation. No read may complete before its write is invoked, no two forward zones may overlap, and
+//! no backward zone may lie inside a forward zone. A value that is written twice makes its register
+//! *unknown*.
 
 use std::collections::BTreeMap;
 
 use super::verdict::{Verdict, events};
 use crate::history::{EventTime, Function, History, Op, Outcome};
 
-/// Before everything and after everything.
+/// Bounds that precede and follow every event.
 const BEGINNING: EventTime = EventTime { event: 0, ns: 0 };
 const NEVER: EventTime = EventTime { event: u64::MAX, ns: u64::MAX };
 
-/// Checks each register by itself.
+/// Checks each register separately.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C9", "register");
     let mut registers: BTreeMap<(&str, &str), Vec<&Op>> = BTreeMap::new();
@@ -37,7 +38,7 @@ struct Cluster<'a> {
     reads: Vec<&'a Op>,
 }
 
-/// Where a value's operations lie in time.
+/// The time interval of a value's operations.
 struct Zone<'a> {
     finish: EventTime,
     start: EventTime,
@@ -50,7 +51,7 @@ impl Cluster<'_> {
     }
 
     fn events(&self) -> impl Iterator<Item = u64> {
-        // The first and the last read show it; there may be hundreds.
+        // There may be hundreds of reads; the first and the last are enough as a witness.
         let ends = self.reads.first().into_iter().chain(self.reads.last());
         self.write.iter().chain(ends).flat_map(|op| events(op.invoked, op.completed))
     }
@@ -72,7 +73,7 @@ fn check_register(name: &str, ops: &[&Op], verdict: &mut Verdict) {
                 continue;
             }
             (_, Some(write)) if write.outcome == Outcome::Failed => continue,
-            // It may never have come to pass.
+            // The write may never have taken effect.
             (_, Some(write)) if write.outcome == Outcome::Unknown && cluster.reads.is_empty() => continue,
             _ => {}
         }
@@ -93,7 +94,8 @@ fn check_register(name: &str, ops: &[&Op], verdict: &mut Verdict) {
     check_zones(name, &zones, verdict);
 }
 
-/// The operations by value, the missing value among them. `None` if a value was written twice.
+/// Groups the operations by value, including the initial absent value. Returns `None` if a value was written
+/// twice.
 fn clusters<'a>(name: &str, ops: &[&'a Op], verdict: &mut Verdict) -> Option<Vec<Cluster<'a>>> {
     let mut clusters: BTreeMap<Option<u64>, Cluster<'a>> = BTreeMap::new();
     for op in ops.iter().copied() {
@@ -154,7 +156,7 @@ mod tests {
     fn a_query_returns_the_last_or_a_concurrent_commit() {
         let mut script = script();
         script.query(7, None).commit(5, 3).query(7, Some(3));
-        // Under way: either may be told, and then the older one no longer.
+        // While the commit is in flight, either value may be read, but not the old one after the new one.
         script.invoke_commit(5, 4).query(7, Some(3)).query(8, Some(4)).query(7, Some(4)).end_commit(5);
         script.query(7, Some(4)).reset(5, 1).query(7, Some(1));
         assert_valid(&script.history());
@@ -202,7 +204,7 @@ mod tests {
         assert_eq!(check(&script.history()).validity, Validity::Unknown);
     }
 
-    /// The zones against a search over all orders, on random histories of up to eight operations.
+    /// Compares the zone test with a brute-force search, on random histories of up to eight operations.
     #[test]
     fn the_zones_agree_with_a_search_over_all_orders() {
         use platform::{RngSource, SeededRng};
@@ -241,11 +243,11 @@ mod tests {
         assert!(good > 100 && bad > 100, "{good} good, {bad} bad");
     }
 
-    /// Whether the operations fit into some order, from a register that holds `value`.
+    /// Whether the operations can be linearized, starting from a register that holds `value`.
     fn is_linearizable(ops: &[&Op], value: Option<u64>) -> bool {
         let needed = |op: &&Op| op.completed.is_some();
         if !ops.iter().any(needed) {
-            return true; // what is not answered may never have been
+            return true; // pending operations may never take effect
         }
         (0..ops.len()).any(|at| {
             let op = ops[at];

@@ -1,7 +1,8 @@
-//! Hand-made histories for the checkers' tests: the queue `t/0`, or another one, three nodes, one step a call.
+//! A builder of small histories for the checkers' tests: three nodes, the queue `t/0` by default, and one
+//! step per call.
 //!
-//! The message of value `a` has the attempt `a.0`; queue offset `Q` lies at commitlog offset
-//! `1000 + 100 Q`, unless a step says otherwise.
+//! The message with value `a` has the attempt ID `a.0`. Queue offset `Q` is at commitlog offset
+//! `1000 + 100 Q`, unless a step overrides it.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ const POP_TOPIC: &str = "p";
 const POP_LEASE_MS: u64 = 1_000;
 const SENTINEL: &str = "end";
 
-/// Events so far.
+/// A history under construction.
 pub(crate) struct Script {
     events: Vec<Event>,
     sentinel_at: Option<u64>,
@@ -28,7 +29,7 @@ pub(crate) struct Script {
 }
 
 impl Script {
-    /// A run that has just begun, with `n0` seen to lead term 1.
+    /// Starts a history in which `n0` is the leader of term 1.
     pub(crate) fn new() -> Self {
         let start = Start {
             nodes: NODES.map(Arc::from).to_vec(),
@@ -67,31 +68,31 @@ impl Script {
         self
     }
 
-    /// This much time passes.
+    /// Advances the clock.
     pub(crate) fn later(&mut self, ms: u64) -> &mut Self {
         self.waited_ns += ms * 1_000_000;
         self
     }
 
-    /// What follows is sent to that queue, or read from it.
+    /// Sets the queue for the following steps.
     pub(crate) fn to(&mut self, queue: &str) -> &mut Self {
         self.queue = queue.into();
         self
     }
 
-    /// What follows is sent over that connection.
+    /// Sets the connection for the following sends.
     pub(crate) fn over(&mut self, connection: u64) -> &mut Self {
         self.connection = Some(connection);
         self
     }
 
-    /// What follows is sent with that unique key.
+    /// Sets the unique key for the following sends.
     pub(crate) fn keyed(&mut self, unique_key: &str) -> &mut Self {
         self.unique_key = Some(unique_key.into());
         self
     }
 
-    /// What was taken down so far.
+    /// The events so far.
     pub(crate) fn events(&self) -> &[Event] {
         &self.events
     }
@@ -156,21 +157,21 @@ impl Script {
         self.op(process, Function::Leader, Fields::default(), response)
     }
 
-    /// What n2 says of the leader without asking anybody.
+    /// A local read of the leader on `n2`.
     pub(crate) fn local_leader(&mut self, process: u64, term: u64, leader: &str) -> &mut Self {
         let request = Fields { node: Some("n2".into()), ..Fields::default() };
         let response = Fields { term: Some(term), leader: Some(leader.to_owned()), ..Fields::default() };
         self.op(process, Function::LocalLeader, request, response)
     }
 
-    /// The name server's word at rest.
+    /// The name server's final route.
     pub(crate) fn route(&mut self, process: u64, leader: Option<&str>) -> &mut Self {
         let request = Fields { done: true, ..Fields::default() };
         let response = Fields { leader: leader.map(str::to_owned), ..Fields::default() };
         self.op(process, Function::Route, request, response)
     }
 
-    /// A message acknowledged at once that is to be delivered to `d/0` later.
+    /// An acknowledged delayed send to `d/0`.
     pub(crate) fn delayed(&mut self, process: u64, value: &str, delay_ms: u64) -> &mut Self {
         let request = Fields {
             queue: Some(DELAY_QUEUE.into()),
@@ -188,7 +189,7 @@ impl Script {
         self.op(process, Function::DelayPoll, request, response)
     }
 
-    /// A half message acknowledged at once, for `x/0`.
+    /// An acknowledged half message for `x/0`.
     pub(crate) fn half(&mut self, process: u64, value: &str, commits: bool) -> &mut Self {
         let request = Fields {
             queue: Some(TXN_QUEUE.into()),
@@ -199,7 +200,7 @@ impl Script {
         self.op(process, Function::TxnHalf, request, Fields::default())
     }
 
-    /// The sender tells how the transaction ended, by itself or when it is asked.
+    /// The producer ends the transaction, on its own or in response to a check-back.
     pub(crate) fn txn_end(&mut self, process: u64, value: &str, function: Function) -> &mut Self {
         self.op(process, function, attempt_of(value), Fields::default())
     }
@@ -210,19 +211,19 @@ impl Script {
         self.op(process, Function::TxnPoll, request, response)
     }
 
-    /// A message acknowledged at once that is to be popped.
+    /// An acknowledged send to the pop topic.
     pub(crate) fn send_to_pop(&mut self, process: u64, value: &str) -> &mut Self {
         let queue = Some(format!("{POP_TOPIC}/0").into());
         let request = Fields { queue, value: Some(value.into()), ..attempt_of(value) };
         self.op(process, Function::PopSend, request, Fields::default())
     }
 
-    /// A pop for a second.
+    /// A pop with a lease of one second.
     pub(crate) fn pop(&mut self, process: u64, values: &[&str]) -> &mut Self {
         self.pop_until(process, values, false)
     }
 
-    /// The pop that shows that nothing is left.
+    /// The final pop, which finds the topic empty.
     pub(crate) fn last_pop(&mut self, process: u64) -> &mut Self {
         self.pop_until(process, &[], true)
     }
@@ -234,12 +235,12 @@ impl Script {
         self.op(process, Function::Pop, request, response)
     }
 
-    /// What the consumer says of a popped message.
+    /// An acknowledgement of a popped message, or a change of its invisible time.
     pub(crate) fn pop_op(&mut self, process: u64, value: &str, function: Function, ms: u64) -> &mut Self {
         self.op(process, function, Fields { number: Some(ms), ..attempt_of(value) }, Fields::default())
     }
 
-    /// What a member of a group that consumes in order does with `t/0`, and whether it may.
+    /// An operation of an ordered consumer on `t/0`.
     pub(crate) fn member(
         &mut self,
         process: u64,
@@ -283,7 +284,7 @@ impl Script {
         self.worker(process, Kind::Ok, Function::Send, facts)
     }
 
-    /// An acknowledgement that bears the term and the log index.
+    /// An acknowledgement that carries the term and the log index.
     pub(crate) fn ack_in(&mut self, process: u64, at: u64, term: u64, log_index: u64) -> &mut Self {
         let facts = Fields {
             queue_offset: Some(at),
@@ -303,7 +304,7 @@ impl Script {
         self.invoke_attempt(process, value, attempt).ack(process, value, at)
     }
 
-    /// An unknown outcome retires its process, so each takes one of its own.
+    /// A send with an unknown outcome. That retires its process, so each one gets a fresh process.
     pub(crate) fn unknown(&mut self, process: u64, value: &str) -> &mut Self {
         self.unknown_attempt(process, value, &format!("{value}.0"))
     }
@@ -383,7 +384,7 @@ impl Script {
         self.read(Function::Poll, process, "n0", at, records, Fields::default())
     }
 
-    /// A poll of a queue of four, with where its answer says to read on.
+    /// A poll of a queue of four messages, with an explicit next offset.
     pub(crate) fn poll_with_next(
         &mut self,
         process: u64,
@@ -408,7 +409,7 @@ impl Script {
         self.read(Function::Poll, process, node, from, records_at(records), facts)
     }
 
-    /// The sentinel behind the values, and every node drained of all of it.
+    /// Appends the sentinel after `values`, and drains every node.
     pub(crate) fn drain_all(&mut self, values: &[&str]) -> &mut Self {
         for node in NODES {
             self.drain(node, values);
@@ -416,7 +417,7 @@ impl Script {
         self
     }
 
-    /// One node drained of the values and, where they end at the sentinel's place, of the sentinel.
+    /// Drains one node, which returns `values` and, if it directly follows them, the sentinel.
     pub(crate) fn drain(&mut self, node: &str, values: &[&str]) -> &mut Self {
         let attempts: Vec<_> = values.iter().map(|value| (*value, format!("{value}.0"))).collect();
         let attempts: Vec<_> = attempts.iter().map(|(value, attempt)| (*value, attempt.as_str())).collect();
@@ -446,7 +447,7 @@ impl Script {
         self.read(Function::Drain, self.readers, node, 0, records, facts)
     }
 
-    /// One page of a drain, with the offsets given.
+    /// One page of a drain, with explicit offsets.
     pub(crate) fn drain_page(&mut self, node: &str, records: &[(&str, u64)], done: bool) -> &mut Self {
         self.readers += 1;
         let max = records.last().map(|record| record.1 + 1);
@@ -504,7 +505,7 @@ fn records_at(records: &[(&str, u64)]) -> Vec<Record> {
     records.iter().map(|(value, at)| record(value, &format!("{value}.0"), *at)).collect()
 }
 
-/// No checker has anything against the history.
+/// Asserts that every checker accepts the history.
 #[track_caller]
 pub(crate) fn assert_valid(history: &History) {
     let failed: Vec<_> =
@@ -512,7 +513,7 @@ pub(crate) fn assert_valid(history: &History) {
     assert!(failed.is_empty(), "{failed:#?}");
 }
 
-/// Exactly the checkers `ids` reject the history; gives back the first one's verdict.
+/// Asserts that exactly the checkers `ids` reject the history, and returns the verdict of the first.
 #[track_caller]
 pub(crate) fn assert_only(history: &History, ids: &[&str]) -> Verdict {
     let verdicts = check_all(history);

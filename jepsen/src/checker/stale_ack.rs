@@ -1,12 +1,12 @@
-//! C16, stale acknowledgement: two terms that both acknowledged an entry at one log index, or a deposed leader that
-//! acknowledged a send begun after its successor had already acknowledged another.
+//! C16, stale acknowledgement: no log index is acknowledged in two terms, and a deposed leader never
+//! acknowledges a send that was invoked after its successor acknowledged another.
 
 use std::collections::HashMap;
 
 use super::verdict::{Verdict, events_of_send};
 use crate::history::{History, Send};
 
-/// Checks the term and log index of every acknowledgement that bears them.
+/// Checks every acknowledgement that carries a term and a log index.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C16", "stale-ack");
     let acked: Vec<(&Send, u64)> =

@@ -1,19 +1,20 @@
-//! C8, stale read: a leader that tells of an end of a queue below what was acknowledged before it was asked.
+//! C8, stale read: the maximum offset that a leader reports covers every message acknowledged before the
+//! request.
 //!
-//! A question for the maximum offset is linearizable. A pull answered by a node that says in which term it leads may
-//! be behind by one election timeout, in which a cut-off leader does not know yet. What was read and is gone at the end
-//! is C1's.
+//! A query for the maximum offset is linearizable. A pull that a leader serves may be stale by one election
+//! timeout, because a partitioned leader needs that long to notice. Messages that were read and later
+//! disappear are left to C1.
 
 use std::collections::HashMap;
 
 use super::verdict::{Verdict, events, events_of_read, events_of_send, node_of};
 use crate::history::{EventTime, Function, History, Send};
 
-/// How long a leader that was cut off may go on answering pulls: one maximal election timeout, and a little for the
-/// clocks of a busy machine.
+/// How long a partitioned leader may keep serving pulls: the maximum election timeout, plus a margin for a
+/// busy machine.
 pub const LEASE_NS: u64 = 500_000_000;
 
-/// Checks what was told of the ends of queues.
+/// Checks the maximum offsets that queries and pulls returned.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C8", "stale-read");
     let acks = Acks::new(history);
@@ -53,7 +54,7 @@ pub fn check(history: &History) -> Verdict {
     verdict
 }
 
-/// By queue and in order of acknowledgement: the send with the highest offset acknowledged so far.
+/// For each queue, in acknowledgement order: the send with the highest offset so far.
 struct Acks<'a>(HashMap<&'a str, Vec<(EventTime, &'a Send, u64)>>);
 
 impl<'a> Acks<'a> {

@@ -1,15 +1,17 @@
-//! C12, transactions: a half message comes once if its transaction was committed, after that, and never if it was not.
+//! C12, transactions: a half message is delivered exactly once after its transaction commits, and never
+//! otherwise.
 //!
-//! The sender decides when it begins, and says so in the history. It ends some transactions itself and leaves the others to
-//! the brokers' questions; both are noted before they go out. So whatever happens to the nodes in between, each decision is
-//! known, and so is the first moment at which the group could know it.
+//! The producer decides the outcome when it sends the half message, and records it in the history. It ends
+//! some transactions itself and leaves the rest to check-backs; either is recorded before it is sent.
+//! Whatever happens to the nodes, the checker therefore knows each decision and the earliest time at which
+//! the group could have learned it.
 
 use super::deliveries::{deliveries, drained_at};
 use super::verdict::{Verdict, events_of_read, events_of_send};
 use crate::history::{FaultSpan, History, Outcome, Send};
 
-/// How long a group may take to ask about a half message, when nothing is wrong with it: RocketMQ's defaults are 6 s until
-/// the first question and 30 s until the next.
+/// How long a healthy group may take to check back on a half message. RocketMQ's defaults are 6 s until the
+/// first check and 30 s until the next.
 pub const CHECK_BACK_TIMEOUT_NS: u64 = 45_000_000_000;
 
 /// Checks every half message.
@@ -42,7 +44,7 @@ pub fn check(history: &History) -> Verdict {
     verdict
 }
 
-/// A committed message that did not come: lost, if the group had had the time to ask and it was looked for after that.
+/// A committed message that was not delivered is lost if its queue was drained after the check-back timeout.
 fn check_missing(send: &Send, spans: &[FaultSpan<'_>], drained: Option<&u64>, verdict: &mut Verdict) {
     let Some(acked) = send.acked() else { return };
     let healed = spans.iter().map(|span| span.to).max().unwrap_or(0);
@@ -64,7 +66,7 @@ mod tests {
     use crate::checker::script::{Script, assert_only, assert_valid};
     use crate::history::Function;
 
-    /// `x` is to be committed, `y` to be rolled back.
+    /// A history with two half messages: `x` will be committed and `y` rolled back.
     fn script() -> Script {
         let mut script = Script::new();
         script.acked(1, "a", 0).drain_all(&["a"]).half(5, "x", true).half(6, "y", false);

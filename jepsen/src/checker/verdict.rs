@@ -1,4 +1,4 @@
-//! What a checker finds: a verdict, with witnesses for what is wrong.
+//! Verdicts, and the witnesses that demonstrate an anomaly.
 
 use std::fmt;
 
@@ -6,17 +6,17 @@ use serde::Serialize;
 
 use crate::history::{EventTime, Read, Send};
 
-/// How a property came out.
+/// The result of a check, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Validity {
-    /// The group under test cannot be asked about it.
+    /// The check does not apply to this run or group.
     Unjudged,
-    /// Nothing speaks against it, and enough was seen to say so.
+    /// No violation was found, and there was enough evidence.
     Valid,
-    /// Nothing speaks against it, but too little was seen.
+    /// No violation was found, but there was too little evidence.
     Unknown,
-    /// It does not hold; there is a witness.
+    /// The property was violated, and there is a witness.
     Invalid,
 }
 
@@ -31,37 +31,37 @@ impl fmt::Display for Validity {
     }
 }
 
-/// The fewest events that show one anomaly.
+/// A minimal set of events that demonstrates one anomaly.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Witness {
-    /// What is wrong, in a sentence.
+    /// A one-sentence description.
     pub what: String,
-    /// Indexes of the events that show it.
+    /// The indexes of the events.
     pub events: Vec<u64>,
 }
 
-/// What one checker found.
+/// The result of one checker.
 #[derive(Clone, Debug, Serialize)]
 pub struct Verdict {
-    /// Its number, such as `C1`.
+    /// The check's ID, such as `C1`.
     pub id: &'static str,
-    /// Its name, such as `lost`.
+    /// The check's name, such as `lost`.
     pub name: &'static str,
-    /// How the property came out.
+    /// Whether the property holds.
     pub validity: Validity,
-    /// How many anomalies there are.
+    /// The number of anomalies.
     pub anomalies: u64,
-    /// The first of them, at most [`WITNESSES_MAX`].
+    /// Witnesses for the first [`WITNESSES_MAX`] anomalies.
     pub witnesses: Vec<Witness>,
-    /// Why it is unknown, or what else the reader must know.
+    /// Why the result is unknown or not checked, and any other remarks.
     pub notes: Vec<String>,
 }
 
-/// This many anomalies are shown; the others are counted.
+/// The most witnesses kept per verdict. Further anomalies are only counted.
 pub const WITNESSES_MAX: usize = 8;
 
 impl Verdict {
-    /// A property that nothing speaks against so far.
+    /// Creates a verdict that is valid so far.
     pub fn new(id: &'static str, name: &'static str) -> Self {
         Self { id, name, validity: Validity::Valid, anomalies: 0, witnesses: Vec::new(), notes: Vec::new() }
     }
@@ -75,7 +75,7 @@ impl Verdict {
         }
     }
 
-    /// Says that the group cannot be asked, and why. What was found nevertheless stands.
+    /// Marks the property as not checked, unless something was already found.
     #[must_use]
     pub fn skip(mut self, reason: &str) -> Self {
         if self.validity == Validity::Valid {
@@ -85,7 +85,7 @@ impl Verdict {
         self
     }
 
-    /// Says that too little was seen. An anomaly found weighs more.
+    /// Records that there is too little evidence. An anomaly takes precedence.
     pub fn mark_unknown(&mut self, reason: String) {
         self.validity = self.validity.max(Validity::Unknown);
         self.notes.push(reason);
@@ -105,7 +105,7 @@ pub(super) fn events_of_read(read: &Read) -> impl Iterator<Item = u64> {
     events(read.invoked, read.completed)
 }
 
-/// How a node is called in a witness.
+/// The name of the node that served `read`, for a witness.
 pub(super) fn node_of(read: &Read) -> &str {
     read.node.as_deref().unwrap_or("a node")
 }

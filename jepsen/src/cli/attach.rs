@@ -1,4 +1,4 @@
-//! `trireme chaos attach`: a scenario against a group that runs anyway.
+//! `trireme chaos attach`: runs a scenario against an existing group.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -62,7 +62,7 @@ pub(super) fn attach(args: AttachArgs) -> Result<Validity> {
     let undo = Some(undo_script(&group));
     let session = Session { scenario, text, seed: args.seed, dir: args.dir, keep: true, replay: None, undo };
     let healing = group.clone();
-    // Whoever is impatient gets the verdict of nobody, but his nodes back.
+    // A second Ctrl-C skips the checks, but still restores the nodes.
     let on_abort = async move {
         match tokio::time::timeout(UNDO_TIMEOUT, healing.heal()).await {
             Ok(Ok(())) => say!("no node is held or down by us"),
@@ -77,7 +77,7 @@ pub(super) fn attach(args: AttachArgs) -> Result<Validity> {
     session.run(&runtime, target, on_abort)
 }
 
-/// Everything that this scenario would need and cannot have.
+/// Fails with a list of everything in the scenario that cannot be done on this group.
 fn check_supported(scenario: &Scenario, group: &AttachedGroup) -> Result<()> {
     let commands = group.commands();
     let mut problems = Vec::new();
@@ -162,7 +162,7 @@ fn print_plan(scenario: &Scenario, group: &AttachedGroup) {
     }
 }
 
-/// The commands that bring everything back, for the day on which nobody is left to run them.
+/// A script that restores every node, in case this process is killed before it can do so.
 fn undo_script(group: &AttachedGroup) -> String {
     let commands = group.commands();
     let templates = [&commands.resume, &commands.start];

@@ -1,4 +1,4 @@
-//! `trireme chaos check`: the same judges over what was taken down, once more.
+//! `trireme chaos check`: runs the checkers on a saved history.
 
 use std::path::{Path, PathBuf};
 
@@ -69,7 +69,7 @@ pub(super) fn check(args: &CheckArgs) -> Result<Validity> {
     Ok(results.validity)
 }
 
-/// Every node that says something of itself.
+/// The names of all nodes that reported their status.
 fn nodes(events: &[Event]) -> Vec<String> {
     let statuses = events.iter().filter(|event| event.function == Function::Status);
     let mut nodes: Vec<String> =

@@ -1,4 +1,4 @@
-//! `trireme chaos doctor`: which scenarios this machine can run.
+//! `trireme chaos doctor`: reports which scenarios this machine can run.
 
 use anyhow::Result;
 use harness::Capability;

@@ -1,4 +1,4 @@
-//! `trireme chaos minimize`: fewer faults, as long as the same promise is broken.
+//! `trireme chaos minimize`: removes faults from a failed run for as long as the same check still fails.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,8 @@ pub(super) struct MinimizeArgs {
     tries: usize,
 }
 
-/// Parts of `items` that still show it, cut down as far as single ones: halves are tried first, then quarters and so on.
+/// Removes chunks of `items` while the failure still reproduces: first halves, then quarters, and so on down
+/// to single items.
 async fn shrink<T: Clone>(
     items: Vec<T>,
     mut reproduces: impl AsyncFnMut(&[T]) -> Result<bool>,
@@ -45,7 +46,7 @@ async fn shrink<T: Clone>(
                 at = end;
             }
         }
-        // What was needed with the others may not be needed without them.
+        // Removing one item can make another unnecessary, so repeat the last pass until nothing changes.
         if !has_shrunk || chunk_len > 1 {
             chunk_len = if chunk_len == 1 { 0 } else { chunk_len.div_ceil(2) };
         }
@@ -70,7 +71,7 @@ pub(super) fn minimize(args: &MinimizeArgs) -> Result<Validity> {
     };
     let reproduces = async |faults: &[Event]| {
         let (mut seen, mut tried) = (0, 0);
-        // As soon as the rest cannot change it, it is known.
+        // Stop as soon as the remaining tries cannot change the majority.
         while 2 * seen <= args.tries && 2 * (tried - seen) < args.tries {
             tried += 1;
             seen += usize::from(try_once(args, &previous, &schedule(faults), &failed).await?);
@@ -100,7 +101,7 @@ pub(super) fn minimize(args: &MinimizeArgs) -> Result<Validity> {
     Ok(Validity::Invalid)
 }
 
-/// The checkers that found something.
+/// The IDs of the checks that failed in `run`.
 fn failed(run: &Path) -> Result<BTreeSet<String>> {
     let results: serde_json::Value = serde_json::from_str(&files::read(&run.join("results.json"))?)?;
     let verdicts = results["verdicts"].as_array().cloned().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `trireme chaos`: the commands, and their exit status.
+//! The `trireme chaos` command line and its exit codes.
 
 mod attach;
 mod check;
@@ -25,7 +25,7 @@ use check::CheckArgs;
 use minimize::MinimizeArgs;
 use session::Session;
 
-/// Break a group of nodes on purpose, and judge whether it kept its promises.
+/// Inject faults into a broker group and check that its guarantees hold
 #[derive(Debug, Parser)]
 #[command(name = "trireme chaos", arg_required_else_help = true, disable_help_subcommand = true)]
 #[command(after_help = "\
@@ -50,9 +50,9 @@ enum Command {
     Run(RunArgs),
     /// Run a scenario against a group that runs anyway, whose nodes your own commands end and start
     ///
-    /// In a command, {node} is the node's own name (dLegerSelfId, such as n1), {number} that name without its letters, and
-    /// {host}, {port} and {addr} say where clients reach it. What was ended is started again and what was held goes on,
-    /// however the run ends.
+    /// In a command, {node} is the node's own name (dLegerSelfId, such as n1), {number} that name without its
+    /// letters, and {host}, {port} and {addr} say where clients reach it. What was ended is started again and
+    /// what was held goes on, however the run ends.
     #[command(help_template = with_examples("\
 Examples:
   # Nodes that are systemd units
@@ -122,18 +122,19 @@ struct RunArgs {
     keep: bool,
 }
 
-/// A help template that ends with `examples`. clap wraps `after_help`, which breaks commands, but never a template's own text.
+/// A help template that ends with `examples`. clap wraps `after_help`, which breaks commands, but never a
+/// template's own text.
 fn with_examples(examples: &str) -> String {
     ["{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}{after-help}\n\n", examples].concat()
 }
 
-/// Runs `trireme chaos` with the arguments that follow these words.
+/// Runs `trireme chaos`. `args` are the arguments that follow `chaos`.
 pub fn run(args: Vec<OsString>) -> ExitCode {
     let name = OsString::from("trireme chaos");
     let cli = match Cli::try_parse_from(std::iter::once(name).chain(args)) {
         Ok(cli) => cli,
         Err(error) => {
-            // Help goes to the standard output, mistakes to the standard error. Neither can fail usefully.
+            // clap prints help to stdout and errors to stderr. Nothing can be done if that fails.
             let _ = error.print();
             return if error.use_stderr() { exit_code(Validity::Unknown) } else { ExitCode::SUCCESS };
         }
@@ -182,7 +183,7 @@ fn run_scenario(args: RunArgs) -> Result<Validity> {
     session.run(&session::runtime()?, target, std::future::ready(()))
 }
 
-/// Writes `history.edn` beside it.
+/// Writes `history.edn` next to the history.
 fn export_edn(path: &std::path::Path) -> Result<()> {
     let text = files::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let edn = path.with_extension("edn");

@@ -1,4 +1,4 @@
-//! `trireme chaos replay`: an earlier run's faults once more.
+//! `trireme chaos replay`: repeats the faults of an earlier run.
 
 use std::path::{Path, PathBuf};
 
@@ -13,11 +13,11 @@ use crate::runner::GroupSource;
 use crate::scenario::Scenario;
 use crate::scenario::plan::recorded;
 
-/// What a run's directory tells of how it was made.
+/// The inputs of an earlier run, read from its output directory.
 pub(super) struct SavedRun {
     pub text: String,
     pub seed: u64,
-    /// Its phases and faults.
+    /// The phase and fault events.
     pub events: Vec<Event>,
 }
 
@@ -38,7 +38,7 @@ impl SavedRun {
     }
 }
 
-/// The first of `RUN-NAME-1`, `RUN-NAME-2` … that is not there.
+/// The first of `RUN-NAME-1`, `RUN-NAME-2`, ... that does not exist.
 pub(super) fn unused_sibling(run: &Path, name: &str) -> Result<PathBuf> {
     let stem = run.file_name().and_then(|stem| stem.to_str()).context("the directory has no name")?;
     for number in 1..10_000 {

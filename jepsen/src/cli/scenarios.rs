@@ -1,4 +1,4 @@
-//! The scenarios that ship: listed, shown, and as the beginning of one's own.
+//! `trireme chaos list`, `show` and `new`, and the loading of scenarios by name or path.
 
 use std::path::PathBuf;
 
@@ -38,7 +38,7 @@ pub(super) fn show(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Writes a scenario with everything in it explained.
+/// Writes `NAME.toml` from the commented template.
 pub(super) fn new(name: &str) -> Result<()> {
     let path = PathBuf::from(name).with_extension("toml");
     ensure!(!OsDisk.exists(&path), "{} exists already", path.display());
@@ -48,7 +48,7 @@ pub(super) fn new(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// A shipped scenario or a file, with its text.
+/// Loads a built-in scenario or a file, and returns it with its text.
 pub(super) fn read(name: &str) -> Result<(Scenario, String)> {
     let text = match builtin_text(name) {
         Some(text) => text.to_owned(),
@@ -58,7 +58,8 @@ pub(super) fn read(name: &str) -> Result<(Scenario, String)> {
     Ok((Scenario::parse(&text, name)?, text))
 }
 
-/// A scenario whose nodes run elsewhere or otherwise than it says, with its text for whoever runs it again.
+/// Applies command-line overrides to a scenario. The returned text includes them, so that a replay uses them
+/// too.
 pub(super) fn with_overrides(
     text: &str,
     name: &str,

@@ -1,4 +1,4 @@
-//! Playing a scenario at the terminal: seed, directory, Ctrl-C, and the verdict.
+//! Runs a scenario in the terminal: picks the seed and the directory, handles Ctrl-C, and prints the verdict.
 
 use std::path::PathBuf;
 
@@ -14,16 +14,16 @@ use crate::runner::{self, GroupSource, RunOptions};
 use crate::scenario::Scenario;
 use crate::scenario::plan::Schedule;
 
-/// What is to be played.
+/// A scenario and the options to run it with.
 pub(super) struct Session {
     pub scenario: Scenario,
     pub text: String,
     pub seed: Option<u64>,
     pub dir: Option<PathBuf>,
     pub keep: bool,
-    /// Faults of an earlier run, to be done again.
+    /// The faults of an earlier run, to replay.
     pub replay: Option<Schedule>,
-    /// A script that brings the group back should this program be killed.
+    /// A script that restores the group if this process is killed.
     pub undo: Option<String>,
 }
 
@@ -32,7 +32,7 @@ pub(super) fn runtime() -> Result<Runtime> {
 }
 
 impl Session {
-    /// Plays it. `on_abort` is what a second Ctrl-C waits for.
+    /// Runs the scenario. A second Ctrl-C waits for `on_abort` and then exits.
     pub(super) fn run(
         self,
         runtime: &Runtime,
@@ -79,7 +79,7 @@ impl Session {
                 );
                 stop.send_replace(true);
                 next_signal().await;
-                // Nodes that were started for the run end with this process.
+                // Nodes that the run started exit with this process.
                 on_abort.await;
                 std::process::exit(2);
             });

@@ -1,6 +1,8 @@
-//! A group that runs anyway: its nodes are ended and started by its owner's commands, and left as they were found.
+//! An existing group, whose nodes are stopped and started with the operator's commands and restored after the
+//! run.
 //!
-//! What a command was to do counts only if it can be seen: a killed node's connections are gone, a held one does not answer.
+//! A command counts only once its effect is observed: a killed node's connection must close, and a paused
+//! node must stop responding.
 
 use std::sync::{Arc, Mutex as StdMutex, PoisonError};
 use std::time::Duration;
@@ -20,16 +22,15 @@ use super::discovery::{self, DiscoveredGroup};
 use super::nodes::Nodes;
 use crate::scenario::AttachSpec;
 
-/// How long a node may take to answer before it counts as silent.
+/// How long a node may take to respond before it counts as unresponsive.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(700);
-/// How long a node may take to be gone, or to stand still, once the command has ended.
+/// How long a command may take to have a visible effect after it exits.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(15);
-/// How often that is looked for.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How often is asked whether a silent node has come back somewhere else.
+/// How often to check whether an unresponsive node has come back at another address.
 const REDISCOVERY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The group.
+/// A group that was not started by this process.
 pub struct AttachedGroup {
     name: String,
     namesrv: Vec<String>,
@@ -42,17 +43,17 @@ pub struct AttachedGroup {
 }
 
 struct Member {
-    /// What was done to it last.
+    /// The state that the last command left the node in.
     state: StdMutex<ProcessState>,
-    /// Held while a command for it runs.
+    /// Held while a command for this node is running.
     command_lock: Arc<Mutex<()>>,
 }
 
 impl AttachedGroup {
-    /// Finds the group, with the user and the TLS settings of the operator's `tools.yml`.
+    /// Discovers the group, using the credentials and TLS settings in the operator's `tools.yml`.
     ///
     /// # Errors
-    /// If it cannot be found, or not all of it.
+    /// If the group or one of its nodes cannot be found.
     pub async fn discover(commands: AttachSpec) -> Result<Self> {
         let namesrv = commands.namesrv.as_deref().context("say where a name server is, with --namesrv")?;
         let namesrv: Vec<String> = namesrv
@@ -70,17 +71,17 @@ impl AttachedGroup {
         Ok(Self { name: group, namesrv, is_trireme, nodes, commands, client, members, last_rediscovery })
     }
 
-    /// Its name.
+    /// The group's `brokerName`.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Whether its nodes are Trireme's.
+    /// Whether the nodes run Trireme.
     pub fn is_trireme(&self) -> bool {
         self.is_trireme
     }
 
-    /// Its nodes.
+    /// The nodes' names and addresses.
     pub fn nodes(&self) -> &Arc<Nodes> {
         &self.nodes
     }
@@ -90,17 +91,17 @@ impl AttachedGroup {
         &self.client
     }
 
-    /// Its name servers.
+    /// The addresses of the name servers.
     pub fn namesrv(&self) -> &[String] {
         &self.namesrv
     }
 
-    /// Its owner's commands.
+    /// The operator's commands.
     pub fn commands(&self) -> &AttachSpec {
         &self.commands
     }
 
-    /// A command as it would be run for a node.
+    /// Fills in the placeholders of `template` for `node`.
     pub fn expand_command(&self, node: usize, template: &str) -> String {
         let placeholders =
             Placeholders { name: self.nodes.name(node).to_string(), addr: self.nodes.addr(node).to_string() };
@@ -115,13 +116,14 @@ impl AttachedGroup {
         *self.members[node].state.lock().unwrap_or_else(PoisonError::into_inner) = state;
     }
 
-    /// Runs a command for a node. It counts as `during` from now on, since a command of which nobody knows how it ended
-    /// may have done its work.
+    /// Runs a command for a node. The node's state becomes `during` first, because a command may take effect
+    /// even if we never learn its result.
     async fn run_command(&self, node: usize, template: &str, during: ProcessState) -> Result<()> {
         let command_lock = self.members[node].command_lock.clone().lock_owned().await;
         self.set_state(node, during);
         let command = self.expand_command(node, template);
-        // In a task of its own: it goes on where nobody waits for it any more, and the next one waits for its end.
+        // The command runs in its own task, so that it finishes even if the caller is canceled. The next
+        // command waits for it.
         let running = tokio::spawn(async move {
             let _guard = command_lock;
             command::run(&command).await
@@ -129,19 +131,19 @@ impl AttachedGroup {
         running.await?
     }
 
-    /// Kills nodes, at the same moment as far as the commands allow, and sees that they are gone.
+    /// Kills the nodes concurrently, and waits until they are gone.
     ///
     /// # Errors
-    /// If there is no command, it fails, or a node does not go.
+    /// If there is no kill command, the command fails, or a node keeps running.
     pub async fn kill_together(&self, nodes: &[usize]) -> Result<()> {
         let kill = self.commands.kill.as_deref().context("there is no command to kill a node (--kill)")?;
         self.terminate(nodes, kill).await
     }
 
-    /// Ends a node in order.
+    /// Shuts a node down cleanly.
     ///
     /// # Errors
-    /// As [`AttachedGroup::kill_together`].
+    /// As for [`Self::kill_together`].
     pub async fn stop(&self, node: usize) -> Result<()> {
         let stop = self.commands.stop.as_deref().or(self.commands.kill.as_deref());
         self.terminate(&[node], stop.context("there is no command to stop a node (--stop or --kill)")?).await
@@ -163,13 +165,13 @@ impl AttachedGroup {
         let mut byte = [0];
         let gone = async {
             tokio::select! {
-                // Whatever comes: a broker says nothing by itself, so this is the end of the connection.
+                // A broker sends nothing unprompted, so this read returns only when the connection closes.
                 _ = connection.reader.read(&mut byte) => {}
                 () = wait_until_unreachable(&addr) => {}
             }
         };
         tokio::pin!(gone);
-        // The end is where the node is gone: a command may take its time to tell of it.
+        // Return as soon as the node is gone, even if the command is still running.
         tokio::select! {
             biased;
             () = &mut gone => return Ok(()),
@@ -180,7 +182,7 @@ impl AttachedGroup {
             .with_context(|| format!("{name} is still there {EFFECT_TIMEOUT:?} after the command to end it"))
     }
 
-    /// Starts a node that was ended. Without a command for it, it has to come back by itself.
+    /// Restarts a node. If there is no start command, the node must restart on its own.
     ///
     /// # Errors
     /// If the command fails.
@@ -192,10 +194,10 @@ impl AttachedGroup {
         Ok(())
     }
 
-    /// Holds a node, and sees that it does not answer.
+    /// Pauses a node, and waits until it stops responding.
     ///
     /// # Errors
-    /// If there is no command, it fails, or the node goes on.
+    /// If there is no pause command, the command fails, or the node keeps responding.
     pub async fn pause(&self, node: usize) -> Result<()> {
         let (Some(pause), Some(_)) = (&self.commands.pause, &self.commands.resume) else {
             bail!("there are no commands to hold a node and to let it go on (--pause, --resume)");
@@ -213,7 +215,7 @@ impl AttachedGroup {
         })
     }
 
-    /// Lets a node go on.
+    /// Resumes a paused node.
     ///
     /// # Errors
     /// If the command fails.
@@ -225,18 +227,18 @@ impl AttachedGroup {
         Ok(())
     }
 
-    /// Lets go on and starts whatever was held and ended. Tries all of them.
+    /// Resumes every paused node and starts every stopped one, continuing after a failure.
     ///
     /// # Errors
-    /// What did not work, with the commands to be run by hand.
+    /// Lists the nodes that could not be restored, with the commands to run by hand.
     pub async fn heal(&self) -> Result<()> {
         self.heal_nodes(&(0..self.nodes.size()).collect::<Vec<_>>()).await
     }
 
-    /// The same for some nodes.
+    /// Like [`Self::heal`], for the given nodes only.
     ///
     /// # Errors
-    /// As [`AttachedGroup::heal`].
+    /// As for [`Self::heal`].
     pub async fn heal_nodes(&self, nodes: &[usize]) -> Result<()> {
         let mut errors = Vec::new();
         for node in nodes.iter().copied() {
@@ -259,7 +261,7 @@ impl AttachedGroup {
         Ok(())
     }
 
-    /// What the nodes say, or, of brokers without views, what can be seen of them.
+    /// The status of every node. For RocketMQ brokers, which have no HTTP views, it is inferred.
     pub async fn view(&self) -> ClusterView {
         let view =
             if self.is_trireme { self.view_over_http().await } else { self.view_over_remoting().await };
@@ -276,7 +278,7 @@ impl AttachedGroup {
             (node, self.state(node), http.map_or_else(String::new, |http| http.to_string()))
         });
         let mut view = ClusterView::fetch(&*self.client.platform().net, nodes).await;
-        // A view knows its nodes by number.
+        // A `ClusterView` identifies nodes by index, so translate their names.
         for node in &mut view.nodes {
             if let Ok(status) = &mut node.status {
                 status.leader =
@@ -309,7 +311,8 @@ impl AttachedGroup {
         ClusterView { nodes: nodes.collect() }
     }
 
-    /// A node that was started again may have another address: the name server knows it, and the node its name.
+    /// Updates the addresses of restarted nodes. The name server supplies each new address, and the node
+    /// there its name.
     async fn rediscover(&self) {
         {
             let mut last_rediscovery = self.last_rediscovery.lock().unwrap_or_else(PoisonError::into_inner);
@@ -331,13 +334,13 @@ impl AttachedGroup {
     }
 }
 
-/// A broker without views, as far as the name server and its answers tell.
+/// The status of a responsive RocketMQ broker, inferred from the name server's route.
 fn inferred_status(id: usize, leader: Option<usize>) -> Status {
     let role = if leader == Some(id) { Role::Leader } else { Role::Follower };
     Status { node: node_name(id), role, leader: leader.map(node_name), ready: true, ..Status::default() }
 }
 
-/// Returns when nobody can be reached there.
+/// Returns once `addr` no longer accepts connections.
 async fn wait_until_unreachable(addr: &str) {
     while matches!(timeout(RESPONSE_TIMEOUT, TokioNet.connect(addr)).await, Ok(Ok(_))) {
         sleep(POLL_INTERVAL).await;

@@ -1,4 +1,4 @@
-//! The user's commands: a text with the node's name in it, run by the shell.
+//! The operator's shell commands, and the placeholders that they may contain.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -7,22 +7,21 @@ use anyhow::{Context, Result, bail};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// How long a command may take.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
-/// Of what a failing command says, this much is told.
+/// How many trailing lines of a failed command's output go into the error.
 const ERROR_LINES: usize = 3;
 
-/// What a command's text may name.
+/// The values of the placeholders for one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placeholders {
-    /// `{node}`: what the group calls it, such as `n1`.
+    /// `{node}`: the node's name, such as `n1`.
     pub name: String,
-    /// `{addr}`: where clients reach it.
+    /// `{addr}`: the node's client address.
     pub addr: String,
 }
 
 impl Placeholders {
-    /// The command for this node. Other braces are the shell's, and stay.
+    /// Replaces the placeholders in `template`. Other braces are left for the shell.
     pub fn expand(&self, template: &str) -> String {
         let (host, port) = self.addr.rsplit_once(':').unwrap_or((&self.addr, ""));
         let digits = self.name.trim_start_matches(|c: char| !c.is_ascii_digit());
@@ -35,17 +34,17 @@ impl Placeholders {
     }
 }
 
-/// Runs a command and waits for its end.
+/// Runs a command and waits for it to exit.
 ///
 /// # Errors
-/// If it does not end with status 0 in time; with what it said.
+/// If it times out or exits with a nonzero status. The error includes the end of its output.
 pub async fn run(command: &str) -> Result<()> {
     let child = Command::new("sh")
         .args(["-c", command])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
-        // Ctrl-C on the terminal is for us: what was begun is carried out.
+        // A separate process group keeps Ctrl-C from interrupting the command.
         .process_group(0)
         .kill_on_drop(true)
         .spawn()

@@ -1,4 +1,5 @@
-//! What is asked of a group that runs anyway, ours or RocketMQ's: who belongs to it, whether a node answers.
+//! Discovery of an existing Trireme or RocketMQ group: its members, their addresses, and whether they
+//! respond.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,20 +11,21 @@ use protocol::{Command, RequestCode, names};
 
 use super::nodes::{NodeAddrs, Nodes};
 
-/// How long an answer may take. The group may be far away.
+/// Generous, because the group may be remote.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A group as it was found.
+/// The result of discovery.
 pub struct DiscoveredGroup {
-    /// Its name.
+    /// The group's `brokerName`.
     pub group: String,
-    /// Its nodes, in order of their names.
+    /// The nodes, ordered by name.
     pub nodes: Nodes,
-    /// Whether it is Trireme's: such nodes have HTTP views, tell terms, and serve readers as followers too.
+    /// Whether the nodes run Trireme. If so, they serve HTTP views, report terms, and serve pulls as
+    /// followers.
     pub is_trireme: bool,
 }
 
-/// A node as it describes itself.
+/// A node's identity, taken from its configuration.
 struct NodeInfo {
     name: String,
     addrs: NodeAddrs,
@@ -31,10 +33,10 @@ struct NodeInfo {
     is_trireme: bool,
 }
 
-/// Finds a group and asks all of its nodes who they are.
+/// Finds a group through the name server, and identifies each of its nodes.
 ///
 /// # Errors
-/// If there is no such group, several where none is named, or one that is not complete.
+/// If the group does not exist or is incomplete, or if there are several and `group` is `None`.
 pub async fn discover(
     client: &RawClient,
     namesrv: &[String],
@@ -80,7 +82,7 @@ pub async fn discover(
     Ok(DiscoveredGroup { group: name, nodes: Nodes::new(nodes), is_trireme })
 }
 
-/// What the first name server that answers knows: of each broker group the nodes' addresses by broker id.
+/// The addresses of every broker group by broker ID, from the first name server that responds.
 async fn groups(client: &RawClient, namesrv: &[String]) -> Result<BTreeMap<String, BTreeMap<i64, String>>> {
     let mut last_error = None;
     for addr in namesrv {
@@ -98,10 +100,10 @@ async fn groups(client: &RawClient, namesrv: &[String]) -> Result<BTreeMap<Strin
     Err(last_error.context("no name server is given")?.context("ask the name server for its broker groups"))
 }
 
-/// Addresses of a group's registered nodes by broker id; the leader has 0.
+/// The addresses of a group's registered nodes, by broker ID. The leader has ID 0.
 ///
 /// # Errors
-/// If no name server answers.
+/// If no name server responds.
 pub async fn registered(
     client: &RawClient,
     namesrv: &[String],
@@ -110,10 +112,10 @@ pub async fn registered(
     Ok(groups(client, namesrv).await?.remove(group).unwrap_or_default())
 }
 
-/// Name and place of whoever listens there.
+/// The name and the addresses of the node at `addr`.
 ///
 /// # Errors
-/// If it does not answer, or is not a member of a Raft group.
+/// If it does not respond, or is not a member of a Raft group.
 pub async fn identify(client: &RawClient, addr: &str) -> Result<(String, NodeAddrs)> {
     let info = describe(client, addr).await?;
     Ok((info.name, info.addrs))
@@ -148,9 +150,9 @@ fn parse_config(addr: &str, config: &str) -> Result<NodeInfo> {
     })
 }
 
-/// Whether a node answers anything at all.
+/// Whether the node responds to a request within the timeout.
 pub async fn is_responsive(client: &RawClient, addr: &str, timeout: Duration) -> bool {
-    // The cheapest question that every broker knows.
+    // The cheapest request that every broker supports.
     let request = Command::request(RequestCode::GET_MIN_OFFSET).with("topic", "TBW102").with("queueId", 0);
     client.call(addr, request, timeout).await.is_ok()
 }

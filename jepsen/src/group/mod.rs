@@ -1,4 +1,4 @@
-//! The group under test: one that this run has started, or one that runs anyway.
+//! The group under test, which the run has either started or attached to.
 
 pub mod attached;
 pub mod command;
@@ -18,17 +18,17 @@ pub use nodes::{NodeAddrs, Nodes};
 /// A handle to the group.
 #[derive(Clone)]
 pub enum Group {
-    /// Child processes of this one.
+    /// Child processes of this process.
     Started(Arc<Cluster>),
-    /// Somebody else's, by his commands.
+    /// An existing group, controlled through the operator's commands.
     Attached(Arc<AttachedGroup>),
 }
 
 impl Group {
-    /// The group whose processes, disks and clocks are in our hands.
+    /// The cluster, for faults that need control over processes, disks or clocks.
     ///
     /// # Errors
-    /// If it is somebody else's.
+    /// If the group is attached.
     pub fn started(&self) -> Result<&Arc<Cluster>> {
         match self {
             Self::Started(cluster) => Ok(cluster),
@@ -36,7 +36,7 @@ impl Group {
         }
     }
 
-    /// How many nodes it has.
+    /// The number of nodes.
     pub fn size(&self) -> usize {
         match self {
             Self::Started(cluster) => cluster.size(),
@@ -44,7 +44,7 @@ impl Group {
         }
     }
 
-    /// What the nodes say now.
+    /// The current status of every node.
     pub async fn view(&self) -> ClusterView {
         match self {
             Self::Started(cluster) => cluster.view().await,
@@ -52,10 +52,10 @@ impl Group {
         }
     }
 
-    /// Looks again and again until `condition` has an answer, for at most `timeout`.
+    /// Polls the nodes until `condition` returns a value.
     ///
     /// # Errors
-    /// The deadline.
+    /// If the timeout expires.
     pub async fn try_wait_for<T>(
         &self,
         what: &str,
@@ -80,7 +80,7 @@ impl Group {
     /// Kills several nodes at once.
     ///
     /// # Errors
-    /// If one of them does not run, or cannot be killed.
+    /// If one of them is not running or cannot be killed.
     pub async fn kill_together(&self, nodes: &[usize]) -> Result<()> {
         match self {
             Self::Started(cluster) => cluster.kill_together(nodes).await,
@@ -88,10 +88,10 @@ impl Group {
         }
     }
 
-    /// Ends a node in order.
+    /// Shuts a node down cleanly.
     ///
     /// # Errors
-    /// If it does not run, or does not end.
+    /// If it is not running or does not exit.
     pub async fn stop(&self, node: usize) -> Result<()> {
         match self {
             Self::Started(cluster) => cluster.stop(node).await,
@@ -99,7 +99,7 @@ impl Group {
         }
     }
 
-    /// Starts a node that was ended.
+    /// Restarts a stopped node.
     ///
     /// # Errors
     /// If it cannot be started.
@@ -110,10 +110,10 @@ impl Group {
         }
     }
 
-    /// Holds a node.
+    /// Pauses a node.
     ///
     /// # Errors
-    /// If it does not run, or cannot be held.
+    /// If it is not running or cannot be paused.
     pub async fn pause(&self, node: usize) -> Result<()> {
         match self {
             Self::Started(cluster) => cluster.pause(node).await,
@@ -121,10 +121,10 @@ impl Group {
         }
     }
 
-    /// Lets it go on.
+    /// Resumes a paused node.
     ///
     /// # Errors
-    /// If it does not run.
+    /// If it is not running.
     pub async fn resume(&self, node: usize) -> Result<()> {
         match self {
             Self::Started(cluster) => cluster.resume(node).await,
@@ -132,11 +132,11 @@ impl Group {
         }
     }
 
-    /// After an attack on these nodes that did not go as meant: what it may have done to somebody else's is undone at
-    /// once. Ours are healed at the end of the phase.
+    /// Cleans up after a fault that failed partway. An attached group is restored immediately; a started one
+    /// waits for the final healing.
     ///
     /// # Errors
-    /// If a node cannot be started or let go on.
+    /// If a node cannot be started or resumed.
     pub async fn undo(&self, nodes: &[usize]) -> Result<()> {
         match self {
             Self::Started(_) => Ok(()),
@@ -144,10 +144,10 @@ impl Group {
         }
     }
 
-    /// Hands the lead over, as an operator does.
+    /// Transfers leadership, as an operator would.
     ///
     /// # Errors
-    /// If the node does not lead, refuses, or has no HTTP views.
+    /// If `from` is not the leader, rejects the request, or has no HTTP port.
     pub async fn transfer_leader(&self, from: usize, to: usize) -> Result<()> {
         match self {
             Self::Started(cluster) => cluster.transfer_leader(from, to).await,
@@ -159,10 +159,10 @@ impl Group {
         }
     }
 
-    /// Ends all faults. Does not wait until the group serves.
+    /// Ends all faults, without waiting for the group to recover.
     ///
     /// # Errors
-    /// If something cannot be started or let go on.
+    /// If a process cannot be started or resumed.
     pub async fn heal(&self) -> Result<()> {
         match self {
             Self::Started(cluster) => cluster.heal().await,

@@ -1,17 +1,17 @@
-//! What the nodes are called and where they are. A node that comes back may be somewhere else.
+//! The names and addresses of the nodes. A node's address may change when it restarts.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// Where a node is.
+/// The addresses of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAddrs {
     /// `host:port` for clients.
     pub client: Arc<str>,
-    /// `host:port` of its HTTP views, if it has any.
+    /// `host:port` of the HTTP views, if the node has them.
     pub http: Option<Arc<str>>,
 }
 
-/// The nodes of a group by number.
+/// The nodes of a group, by index.
 #[derive(Debug)]
 pub struct Nodes {
     names: Vec<Arc<str>>,
@@ -19,48 +19,48 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// Nodes in this order.
+    /// Indexes the nodes in the given order.
     pub fn new(nodes: impl IntoIterator<Item = (Arc<str>, NodeAddrs)>) -> Self {
         let (names, addresses) = nodes.into_iter().map(|(name, addrs)| (name, RwLock::new(addrs))).unzip();
         Self { names, addresses }
     }
 
-    /// How many there are.
+    /// The number of nodes.
     pub fn size(&self) -> usize {
         self.names.len()
     }
 
-    /// All names, by number.
+    /// All names, by index.
     pub fn names(&self) -> &[Arc<str>] {
         &self.names
     }
 
-    /// What a node is called.
+    /// The name of `node`.
     pub fn name(&self, node: usize) -> Arc<str> {
         self.names[node].clone()
     }
 
-    /// Which node is called that.
+    /// The index of the node called `name`.
     pub fn find_by_name(&self, name: &str) -> Option<usize> {
         self.names.iter().position(|known| **known == *name)
     }
 
-    /// Where a node is now.
+    /// The current addresses of `node`.
     pub fn addrs(&self, node: usize) -> NodeAddrs {
         self.addresses[node].read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Where clients reach a node now.
+    /// The current client address of `node`.
     pub fn addr(&self, node: usize) -> Arc<str> {
         self.addrs(node).client
     }
 
-    /// Which node clients reach there.
+    /// The index of the node whose client address is `addr`.
     pub fn find_by_addr(&self, addr: &str) -> Option<usize> {
         (0..self.size()).find(|node| *self.addr(*node) == *addr)
     }
 
-    /// A node has come back somewhere else.
+    /// Records the new addresses of a restarted node.
     pub fn set_addrs(&self, node: usize, to: NodeAddrs) {
         *self.addresses[node].write().unwrap_or_else(PoisonError::into_inner) = to;
     }

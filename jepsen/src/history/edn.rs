@@ -1,17 +1,19 @@
-//! A history for other judges: EDN as Jepsen's checkers read it, one operation a line.
+//! Export of a history as EDN for Jepsen's checkers, one operation per line.
 //!
-//! Sends and polls as its Kafka checker and Elle have them (`[[:send k [offset v]]]`, `[[:poll {k [[offset v] ...]}]]`),
-//! consumer offsets as `:read` and `:write` of a register with its name in `:key`, faults as `:nemesis`.
+//! Sends and polls use the format of the Kafka checker and Elle (`[[:send k [offset v]]]`,
+//! `[[:poll {k [[offset v] ...]}]]`). Consumer offsets become `:read` and `:write` operations on the register
+//! named by `:key`, and faults belong to the process `:nemesis`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use super::{Event, Function, Kind, Process};
 
-/// Writes it. What other judges know nothing of (status, routes, phases) is left out.
+/// Converts events to EDN, omitting those that Jepsen has no use for, such as status samples, routes and
+/// phases.
 pub fn to_edn(events: &[Event]) -> String {
     let mut text = String::new();
-    // A completion says again what its invocation asked.
+    // In Jepsen's format, a completion repeats the arguments of its invocation.
     let mut pending: BTreeMap<u64, &Event> = BTreeMap::new();
     for event in events {
         let invocation = match event.process {

@@ -1,47 +1,47 @@
-//! Why a history cannot be one.
+//! Errors for malformed histories.
 
 use thiserror::Error;
 
-/// A history that cannot be one.
+/// A history is malformed or contradicts itself.
 #[derive(Debug, Error)]
 pub enum HistoryError {
     /// A line that is not an event.
     #[error("line {line} of the history is not an event")]
     Line {
-        /// Counted from 1.
+        /// The line number, from 1.
         line: usize,
-        /// What the reader said.
+        /// The parser's error.
         source: serde_json::Error,
     },
-    /// The first event must say what the run is about.
+    /// The first event does not describe the run.
     #[error("the history does not begin with a `start` event")]
     NoStart,
-    /// An event of the operation's function lacks a member.
+    /// An event lacks a field that its function requires.
     #[error("event {event} lacks `{field}`")]
     Missing {
-        /// Its index.
+        /// The event's index.
         event: u64,
-        /// Name of the member in the line.
+        /// The field's JSON key.
         field: &'static str,
     },
-    /// An invocation by a process that still waits for another.
+    /// A process invoked an operation while another one was pending.
     #[error("event {event}: process {process} invokes while its event {pending} is pending")]
     Busy {
         /// The second invocation.
         event: u64,
-        /// Who.
+        /// The process number.
         process: u64,
         /// The first invocation.
         pending: u64,
     },
-    /// An invocation by a process that had an unknown outcome before.
+    /// A process invoked an operation after one with an unknown outcome.
     #[error("event {event}: process {process} was retired by event {by}")]
     Retired {
         /// The invocation.
         event: u64,
-        /// Who.
+        /// The process number.
         process: u64,
-        /// The unknown outcome.
+        /// The completion with the unknown outcome.
         by: u64,
     },
     /// A completion without a matching invocation.
@@ -49,10 +49,10 @@ pub enum HistoryError {
     Unmatched {
         /// The completion.
         event: u64,
-        /// Who.
+        /// The process number.
         process: u64,
     },
-    /// Indexes or times that go back.
+    /// An event's index or time is out of order.
     #[error("event {event} stands after event {before}, but is not later")]
     Backwards {
         /// The later line.

@@ -1,7 +1,6 @@
-//! One line of `history.jsonl`: what it holds, and how it is read and written.
+//! The line format of `history.jsonl`.
 //!
-//! An [`Event`] is the line and no more. What an invocation and its completion mean together is the
-//! business of [`super::History`].
+//! An [`Event`] is a single line. [`super::History`] pairs invocations with their completions.
 
 use std::sync::Arc;
 
@@ -9,108 +8,109 @@ use serde::{Deserialize, Serialize};
 
 use super::error::HistoryError;
 
-/// Who did it. Workers are numbered; a number is retired after an operation with an unknown outcome.
+/// The source of an event. Workers are numbered, and a number is retired after an operation with an unknown
+/// outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Process {
     /// A logical client process.
     Worker(u64),
-    /// Something of the run itself.
+    /// A part of the test run itself.
     Named(Actor),
 }
 
-/// The processes of the run itself.
+/// The parts of a test run that record events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Actor {
-    /// Whoever installs and heals faults.
+    /// Installs and heals faults.
     Nemesis,
-    /// Whoever asks the nodes for their status.
+    /// Samples the status of the nodes.
     Watch,
-    /// Whoever starts and ends the run.
+    /// Starts the run and drives its phases.
     Harness,
 }
 
-/// The four kinds of events.
+/// The type of an event, as in Jepsen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// An operation begins.
+    /// An operation starts.
     Invoke,
     /// It took effect.
     Ok,
-    /// It certainly had no effect.
+    /// It definitely had no effect.
     Fail,
-    /// Unknown whether it had an effect; also every event that is not an operation.
+    /// Its outcome is unknown. Also used for events that are not operations.
     Info,
 }
 
-/// What the event is about.
+/// The operation, fault or notice that an event records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Function {
-    /// The run begins; its `v` is a [`Start`].
+    /// The start of the run. `v` is a [`Start`].
     Start,
     /// One attempt to send one message to one queue.
     Send,
     /// A consumer's pull during the run.
     Poll,
-    /// A pull of the final reading of everything, at one node.
+    /// A pull of the final drain, on one node.
     Drain,
-    /// A consumer continues somewhere else on purpose.
+    /// A consumer deliberately moves to another offset.
     Seek,
-    /// A question for the end of a queue.
+    /// A query for a queue's maximum offset.
     Max,
-    /// A consumer group's offset in a queue is stored, and the answer waited for.
+    /// A synchronous commit of a consumer offset.
     Commit,
-    /// A question for such an offset.
+    /// A query for a consumer offset.
     Query,
-    /// Such an offset is set by the operator, to any place.
+    /// An operator resets a consumer offset to an arbitrary value.
     Reset,
-    /// A message that is to be delivered later.
+    /// A send of a delayed message.
     DelaySend,
-    /// A pull of delivered messages, during the run and at its end.
+    /// A pull of delayed messages, during the run or at its end.
     DelayPoll,
-    /// A half message, which comes if its transaction is committed; `commit` says whether its sender will have it so.
+    /// A send of a half message. `commit` is the outcome that its producer has chosen.
     TxnHalf,
-    /// The sender ends a transaction.
+    /// The producer ends a transaction.
     TxnEnd,
-    /// The sender is asked how a transaction ended, and answers.
+    /// The producer responds to a check-back.
     TxnCheck,
-    /// A pull of messages of transactions, during the run and at its end.
+    /// A pull of transactional messages, during the run or at its end.
     TxnPoll,
-    /// A message that is to be popped.
+    /// A send to a topic that is consumed with pop.
     PopSend,
-    /// A pop; its `n` is how long what it brings is its consumer's, in milliseconds.
+    /// A pop. `n` is the invisible time in milliseconds.
     Pop,
-    /// A popped message is done; `a` names its attempt.
+    /// An acknowledgement of a popped message. `a` is its attempt ID.
     PopAck,
-    /// A popped message is to come again after another time, its `n` in milliseconds.
+    /// A change of a popped message's invisible time to `n` milliseconds.
     PopLater,
-    /// A member of a group that consumes in order asks for the lock on a queue; its `n` is how long that holds, in
-    /// milliseconds.
+    /// An ordered consumer locks a queue. `n` is the lease in milliseconds.
     Lock,
-    /// It gives the lock back.
+    /// An ordered consumer unlocks a queue.
     Unlock,
-    /// It asks where the group is.
+    /// An ordered consumer queries its group's offset.
     OwnerQuery,
-    /// It says how far the group is.
+    /// An ordered consumer commits its group's offset.
     OwnerCommit,
-    /// `GET /leader`, which a majority confirms.
+    /// `GET /leader`, which a quorum confirms.
     Leader,
     /// `GET /leader?local=true`.
     LocalLeader,
-    /// A question to the name server for the node that takes messages.
+    /// A route lookup at the name server, to find the leader.
     Route,
-    /// A request without a signature: `ok` if it was served. Its `v` names the request, and `n` is the response code.
+    /// A request without a signature: `ok` if it was served. Its `v` names the request, and `n` is the
+    /// response code.
     Unsigned,
     /// All faults have ended. Sends and consumers must recover within its `n`, in milliseconds.
     Liveness,
-    /// A node's word about itself.
+    /// A node's status.
     Status,
-    /// A node process ended that nobody had ended.
+    /// A node exited unexpectedly.
     Exit,
-    /// A phase of the scenario begins; its `v` is the name.
+    /// The start of a phase. `v` is its name.
     Phase,
     /// SIGKILL of one or some nodes, and their restart.
     Kill,
@@ -154,21 +154,21 @@ pub enum Function {
     StopProxy,
 }
 
-/// What a fault is done to.
+/// The class of a fault, which determines its color in the report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultCategory {
-    /// Processes, and who leads.
+    /// Processes and leadership.
     Process,
     /// Links between the nodes.
     Network,
-    /// Disks and what lies on them.
+    /// Disks and stored data.
     Disk,
-    /// Clocks, logs and whatever else is around.
+    /// Clocks and log output.
     Environment,
 }
 
 impl Function {
-    /// What this fault is done to.
+    /// The category of this fault.
     pub fn category(self) -> FaultCategory {
         match self {
             Self::Partition | Self::Flap | Self::Swizzle | Self::SlowLink => FaultCategory::Network,
@@ -183,7 +183,7 @@ impl Function {
         }
     }
 
-    /// Whether the node's process ends when this fault begins.
+    /// Whether this fault starts by killing the node.
     pub fn kills_process(self) -> bool {
         matches!(
             self,
@@ -197,7 +197,7 @@ impl Function {
         )
     }
 
-    /// Its word, as the history writes it.
+    /// The function's name in the history.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Start => "start",
@@ -255,33 +255,33 @@ impl Function {
     }
 }
 
-/// How far a fault got.
+/// The state of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultState {
-    /// It is in force.
+    /// The fault is active.
     Installed,
-    /// It is over.
+    /// The fault has ended.
     Healed,
-    /// It never was; the `error` says why.
+    /// The fault was not injected; `error` gives the reason.
     Skipped,
-    /// Unknown whether it is in force; the `error` says why.
+    /// The fault may or may not be active; `error` gives the reason.
     Indeterminate,
 }
 
-/// One message as a reader got it.
+/// One message, as returned to a reader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "RecordLine", into = "RecordLine")]
 pub struct Record {
-    /// Its place in the queue.
+    /// The message's queue offset.
     pub queue_offset: u64,
-    /// Its place in the commitlog.
+    /// The message's commitlog offset.
     pub commitlog_offset: u64,
-    /// The message's value, unique a message.
+    /// The message's unique value.
     pub value: Arc<str>,
-    /// Which attempt to send it.
+    /// The ID of the send attempt.
     pub attempt: Arc<str>,
-    /// What is wrong with its bytes, if something is; value and attempt are then what could be read.
+    /// How the message is corrupt, if it is. `value` and `attempt` then hold whatever could be parsed.
     pub damage: Option<String>,
 }
 
@@ -312,81 +312,83 @@ impl From<Record> for RecordLine {
     }
 }
 
-/// What the first event tells about the run: the checkers need it to know what "everything" is.
+/// The description of the run in its first event. Checkers use it to know which nodes and queues must be
+/// covered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Start {
-    /// Ids of the group's nodes.
+    /// The names of the group's nodes.
     pub nodes: Vec<Arc<str>>,
     /// The queues written to, as `topic/queueId`.
     pub queues: Vec<Arc<str>>,
-    /// Whether clients send a message again after an attempt with an unknown outcome.
+    /// Whether clients retry a send whose outcome is unknown.
     pub retries: bool,
     /// Whether the group may delete its oldest messages during the run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub retention: bool,
-    /// Whether the workloads connect through `trireme proxy`. Their operations then have `proxy` as their `node`.
+    /// Whether the workloads connect through `trireme proxy`. Their operations then have `proxy` as their
+    /// `node`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub proxy: bool,
     /// The scenario's name.
     pub scenario: String,
     /// The seed of every random choice.
     pub seed: u64,
-    /// Wall time of the beginning, in milliseconds; 0 if it is not told.
+    /// The wall-clock time of the start in milliseconds, or 0 if unknown.
     #[serde(default)]
     pub started_ms: u64,
 }
 
-/// One line. Members that do not belong to its function stay absent; unknown ones are skipped.
+/// One line of a history. Fields that do not apply to its function are omitted, and unknown fields are
+/// ignored.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Event {
-    /// Place in the history, from 0.
+    /// The event's index in the history, from 0.
     #[serde(rename = "i")]
     pub index: u64,
-    /// Nanoseconds of the harness process's one monotonic clock.
+    /// Nanoseconds since the start, on the harness's monotonic clock.
     #[serde(rename = "t")]
     pub time_ns: u64,
-    /// Who.
+    /// The event's source.
     #[serde(rename = "p")]
     pub process: Process,
-    /// Which kind.
+    /// The event's type.
     #[serde(rename = "type")]
     pub kind: Kind,
-    /// About what.
+    /// The operation, fault or notice.
     #[serde(rename = "f")]
     pub function: Function,
-    /// Everything else.
+    /// The remaining fields.
     #[serde(flatten)]
     pub facts: Fields,
 }
 
-/// The optional members of a line.
+/// The optional fields of an event.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Fields {
     /// The queue, as `topic/queueId`.
     #[serde(rename = "k", skip_serializing_if = "Option::is_none")]
     pub queue: Option<Arc<str>>,
-    /// A send's value, or a fault's particulars.
+    /// A send's value, or a fault's parameters.
     #[serde(rename = "v", skip_serializing_if = "Option::is_none")]
     pub value: Option<serde_json::Value>,
-    /// A number: the offset stored, asked for or told, or the read index of a leader.
+    /// A numeric argument or result, such as a consumer offset or a read index.
     #[serde(rename = "n", skip_serializing_if = "Option::is_none")]
     pub number: Option<u64>,
-    /// How long a message is to be held back, in milliseconds.
+    /// A message's delay, in milliseconds.
     #[serde(rename = "delay", skip_serializing_if = "Option::is_none")]
     pub delay_ms: Option<u64>,
-    /// Whether the sender of a half message commits its transaction.
+    /// Whether the producer of a half message will commit it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub commit: Option<bool>,
     /// Attempt id of a send.
     #[serde(rename = "a", skip_serializing_if = "Option::is_none")]
     pub attempt: Option<Arc<str>>,
-    /// The node asked.
+    /// The node that the request was sent to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<Arc<str>>,
-    /// The connection of a send that is not the only one under way on it. Its sends are written in the order of their
-    /// events.
+    /// The connection of a pipelined send. Sends are written to a connection in the order of their events.
     #[serde(rename = "conn", skip_serializing_if = "Option::is_none")]
     pub connection: Option<u64>,
     /// The unique key of a message (`UNIQ_KEY`), where several may have the same.
@@ -401,51 +403,51 @@ pub struct Fields {
     /// Commitlog offset of an acknowledged message.
     #[serde(rename = "P", skip_serializing_if = "Option::is_none")]
     pub commitlog_offset: Option<u64>,
-    /// The answering leader's term.
+    /// The term of the leader that responded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub term: Option<u64>,
     /// Log index of an acknowledged message's entry.
     #[serde(rename = "idx", skip_serializing_if = "Option::is_none")]
     pub log_index: Option<u64>,
-    /// A send of the harness after healing, which every complete drain must have read.
+    /// Marks a send after healing, which every complete drain must return.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sentinel: bool,
-    /// The queue offset a read begins at, or a seek goes to.
+    /// The queue offset that a read starts at or a seek moves to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
-    /// What a read returned.
+    /// The messages that a read returned.
     #[serde(rename = "r", skip_serializing_if = "Option::is_none")]
     pub records: Option<Vec<Record>>,
-    /// Where the broker told the reader to go on.
+    /// The next offset that a read returned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<u64>,
-    /// The queue's first readable offset, as a read was told.
+    /// The queue's minimum offset, as returned by a read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min: Option<u64>,
-    /// The offset after the queue's last readable one, as a read was told.
+    /// The queue's maximum offset (exclusive), as returned by a read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max: Option<u64>,
-    /// The drain of this queue at this node ends here: everything up to a stable maximum was read.
+    /// Marks the last page of a drain: the queue was read up to a stable maximum.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub done: bool,
     /// A node's role.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
-    /// The leader a node names.
+    /// The leader according to the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
-    /// How far a fault got.
+    /// The state of a fault.
     #[serde(rename = "st", skip_serializing_if = "Option::is_none")]
     pub state: Option<FaultState>,
-    /// Why it failed, is unknown, or was skipped.
+    /// Why the operation failed or is unknown, or why the fault was skipped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
-/// Writes events as lines.
+/// Serializes events, one per line.
 ///
 /// # Errors
-/// Never for events that came from here; a value that JSON cannot hold otherwise.
+/// If a value cannot be represented in JSON, which never happens for recorded events.
 pub fn to_jsonl(events: &[Event]) -> Result<String, serde_json::Error> {
     let mut text = String::new();
     for event in events {
@@ -455,10 +457,10 @@ pub fn to_jsonl(events: &[Event]) -> Result<String, serde_json::Error> {
     Ok(text)
 }
 
-/// Reads lines back into events. Empty lines are skipped.
+/// Parses events, skipping empty lines.
 ///
 /// # Errors
-/// The first line that is not an event, with its number.
+/// Reports the first line that is not an event.
 pub fn from_jsonl(text: &str) -> Result<Vec<Event>, HistoryError> {
     let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
     lines

@@ -1,8 +1,9 @@
-//! What happened, in the order in which the harness saw it: the one thing the checkers look at.
+//! The history of a run: every event in the order in which the harness observed it. It is the only input to
+//! the checkers.
 //!
-//! Events come from the recorder or from a file; [`History::new`] pairs every invocation with its
-//! completion and refuses a history that contradicts itself, so that no checker has to. An operation
-//! that never completed has an unknown outcome, never a failed one.
+//! Events come from the recorder or from a file. [`History::new`] pairs each invocation with its completion
+//! and rejects a history that contradicts itself, so checkers can assume that it is well formed. An operation
+//! that never completed has an unknown outcome; it is never treated as failed.
 
 mod edn;
 mod error;
@@ -18,78 +19,78 @@ pub use event::{
     to_jsonl,
 };
 
-/// When something happened: by number and by clock.
+/// The time of an event, as an index and as a clock reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EventTime {
     /// Index of the event.
     pub event: u64,
-    /// Nanoseconds of the run.
+    /// Nanoseconds since the start of the run.
     pub ns: u64,
 }
 
-/// What became of an operation.
+/// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// It took effect.
     Acked,
-    /// It certainly had none.
+    /// It definitely had no effect.
     Failed,
-    /// Nobody knows.
+    /// It may or may not have taken effect.
     Unknown,
 }
 
-/// Where a message lies.
+/// The position of a stored message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
-    /// In its queue.
+    /// The offset in its queue.
     pub queue_offset: u64,
-    /// In the commitlog.
+    /// The offset in the commitlog.
     pub commitlog_offset: u64,
 }
 
 impl Record {
-    /// Where it lies.
+    /// The message's position.
     pub fn position(&self) -> Position {
         Position { queue_offset: self.queue_offset, commitlog_offset: self.commitlog_offset }
     }
 }
 
-/// One attempt to send.
+/// One attempt to send a message.
 #[derive(Clone, Debug)]
 pub struct Send {
-    /// When it began.
+    /// When the send was invoked.
     pub invoked: EventTime,
-    /// When its outcome was known; `None` if it never was.
+    /// When the send completed, if it did.
     pub completed: Option<EventTime>,
-    /// Who.
+    /// The client process.
     pub process: u64,
-    /// To where.
+    /// The target queue.
     pub queue: Arc<str>,
     /// The message's value.
     pub value: Arc<str>,
     /// The attempt's id.
     pub attempt: Arc<str>,
-    /// Through which node.
+    /// The node that received the request.
     pub node: Option<Arc<str>>,
-    /// Over which connection, if several were under way on it: in order of their invocations.
+    /// The connection, if the send was pipelined. Sends are written in invocation order.
     pub connection: Option<u64>,
-    /// Its message's unique key, if others may have the same.
+    /// The message's unique key, if other messages may share it.
     pub unique_key: Option<Arc<str>>,
-    /// What became of it.
+    /// The outcome.
     pub outcome: Outcome,
     /// Why it failed or is unknown.
     pub cause: Option<String>,
-    /// Where it was put, as the acknowledgement says. Not told of one that is held back first.
+    /// The acknowledged position. Only the `log` workload has one.
     pub position: Option<Position>,
-    /// The acknowledging leader's term, if it said so.
+    /// The term in the acknowledgement, if any.
     pub term: Option<u64>,
-    /// The log index of its entry, if the leader said so.
+    /// The log index in the acknowledgement, if any.
     pub log_index: Option<u64>,
-    /// How long it is to be held back, in milliseconds; 0 for an ordinary one.
+    /// The delay in milliseconds, or 0 for an ordinary message.
     pub delay_ms: u64,
-    /// Whether the transaction of a half message is committed.
+    /// For a half message, whether the producer will commit it.
     pub commits: bool,
-    /// Sent by the harness after healing.
+    /// Whether the harness sent it after healing, to mark the end of the queue.
     pub sentinel: bool,
 }
 
@@ -103,131 +104,131 @@ impl Send {
 /// One pull, by a consumer or by the final drain.
 #[derive(Clone, Debug)]
 pub struct Read {
-    /// When it began.
+    /// When the read was invoked.
     pub invoked: EventTime,
-    /// When its outcome was known; `None` if it never was.
+    /// When the read completed, if it did.
     pub completed: Option<EventTime>,
-    /// Who.
+    /// The client process.
     pub process: u64,
-    /// From where.
+    /// The queue that was read.
     pub queue: Arc<str>,
-    /// At which node.
+    /// The node that received the request.
     pub node: Option<Arc<str>>,
-    /// What became of it. A read has no effect, so this is never unknown but for one cut off by the end.
+    /// The outcome. Reads have no effect, so it is unknown only if the run ended first.
     pub outcome: Outcome,
     /// Why it failed.
     pub cause: Option<String>,
-    /// The queue offset asked for.
+    /// The requested queue offset.
     pub from: u64,
-    /// What came.
+    /// The returned messages.
     pub records: Vec<Record>,
-    /// Where to read on, as told.
+    /// The next offset in the response.
     pub next: Option<u64>,
-    /// First readable offset, as told.
+    /// The minimum offset in the response.
     pub min: Option<u64>,
-    /// End of the readable offsets, exclusive, as told.
+    /// The maximum offset (exclusive) in the response.
     pub max: Option<u64>,
-    /// Term of the leader that answered, if a leader answered and said so.
+    /// The term in the response, which only leaders report.
     pub term: Option<u64>,
-    /// How long what a pop brings is its consumer's, in milliseconds.
+    /// For a pop, the invisible time in milliseconds.
     pub lease_ms: u64,
-    /// Part of the final drain.
+    /// Whether the read is part of the final drain.
     pub drain: bool,
-    /// The last page of its queue at its node.
+    /// Whether this is the last page of its queue on its node.
     pub done: bool,
 }
 
-/// One operation on something else than messages: an offset, a queue's end, a leader.
+/// An operation other than a send or a read, such as an offset commit or a leader query.
 #[derive(Clone, Debug)]
 pub struct Op {
-    /// When it began.
+    /// When the operation was invoked.
     pub invoked: EventTime,
-    /// When its outcome was known; `None` if it never was.
+    /// When the operation completed, if it did.
     pub completed: Option<EventTime>,
-    /// Who.
+    /// The client process.
     pub process: u64,
-    /// Which operation.
+    /// The kind of operation.
     pub function: Function,
-    /// In which queue.
+    /// The queue, if any.
     pub queue: Option<Arc<str>>,
-    /// Of which consumer group.
+    /// The consumer group, if any.
     pub group: Option<Arc<str>>,
-    /// Of which of its members, where that matters. For an unsigned request, its name.
+    /// The member of the consumer group, where that matters. For an unsigned request, the request's name.
     pub client: Option<Arc<str>>,
-    /// About which attempt to send.
+    /// The send attempt that the operation refers to.
     pub attempt: Option<Arc<str>>,
-    /// Through which node.
+    /// The node that received the request.
     pub node: Option<Arc<str>>,
-    /// What became of it.
+    /// The outcome.
     pub outcome: Outcome,
-    /// The number stored, or told; of a question for an offset `None` if nothing is stored.
+    /// The number that was written or returned. `None` for an offset query that found no offset.
     pub number: Option<u64>,
-    /// The term told.
+    /// The term in the response.
     pub term: Option<u64>,
-    /// The leader told.
+    /// The leader in the response.
     pub leader: Option<Arc<str>>,
-    /// The last one of its kind, when the group is at rest.
+    /// Whether this is the final operation of its kind, made once the group is idle.
     pub done: bool,
 }
 
 impl Op {
-    /// When it was known to have taken effect, if it was.
+    /// When the operation completed, if it succeeded.
     pub fn succeeded_at(&self) -> Option<EventTime> {
         self.completed.filter(|_| self.outcome == Outcome::Acked)
     }
 }
 
-/// A fault from its beginning to its end.
+/// The period in which a fault was active.
 #[derive(Clone, Copy, Debug)]
 pub struct FaultSpan<'a> {
-    /// When it was in force, in nanoseconds.
+    /// When the fault was installed, in nanoseconds.
     pub from: u64,
-    /// When it was over; the end of the run if it never was.
+    /// When it was healed, or the end of the run if it never was.
     pub to: u64,
-    /// Which.
+    /// The fault.
     pub fault: &'a Fault,
 }
 
-/// A consumer went somewhere else on purpose.
+/// A consumer's deliberate move to another offset.
 #[derive(Clone, Debug)]
 pub struct Seek {
-    /// When.
+    /// When the seek happened.
     pub at: EventTime,
-    /// Who.
+    /// The client process.
     pub process: u64,
-    /// In which queue.
+    /// The queue.
     pub queue: Arc<str>,
 }
 
-/// What a node said of itself.
+/// A node's self-reported status at one point in time.
 #[derive(Clone, Debug)]
 pub struct StatusSample {
-    /// When the answer was there.
+    /// When the response arrived.
     pub at: EventTime,
-    /// Who said it.
+    /// The node's name.
     pub node: Arc<str>,
-    /// In which term it was.
+    /// The node's term.
     pub term: u64,
-    /// Whether it called itself the leader.
+    /// Whether the node considered itself the leader.
     pub is_leader: bool,
 }
 
-/// Something the nemesis did.
+/// A change in the state of a fault.
 #[derive(Clone, Debug)]
 pub struct Fault {
-    /// When.
+    /// When the state changed.
     pub at: EventTime,
-    /// Which fault.
+    /// The kind of fault.
     pub function: Function,
-    /// How far it got.
+    /// The new state.
     pub state: FaultState,
-    /// The nodes hit.
+    /// The affected nodes.
     pub nodes: Vec<Arc<str>>,
     /// Why it was skipped, or is indeterminate.
     pub reason: Option<String>,
 }
 
-/// Messages of a load that has topics of its own, which are judged by themselves.
+/// The sends and reads of a workload that has its own topics and its own checker.
 #[derive(Clone, Debug, Default)]
 pub struct MessageOps {
     /// Every send, in order of invocation.
@@ -236,36 +237,36 @@ pub struct MessageOps {
     pub reads: Vec<Read>,
 }
 
-/// A whole run.
+/// The operations, samples and faults of one run.
 #[derive(Clone, Debug)]
 pub struct History {
-    /// What the run is about.
+    /// The description of the run.
     pub start: Start,
     /// Every send, in order of invocation.
     pub sends: Vec<Send>,
     /// Every poll and drain, in order of invocation.
     pub reads: Vec<Read>,
-    /// What is to be delivered later.
+    /// The `delay` workload.
     pub delayed: MessageOps,
-    /// Half messages, and what their transactions brought.
+    /// The `txn` workload.
     pub txn: MessageOps,
-    /// What a group pops.
+    /// The `pop` workload.
     pub popped: MessageOps,
-    /// When the end of each attempt's transaction was told first.
+    /// When each transaction's outcome was first sent to the group, by attempt ID.
     pub txn_ended: HashMap<Arc<str>, EventTime>,
-    /// Everything else that clients asked, in order of invocation.
+    /// All other client operations, in order of invocation.
     pub ops: Vec<Op>,
     /// Every seek.
     pub seeks: Vec<Seek>,
-    /// Every sighting of a node that tells its term.
+    /// Every status sample that includes a term.
     pub samples: Vec<StatusSample>,
-    /// Leaders of a group whose nodes tell no terms, each when it was first seen to lead.
+    /// For a group that reports no terms, each leader and when it was first observed.
     pub termless_leaders: Vec<(EventTime, Arc<str>)>,
     /// Every fault.
     pub faults: Vec<Fault>,
-    /// Exits that nobody ordered, with who and how.
+    /// Unexpected exits, each with the node's name and exit status.
     pub exits: Vec<(EventTime, String)>,
-    /// Beginnings of phases, with their names.
+    /// The start time and name of each phase.
     pub phases: Vec<(EventTime, String)>,
     /// When all faults had ended, and the time limit for sends and consumers to recover, in milliseconds.
     pub liveness: Option<(EventTime, u64)>,
@@ -273,14 +274,14 @@ pub struct History {
     pub end_ns: u64,
 }
 
-/// Where an invocation was put, to complete it later.
+/// Where a pending operation is stored, so that its completion can be filled in.
 enum Slot {
     Send(Workload, usize),
     Read(Workload, usize),
     Op(usize),
 }
 
-/// Whose messages.
+/// The workload that a message belongs to.
 #[derive(Clone, Copy)]
 enum Workload {
     Log,
@@ -296,10 +297,10 @@ struct Pending {
 }
 
 impl History {
-    /// Pairs the events.
+    /// Builds a history by pairing invocations with completions.
     ///
     /// # Errors
-    /// The first contradiction.
+    /// Reports the first inconsistency.
     pub fn new(events: &[Event]) -> Result<Self, HistoryError> {
         let first = events.first().filter(|event| event.function == Function::Start);
         let start = first.and_then(|event| event.facts.value.clone()).ok_or(HistoryError::NoStart)?;
@@ -350,12 +351,12 @@ impl History {
         self.reads.iter().filter(|read| read.outcome == Outcome::Acked)
     }
 
-    /// The sends that were acknowledged, with where they were put.
+    /// The acknowledged sends, each with the time and position of its acknowledgement.
     pub fn acked_sends(&self) -> impl Iterator<Item = (&Send, EventTime, Position)> {
         self.sends.iter().filter_map(|send| Some((send, send.acked()?, send.position?)))
     }
 
-    /// The faults that were carried out, each with its time, in order of their beginnings.
+    /// The faults that were installed, ordered by start time.
     pub fn fault_spans(&self) -> Vec<FaultSpan<'_>> {
         let installed =
             self.faults.iter().enumerate().filter(|(_, fault)| fault.state == FaultState::Installed);
@@ -438,7 +439,7 @@ impl History {
         }
     }
 
-    /// Sends and reads of a load.
+    /// The sends and reads of a workload.
     fn messages(&mut self, workload: Workload) -> (&mut Vec<Send>, &mut Vec<Read>) {
         let ops = match workload {
             Workload::Log => return (&mut self.sends, &mut self.reads),
@@ -518,7 +519,7 @@ impl History {
             Function::Liveness => {
                 self.liveness = Some((time_of(event), *required(event, fields.number.as_ref(), "n")?));
             }
-            // Workers' functions, which nobody else has.
+            // The remaining functions are recorded only by workers.
             _ => {}
         }
         Ok(())
@@ -630,7 +631,7 @@ fn invoked_op(event: &Event, process: u64) -> Op {
     }
 }
 
-/// What is told replaces nothing that was asked: a number stands in the invocation or in the completion.
+/// An operation's number is either an argument or a result, so the completion never overwrites it.
 fn complete_op(op: &mut Op, event: &Event) {
     let fields = &event.facts;
     op.completed = Some(time_of(event));

@@ -1,4 +1,4 @@
-//! Pairing: what a history may be, and what it may not.
+//! Tests for the pairing of invocations and completions.
 
 use super::*;
 

@@ -1,7 +1,7 @@
-//! Faults of disks: a store taken, put back, changed by a bit; room and power.
+//! Disk faults: wiped, rolled-back and corrupted stores, full and slow disks, and power loss.
 //!
-//! What takes or changes data comes one at a time: the next such fault waits until all nodes hold the same again and
-//! none is fenced, because the group promises to survive one of them and not two.
+//! Faults that destroy or change data run one at a time, because the group is only guaranteed to survive one.
+//! The next one waits until all nodes have the same data again and none is fenced.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep};
 use super::Nemesis;
 use crate::history::{FaultState, Function};
 
-/// What a disk with slow reads gives a second: a segment of a test takes 17 s.
+/// The read rate of a slow disk. At this rate, a test segment takes 17 s to read.
 const SLOW_BYTES_PER_SECOND: u64 = 1 << 20;
-/// How long a node may take until it holds again what the others hold.
+/// How long a node may take to catch up with the others.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Nemesis {
@@ -89,8 +89,8 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Nodes that start with nothing in the page cache, on a disk that reads slowly. Only a node that starts can have that:
-    /// what a running one has mapped stays in memory.
+    /// Restarts the nodes with a cold page cache and throttled reads. The restart is needed because pages
+    /// that a running node has mapped cannot be evicted.
     pub(super) async fn slow_reads(&self, nodes: &[usize], duration: Duration) -> Result<()> {
         for node in nodes {
             self.group.started()?.kill(*node).await?;
@@ -111,22 +111,22 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Waits until every node holds what all the others hold, and may vote.
+    /// Waits until all nodes have the same data and may vote.
     async fn wait_for_convergence(&self) -> Result<()> {
         let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
         loop {
             let (from, upto) = self.wait_for_catch_up(deadline).await?;
             match self.digests(from, upto).await {
                 Ok(digests) => return check_digests(&digests, from, upto),
-                // Another fault may have hit one of them meanwhile.
+                // Another fault may have hit a node in the meantime.
                 Err(error) if Instant::now() > deadline => return Err(error),
                 Err(_) => {}
             }
         }
     }
 
-    /// Waits until all nodes run, follow one leader, are unfenced and have applied what was committed when they first did.
-    /// Returns a range of log indexes that all of them hold.
+    /// Waits until all nodes are running, follow one leader, are unfenced, and have applied the commit index
+    /// that was first observed. Returns a range of log indexes that all of them have.
     async fn wait_for_catch_up(&self, deadline: Instant) -> Result<(u64, u64)> {
         let mut target_index = None;
         let what = "every node to hold what the others hold, and to be unfenced";
@@ -134,7 +134,7 @@ impl Nemesis {
         let cluster = self.group.started()?;
         cluster
             .try_wait_for(what, timeout, |view| {
-                // It comes back when everything is healed, and not before.
+                // A crashed node is not restarted until the final healing, so waiting is pointless.
                 if let Some(exited) = view.nodes.iter().find(|node| node.state == ProcessState::Crashed) {
                     return Some(Err(anyhow!("{} has ended by itself", node_name(exited.id))));
                 }
@@ -172,7 +172,7 @@ fn check_digests(digests: &[Value], from: u64, upto: u64) -> Result<()> {
     Ok(())
 }
 
-/// The log indexes that every node holds and has applied, both inclusive.
+/// The inclusive range of log indexes that every node has retained and applied.
 fn common_range(view: &ClusterView) -> Option<(u64, u64)> {
     let from = view.statuses().map(|(_, status)| status.purged_index + 1).max()?;
     let upto = view.statuses().map(|(_, status)| status.applied_index).min()?;

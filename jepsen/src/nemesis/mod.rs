@@ -1,4 +1,4 @@
-//! Does to the nodes what the plan of a phase says, and takes down what came of it.
+//! The nemesis, which injects the planned faults of a phase and records their outcomes.
 
 mod disk;
 mod network;
@@ -24,40 +24,40 @@ use crate::recorder::Recorder;
 use crate::scenario::plan::{FaultParams, PlannedFault};
 use crate::scenario::{FaultKind, Target};
 
-/// How long a fault waits for somebody to lead whom it needs.
+/// How long a fault that targets the leader waits for there to be one.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How soon the next transfer of a storm comes, at the latest.
+/// The longest interval between two transfers of a storm.
 const TRANSFER_INTERVAL: Duration = Duration::from_millis(300);
-/// How long the group may take between two nodes of a rolling restart.
+/// How long a node may take to rejoin during a rolling restart.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Whoever installs and heals faults. Cloning gives another handle.
+/// Installs and heals faults. Each fault runs on its own clone.
 #[derive(Clone)]
 pub struct Nemesis {
-    /// Its victims.
+    /// The group under test.
     pub group: Group,
     /// The proxy in front of the group, if the run has one.
     pub proxy: Option<Arc<ClientProxy>>,
-    /// What its nodes are called.
+    /// The nodes' names and addresses.
     pub nodes: Arc<Nodes>,
-    /// Takes down what it does.
+    /// Records each change in a fault's state.
     pub recorder: Recorder,
-    /// What is known of the nodes.
+    /// The latest status of the nodes.
     pub views: watch::Receiver<Option<ClusterView>>,
-    /// Seeds its choices.
+    /// The source of random choices.
     pub rng: Arc<dyn RngSource>,
-    /// Whoever takes or changes data on a disk holds it.
+    /// Held by a fault that destroys or changes data.
     pub disk_lock: Arc<Mutex<()>>,
-    /// Tells whoever watches.
+    /// The progress output.
     pub progress: Progress,
-    /// Of the fault under way.
+    /// The parameters of the current fault.
     pub params: FaultParams,
-    /// Who led when it came.
+    /// The leader when the current fault started.
     pub leader: Option<usize>,
 }
 
 impl Nemesis {
-    /// Carries out the faults of a phase that begins now, and returns when the last of them is healed.
+    /// Injects the faults of a phase that starts now, and returns once the last one is healed.
     pub async fn run(&self, phase: &str, faults: &[PlannedFault]) {
         let start = Instant::now();
         let mut running = JoinSet::new();
@@ -157,13 +157,13 @@ impl Nemesis {
         while Instant::now() < end {
             let leader = views.borrow_and_update().as_ref().and_then(running_leader);
             let to = rng.random_range(0..self.group.size());
-            // A leader that lost the lead meanwhile refuses: the storm goes on.
+            // A node that has just lost leadership rejects the request; keep going.
             if let Some(from) = leader.filter(|from| *from != to)
                 && self.group.transfer_leader(from, to).await.is_ok()
             {
                 transfers += 1;
             }
-            let _ = timeout(TRANSFER_INTERVAL, views.changed()).await; // nothing may have changed
+            let _ = timeout(TRANSFER_INTERVAL, views.changed()).await; // a timeout is expected
         }
         let detail = Some(format!("{transfers} times"));
         self.record(Function::TransferStorm, nodes, FaultState::Healed, detail);
@@ -178,7 +178,7 @@ impl Nemesis {
             }
         }
         self.record(Function::ClockJump, nodes, FaultState::Installed, Some(format!("by {by_ms} ms")));
-        // Time goes on from there, so that this excuses nothing for longer than the jump itself.
+        // The clock keeps running from the shifted time, so the jump excuses nothing once it is undone.
         sleep(duration).await;
         for node in nodes {
             self.group.started()?.shift_clock(*node, 0)?;
@@ -216,7 +216,7 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Whom the fault hits, as the nodes stand at this moment.
+    /// Resolves the fault's target to nodes, using their current roles.
     async fn resolve(&self, fault: &PlannedFault, mut rng: StdRng) -> Result<Vec<usize>> {
         if !fault.nodes.is_empty() {
             let named = fault
@@ -283,7 +283,7 @@ impl Nemesis {
     }
 }
 
-/// The leader, unless it is a view's memory of a process that we hold or killed.
+/// The leader, unless the view is stale and that node has since been paused or killed.
 fn running_leader(view: &ClusterView) -> Option<usize> {
     view.leader().filter(|leader| view.nodes[*leader].state == ProcessState::Up)
 }

@@ -1,8 +1,8 @@
-//! Faults of the links between the nodes, and of the name server.
+//! Network faults between the nodes, and name server faults.
 //!
-//! A cut link between proxies loses nothing, it holds back, as TCP would keep sending; between hosts of their own packets
-//! are lost. Two such faults at a time do not know of each other:
-//! a link is whole again when the first of them ends.
+//! With the `proxy` backend, a cut link buffers its data, as if TCP were retransmitting. With `netns`,
+//! packets are dropped. Overlapping faults are not reference-counted: a link is restored as soon as the first
+//! of them ends.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::Nemesis;
 use crate::history::{FaultState, Function};
 use crate::scenario::Shape;
 
-/// How long a flapping link stays as it is.
+/// How long a flapping link stays up or down.
 const FLAP_MS: std::ops::RangeInclusive<u64> = 100..=900;
 
 /// The directions that a partition of this shape cuts, as (from, to).

@@ -9,7 +9,8 @@ use super::Nemesis;
 use crate::history::{FaultState, Function};
 
 impl Nemesis {
-    /// Kills the proxy or, for [`Function::StopProxy`], shuts it down cleanly, and starts it again after `down`.
+    /// Kills the proxy or, for [`Function::StopProxy`], shuts it down cleanly, and starts it again after
+    /// `down`.
     pub(super) async fn restart_proxy(&self, function: Function, down: Duration) -> Result<()> {
         let proxy = self.proxy.as_ref().context("this run has no proxy")?;
         if function == Function::StopProxy {

@@ -1,4 +1,4 @@
-//! What a scenario demands beyond safety: that enough was seen, and that figures stay within limits.
+//! The checks that come from the scenario: its coverage requirements (C21) and its limits (C19).
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use crate::checker::Verdict;
 use crate::history::History;
 use crate::scenario::{Scenario, Span};
 
-/// At least one of this many answered polls must bear its leader's term.
+/// At least one in this many successful polls must carry the leader's term.
 const TERM_ONE_IN: u64 = 10;
 
-/// C21, coverage: too little seen means *unknown*.
+/// C21, coverage: a run that misses a requirement is *unknown*.
 pub fn coverage(scenario: &Scenario, history: &History, stats: &Stats) -> Verdict {
     let mut verdict = Verdict::new("C21", "coverage");
     require(&mut verdict, "messages acknowledged", scenario.require.acked, stats.acked);
@@ -24,7 +24,7 @@ pub fn coverage(scenario: &Scenario, history: &History, stats: &Stats) -> Verdic
             stats.ops.get(op.as_str()).map_or(0, |op| op.ok),
         );
     }
-    // Bounds and staleness are judged by these alone; pollers ask any node, so that a part of them bears none.
+    // C5 and C8 can only use polls that carry a term. Pollers use any node, so only some of their polls do.
     if history.sends.iter().any(|send| send.term.is_some()) {
         require(
             &mut verdict,
@@ -70,7 +70,7 @@ fn require(verdict: &mut Verdict, what: &str, required: u64, seen: u64) {
     }
 }
 
-/// The limits of the scenario: a figure above one of them is *invalid*.
+/// C19, limits: a run that exceeds a limit is *invalid*.
 pub fn limits(scenario: &Scenario, verdicts: &[Verdict], stats: &Stats) -> Verdict {
     let mut verdict = Verdict::new("C19", "limits");
     let anomalies =

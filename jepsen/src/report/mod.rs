@@ -1,4 +1,4 @@
-//! What a run comes to: figures, gates, a verdict on the terminal and in `results.json`.
+//! The results of a run: statistics, scenario gates, and the text, HTML and JSON reports.
 
 mod gates;
 mod html;
@@ -14,26 +14,26 @@ pub use text::render;
 
 use crate::checker::{Validity, Verdict};
 
-/// Everything about a run, as `results.json` has it.
+/// The contents of `results.json`.
 #[derive(Debug, Serialize)]
 pub struct Results {
     /// The scenario's name.
     pub scenario: String,
-    /// Which group was under test, in a sentence.
+    /// A one-line description of the group under test.
     pub subject: String,
-    /// Its nodes' names.
+    /// The nodes' names.
     pub nodes: Vec<String>,
-    /// The command behind `trireme chaos` that runs the same again.
+    /// The arguments to `trireme chaos` that repeat the run.
     pub again: String,
-    /// The seed that its random choices followed.
+    /// The random seed.
     pub seed: u64,
-    /// How the run came out.
+    /// The overall verdict.
     pub validity: Validity,
-    /// Why it could not be finished, if it could not.
+    /// Why the run did not finish, if it did not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub harness_failure: Option<String>,
-    /// What each checker and gate found.
+    /// The verdict of each checker and gate.
     pub verdicts: Vec<Verdict>,
-    /// The figures.
+    /// The statistics.
     pub stats: Stats,
 }

@@ -1,4 +1,4 @@
-//! Figures of a run: a pure function of its history.
+//! The statistics of a run, computed from its history alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,39 +8,39 @@ use crate::history::{EventTime, Fault, FaultSpan, FaultState, Function, History,
 
 /// A shorter gap between acknowledgements is an outage only if sends fail in it during a failover.
 const WINDOW_NS_MIN: u64 = 250_000_000;
-/// A fault's traces last this long after it is healed.
+/// A fault is assumed to affect latency for this long after it is healed.
 const AFTERMATH_NS: u64 = 2_000_000_000;
 
 /// Operations of one kind by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Counts {
-    /// Begun.
+    /// Operations that were invoked.
     pub invoked: u64,
-    /// Took effect.
+    /// Operations that took effect.
     pub ok: u64,
-    /// Certainly had none.
+    /// Operations that definitely had no effect.
     pub fail: u64,
-    /// Unknown.
+    /// Operations with an unknown outcome.
     pub info: u64,
 }
 
 /// A distribution, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Quantiles {
-    /// How many there are.
+    /// The number of samples.
     pub count: usize,
     /// The median.
     pub p50: f64,
-    /// 99 of a hundred are not above it.
+    /// The 99th percentile.
     pub p99: f64,
-    /// 999 of a thousand are not above it.
+    /// The 99.9th percentile.
     pub p999: f64,
-    /// None is above it.
+    /// The maximum.
     pub max: f64,
 }
 
 impl Quantiles {
-    /// Of durations in nanoseconds, in any order.
+    /// Computes the quantiles of unsorted durations in nanoseconds.
     pub fn of(mut ns: Vec<u64>) -> Self {
         ns.sort_unstable();
         let at = |quantile: f64| {
@@ -51,33 +51,33 @@ impl Quantiles {
     }
 }
 
-/// A span without an acknowledgement though sends were running.
+/// An outage: a period in which sends were running but none was acknowledged.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Window {
-    /// When it began, in milliseconds of the run.
+    /// The start, in milliseconds since the start of the run.
     pub from_ms: f64,
-    /// How long it lasted.
+    /// The duration.
     pub ms: f64,
-    /// The faults in force or in their aftermath.
+    /// The faults that were active or recently healed.
     pub during: Vec<String>,
 }
 
-/// What became of the faults of one kind.
+/// The statistics of one kind of fault.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct FaultStats {
-    /// Carried out.
+    /// Faults that were injected.
     pub installed: u64,
-    /// Not carried out.
+    /// Faults that were skipped.
     pub skipped: u64,
-    /// Perhaps carried out.
+    /// Faults that may or may not have been injected.
     pub indeterminate: u64,
     /// From the fault to the first acknowledgement of a send that began after it, in milliseconds.
     pub next_ack_ms: Quantiles,
-    /// The same, one by one.
+    /// The individual samples of `next_ack_ms`.
     pub next_ack_ms_each: Vec<f64>,
 }
 
-/// All figures.
+/// All statistics of a run.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Stats {
     /// Seconds from the first event to the last.
@@ -90,29 +90,30 @@ pub struct Stats {
     pub acked: u64,
     /// Messages read at least once, by a consumer or the drain.
     pub read: u64,
-    /// Answered polls.
+    /// Successful polls.
     pub polls_answered: u64,
-    /// Answered polls that bear the term of the leader that answered.
+    /// Successful polls that carry the leader's term.
     pub polls_with_term: u64,
-    /// Messages of unknown outcome that did come to pass.
+    /// Sends with an unknown outcome whose message was later read.
     pub unknown_but_read: u64,
-    /// Latency of acknowledged sends away from faults.
+    /// Ack latency outside faults.
     pub latency_quiet_ms: Quantiles,
-    /// Latency of acknowledged sends under faults and in their aftermath.
+    /// Ack latency during and shortly after faults.
     pub latency_faulty_ms: Quantiles,
-    /// Spans of unavailability.
+    /// The outages.
     pub unavailable: Vec<Window>,
-    /// The longest time without an acknowledgement while sends were running, whether or not it counts as an outage.
+    /// The longest time without an acknowledgement while sends were running, whether or not it counts as an
+    /// outage.
     pub unavailable_longest_ms: f64,
-    /// All of them together.
+    /// The total duration of the outages.
     pub unavailable_total_ms: f64,
-    /// Share of the time with sends running in which there were acknowledgements.
+    /// The share of sending time outside outages.
     pub availability_percent: f64,
     /// By kind of fault.
     pub faults: BTreeMap<&'static str, FaultStats>,
-    /// Changes of who leads, the first leader included.
+    /// The number of leader changes, counting the first leader.
     pub leaders_seen: u64,
-    /// Terms in which somebody led.
+    /// The number of terms that had a leader.
     pub terms_led: u64,
     /// The highest term any node was seen in.
     pub term_max: u64,
@@ -131,7 +132,7 @@ pub(super) fn percent(value: f64) -> String {
     format!("{:.2} %", (value * 100.0).floor() / 100.0)
 }
 
-/// Computes the figures.
+/// Computes the statistics.
 pub fn stats(history: &History) -> Stats {
     let read: BTreeSet<&str> =
         history.successful_reads().flat_map(|read| &read.records).map(|record| &*record.value).collect();
@@ -208,7 +209,8 @@ fn ops(history: &History) -> BTreeMap<&'static str, Counts> {
     ops
 }
 
-/// Numbers in a cause, such as ports and milliseconds, are not what makes it another cause.
+/// Counts unacknowledged sends by cause. Numbers, such as ports and durations, are masked so that similar
+/// causes are merged.
 fn causes(history: &History) -> BTreeMap<String, u64> {
     let mut causes = BTreeMap::new();
     for send in history.sends.iter().filter(|send| send.outcome != Outcome::Acked) {
@@ -226,7 +228,7 @@ fn causes(history: &History) -> BTreeMap<String, u64> {
     causes
 }
 
-/// The times under a fault and in its aftermath.
+/// The fault spans, each extended by [`AFTERMATH_NS`].
 fn spans(history: &History) -> Vec<FaultSpan<'_>> {
     let spans = history.fault_spans().into_iter();
     spans.map(|span| FaultSpan { to: span.to.saturating_add(AFTERMATH_NS), ..span }).collect()
@@ -240,8 +242,7 @@ struct Gaps {
     sending_ns: u64,
 }
 
-/// A gap begins with the first send after the last acknowledgement, so that a time in which nobody wanted
-/// to send does not count.
+/// A gap starts with the first send after the last acknowledgement, so idle time does not count.
 fn gaps(history: &History, spans: &[FaultSpan<'_>]) -> Gaps {
     // From each fault to the first acknowledgement of a send that began after it.
     let next_acks = NextAcks::new(history);
@@ -278,7 +279,8 @@ fn describe(fault: &Fault) -> String {
     format!("{} {}", fault.function.as_str(), fault.nodes.join(" "))
 }
 
-/// For each acknowledged send, in order: when it began, and the earliest acknowledgement of it or of any later send.
+/// For each acknowledged send, in order: when it began, and the earliest acknowledgement of it or of any
+/// later send.
 struct NextAcks(Vec<(u64, u64)>);
 
 impl NextAcks {

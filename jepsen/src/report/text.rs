@@ -1,4 +1,4 @@
-//! A run's results for a person at a terminal.
+//! The plain-text report.
 
 use std::fmt::Write as _;
 
@@ -6,7 +6,7 @@ use super::stats::percent;
 use super::{Quantiles, Results, Stats};
 use crate::checker::{Validity, Verdict};
 
-/// The whole report, the verdict in its last line.
+/// Renders the report. Its last line is the overall verdict.
 pub fn render(results: &Results) -> String {
     let mut text = String::new();
     statistics(&mut text, &results.stats);

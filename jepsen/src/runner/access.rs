@@ -17,9 +17,11 @@ const USER: &str = "chaos";
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Creates a super user, switches the group to `accessMode=enforce`, and waits until every node refuses unsigned requests.
+/// Creates a super user, switches the group to `accessMode=enforce`, and waits until every node refuses
+/// unsigned requests.
 ///
-/// The mode is set at run time and not in the nodes' files, so a node that loses its store can learn it only from the log.
+/// The mode is set at run time and not in the nodes' files, so a node that loses its store can learn it only
+/// from the log.
 ///
 /// # Errors
 /// If a step does not succeed within [`WAIT_TIMEOUT`].

@@ -1,4 +1,5 @@
-//! The end of a run: what the checkers and gates say, and the page that tells it.
+//! The evaluation of a finished run: compares the replicas, runs the checkers and gates, and renders the
+//! report.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,26 +17,26 @@ use crate::node_events::NodeEvent;
 use crate::report::{ReportInput, Results, coverage, limits, render_html, stats};
 use crate::scenario::Scenario;
 
-/// How long all nodes may take to come to rest before their digests are compared.
+/// How long the nodes may take to become idle before their digests are compared.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What the nodes logged this long before and after a witness's events is shown.
+/// Log lines within this time of a witness's events go into the report.
 const LOG_CONTEXT_NS: u64 = 500_000_000;
 
-/// What the nodes hold at rest.
+/// The final state of the replicas.
 pub enum Replicas {
-    /// Fingerprints of the same range of log entries at every node, of its queues and tables.
+    /// Each node's digest of the same log range, its queues and its tables.
     Digests(Vec<Value>),
-    /// They did not come to rest, or one did not answer.
+    /// The nodes did not become idle, or one did not respond.
     NotIdle,
-    /// They cannot be asked; why.
+    /// Digests cannot be taken, for the given reason.
     Unavailable(&'static str),
 }
 
-/// Fingerprints of the same range of log entries at every node, of its queues and tables.
+/// Fetches each node's digest, and saves them in `digests.json`.
 ///
 /// # Errors
-/// If they do not come to rest, or one does not answer.
+/// If the nodes do not become idle, or one does not respond.
 pub async fn digests(group: &Group, dir: &Path) -> Result<Replicas> {
     let Group::Started(cluster) = group else {
         return Ok(Replicas::Unavailable("others may write to this group, so its nodes are never at rest"));
@@ -59,7 +60,8 @@ async fn digests_of(cluster: &Cluster) -> Result<Vec<Value>> {
             for node in 0..cluster.size() {
                 digests.push(cluster.digest(node, from, upto).await?);
             }
-            // Queues and tables are told as they are, and not as they were at that entry.
+            // Queue and table digests describe the current state, not the state at `upto`, so retry if the
+            // log has advanced.
             if applied(&cluster.view().await) == Some(upto) {
                 return Ok(digests);
             }
@@ -68,42 +70,42 @@ async fn digests_of(cluster: &Cluster) -> Result<Vec<Value>> {
     }
 }
 
-/// The last entry applied, if it is the same at all nodes that answer.
+/// The applied index, if it is the same on all responding nodes.
 fn applied(view: &ClusterView) -> Option<u64> {
     let mut applied = view.statuses().map(|(_, status)| status.applied_index);
     let first = applied.next()?;
     applied.all(|other| other == first).then_some(first)
 }
 
-/// What there is to judge.
+/// Everything needed to evaluate a run.
 pub struct Evaluation<'a> {
     /// The scenario.
     pub scenario: &'a Scenario,
-    /// Its text.
+    /// The scenario's text.
     pub scenario_text: &'a str,
-    /// Which group was under test, in a sentence.
+    /// A one-line description of the group under test.
     pub subject: String,
-    /// Its nodes' names.
+    /// The nodes' names.
     pub nodes: Vec<String>,
-    /// The command that runs the same again.
+    /// The command that repeats the run.
     pub command: String,
-    /// What was taken down.
+    /// The history's events.
     pub events: &'a [Event],
-    /// What the nodes told of themselves.
+    /// The events that the nodes reported.
     pub node_events: &'a [NodeEvent],
-    /// What they hold at rest.
+    /// The final state of the replicas.
     pub replicas: &'a Replicas,
-    /// Where their logs are, if they are here.
+    /// The directory with the nodes' logs, if they are available.
     pub logs: Option<&'a Path>,
-    /// Why the run could not be finished.
+    /// Why the run did not finish, if it did not.
     pub harness_failure: Option<String>,
 }
 
 impl Evaluation<'_> {
-    /// Gives back the verdicts and figures, and the page that tells them.
+    /// Returns the results and the HTML report.
     ///
     /// # Errors
-    /// If the events contradict each other.
+    /// If the events are not a well-formed history.
     pub fn run(self) -> Result<(Results, String)> {
         let history = History::new(self.events)?;
         let stats = stats(&history);
@@ -141,7 +143,7 @@ impl Evaluation<'_> {
     }
 }
 
-/// The times around what is wrong, in nanoseconds.
+/// The time ranges around the witnesses' events, in nanoseconds.
 fn witness_spans(verdicts: &[Verdict], events: &[Event]) -> Vec<(u64, u64)> {
     let witnesses = verdicts.iter().flat_map(|verdict| &verdict.witnesses);
     let shown = witnesses.flat_map(|witness| &witness.events).filter_map(|index| events.get(*index as usize));
@@ -150,7 +152,7 @@ fn witness_spans(verdicts: &[Verdict], events: &[Event]) -> Vec<(u64, u64)> {
         .collect()
 }
 
-/// What the nemesis did in truth, and when.
+/// The contents of `schedule.jsonl`: the phases and faults as they actually happened.
 pub fn schedule(events: &[Event]) -> Result<String> {
     let faults: Vec<Event> = events
         .iter()
@@ -160,7 +162,7 @@ pub fn schedule(events: &[Event]) -> Result<String> {
     Ok(to_jsonl(&faults)?)
 }
 
-/// C18, replica agreement: at rest all nodes hold the same log, queues and tables.
+/// C18, replica agreement: once idle, all nodes have the same log, queues and tables.
 fn agreement(replicas: &Replicas) -> Verdict {
     let mut verdict = Verdict::new("C18", "replica-agreement");
     let digests = match replicas {

@@ -1,7 +1,8 @@
-//! One run: takes a group, drives load and nemesis through the phases, heals, drains, judges.
+//! The runner: sets up a group, drives the workloads and the nemesis through the phases, then heals, drains
+//! and checks.
 //!
-//! A failure of the harness itself is never an operation's outcome: it ends the run, which is then
-//! *unknown* unless what was seen before is already invalid.
+//! A failure of the harness is never recorded as an operation's outcome. It ends the run, whose verdict is
+//! then *unknown*, unless the history so far is already invalid.
 
 mod access;
 mod evaluate;
@@ -37,49 +38,49 @@ pub use evaluate::{Evaluation, Replicas};
 pub use testbed::GroupSource;
 use testbed::Testbed;
 
-/// Name of the script in the run's directory that brings somebody else's group back.
+/// The script in the output directory that restores an attached group.
 pub const UNDO_FILE: &str = "undo.sh";
-/// Name of the page about the run in its directory.
+/// The HTML report in the output directory.
 pub const REPORT_FILE: &str = "report.html";
-/// How long healing may take where the scenario does not say.
+/// How long recovery may take, unless the scenario sets `recover_within`.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The default of `limits.liveness_max`.
 const LIVENESS_MAX: Duration = Duration::from_secs(60);
-/// How long the drain may take where the scenario does not say.
+/// How long the drain may take, unless the scenario sets a limit.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long the drain may take where somebody waits for the end.
+/// How long the drain may take after Ctrl-C.
 const INTERRUPTED_DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long the sentinels may take.
+/// How long sending the sentinels may take.
 const SENTINEL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What to run, and where.
+/// The inputs of a run.
 pub struct RunOptions {
     /// The scenario.
     pub scenario: Scenario,
-    /// Its text, kept beside the results.
+    /// The scenario's text, which is saved with the results.
     pub scenario_text: String,
     /// The seed; never 0.
     pub seed: u64,
-    /// Where everything of this run goes; must not exist.
+    /// The output directory, which must not exist.
     pub dir: PathBuf,
     /// The group under test.
     pub source: GroupSource,
-    /// Whether the nodes' stores and logs stay although all went well.
+    /// Whether to keep the nodes' stores and logs even if the run is valid.
     pub keep: bool,
-    /// Faults of an earlier run, to be done again instead of drawing new ones.
+    /// The faults of an earlier run, to replay instead of drawing new ones.
     pub replay: Option<Schedule>,
-    /// A script that brings somebody else's group back should this program be killed.
+    /// A script that restores an attached group if this process is killed.
     pub undo: Option<String>,
-    /// Told what happens.
+    /// Receives the progress output.
     pub console: Console,
-    /// Becomes true when somebody has seen enough: no more faults then, and the verdict on what there was.
+    /// Set to true to end the run early: faults stop, and the history so far is checked.
     pub stop: watch::Receiver<bool>,
 }
 
-/// Runs a scenario and judges it. Everything about it is in its directory then.
+/// Runs a scenario, checks it, and writes all results to the output directory.
 ///
 /// # Errors
-/// If the directory cannot be written, or the group not even started.
+/// If the directory cannot be written, or the group fails to start.
 pub async fn run(options: RunOptions) -> Result<Results> {
     let RunOptions { scenario, scenario_text, seed, dir, source, keep, replay, undo, console, stop } =
         options;
@@ -176,7 +177,7 @@ impl Run {
         *self.stop.borrow()
     }
 
-    /// Through all phases. Gives back what the nodes hold at rest.
+    /// Runs all phases and the final reads, and returns the final state of the replicas.
     async fn drive(&self) -> Result<Replicas> {
         let Testbed { group, proxy, nodes, .. } = &self.testbed;
         let monitor =
@@ -227,7 +228,8 @@ impl Run {
             self.end_faults().await?;
             recovery = self.wait_for_recovery(RECOVERY_TIMEOUT).await;
         }
-        // A group that has not recovered is probed too: if it is stuck, the verdict is invalid and not just unknown.
+        // A group that has not recovered is probed too: if it is stuck, the verdict is invalid and not just
+        // unknown.
         self.probe_liveness(&workloads).await;
         recovery?;
         let delay = self.scenario.workload_of(WorkloadKind::Delay).map(|spec| self.clients.with_spec(spec));
@@ -274,7 +276,7 @@ impl Run {
         self.recorder.record(Process::Named(Actor::Harness), Kind::Info, Function::Phase, fields);
     }
 
-    /// A phase that lasts its time, or until its last fault is healed.
+    /// Runs a phase until its time is up and its last fault is healed.
     async fn run_phase(&self, phase: &Phase, nemesis: &Nemesis) {
         let end = Instant::now() + Duration::from_secs(phase.secs.unwrap_or(0));
         let faults = match &self.replay {
@@ -286,7 +288,7 @@ impl Run {
             sleep_until(end).await;
         };
         let mut stop = self.stop.clone();
-        // What it had broken is healed next.
+        // If the phase is interrupted, the caller heals its faults.
         tokio::select! {
             () = finished => {}
             Ok(_) = stop.wait_for(|stop| *stop) => {}
@@ -318,8 +320,8 @@ impl Run {
         Ok(())
     }
 
-    /// Records the evidence for [`crate::checker::liveness`]: sends a message to every queue, and waits until every
-    /// consumer has read it or the scenario's limit has passed.
+    /// Records the evidence for [`crate::checker::liveness`]: sends a message to every queue, and waits until
+    /// every consumer has read it or the scenario's limit has passed.
     async fn probe_liveness(&self, workloads: &Workloads) {
         if self.is_stopped() {
             return;
@@ -338,16 +340,16 @@ impl Run {
         }
     }
 
-    /// Reads all consumer offsets, and again when all nodes have ended and begun.
+    /// Reads all consumer offsets, then reads them again after each of two full restarts.
     async fn finish_offsets(&self, clients: &Clients) -> Result<()> {
         read_all_offsets(clients).await;
         let (group, all) = (&self.testbed.group, (0..self.testbed.nodes.size()).collect::<Vec<_>>());
-        // What nodes know again that were killed, they have from their logs.
+        // After a kill, the nodes recover the offsets from their logs.
         self.start_phase("kill and restart all", false);
         group.kill_together(&all).await?;
         self.heal(RECOVERY_TIMEOUT).await?;
         read_all_offsets(clients).await;
-        // And what they know that were stopped, from the checkpoints that they write then.
+        // After a clean shutdown, they recover them from their final checkpoints.
         self.start_phase("stop and restart all", false);
         try_join_all(all.iter().map(|node| group.stop(*node))).await?;
         self.heal(RECOVERY_TIMEOUT).await?;
@@ -355,7 +357,7 @@ impl Run {
         Ok(())
     }
 
-    /// Ends the nodes and removes their stores and logs, if they are this run's own.
+    /// Stops the nodes and deletes their stores and logs, if the run started them.
     async fn remove_stores(self) -> Result<()> {
         if let Some(proxy) = self.testbed.proxy.as_ref().filter(|proxy| proxy.is_running()) {
             proxy.kill().await?;
@@ -367,7 +369,7 @@ impl Run {
     }
 }
 
-/// The group, once tasks that were just given up have let go of it.
+/// Takes ownership of the cluster once recently aborted tasks have dropped their references.
 async fn into_sole_owner(mut cluster: Arc<Cluster>) -> Option<Cluster> {
     let deadline = Instant::now() + RECOVERY_TIMEOUT;
     while Instant::now() < deadline {
@@ -397,7 +399,7 @@ fn record_start(recorder: &Recorder, scenario: &Scenario, seed: u64, clients: &C
     Ok(())
 }
 
-/// The seed of a run: the one asked for, else the scenario's, else a fresh one.
+/// The seed of a run: the requested one, else the scenario's, else a random one.
 pub fn pick_seed(requested: Option<u64>, scenario: &Scenario) -> u64 {
     requested.or(Some(scenario.seed)).filter(|seed| *seed != 0).unwrap_or_else(fresh_seed)
 }
@@ -408,12 +410,12 @@ fn fresh_seed() -> u64 {
     platform::OsRng.rng("seed").random_range(1..1 << 53)
 }
 
-/// The directory of a run unless told otherwise.
+/// The default output directory.
 pub fn default_dir(scenario: &Scenario, seed: u64) -> PathBuf {
     Path::new("trireme-chaos").join(format!("{}-{seed}", scenario.name))
 }
 
-/// How long the run will take, roughly, for whoever waits.
+/// A rough estimate of the run's duration.
 pub fn estimated_secs(scenario: &Scenario) -> u64 {
     let recovering = scenario.phase.iter().filter_map(|phase| phase.recover_within);
     let recovering: Duration = recovering.map(|span: Span| span.mean / 4).sum();

@@ -1,4 +1,4 @@
-//! What a run stands on: the group, and the topics and consumer groups made in it.
+//! The testbed of a run: the group under test, and the topics and consumer groups created in it.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,36 +19,36 @@ use crate::scenario::{
     AccessMode, Backend, ClientPath, DiskKind, FaultKind, Scenario, Workload, WorkloadKind,
 };
 
-/// How long a topic may take to be made, or to be removed.
+/// The timeout for creating or deleting a topic or a consumer group.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// A new group reaches the feature level of its build long before.
+/// A new group reaches its newest feature level well within this time.
 const FEATURE_LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a name server may take to forget a topic.
+/// The timeout for deleting a topic from a name server.
 const NAMESRV_TIMEOUT: Duration = Duration::from_secs(3);
-/// Before the names of what is made in somebody else's group.
+/// The prefix of every name that the run creates in an attached group.
 const NAME_PREFIX: &str = "trireme-chaos";
-/// The producer and consumer group of the `log` workload, after the tag.
+/// The producer and consumer group of the `log` workload, after the prefix.
 const GROUP: &str = "chaos";
-/// Attribute of a topic that stores every message, also one whose unique key it knows (`idempotentWindowSeconds`).
+/// The topic attribute that turns deduplication off, whatever `idempotentWindowSeconds` is.
 const NO_DEDUP: &str = "+idempotent.window.seconds=0";
 
-/// Which group is to be attacked.
+/// Where the group under test comes from.
 pub enum GroupSource {
-    /// One that the run starts, with this program, and removes when all went well.
+    /// The run starts a group, and removes it if the verdict is valid.
     Spawn {
-        /// The program under test.
+        /// The binary under test.
         binary: PathBuf,
     },
-    /// One that runs anyway.
+    /// The run attaches to an existing group.
     Attached {
         /// The group.
         group: Arc<AttachedGroup>,
-        /// Whether topics and consumer groups of the run are removed from it at the end.
+        /// Whether to delete the run's topics and consumer groups at the end.
         clean: bool,
     },
 }
 
-/// The group, and what its things are called.
+/// The group under test, and how to reach it.
 pub struct Testbed {
     /// The group.
     pub group: Group,
@@ -56,28 +56,28 @@ pub struct Testbed {
     pub proxy: Option<Arc<ClientProxy>>,
     /// A client that the group accepts.
     pub client: RawClient,
-    /// Its nodes.
+    /// The nodes' names and addresses.
     pub nodes: Arc<Nodes>,
-    /// Its name servers.
+    /// The addresses of the name servers.
     pub namesrv: Vec<String>,
-    /// Before the name of everything that the run makes in it.
+    /// The prefix of every name that the run creates.
     pub prefix: Arc<str>,
-    /// Whether nobody but the leader gives out messages.
+    /// Whether only the leader serves pulls, as in RocketMQ.
     pub only_leader_reads: bool,
     clean: bool,
 }
 
 impl Testbed {
-    /// Starts the group, or takes the one that is there.
+    /// Starts the group, or attaches to it.
     ///
     /// # Errors
-    /// If it does not start.
+    /// If it fails to start.
     pub async fn prepare(source: GroupSource, scenario: &Scenario, dir: &Path) -> Result<Self> {
         let binary = match source {
             GroupSource::Spawn { binary } => binary,
             GroupSource::Attached { group, clean } => {
                 let number: u32 = OsRng.rng("tag").random();
-                // What an earlier run has left must not be taken for this one's.
+                // A unique prefix keeps leftovers of earlier runs out of this one.
                 let prefix = format!("{NAME_PREFIX}-{number:08x}-");
                 return Ok(Self {
                     client: group.client().for_group(&format!("{prefix}{GROUP}")),
@@ -122,7 +122,7 @@ impl Testbed {
         })
     }
 
-    /// Which group it is, and the command that runs the same again.
+    /// Returns a description of the group, and the command that repeats the run.
     pub fn describe(&self, scenario: &Scenario, seed: u64) -> (String, String) {
         let size = self.nodes.size();
         let name = &scenario.name;
@@ -149,7 +149,7 @@ impl Testbed {
         }
     }
 
-    /// Where the nodes' logs are, if they are this run's own.
+    /// The directory with the nodes' logs, if the run started them.
     pub fn logs(&self) -> Option<&Path> {
         match &self.group {
             Group::Started(cluster) => Some(cluster.dir()),
@@ -157,13 +157,14 @@ impl Testbed {
         }
     }
 
-    /// Topics of those loads that have some, and consumer groups.
+    /// Creates the workloads' topics and consumer groups.
     ///
     /// # Errors
-    /// If nobody leads, or the leader refuses.
+    /// If there is no leader, or the leader rejects a request.
     pub async fn create_resources(&self, client: &RawClient, workload: &[Workload]) -> Result<()> {
         if matches!(self.group, Group::Started(_)) {
-            // In the first moments of a group sends have no order yet. Its level may be held back: then that is what is judged.
+            // Sends are ordered only once the feature level has risen. A scenario may pin the level, so a
+            // timeout is not an error.
             let _ = self
                 .group
                 .try_wait_for("the newest feature level", FEATURE_LEVEL_TIMEOUT, ClusterView::at_newest_level)
@@ -174,13 +175,14 @@ impl Testbed {
         let addr = self.nodes.addr(leader);
         for (name, spec) in self.topics(workload) {
             let queues = spec.queues as u32;
-            // Messages that share a unique key are different ones, whatever a group of ours does with new topics.
+            // Pipelined senders reuse unique keys for distinct messages, so deduplication must be off.
             let disables_dedup = spec.is_pipelined() && !self.only_leader_reads;
             let attributes = if disables_dedup { NO_DEDUP } else { "" };
             client.create_topic_with(&addr, &name, queues, attributes, ADMIN_TIMEOUT).await?;
-            // Such followers copy the leader's topics now and then only; one that leads before must know them too.
+            // RocketMQ followers copy the leader's topics only periodically, and may be elected before they
+            // do.
             for node in (0..self.nodes.size()).filter(|node| self.only_leader_reads && *node != leader) {
-                // It may refuse: then it gets them as ever.
+                // If the follower rejects this, it still gets the topic with its next sync.
                 let _ = client.create_topic(&self.nodes.addr(node), &name, queues, ADMIN_TIMEOUT).await;
             }
         }
@@ -216,10 +218,11 @@ impl Testbed {
         names
     }
 
-    /// Leaves a group that is not ours as it was found: nobody held or down, and, if wanted, nothing made in it.
+    /// Restores an attached group: resumes and starts its nodes and, with `--clean`, deletes what the run
+    /// created.
     ///
     /// # Errors
-    /// What could not be undone, by name.
+    /// Lists everything that could not be undone.
     pub async fn restore(&self, client: &RawClient, workload: &[Workload]) -> Result<()> {
         let Group::Attached(group) = &self.group else { return Ok(()) };
         group.heal().await?;
@@ -237,7 +240,7 @@ impl Testbed {
             }
             for namesrv in &self.namesrv {
                 let request = Command::request(RequestCode::DELETE_TOPIC_IN_NAMESRV).with("topic", &*name);
-                // It forgets what no broker has, sooner or later.
+                // A name server eventually drops a topic that no broker has, so errors do not matter.
                 let _ = client.call_ok(namesrv, request, NAMESRV_TIMEOUT).await;
             }
         }
@@ -254,7 +257,7 @@ impl Testbed {
     }
 }
 
-/// What the faults of the scenario need.
+/// Adds the options that the scenario's faults and workloads need.
 fn configure(options: &mut ClusterOptions, scenario: &Scenario) {
     let spec = &scenario.cluster;
     options.disk = match spec.disk {

@@ -1,4 +1,5 @@
-//! Where a running group is, and the user's own commands that end and start its nodes.
+//! The settings of `trireme chaos attach`: where the group is, and the commands that stop and start its
+//! nodes.
 
 use clap::Args;
 use serde::Deserialize;
@@ -31,7 +32,7 @@ pub struct AttachSpec {
 }
 
 impl AttachSpec {
-    /// What is said here, else what `other` says.
+    /// Fills in the unset fields from `other`.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
         Self {

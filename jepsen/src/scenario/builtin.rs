@@ -1,12 +1,12 @@
-//! The scenarios that ship with the program.
+//! The scenarios that are built into the binary.
 
-/// One of them.
+/// A built-in scenario.
 pub struct BuiltinScenario {
-    /// What it attacks, for a list.
+    /// The heading under which it is listed.
     pub category: &'static str,
-    /// Its name, as `trireme chaos run` takes it.
+    /// Its name, as given to `trireme chaos run`.
     pub name: &'static str,
-    /// Its text.
+    /// The TOML text.
     pub text: &'static str,
 }
 
@@ -20,7 +20,7 @@ macro_rules! shipped {
     };
 }
 
-/// All of them.
+/// All built-in scenarios, in listing order.
 pub const BUILTIN_SCENARIOS: &[BuiltinScenario] = shipped![
     "processes": "attach-kill-leader", "kill-leader-every-15s", "kill-follower", "kill-majority", "kill-all-together",
         "rolling-restart-under-load", "pause-leader", "cpu-starved-leader", "transfer-leader-storm", "follower-clients",
@@ -36,5 +36,5 @@ pub const BUILTIN_SCENARIOS: &[BuiltinScenario] = shipped![
     "everything": "all-loads-kill-leader", "mixed-faults", "mixed-faults-30min";
 ];
 
-/// The beginning of one's own, with everything in it explained.
+/// The commented template that `trireme chaos new` writes.
 pub const TEMPLATE: &str = include_str!("../../scenarios/my-scenario.toml");

@@ -1,4 +1,4 @@
-//! The faults of a scenario: what each is called, what it is told, whom it can be done to.
+//! The faults that a scenario can inject, and their parameters.
 
 use std::time::Duration;
 
@@ -8,48 +8,48 @@ use serde::{Deserialize, Serialize};
 use super::{Jump, Span, Target};
 use crate::history::Function;
 
-/// One kind of fault, once or again and again.
+/// A fault in a phase, which is injected once or repeatedly.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FaultSpec {
-    /// Which.
+    /// The kind of fault.
     #[serde(rename = "do")]
     pub kind: FaultKind,
-    /// Whom it hits.
+    /// The nodes to inject it into.
     pub target: Option<Target>,
-    /// Again and again, this long apart.
+    /// The interval, for a repeated fault.
     pub every: Option<Span>,
-    /// Once, this long after the phase began.
+    /// The time after the start of the phase, for a single fault.
     pub at: Option<Span>,
     /// How long a killed node stays down.
     pub down: Option<Span>,
-    /// How long a pause lasts.
+    /// How long the fault lasts.
     #[serde(rename = "for")]
     pub lasts: Option<Span>,
-    /// How far a clock jumps; how long a link takes more.
+    /// The size of a clock jump, or the added delay of a slow link.
     pub by: Option<Jump>,
     /// Which links a partition cuts.
     pub shape: Option<Shape>,
 }
 
-/// Which links between the nodes a partition cuts. Clients reach all nodes all the time.
+/// The links between the nodes that a partition cuts. Clients can always reach every node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Shape {
-    /// Between the target and all others, both ways.
+    /// The target is cut off from all other nodes, in both directions.
     #[default]
     Isolate,
-    /// Nothing that the others write reaches the target.
+    /// The target can send but not receive.
     OneWayIn,
-    /// Nothing that the target writes reaches the others.
+    /// The target can receive but not send.
     OneWayOut,
-    /// The target sees everybody, and the others do not see each other.
+    /// The target reaches every node, but the others cannot reach each other.
     Bridge,
-    /// Each node sees its two neighbours only. The target does not matter.
+    /// Each node reaches only its two neighbors. The target is ignored.
     Ring,
 }
 
-/// The faults that this version can do.
+/// The kinds of faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultKind {
@@ -59,35 +59,35 @@ pub enum FaultKind {
     KillAll,
     /// SIGSTOP, and SIGCONT after `for`.
     Pause,
-    /// SIGTERM and restart of each node in turn, the next one when the group is whole again.
+    /// SIGTERM and restart of each node in turn, waiting for it to rejoin.
     RollingRestart,
-    /// `POST /leader/transfer` to another node, again and again for `for`.
+    /// Repeated leadership transfers to random nodes.
     TransferStorm,
-    /// A kill, the store deleted, a restart after `down`. The next disk fault waits until all is whole again.
+    /// Kills the node, deletes its store, and restarts it after `down`.
     Wipe,
-    /// A copy of the store of a stopped node, put back `for` later while the node is down. One at a time as well.
+    /// Copies the node's store, and restores that copy `for` later. The node is killed for both steps.
     DiskRollback,
-    /// One bit of the log changed while the node is down. One at a time as well.
+    /// Kills the node, flips one bit in its log, and restarts it after `down`.
     BitFlip,
-    /// The wall clock goes wrong by `by` (`-600s`), for `for`.
+    /// Shifts the node's wall clock by `by`, such as `-600s`.
     ClockJump,
-    /// Nobody reads what the node logs, for `for`.
+    /// Stops reading the node's log output, so that the pipe fills up.
     StuckLog,
-    /// No space left on the disk, for `for`. Needs `cluster.disk = "tmpfs"` or `"ext4"`.
+    /// Fills the node's disk. Needs `cluster.disk = "tmpfs"` or `"ext4"`.
     FullDisk,
-    /// Reads take long, for `for`.
+    /// Restarts the node with a cold page cache and throttled reads.
     SlowRead,
-    /// What was not synced is gone; restart after `down`. Needs `cluster.disk = "ext4"`.
+    /// Discards all unsynced writes, and restarts the node after `down`. Needs `cluster.disk = "ext4"`.
     PowerCut,
-    /// Links between the nodes are cut, as `shape` says, for `for`.
+    /// Cuts the links given by `shape`.
     Partition,
-    /// The target is cut off and back again, several times a second, for `for`.
+    /// Cuts and restores the target's links in quick succession.
     Flap,
-    /// All links are cut one after the other, and come back in another order, within `for`.
+    /// Cuts all links one by one, and restores them in a different order.
     Swizzle,
-    /// The target's links take longer by `by`, and carry little, for `for`.
+    /// Delays the target's links by `by`, and limits their throughput.
     SlowLink,
-    /// SIGKILL of the name server, and its restart after `down`, without anything that it knew.
+    /// SIGKILL of the name server, and a restart with no state after `down`.
     KillNamesrv,
     /// SIGKILL of the proxy, and a restart after `down`. Needs `cluster.clients = "proxy"`.
     KillProxy,
@@ -122,17 +122,17 @@ impl FaultKind {
         }
     }
 
-    /// Its word in scenario files.
+    /// The fault's name in scenario files and histories.
     pub fn as_str(self) -> &'static str {
         self.function().as_str()
     }
 
-    /// Whether it can be done to a group that was not started for it.
+    /// Whether the fault can be injected into an attached group.
     pub fn supports_attach(self) -> bool {
         matches!(self, Self::Kill | Self::KillAll | Self::Pause | Self::RollingRestart | Self::TransferStorm)
     }
 
-    /// Whether it is done to the links between the nodes, which lead through proxies then.
+    /// Whether the fault affects the links between the nodes.
     pub fn is_network_fault(self) -> bool {
         matches!(self, Self::Partition | Self::Flap | Self::Swizzle | Self::SlowLink)
     }
@@ -153,7 +153,7 @@ impl FaultKind {
         }
     }
 
-    /// Which of `target`, `down`, `for` and `by` mean something for it.
+    /// Which of the keys `target`, `down`, `for` and `by` apply to the fault.
     fn keys(self) -> [bool; 4] {
         match self {
             Self::Kill | Self::Wipe | Self::BitFlip | Self::PowerCut => [true, true, false, false],
@@ -174,7 +174,8 @@ impl FaultKind {
 }
 
 impl FaultSpec {
-    /// Reports a fault whose first occurrence can fall outside a phase of `phase_secs`, where it would never happen.
+    /// Reports a fault whose first occurrence can fall outside a phase of `phase_secs`, where it would never
+    /// happen.
     pub(super) fn schedule_problem(&self, phase_secs: u64) -> Option<String> {
         let (key, first) = self.at.map(|at| ("at", at)).or(self.every.map(|every| ("every", every)))?;
         let latest = first.mean + first.jitter;
@@ -201,7 +202,7 @@ impl FaultSpec {
             ("by", by, self.by.is_some()),
         ];
         for (key, applies, given) in keys {
-            // A node comes back at once where nothing else is said.
+            // `down` is optional: by default a node restarts immediately.
             if applies && !given && key != "down" {
                 return Some(format!("`{key}` is missing"));
             }

@@ -1,8 +1,9 @@
-//! Scenario files: which cluster, which load, which faults when, and what the run must have seen.
+//! Scenario files: the cluster, the workloads, the phases with their faults, and the coverage that a run must
+//! reach.
 //!
-//! A scenario is TOML (`docs` of the format: the shipped ones, with comments). Everything that this
-//! version cannot do is refused when the file is read, all of it by name: an attack that silently does
-//! not happen is a pass that means nothing.
+//! A scenario is a TOML file; `scenarios/my-scenario.toml` documents the format. Parsing rejects anything
+//! that this version cannot do and lists every problem, because a fault that silently does not happen would
+//! make a pass meaningless.
 
 mod attach;
 mod builtin;
@@ -27,12 +28,12 @@ pub use target::Target;
 /// A scenario that cannot be run.
 #[derive(Debug, Error)]
 pub enum ScenarioError {
-    /// Not TOML, an unknown key, a value of the wrong kind. The message shows the line.
+    /// Malformed TOML, an unknown key or a value of the wrong type.
     #[error("{file} is not a scenario: {message}")]
     Syntax {
-        /// Where it came from.
+        /// The file's name.
         file: String,
-        /// The reader's message, with the line.
+        /// The parser's message, which quotes the line.
         message: String,
     },
     /// Everything that is well-formed and still impossible.
@@ -100,7 +101,8 @@ pub struct ClusterSpec {
 }
 
 impl ClusterSpec {
-    /// Whether the nodes delete their oldest messages when their disks fill up. The harness turns that off by default.
+    /// Whether the nodes delete their oldest messages when their disks fill up. The harness turns that off by
+    /// default.
     pub fn has_forced_retention(&self) -> bool {
         self.properties.get("cleanFileForciblyEnable").is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
@@ -205,9 +207,9 @@ pub struct Workload {
     /// Workers, each with one operation under way at a time, or with `in_flight` sends.
     #[serde(default = "four")]
     pub concurrency: usize,
-    /// Sends of `log` that each worker has under way at a time, at most. With more than one it has a connection of its own,
-    /// does not wait for answers, and sends one message object to all topics again and again, so that many share a unique
-    /// key.
+    /// Sends of `log` that each worker has under way at a time, at most. With more than one it has a
+    /// connection of its own, does not wait for answers, and sends one message object to all topics again and
+    /// again, so that many share a unique key.
     #[serde(default = "one")]
     pub in_flight: usize,
     /// Which nodes the senders of `log` connect to.
@@ -219,7 +221,8 @@ pub struct Workload {
     /// How long one send may take until its outcome is unknown.
     #[serde(default = "default_timeout")]
     pub timeout: Span,
-    /// How long a queue lock holds that is not renewed (of RocketMQ's brokers a minute), or a popped message is its consumer's.
+    /// How long a queue lock holds that is not renewed (of RocketMQ's brokers a minute), or a popped message
+    /// is its consumer's.
     #[serde(default = "default_lease")]
     pub lease: Span,
     /// Delay levels used, each of RocketMQ's own.
@@ -272,12 +275,12 @@ impl WorkloadKind {
         Self::Unsigned,
     ];
 
-    /// Whether it has topics of its own.
+    /// Whether the workload has its own topics.
     pub fn has_topics(self) -> bool {
         matches!(self, Self::Log | Self::Delay | Self::Txn | Self::Pop)
     }
 
-    /// Its word in scenario files.
+    /// The workload's name in scenario files.
     pub fn name(self) -> &'static str {
         match self {
             Self::Log => "log",
@@ -345,11 +348,12 @@ pub struct Limits {
     pub unavailable_max: Option<Span>,
     /// The longest time from a fault to the next acknowledgement.
     pub recovery_max: Option<Span>,
-    /// The longest time from the final healing until sends resume and every consumer has reached the end. Default: 60 s.
+    /// The longest time from the final healing until sends resume and every consumer has reached the end.
+    /// Default: 60 s.
     pub liveness_max: Option<Span>,
 }
 
-/// What `require.ops` may name.
+/// The operations that `require.ops` may name.
 const OPS: [&str; 24] = [
     "send",
     "poll",
@@ -402,15 +406,15 @@ fn default_lease() -> Span {
 }
 
 fn default_timeout() -> Span {
-    // Shorter than clients' 3 s: a worker that waits for a node that stands still sees nothing of the others.
+    // Shorter than the 3 s of RocketMQ's clients, so that a worker stuck on a paused node soon tries another.
     Span { mean: Duration::from_secs(1), jitter: Duration::ZERO }
 }
 
 impl Scenario {
-    /// Reads and checks the text of `file`.
+    /// Parses and validates a scenario. `file` names it in errors.
     ///
     /// # Errors
-    /// Everything that is wrong with it, at once where the syntax allows.
+    /// The first syntax error, or else all validation problems at once.
     pub fn parse(text: &str, file: &str) -> Result<Self, ScenarioError> {
         let scenario: Self = toml::from_str(text)
             .map_err(|error| ScenarioError::Syntax { file: file.to_owned(), message: error.to_string() })?;
@@ -422,7 +426,7 @@ impl Scenario {
         }
     }
 
-    /// The load of that kind, if it has one.
+    /// The workload of the given kind, if the scenario has one.
     pub fn workload_of(&self, kind: WorkloadKind) -> Option<&Workload> {
         self.workload.iter().find(|workload| workload.kind == kind)
     }
@@ -432,7 +436,7 @@ impl Scenario {
         self.phase.iter().flat_map(|phase| &phase.fault)
     }
 
-    /// What the machine must offer beside two cores and some room.
+    /// The special capabilities that the machine needs to run this scenario.
     pub fn needs(&self) -> Vec<Capability> {
         let mut needs: Vec<_> = self.faults().filter_map(|fault| fault.kind.needs()).collect();
         needs.extend((self.cluster.backend == Backend::Netns).then_some(Capability::Hosts));
@@ -442,7 +446,7 @@ impl Scenario {
         needs
     }
 
-    /// How long it takes without recovering and draining.
+    /// The total duration of the timed phases, excluding recovery and drain.
     pub fn duration(&self) -> Duration {
         let timed = self.phase.iter().filter(|phase| !phase.is_drain());
         Duration::from_secs(timed.filter_map(|phase| phase.secs).sum())
@@ -466,7 +470,7 @@ impl Scenario {
         self.client_path_problems(&mut problems);
         for kind in WorkloadKind::ALL {
             let count = self.workload.iter().filter(|workload| workload.kind == kind).count();
-            // Without ordinary messages nothing tells whether the group served at all.
+            // Without the `log` workload, nothing shows whether the group was available at all.
             if count > 1 || (kind == WorkloadKind::Log && count == 0) {
                 problems.push(format!("workload `{}` stands there {count} times", kind.name()));
             }
@@ -517,7 +521,7 @@ impl Scenario {
 }
 
 impl Workload {
-    /// Whether its senders have connections of their own, and do not wait for answers.
+    /// Whether each sender pipelines its sends on its own connection.
     pub fn is_pipelined(&self) -> bool {
         self.in_flight > 1 || self.connect != Connect::Any
     }
@@ -550,7 +554,7 @@ impl Workload {
 }
 
 impl Phase {
-    /// Whether it is the final reading.
+    /// Whether this phase is the final read.
     pub fn is_drain(&self) -> bool {
         self.name == "drain"
     }

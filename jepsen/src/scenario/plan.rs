@@ -1,7 +1,7 @@
-//! From a phase to a list of faults with their times: a pure function of the phase and the seed.
+//! Turns a phase into a list of timed faults, as a pure function of the phase and the seed.
 //!
-//! Times and durations are drawn here; whom a fault hits is decided when it comes, since nobody knows
-//! before who will lead then.
+//! Times and durations are drawn here. Targets are resolved only when a fault is injected, because the leader
+//! at that time is not known in advance.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,26 +15,26 @@ use serde::{Deserialize, Serialize};
 use super::{FaultKind, Phase, Shape, Target};
 use crate::history::{Event, FaultState, Function};
 
-/// One fault to come.
+/// A fault that is scheduled to be injected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedFault {
-    /// When, from the beginning of the phase.
+    /// The time after the start of the phase.
     pub at: Duration,
-    /// What.
+    /// The kind of fault.
     pub kind: FaultKind,
-    /// Whom.
+    /// The target, to be resolved at injection time.
     pub target: Option<Target>,
     /// How long a node stays down or paused.
     pub duration: Duration,
-    /// How far a clock jumps, or how much longer a link takes, in milliseconds.
+    /// The size of a clock jump or the added delay of a link, in milliseconds.
     pub by_ms: i64,
     /// Which links are cut.
     pub shape: Shape,
-    /// Exactly these nodes, whoever leads: a fault that is done again.
+    /// For a replayed fault, the exact nodes, which override `target`.
     pub nodes: Vec<Arc<str>>,
 }
 
-/// The faults of a phase in order of time. None begins after the phase has ended.
+/// The faults of a phase in chronological order. None starts after the end of the phase.
 pub fn plan(phase: &Phase, name: &str, rng: &dyn RngSource) -> Vec<PlannedFault> {
     let end = Duration::from_secs(phase.secs.unwrap_or(0));
     let mut planned = Vec::new();
@@ -70,7 +70,7 @@ pub fn plan(phase: &Phase, name: &str, rng: &dyn RngSource) -> Vec<PlannedFault>
     planned
 }
 
-/// In which stretches of a mixed phase a fault takes part: in half of them, by the seed.
+/// Decides in which intervals of a mixed phase a fault is active: each with a probability of one half.
 fn active_intervals(phase: &Phase, rng: &mut StdRng) -> impl Fn(Duration) -> bool + use<> {
     let length = phase.mix.map(|mix| mix.mean);
     let all = length.map_or(0, |length| phase.secs.unwrap_or(0) / length.as_secs() + 1);
@@ -81,15 +81,15 @@ fn active_intervals(phase: &Phase, rng: &mut StdRng) -> impl Fn(Duration) -> boo
 /// The faults of each phase, by its name.
 pub type Schedule = BTreeMap<String, Vec<PlannedFault>>;
 
-/// What the history of a fault must tell so that it can be done again.
+/// The parameters that the history records for a fault, so that it can be replayed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct FaultParams {
-    /// The nodes hit.
+    /// The affected nodes.
     pub nodes: Vec<Arc<str>>,
-    /// How long it was to last, in milliseconds.
+    /// The planned duration, in milliseconds.
     pub lasts_ms: u64,
-    /// How far a clock jumped, or how much longer a link took, in milliseconds.
+    /// The size of a clock jump or the added delay of a link, in milliseconds.
     #[serde(skip_serializing_if = "is_zero")]
     pub by_ms: i64,
     /// Which links were cut.
@@ -107,7 +107,7 @@ fn is_default(shape: &Shape) -> bool {
     *shape == Shape::default()
 }
 
-/// The faults that a run did carry out, with the nodes that they hit and their real times.
+/// The faults that a run injected, with their actual nodes and times.
 pub fn recorded(events: &[Event]) -> Schedule {
     let mut schedule = Schedule::new();
     let mut phase = (String::new(), 0);

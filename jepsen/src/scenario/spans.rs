@@ -1,4 +1,4 @@
-//! Durations as scenarios write them: `500ms`, `15s`, `2m`, and with seeded jitter `15s+-5s`.
+//! Durations in scenario files: `500ms`, `15s` or `2m`, optionally with jitter as in `15s+-5s`.
 
 use std::time::Duration;
 
@@ -6,16 +6,16 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use serde::{Deserialize, Deserializer};
 
-/// A text that is not a duration as scenarios write them.
+/// A duration could not be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SpanError {
-    /// Number and unit are not there.
+    /// The number or the unit is missing or invalid.
     #[error("`{text}` is not a duration; write 500ms, 15s or 2m, with jitter 15s+-5s")]
     Duration {
         /// The text.
         text: String,
     },
-    /// It could become negative.
+    /// The jitter could make the duration negative.
     #[error("`{text}` varies by more than it lasts")]
     Jitter {
         /// The text.
@@ -23,20 +23,20 @@ pub enum SpanError {
     },
 }
 
-/// A duration and how far a drawn one may lie from it.
+/// A duration with random jitter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// The middle.
+    /// The mean duration.
     pub mean: Duration,
-    /// At most this far from it, in both directions; never more than `mean`.
+    /// The maximum deviation in either direction. Never more than `mean`.
     pub jitter: Duration,
 }
 
 impl Span {
-    /// Reads `15s` or `15s+-5s`.
+    /// Parses `15s` or `15s+-5s`.
     ///
     /// # Errors
-    /// If it is neither.
+    /// If the text has neither form.
     pub fn parse(text: &str) -> Result<Self, SpanError> {
         let (mean, jitter) = match text.split_once("+-") {
             Some((mean, jitter)) => (parse(mean)?, parse(jitter)?),
@@ -48,7 +48,7 @@ impl Span {
         Ok(Self { mean, jitter })
     }
 
-    /// A duration within the jitter, evenly.
+    /// Draws a duration uniformly from the range.
     pub fn draw(&self, rng: &mut StdRng) -> Duration {
         let jitter_ms = self.jitter.as_millis() as u64;
         let low = self.mean.saturating_sub(self.jitter);
@@ -62,10 +62,10 @@ impl<'de> Deserialize<'de> for Span {
     }
 }
 
-/// How far a clock jumps: `-600s`, `5m`.
+/// A signed duration, such as `-600s` or `5m`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Jump {
-    /// In milliseconds; negative for back.
+    /// Milliseconds; negative values go backward.
     pub ms: i64,
 }
 

@@ -1,45 +1,45 @@
-//! Whom a fault hits, in words, and how that becomes node numbers at the moment of the fault.
+//! The target of a fault, and its resolution to nodes at injection time.
 
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use serde::{Deserialize, Deserializer};
 
-/// Whom a fault hits.
+/// The nodes that a fault applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// Who leads at that moment.
+    /// The current leader.
     Leader,
-    /// One who runs and does not lead.
+    /// A random running follower.
     Follower,
-    /// One who runs.
+    /// A random running node.
     Random,
-    /// A certain one: `node:n2`.
+    /// A specific node, such as `node:n2`.
     Node(usize),
-    /// The smallest majority, the leader among them.
+    /// The smallest majority, including the leader.
     Majority,
     /// The largest minority, without the leader.
     Minority,
-    /// All.
+    /// All running nodes.
     All,
-    /// All but the leader.
+    /// All running followers.
     AllButLeader,
 }
 
 const TARGET_NAMES: &str = "leader, follower, random, node:nK, majority, minority, all, all-but-leader";
 
-/// Why a target cannot be had.
+/// A target could not be parsed or resolved.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TargetError {
-    /// The word is none of ours.
+    /// The name is not a known target.
     #[error("`{text}` is not a target; there are {TARGET_NAMES}")]
     Unknown {
-        /// The word.
+        /// The name.
         text: String,
     },
-    /// It needs a leader.
+    /// The target depends on the leader, and there is none.
     #[error("nobody leads")]
     NoLeader,
-    /// There is nobody to hit.
+    /// No matching node is running.
     #[error("none of those nodes runs")]
     NotRunning,
 }
@@ -70,15 +70,15 @@ impl Target {
         }
     }
 
-    /// Whether it cannot be resolved while nobody leads.
+    /// Whether resolving the target requires a leader.
     pub fn needs_leader(self) -> bool {
         !matches!(self, Self::Random | Self::Node(_) | Self::All)
     }
 
-    /// The nodes to hit, out of `nodes`. `up[k]`: node k runs and is not paused.
+    /// Resolves the target to node indexes. `up[k]` is true if node `k` is running and not paused.
     ///
     /// # Errors
-    /// Why there is nobody to hit.
+    /// If no node matches.
     pub fn resolve(
         self,
         up: &[bool],

@@ -1,4 +1,4 @@
-//! What a scenario file may say, and how it is refused.
+//! Tests for the parsing and validation of scenario files.
 
 use super::*;
 

@@ -1,4 +1,5 @@
-//! What the clients of all loads share: connections, addresses, the recorder, and the switches of a running load.
+//! The state that the clients of all workloads share: connections, addresses, the recorder and the control
+//! switches.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -17,38 +18,40 @@ use crate::scenario::{Workload, WorkloadKind};
 /// The name under which the history records the proxy in place of a node.
 pub const PROXY: &str = "proxy";
 
-/// What every client of a run shares.
+/// The context of a workload's clients.
 #[derive(Clone)]
 pub struct Clients {
-    /// Takes the history down.
+    /// Records the history.
     pub recorder: Recorder,
-    /// Sends and pulls.
+    /// The client for all requests.
     pub client: RawClient,
-    /// Where the nodes are.
+    /// The nodes' names and addresses.
     pub nodes: Arc<Nodes>,
     /// The group's address at the proxy. If it is set, it replaces the address of every node.
     pub proxy: Option<Arc<str>>,
-    /// Whether nobody but the leader gives out messages.
+    /// Whether only the leader serves pulls, as in RocketMQ.
     pub only_leader_reads: bool,
-    /// Whether the group may delete messages during the run. Consumers then skip to the first message that is left.
+    /// Whether the group may delete messages during the run. Consumers then skip to the first message that is
+    /// left.
     pub retention: bool,
-    /// Before the name of everything that is made in the group.
+    /// The prefix of every name that the run creates.
     pub prefix: Arc<str>,
-    /// The name server.
+    /// The name server's address.
     pub namesrv: Arc<str>,
     /// The queues of `log`.
     pub queues: Arc<[Queue]>,
-    /// When the last delayed message is due, in nanoseconds of the run; 0 without any.
+    /// When the last delayed message is due, in nanoseconds since the start of the run, or 0 if there is
+    /// none.
     pub delayed_until: Arc<AtomicU64>,
-    /// Messages that must still come, or be done.
+    /// Messages that are yet to be delivered or acknowledged.
     pub outstanding: Outstanding,
-    /// Seeds every choice.
+    /// The source of random choices.
     pub rng: Arc<dyn RngSource>,
-    /// What the scenario asks of this load.
+    /// The workload's settings.
     pub spec: Workload,
 }
 
-/// Takes down an operation and what came of it.
+/// Runs an operation, and records its invocation and its completion.
 pub(super) async fn record_op(
     clients: &Clients,
     process: u64,
@@ -62,12 +65,12 @@ pub(super) async fn record_op(
     kind
 }
 
-/// What a history says of an operation that did not take effect, or may not have.
+/// The fields of a completion that failed or whose outcome is unknown.
 pub(super) fn error_fields(cause: &str) -> Fields {
     Fields { error: Some(cause.to_owned()), ..Fields::default() }
 }
 
-/// What a history says of the outcome of a mutation.
+/// The completion event for the outcome of a write.
 pub(super) fn completion_of(outcome: Outcome) -> (Kind, Fields) {
     match outcome {
         Outcome::Acked => (Kind::Ok, Fields::default()),
@@ -76,23 +79,23 @@ pub(super) fn completion_of(outcome: Outcome) -> (Kind, Fields) {
     }
 }
 
-/// Time between two operations of each of `workers`, so that all of them together make `rate` a second.
+/// The interval at which each of `workers` must operate for a total of `rate` per second.
 pub(super) fn worker_interval(rate: u32, workers: usize) -> Duration {
     (Duration::from_secs(1) * workers as u32 / rate).max(Duration::from_micros(100))
 }
 
 impl Clients {
-    /// How many nodes there are.
+    /// The number of nodes.
     pub(super) fn size(&self) -> usize {
         self.nodes.size()
     }
 
-    /// Where clients reach a node now.
+    /// The address at which clients currently reach `node`.
     pub(super) fn addr(&self, node: usize) -> Arc<str> {
         self.proxy.clone().unwrap_or_else(|| self.nodes.addr(node))
     }
 
-    /// What a node is called.
+    /// The name under which the history records `node`.
     pub(super) fn name(&self, node: usize) -> Arc<str> {
         if self.proxy.is_some() { PROXY.into() } else { self.nodes.name(node) }
     }
@@ -103,7 +106,8 @@ impl Clients {
         Self { proxy: None, ..self.clone() }
     }
 
-    /// The queues of a load's topics: `t0` and on of `log`, `d0` and on of `delay`, `x0` of `txn`, `p0` of `pop`.
+    /// The queues of a workload. Topics are named `t0`, `t1`, ... for `log`, and start with `d` for `delay`,
+    /// `x` for `txn` and `p` for `pop`.
     pub fn queues(prefix: &str, spec: &Workload) -> Vec<Queue> {
         let topics = (0..spec.topics).map(|topic| Arc::<str>::from(topic_name(prefix, spec.kind, topic)));
         let queue_ids = 0..spec.queues as u32;
@@ -114,7 +118,7 @@ impl Clients {
 }
 
 impl Clients {
-    /// The name of a load's topic.
+    /// The name of a workload's topic.
     pub fn topic(&self, kind: WorkloadKind, number: usize) -> String {
         topic_name(&self.prefix, kind, number)
     }
@@ -129,14 +133,14 @@ impl Clients {
         ordered_group_name(&self.prefix)
     }
 
-    /// The same clients with another load.
+    /// The same context for another workload.
     #[must_use]
     pub fn with_spec(&self, spec: &Workload) -> Self {
         Self { spec: spec.clone(), ..self.clone() }
     }
 }
 
-/// The name of a load's topic.
+/// The name of a workload's topic.
 pub fn topic_name(prefix: &str, kind: WorkloadKind, number: usize) -> String {
     let letter = match kind {
         WorkloadKind::Delay => 'd',
@@ -166,7 +170,7 @@ pub fn pop_group_name(prefix: &str) -> String {
     format!("{prefix}pop")
 }
 
-/// Switches of a running load.
+/// The switches that control the running workloads.
 #[derive(Default)]
 pub struct Switches {
     sending: AtomicBool,
@@ -175,7 +179,7 @@ pub struct Switches {
 }
 
 impl Switches {
-    /// Lets the senders send, or holds them.
+    /// Starts or pauses the senders.
     pub fn set_sending(&self, on: bool) {
         self.sending.store(on, Ordering::Relaxed);
     }
@@ -193,7 +197,7 @@ impl Switches {
         self.catching_up.load(Ordering::Relaxed)
     }
 
-    /// Has every client end after the operation it has under way.
+    /// Stops every client after its current operation.
     pub(super) fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
     }

@@ -1,4 +1,5 @@
-//! Messages that are to come later: senders of all levels, and one reader a queue that sees when they come.
+//! The `delay` workload: senders that use every delay level, and one reader per queue that records the
+//! deliveries.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,11 +24,11 @@ pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut Joi
     }
 }
 
-/// Waits until every delayed message must have come.
+/// Waits until every delayed message is delivered or overdue.
 pub async fn wait_for_all(clients: &Clients) {
     let now = clients.recorder.now().as_nanos() as u64;
     let due = clients.delayed_until.load(Ordering::Relaxed) + LATE_NS;
-    // A fault that was healed just now excuses being late for this long.
+    // A fault that was just healed excuses late delivery for this long.
     let excused = now + RECOVERY_NS + LATE_NS;
     sleep(Duration::from_nanos(due.max(excused) - now) + POLL_INTERVAL).await;
 }

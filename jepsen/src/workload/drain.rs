@@ -1,4 +1,4 @@
-//! The end of a run: a sentinel to every queue, then every queue of every node from its start.
+//! The final drain: sends a sentinel to every queue, then reads every queue on every node from the start.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,17 +13,15 @@ use super::poller::page_fields;
 use super::sender::send_once;
 use crate::history::{Fields, Function, Kind, Process};
 
-/// What the history calls the node that is read from where only the leader gives out messages.
+/// The node name that the history uses when only the leader serves pulls.
 pub const LEADER: &str = "leader";
-/// Pause before what did not work is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Messages a page.
+/// Messages per pull.
 const PAGE_MESSAGES: u32 = 32;
-/// How long a page may take.
 const PULL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Sends a message to every queue until each has acknowledged one, for at most `timeout`. Gives back the
-/// sentinel's offset of each queue that did.
+/// Sends messages to each queue until one is acknowledged or the timeout expires. Returns the sentinel's
+/// offset for each queue that has one.
 pub async fn send_sentinels(clients: &Clients, timeout: Duration) -> BTreeMap<Queue, u64> {
     let deadline = Instant::now() + timeout;
     let mut offsets = BTreeMap::new();
@@ -32,7 +30,7 @@ pub async fn send_sentinels(clients: &Clients, timeout: Duration) -> BTreeMap<Qu
     for queue in clients.queues.iter() {
         let mut to = 0;
         while Instant::now() < deadline {
-            // Each try is another message of another process: the one before may still come to pass.
+            // Each try uses a new message and process, because the previous one may still take effect.
             let process = clients.recorder.new_process();
             let value = format!("{process}-sentinel");
             match send_once(clients, process, queue, &value, to, true).await {
@@ -48,16 +46,17 @@ pub async fn send_sentinels(clients: &Clients, timeout: Duration) -> BTreeMap<Qu
     offsets
 }
 
-/// Who is read from at the end.
+/// The node to drain.
 #[derive(Clone, Copy)]
 enum Source {
-    /// Each node by itself.
+    /// A specific node.
     Node(usize),
-    /// Whoever leads: the others of such a group give out nothing.
+    /// The current leader, in a group whose followers do not serve pulls.
     Leader,
 }
 
-/// Reads every queue at every node that serves readers, from its start past its sentinel to its end, for at most `timeout`.
+/// Reads every queue on every node that serves pulls, from its start to its end, which must be past the
+/// sentinel.
 pub async fn drain(clients: &Clients, sentinels: &BTreeMap<Queue, u64>, timeout: Duration) {
     let deadline = Instant::now() + timeout;
     let mut nodes = JoinSet::new();
@@ -115,7 +114,7 @@ async fn drain_queue(clients: &Clients, source: Source, queue: &Queue, sentinel:
             Ok(page) => {
                 let progress = page.messages.last().map(|last| last.queue_offset + 1);
                 from = progress.unwrap_or(from);
-                // A node that is behind has an end too, but no sentinel before it.
+                // A lagging node also reports a maximum, but one that precedes the sentinel.
                 let done = from > sentinel && from >= page.max;
                 clients.recorder.record(worker, Kind::Ok, Function::Drain, page_fields(&page, done));
                 if done {
@@ -124,8 +123,8 @@ async fn drain_queue(clients: &Clients, source: Source, queue: &Queue, sentinel:
                 if progress.is_some() {
                     continue;
                 }
-                // Nothing at `from`, though the queue goes on behind it: a hole, which the checkers shall
-                // see from both sides.
+                // There is no message at `from`, but the queue continues. Skip the hole, so that the checkers
+                // see both sides of it.
                 if page.next > from && page.max > page.next {
                     from = page.next;
                 }

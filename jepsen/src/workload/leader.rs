@@ -1,4 +1,5 @@
-//! Questions for the leader: at every node, confirmed and not, and at the name server.
+//! The `leader` workload: confirmed and local leader queries at every node, and route lookups at the name
+//! server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,6 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::clients::{Clients, Switches, error_fields, record_op, worker_interval};
 use crate::history::{Fields, Function, Kind};
 
-/// How long a question at rest may take.
 const FINAL_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut JoinSet<()>) {
@@ -79,7 +79,7 @@ async fn query_route(clients: &Clients, process: u64, timeout: Duration, done: b
     record_op(clients, process, Function::Route, request, operation).await;
 }
 
-/// One question a node and one to the name server, when the group is at rest.
+/// Queries each node and the name server once more, when the group is idle.
 pub async fn finish(clients: &Clients) {
     let clients = &clients.direct();
     let process = clients.recorder.new_process();

@@ -1,7 +1,11 @@
-//! The loads. `log`: unique messages to the queues of some topics, and consumers that read them back. `offsets`:
-//! consumer offsets in those queues. `delay`: messages that are to come later. `txn`: messages that come if their
-//! transaction is committed. `pop`: messages that consumers have for a time. `ordered`: consumers that lock the queues of
-//! `log`. `leader`: questions for the leader. `unsigned`: requests without a signature, which must be refused.
+//! The workloads, which generate client operations and record them in the history.
+//!
+//! - `log` sends unique messages and reads them back.
+//! - `offsets` commits and queries consumer offsets in the queues of `log`.
+//! - `delay`, `txn` and `pop` exercise delayed, transactional and popped messages.
+//! - `ordered` competes for locks on the queues of `log`.
+//! - `leader` queries who the leader is.
+//! - `unsigned` sends requests without a signature, which must be rejected.
 
 mod clients;
 mod delay;
@@ -48,7 +52,8 @@ pub struct Workloads {
 }
 
 impl Workloads {
-    /// Starts the loads; whoever changes something is held until told to send. `views` say who leads.
+    /// Starts the workloads, with all writers paused until [`Self::set_sending`]. `views` identifies the
+    /// leader.
     pub fn start(
         clients: &Clients,
         specs: &[Workload],
@@ -97,7 +102,7 @@ impl Workloads {
         Self { switches, consumers, tasks }
     }
 
-    /// Lets the senders send, or holds them.
+    /// Starts or pauses the senders.
     pub fn set_sending(&self, on: bool) {
         self.switches.set_sending(on);
     }
@@ -112,12 +117,12 @@ impl Workloads {
         for (queue, progress) in &self.consumers {
             let Some(&end) = ends.get(queue) else { continue };
             let mut progress = progress.clone();
-            // The checker finds a consumer that is late in the history.
+            // A timeout needs no handling: the liveness checker finds the late consumer in the history.
             let _ = timeout_at(deadline, progress.wait_for(|next| *next > end)).await;
         }
     }
 
-    /// Ends all clients, each after the operation it has under way.
+    /// Stops every client after its current operation.
     pub async fn stop(mut self) {
         self.switches.stop();
         while self.tasks.join_next().await.is_some() {}

@@ -1,4 +1,5 @@
-//! Consumer offsets: one writer a register, which never stores a value twice, and readers at all nodes.
+//! The `offsets` workload: one writer per consumer offset, which never writes a value twice, and readers at
+//! all nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +14,13 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::clients::{Clients, Switches, completion_of, error_fields, record_op, worker_interval};
 use crate::history::{Fields, Function, Kind};
 
-/// One of this many stores is the operator's.
+/// One in this many writes is a reset.
 const RESET_ONE_IN: u32 = 30;
-/// One of this many operations of a writer asks for the end of the queue.
+/// One in this many iterations of a writer queries the queue's maximum offset.
 const MAX_ONE_IN: u32 = 4;
-/// How long the last reading of one register at one node may take.
 const FINAL_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One register, and a client of its group.
+/// One consumer offset, and a client of its consumer group.
 #[derive(Clone)]
 struct Register {
     client: RawClient,
@@ -55,14 +55,14 @@ pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut Joi
     }
 }
 
-/// What a writer knows.
+/// The state of a writer.
 struct Writer {
     process: u64,
-    /// The highest value stored so far.
+    /// The highest value written so far.
     highest: u64,
-    /// Values below it that were never stored: an operator may go back to them.
+    /// Lower values that were skipped, and are available for resets.
     unused: Vec<u64>,
-    /// The end of the queue, as last told.
+    /// The last known maximum offset of the queue.
     end: u64,
 }
 
@@ -131,8 +131,8 @@ async fn store(
     outcome
 }
 
-/// A reset stands against every consumer until one has been told of it. Whether this one was matters to nobody: the
-/// next store is refused if not, and it is tried again.
+/// Pulls once, because a reset blocks commits until a consumer has received it. If the pull fails, the next
+/// commit is rejected and this is retried.
 async fn consume_reset(clients: &Clients, register: &Register, node: usize) {
     let (addr, timeout) = (&clients.addr(node), clients.spec.timeout.mean);
     let _ = register.client.pull(addr, &register.queue, 0, 1, timeout).await;
@@ -194,7 +194,7 @@ fn register_fields(clients: &Clients, register: &Register, node: usize) -> Field
     }
 }
 
-/// Asks every node for every register, and for the end of its queue.
+/// Queries every offset at every node, and the maximum offset of its queue.
 pub async fn read_all(clients: &Clients) {
     let process = clients.recorder.new_process();
     for register in registers(clients) {

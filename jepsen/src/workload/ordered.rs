@@ -1,6 +1,8 @@
-//! Consumers in order: members of one group that lock queues of `log`, say how far the group is, and hand the queues on.
+//! The `ordered` workload: members of one consumer group that lock queues of `log`, commit offsets and
+//! release the locks.
 //!
-//! Some stand still for longer than their lock holds, and go on as if it were theirs. Others go away without a word.
+//! Some members stall until their lease has expired and then commit anyway. Others abandon a lock without
+//! releasing it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,18 +19,16 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use super::clients::{Clients, Switches, completion_of, error_fields, record_op, worker_interval};
 use crate::history::{Fields, Function, Kind};
 
-/// Brokers hear of a member so often.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a member that knows no route yet asks for it.
 const ROUTE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Of so many turns at a queue one is slept through: the member goes on after its lock has run out.
+/// One in this many lock holders stalls beyond its lease, and then commits.
 const STALL_ONE_IN: u32 = 6;
-/// Of so many turns one ends without the lock being given back.
+/// One in this many lock holders does not release the lock.
 const ABANDON_ONE_IN: u32 = 4;
-/// Most steps of a turn.
+/// The most commits per lock.
 const STEPS_MAX: u32 = 12;
 
-/// One member while it runs.
+/// A running member of the consumer group.
 struct Consumer {
     clients: Clients,
     switches: Arc<Switches>,
@@ -74,7 +74,7 @@ async fn run(clients: Clients, switches: Arc<Switches>, number: usize) {
     }
 }
 
-/// What the name server calls the broker group.
+/// Looks up the group's `brokerName` at the name server.
 async fn broker_name(clients: &Clients, switches: &Switches, client: &RawClient) -> Option<String> {
     let topic = &clients.queues.first()?.topic;
     while !switches.is_stopped() {
@@ -104,7 +104,7 @@ impl Consumer {
         }
     }
 
-    /// One turn at a queue that is locked: from where the group is, step by step.
+    /// Advances the offset of a locked queue in several commits.
     async fn consume_locked(&mut self, queue: &Queue) {
         let Some(mut offset) = self.query_offset(queue).await else { return };
         let lease = self.clients.spec.lease.mean;
@@ -130,7 +130,7 @@ impl Consumer {
         }
     }
 
-    /// As whom it asks, where, and how long it waits for the answer.
+    /// The member, address and timeout for the next request.
     fn call_params(&self) -> (OrderedConsumer, Arc<str>, Duration) {
         (self.member.clone(), self.clients.addr(self.node), self.clients.spec.timeout.mean)
     }
@@ -145,7 +145,8 @@ impl Consumer {
         }
     }
 
-    /// Takes down one operation; whoever does not get an answer becomes a new process at another node.
+    /// Records one operation. An unknown outcome retires the process, and any failure moves the member to the
+    /// next node.
     async fn record_op(
         &mut self,
         function: Function,
@@ -187,7 +188,7 @@ impl Consumer {
         self.record_op(Function::Unlock, self.request(queue), operation).await;
     }
 
-    /// Where the group is; 0 if it has not begun.
+    /// The group's offset, or 0 if it has none.
     async fn query_offset(&mut self, queue: &Queue) -> Option<u64> {
         let (member, addr, timeout) = self.call_params();
         let mut offset = None;

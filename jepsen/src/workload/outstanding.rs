@@ -1,4 +1,4 @@
-//! Messages that a load still waits for.
+//! The messages that the workloads still expect to be delivered.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,12 +8,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::checker::transactions::CHECK_BACK_TIMEOUT_NS;
 
-/// How often a reader asks; being late is measured by it.
+/// How often readers poll, and so the resolution at which lateness is measured.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Longer than the checkers excuse.
+/// Longer than the checkers tolerate.
 const DELIVERY_TIMEOUT: Duration = Duration::from_nanos(CHECK_BACK_TIMEOUT_NS + 5_000_000_000);
 
-/// Values of messages that must still come.
+/// The values of the messages that are yet to be delivered.
 #[derive(Clone, Default)]
 pub struct Outstanding(Arc<Mutex<HashSet<String>>>);
 
@@ -31,7 +31,7 @@ impl Outstanding {
         }
     }
 
-    /// Waits until everything has come, or should have.
+    /// Waits until all messages are delivered or overdue.
     pub async fn wait_until_empty(&self) {
         let deadline = Instant::now() + DELIVERY_TIMEOUT;
         while !self.is_empty() && Instant::now() < deadline {

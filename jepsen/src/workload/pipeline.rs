@@ -1,8 +1,8 @@
-//! One sender that does not wait for answers. It sends bursts of messages over a connection of its own, to one queue of each
-//! topic in turn.
+//! A pipelined sender. It writes bursts of messages to its own connection without waiting for responses,
+//! alternating between one queue of each topic.
 //!
-//! All senders send one message object again and again, so that many messages share a unique key: RocketMQ's clients give an
-//! object its key once.
+//! All senders reuse one message object, so many messages share a unique key: RocketMQ's clients assign the
+//! key once per object.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -26,11 +26,11 @@ use crate::scenario::Connect;
 
 /// Number of sends that share a unique key, over all senders.
 const SENDS_PER_KEY: u32 = 64;
-/// One of this many bursts begins with a new connection. After a kill all senders are connected to the one follower that is
-/// left; this spreads them again.
+/// One in this many bursts opens a new connection. After a kill, all senders end up on the only remaining
+/// follower; this spreads them out again.
 const BURSTS_PER_CONNECTION: u32 = 24;
 
-/// The message object of an application. Every send of it has its unique key.
+/// Models an application's reused message object, all of whose sends have the same unique key.
 pub(super) struct SharedMessage(Mutex<Keys>);
 
 struct Keys {
@@ -44,7 +44,7 @@ impl SharedMessage {
         Self(Mutex::new(Keys { rng: rng.rng("unique keys"), key: "".into(), remaining: 0 }))
     }
 
-    /// The key of the next send. After [`SENDS_PER_KEY`] sends the application makes a new object.
+    /// The key for the next send. It changes after [`SENDS_PER_KEY`] sends.
     fn key(&self) -> Arc<str> {
         let mut keys = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if keys.remaining == 0 {
@@ -56,13 +56,13 @@ impl SharedMessage {
     }
 }
 
-/// A logical process, which has one send under way at most, and how many it has sent.
+/// A logical process, which has at most one send in flight.
 struct Worker {
     process: u64,
     sent: u64,
 }
 
-/// A send that has ended.
+/// A completed send.
 struct Completion {
     worker: Worker,
     connection: u64,
@@ -92,7 +92,7 @@ pub(super) async fn run(
         clients.queues.iter().skip(number % spec.queues).step_by(spec.queues).cloned().collect();
     let burst = spec.in_flight;
     let period = worker_interval(spec.rate, spec.concurrency) * burst as u32;
-    // One sender after the other, so that there is always somebody's burst under way.
+    // Stagger the senders, so that some burst is always in flight.
     let mut ticks = interval_at(Instant::now() + period * number as u32 / spec.concurrency as u32, period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let rng = clients.rng.rng(&format!("pipelined sender {number}"));
@@ -116,7 +116,8 @@ pub(super) async fn run(
 }
 
 impl Sender {
-    /// Keeps the connection, or makes one to another node. What is under way on the one before is still waited for.
+    /// Keeps the current connection or opens one to another node. Sends in flight on the old connection are
+    /// still awaited.
     async fn connect(&mut self) -> bool {
         if let Some((node, line)) = &self.connection
             && self.rng.random_range(0..BURSTS_PER_CONNECTION) > 0
@@ -134,7 +135,7 @@ impl Sender {
         self.connection.is_some()
     }
 
-    /// Whether a sender that is connected to this node stays there.
+    /// Whether a sender may stay connected to this node.
     fn may_stay_at(&self, node: usize) -> bool {
         let leader = self.views.borrow().as_ref().and_then(ClusterView::leader);
         self.clients.spec.connect == Connect::Any || leader != Some(node)
@@ -147,8 +148,7 @@ impl Sender {
         self.clients.proxy.is_some() || is_running && self.may_stay_at(node)
     }
 
-    /// A sender that may connect to any node leaves one that does not take its messages. It has no alternative to
-    /// the proxy.
+    /// With `connect = "any"`, a sender leaves a node that does not acknowledge. It never leaves the proxy.
     fn complete(&mut self, completion: Completion) {
         let leaves =
             !completion.is_acked && self.clients.spec.connect == Connect::Any && self.clients.proxy.is_none();
@@ -156,7 +156,7 @@ impl Sender {
         self.idle.push(completion.worker);
     }
 
-    /// Records a send, and queues it on the connection behind those before it.
+    /// Records a send and queues it on the connection, in order.
     async fn start_send(&mut self, queue: &Queue) {
         let Some((node, line)) = &self.connection else { return };
         let clients = self.clients.clone();

@@ -1,5 +1,4 @@
-//! One consumer of one queue: reads on from where it is, at whichever node answers, and now and then goes
-//! back on purpose.
+//! A consumer of one queue. It polls whichever node responds, and occasionally seeks backward.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,17 +11,16 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::clients::{Clients, Switches, error_fields};
 use crate::history::{Fields, Function, Kind, Process, Record};
 
-/// How often an idle consumer asks.
+/// The poll interval after an empty response.
 const IDLE_INTERVAL: Duration = Duration::from_millis(200);
-/// How often a consumer asks that has just been given something.
+/// The poll interval after a response with messages.
 const BUSY_INTERVAL: Duration = Duration::from_millis(20);
-/// Messages a page, at most. RocketMQ gives no more at once.
+/// Messages per pull. RocketMQ returns no more than this.
 const PAGE_MESSAGES: u32 = 32;
-/// One of this many polls is followed by going back.
+/// One in this many polls is followed by a seek.
 const SEEK_ONE_IN: u32 = 50;
-/// How far back it goes, at most.
+/// The longest distance of a seek.
 const SEEK_BACK_MAX: u64 = 100;
-/// How long a page may take.
 const PULL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Publishes the offset after the last message read to `progress`.
@@ -56,8 +54,8 @@ pub(super) async fn run(
         let page = read(&clients, Function::Poll, process, group, &queue, node, position).await;
         busy = false;
         match page {
-            // Where the broker says to go on matters only with messages: a follower that is behind would
-            // send the reader back.
+            // Ignore the next offset of an empty response, because a lagging follower would move the consumer
+            // backward.
             Ok(page) => {
                 if let Some(last) = page.messages.last() {
                     position = last.queue_offset + 1;
@@ -80,7 +78,7 @@ pub(super) async fn run(
     }
 }
 
-/// Pulls one page and takes it down.
+/// Pulls one page and records it.
 async fn read(
     clients: &Clients,
     function: Function,
@@ -111,7 +109,7 @@ async fn read(
     }
 }
 
-/// A page as a history tells it.
+/// The history fields for a pull response.
 pub(super) fn page_fields(page: &Page, done: bool) -> Fields {
     Fields {
         records: Some(page.messages.iter().map(record_of).collect()),
@@ -124,7 +122,7 @@ pub(super) fn page_fields(page: &Page, done: bool) -> Fields {
     }
 }
 
-/// A message as a history tells it.
+/// The history record for a message.
 pub(super) fn record_of(message: &PulledMessage) -> Record {
     let (value, attempt, damage) = match &message.body {
         Ok(body) => (body.value.as_str().into(), body.attempt.as_str().into(), None),

@@ -1,4 +1,4 @@
-//! Popped messages: members of one group that have each message for a time, and say that it is done, or do not.
+//! The `pop` workload: members of one consumer group that pop messages, and then acknowledge or abandon them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,19 +15,18 @@ use super::poller::record_of;
 use super::topic_sender;
 use crate::history::{Fields, Function, Kind};
 
-/// Messages a pop.
+/// Messages per pop.
 const POP_MESSAGES: u32 = 8;
-/// How long a pop may be held.
+/// How long the broker may hold a pop.
 const POLL_TIME: Duration = Duration::from_millis(300);
-/// One of so many messages is left to come again.
+/// One in this many messages is not acknowledged, and must be redelivered.
 const ABANDON_ONE_IN: u32 = 8;
-/// One of so many is to come later, or sooner, and is done after that.
+/// One in this many messages has its invisible time changed before it is acknowledged.
 const CHANGE_ONE_IN: u32 = 8;
-/// Such another time, in parts of the usual one.
+/// The changed invisible time, relative to the usual one.
 const CHANGE_FACTOR: std::ops::Range<f64> = 0.5..1.5;
-/// How much later than when its time is over a message may come again.
+/// How long after its invisible time a message may be redelivered.
 const REDELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long the last pops may take.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut JoinSet<()>) {
@@ -45,7 +44,7 @@ pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut Joi
     }
 }
 
-/// One member of the group, at one topic.
+/// One member of the consumer group, on one topic.
 struct Consumer {
     clients: Clients,
     client: RawClient,
@@ -67,7 +66,7 @@ impl Consumer {
         }
     }
 
-    /// One pop, and what becomes of its messages.
+    /// Pops once and handles the messages.
     async fn consume(&mut self) {
         if self.rng.random_ratio(1, 4) {
             self.node = self.rng.random_range(0..self.clients.size());
@@ -86,7 +85,7 @@ impl Consumer {
         }
     }
 
-    /// `None` if the node did not answer. An answer without messages is the last one if it `may_be_last`.
+    /// Returns `None` if the pop failed. With `may_be_last`, an empty response is recorded as the final one.
     async fn pop(&mut self, may_be_last: bool) -> Option<Vec<PoppedMessage>> {
         let (addr, lease) = (self.clients.addr(self.node), self.clients.spec.lease.mean);
         let timeout = self.clients.spec.timeout.mean + POLL_TIME;
@@ -120,14 +119,14 @@ impl Consumer {
         let timeout = self.clients.spec.timeout.mean;
         let operation = async { completion_of(client.ack(&addr, message, timeout).await) };
         let request = self.message_fields(message);
-        // Unknown is as good: it may never come again.
+        // After an unknown outcome, too, the message may never be redelivered.
         if self.record_op(Function::PopAck, request, operation).await != Kind::Fail {
             let body = message.message.body.as_ref().ok();
             self.clients.outstanding.remove_all(body.map(|body| &*body.value).into_iter());
         }
     }
 
-    /// Whether the message is still this member's, for another time.
+    /// Returns whether the change succeeded.
     async fn change_invisible_time(&mut self, message: &mut PoppedMessage) -> bool {
         let (client, addr) = (self.client.clone(), self.clients.addr(self.node));
         let timeout = self.clients.spec.timeout.mean;
@@ -148,7 +147,8 @@ impl Consumer {
         }
     }
 
-    /// Takes down one operation; whoever does not get an answer becomes a new process, and asks another node.
+    /// Records one operation. An unknown outcome retires the process, and any failure moves the member to the
+    /// next node.
     async fn record_op(
         &mut self,
         function: Function,
@@ -166,7 +166,8 @@ impl Consumer {
     }
 }
 
-/// Takes what is left, until nothing has come for longer than a message can be somebody's.
+/// Pops and acknowledges the remaining messages, until none has arrived for longer than the longest invisible
+/// time.
 pub async fn finish(clients: &Clients) {
     for topic in 0..clients.spec.topics {
         let mut consumer = Consumer::new(clients, topic, 0);

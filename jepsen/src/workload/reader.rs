@@ -1,4 +1,5 @@
-//! Readers of messages that come later than they are sent: one a queue, which sees when each of them comes.
+//! The reader shared by the `delay` and `txn` workloads. One per queue records when each message becomes
+//! visible.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,16 +13,15 @@ use super::outstanding::POLL_INTERVAL;
 use super::poller::page_fields;
 use crate::history::{Fields, Function, Kind, Process};
 
-/// Messages a page.
+/// Messages per pull.
 const PAGE_MESSAGES: u32 = 32;
-/// How long a page may take.
 const PULL_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often the last reading of a queue is tried at a node.
+/// The most failed pulls in the final read of one queue on one node.
 const FAILURES_MAX: u32 = 10;
-/// How long all last readings may take: a broker that delivers without end must not keep its judges from saying so.
+/// Bounds the final reads, so that a broker that delivers endlessly still gets a verdict.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Reads a queue on and on, at one node after the other; the history calls it `function`.
+/// Polls a queue on varying nodes until stopped, and records each pull as `function`.
 pub(super) async fn follow(clients: Clients, switches: Arc<Switches>, queue: Queue, function: Function) {
     let mut rng = clients.rng.rng(&format!("{} {queue}", function.as_str()));
     let process = clients.recorder.new_process();
@@ -42,7 +42,7 @@ pub(super) async fn follow(clients: Clients, switches: Arc<Switches>, queue: Que
     }
 }
 
-/// One page: where to go on, and whether that is the end.
+/// Pulls one page. Returns the next offset, and whether that is the end of the queue.
 async fn read_page(
     clients: &Clients,
     process: u64,
@@ -76,7 +76,7 @@ async fn read_page(
     }
 }
 
-/// Reads every queue of the load at every node to its end, if there is one.
+/// Reads every queue of the workload to its end, on every node.
 pub(super) async fn finish(clients: &Clients, function: Function) {
     let clients = &clients.direct();
     let deadline = Instant::now() + FINISH_TIMEOUT;

@@ -1,4 +1,4 @@
-//! One sender: unique messages, one attempt each, at its share of the rate.
+//! A sender of the `log` workload. It sends unique messages one at a time, and never retries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::clients::{Clients, Switches, error_fields};
 use crate::history::{Fields, Function, Kind, Process};
 
-/// This many of a hundred sends go to the first queue: order and offsets break where many meet.
+/// The share of sends that go to the first queue, because contention is what exposes ordering bugs.
 const HOT_PERCENT: u32 = 80;
-/// One of this many senders sends to any node, whoever leads: the others must forward.
+/// One in this many senders picks a random node for each send, to exercise forwarding.
 const STRAY_ONE_IN: usize = 4;
 
 pub(super) async fn run(clients: Clients, switches: Arc<Switches>, number: usize) {
@@ -55,7 +55,7 @@ fn pick_queue<'a>(queues: &'a [Queue], rng: &mut StdRng) -> &'a Queue {
     }
 }
 
-/// Sends one message once and takes down what came of it.
+/// Sends one message once, and records the outcome.
 pub(super) async fn send_once(
     clients: &Clients,
     process: u64,
@@ -83,7 +83,7 @@ pub(super) async fn send_once(
     (outcome, sent)
 }
 
-/// What a history says of the outcome of a send.
+/// The completion event for a send.
 pub(super) fn send_completion(outcome: &Outcome, sent: Option<SendAck>) -> (Kind, Fields) {
     match (outcome, sent) {
         (Outcome::Acked, Some(sent)) => {

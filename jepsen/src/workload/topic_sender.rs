@@ -1,4 +1,4 @@
-//! Senders of loads that have topics of their own: `delay` and `pop`.
+//! The sender shared by the `delay` and `pop` workloads, which have their own topics.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,7 @@ use super::clients::{Clients, Switches, completion_of, worker_interval};
 use crate::history::{Fields, Function, Kind, Process};
 use crate::scenario::{DELAY_LEVELS_MS, WorkloadKind};
 
-/// Sends on and on, to one node after the other; the history calls it `function`.
+/// Sends messages to varying nodes until stopped, and records each send as `function`.
 pub(super) async fn send(clients: Clients, switches: Arc<Switches>, number: usize, function: Function) {
     let mut rng = clients.rng.rng(&format!("{} {number}", function.as_str()));
     let queues = Clients::queues(&clients.prefix, &clients.spec);
@@ -74,7 +74,7 @@ async fn send_once(
     let outcome = match level {
         Some(level) => clients.client.send_delayed(addr, queue, body, level, timeout).await,
         None => {
-            // It may come before its acknowledgement does.
+            // The message may be consumed before its send is acknowledged.
             clients.outstanding.insert(value);
             let (outcome, _) = clients.client.send(addr, queue, body, timeout).await;
             if outcome != Outcome::Acked {

@@ -1,7 +1,8 @@
-//! Transactions: half messages, some of which their sender ends at once while it leaves the others to the brokers' questions.
+//! The `txn` workload: sends half messages, ends some transactions immediately, and leaves the rest to
+//! check-backs.
 //!
-//! Each is decided when it begins. So an end that is lost, or told to a leader that is gone, is told again when a broker asks,
-//! and it can only be the same one.
+//! Each outcome is decided before the half message is sent. If an end request is lost, the check-back
+//! therefore gets the same outcome.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,14 +21,14 @@ use super::reader;
 use crate::history::{Fields, Function, Kind, Process};
 use crate::recorder::Recorder;
 
-/// Brokers hear of the sender so often, and after a restart not before that.
+/// A restarted broker cannot check back until the next heartbeat.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// Of ten transactions so many are committed.
+/// How many of ten transactions are committed.
 const COMMITS_OF_10: u32 = 7;
-/// One of so many is left to the brokers' questions.
+/// One in this many transactions is ended only by a check-back.
 const CHECK_BACK_ONE_IN: u32 = 4;
 
-/// What was decided, by attempt.
+/// Whether each transaction commits, by attempt ID.
 #[derive(Clone, Default)]
 struct Decisions(Arc<Mutex<HashMap<String, bool>>>);
 
@@ -41,7 +42,7 @@ impl Decisions {
     }
 }
 
-/// One sender's view: its connections answer questions by what all senders of the run decided.
+/// A transactional producer. It responds to check-backs from the decisions of all senders.
 #[derive(Clone)]
 struct Producer {
     clients: Clients,
@@ -72,7 +73,7 @@ pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut Joi
     }
 }
 
-/// Taken down before the answer leaves: from now on the group may know.
+/// Records a check-back before the response is sent, since the group may know the outcome from then on.
 fn record_check_back(recorder: &Recorder, attempt: &str) {
     let worker = Process::Worker(recorder.new_process());
     recorder.record(worker, Kind::Invoke, Function::TxnCheck, attempt_fields(attempt));
@@ -83,7 +84,7 @@ fn attempt_fields(attempt: &str) -> Fields {
     Fields { attempt: Some(attempt.into()), ..Fields::default() }
 }
 
-/// Tells one broker again and again whom it can ask; a node that is down hears it when it is back.
+/// Keeps the producer registered at one broker, including after its restarts.
 async fn send_heartbeats(producer: Producer, switches: Arc<Switches>, node: usize) {
     let Producer { clients, client, .. } = &producer;
     let mut ticks = interval(HEARTBEAT_INTERVAL);

@@ -1,4 +1,5 @@
-//! The `unsigned` workload: requests without a signature, sent to every node of a group that enforces access control.
+//! The `unsigned` workload: requests without a signature, sent to every node of a group that enforces access
+//! control.
 
 use std::sync::Arc;
 
@@ -11,8 +12,8 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::clients::{Clients, Switches, error_fields, record_op, worker_interval};
 use crate::history::{Fields, Function, Kind};
 
-/// Starts `concurrency` workers per node, so that a node which holds requests does not slow down the probes of the others.
-/// One more probes the proxy, if there is one.
+/// Starts `concurrency` workers per node, so that a node which holds requests does not slow down the probes
+/// of the others. One more probes the proxy, if there is one.
 pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut JoinSet<()>) {
     for node in 0..clients.size() {
         for _ in 0..clients.spec.concurrency {

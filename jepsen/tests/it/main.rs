@@ -1,4 +1,4 @@
-//! A whole run in small: real processes, real kills, judged.
+//! Short end-to-end runs against real processes.
 
 use harness::{binary, files, seed};
 use jepsen::checker::{Validity, check_all, overall};
@@ -31,7 +31,7 @@ fn validity_of(results: &Results, id: &str) -> Option<Validity> {
     results.verdicts.iter().find(|verdict| verdict.id == id).map(|verdict| verdict.validity)
 }
 
-/// The shipped scenario, with its pauses shortened.
+/// The built-in scenario, shortened.
 #[tokio::test]
 async fn a_wiped_node_serves_no_unsigned_request() {
     let seed = seed::pick();
@@ -83,7 +83,7 @@ async fn a_short_run_with_kills_and_a_pause_is_valid() {
 
     assert_eq!(validity_of(&results, "C24"), Some(Validity::Valid), "liveness was judged");
 
-    // What lies in the directory tells the same again.
+    // The saved files give the same verdict.
     let history = History::from_text(&files::read(&dir.join("history.jsonl")).unwrap()).unwrap();
     assert_eq!(overall(&check_all(&history)), Validity::Valid);
     let written = files::read(&dir.join("results.json")).unwrap();
@@ -140,7 +140,6 @@ async fn a_short_run_through_the_proxy_is_valid() {
     OsDisk.remove_dir_all(&dir).unwrap();
 }
 
-/// S26: Ctrl-C left no verdict and 300 MB.
 #[tokio::test]
 async fn an_interrupted_run_is_checked_and_leaves_no_stores() {
     let seed = seed::pick();

@@ -1,4 +1,4 @@
-//! Who may say who leads: with `registerSecret`, brokers that prove that they know it.
+//! Authentication of brokers by challenge and response, when `registerSecret` is set.
 
 use platform::Platform;
 use protocol::Command;
@@ -6,10 +6,10 @@ use protocol::code::{request, response};
 use protocol::proof::{CHALLENGE, RegisterSecret};
 use rand::Rng;
 
-/// The proofs that one name server asks for.
+/// Verifies that broker requests come from a holder of the register secret.
 pub(super) struct BrokerAuth {
     secret: RegisterSecret,
-    /// Only this name server can make its challenges, and no other run of it makes the same.
+    /// A random key, so that challenges are unpredictable and differ after a restart.
     challenge_key: RegisterSecret,
 }
 
@@ -19,7 +19,7 @@ impl BrokerAuth {
         Self { secret, challenge_key: RegisterSecret::new(format!("{key:032x}")) }
     }
 
-    /// The answer to a request that only a broker may make, if it does not prove that it comes from one.
+    /// Returns a rejection that carries a challenge, if `command` is a broker request without a valid MAC.
     pub(super) fn check(&self, connection: u64, command: &Command) -> Option<Command> {
         let is_broker_request = matches!(
             command.code,

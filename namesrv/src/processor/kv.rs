@@ -1,4 +1,4 @@
-//! The KV config (100, 101, 102, 219) and the name server's own properties (318).
+//! Handlers for the KV config (100, 101, 102, 219) and for the name server's properties (318).
 
 use protocol::Command;
 use protocol::code::response;
@@ -9,7 +9,7 @@ use super::result::{HandlerResult, RequestError, read, success};
 use super::shared::Shared;
 use crate::config::UpdateError;
 
-/// Writes a file: not for an async worker.
+/// Blocks on file I/O.
 pub(super) fn put(shared: &Shared, command: &Command) -> HandlerResult {
     let (Some(namespace), Some(key)) = (command.ext.get("namespace"), command.ext.get("key")) else {
         return Err(RequestError::system("namespace or key is null"));
@@ -29,7 +29,7 @@ pub(super) fn get(shared: &Shared, command: &Command) -> HandlerResult {
     Ok(success(command).with_header(&GetKvConfigResponse { value: Some(value) }))
 }
 
-/// Writes a file: not for an async worker.
+/// Blocks on file I/O.
 pub(super) fn delete(shared: &Shared, command: &Command) -> HandlerResult {
     let DeleteKvConfig { namespace, key } = read(command)?;
     shared.kv.delete(&namespace, &key).map_err(|error| kv_error(&error))?;
@@ -37,7 +37,7 @@ pub(super) fn delete(shared: &Shared, command: &Command) -> HandlerResult {
     Ok(success(command))
 }
 
-/// Logged here, once: the disk is the operator's concern, not the caller's.
+/// Logs a storage error for the operator, and converts it to a response.
 pub(super) fn kv_error(error: &crate::KvError) -> RequestError {
     tracing::error!(%error, "KV config not changed");
     RequestError::system(error.to_string())

@@ -1,4 +1,4 @@
-//! The requests of clients, brokers and tools: one function each, from command to command.
+//! Request dispatch. Each request from a client, broker or tool has one handler function.
 
 mod auth;
 mod kv;
@@ -18,7 +18,7 @@ use result::{HandlerResult, RequestError, success};
 
 pub(crate) use shared::{Shared, log_removed};
 
-/// Answers requests. Nothing here waits, but for the changes of what is kept on disk.
+/// The remoting handler. Only requests that write the KV config leave the calling task.
 pub(crate) struct Processor {
     shared: Arc<Shared>,
 }
@@ -99,7 +99,7 @@ fn dispatch(shared: &Shared, connection: u64, command: &Command) -> HandlerResul
         request::GET_KVLIST_BY_NAMESPACE => kv::list(shared, command),
         request::UPDATE_NAMESRV_CONFIG => kv::update_properties(shared, command),
         request::GET_NAMESRV_CONFIG => Ok(success(command).with_body(shared.live.text())),
-        // The blank in front is RocketMQ's.
+        // The leading space is RocketMQ's.
         code => Err(RequestError::new(
             response::REQUEST_CODE_NOT_SUPPORTED,
             format!(" request type {code} not supported"),

@@ -1,4 +1,4 @@
-//! Brokers that come (103), go (104), and stay (322, 904).
+//! Handlers for broker registration (103), unregistration (104) and heartbeats (322, 904).
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
     if let Some(address) = group_address {
         check_addr(RegisterBroker::GROUP_ADDRESS, address)?;
     }
-    // The 5.3.3 broker deflates the body where configured, and always says that it did not.
+    // RocketMQ 5.3.3 compresses the body if so configured, but never sets the flag.
     header.compressed |= command.body.first() == Some(&ZLIB);
     let body = RegisterBrokerBody::decode(&command.body, &header).map_err(|error| match error {
         RegisterBodyError::Crc { .. } => RequestError::system(format!("crc32 not match: {error}")),
@@ -107,9 +107,9 @@ fn log(registered: &RegisterOutcome, group: &str, broker_id: i64, addr: &str) {
     }
 }
 
-/// Of a peer that did not prove the secret, only what it claims can be told.
+/// Logs a failed authentication, with the name and address that the peer claims.
 pub(super) fn log_auth_failure(shared: &Shared, command: &Command) {
-    // The first request of every connection is without a proof, and says nothing yet.
+    // The first request on a connection has no MAC because it fetches the challenge, so it is not a failure.
     if command.ext.contains(protocol::proof::PROOF)
         && let Some(suppressed) = shared.rejection_log.admit()
     {
@@ -125,7 +125,7 @@ pub(super) fn log_auth_failure(shared: &Shared, command: &Command) {
     }
 }
 
-/// Names go into JSON that some clients take apart by hand.
+/// Rejects names that would break clients that parse the route JSON by hand.
 fn check_name(field: &str, name: &str) -> Result<(), RequestError> {
     if name.is_empty() || name.chars().any(char::is_control) {
         return Err(RequestError::system(format!("register broker failed: {field} {name:?} is not a name")));
@@ -133,7 +133,8 @@ fn check_name(field: &str, name: &str) -> Result<(), RequestError> {
     Ok(())
 }
 
-/// The Go client cuts addresses out of the JSON text at commas, colons and quotes.
+/// Rejects addresses that would break the Go client, which splits the route JSON at commas, colons and
+/// quotes.
 fn check_addr(field: &str, addr: &str) -> Result<(), RequestError> {
     let is_valid = addr.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty()
@@ -147,7 +148,7 @@ fn check_addr(field: &str, addr: &str) -> Result<(), RequestError> {
     }
 }
 
-/// Anything that names no broker is a success too, as in RocketMQ: the end is reached.
+/// Unregisters a broker. As in RocketMQ, an unknown broker is not an error.
 pub(super) fn unregister(shared: &Shared, command: &Command) -> Command {
     if let (Some(group), Some(addr)) = (command.ext.get("brokerName"), command.ext.get("brokerAddr")) {
         let removed = shared.table_mut().unregister(group, addr);
@@ -156,7 +157,7 @@ pub(super) fn unregister(shared: &Shared, command: &Command) -> Command {
     success(command)
 }
 
-/// Always a success, as in RocketMQ: an unknown broker learns it from its registrations.
+/// Records a heartbeat. As in RocketMQ, it succeeds even for an unknown broker.
 pub(super) fn heartbeat(shared: &Shared, command: &Command) -> Command {
     if let (Some(group), Some(addr)) = (command.ext.get("brokerName"), command.ext.get("brokerAddr")) {
         shared.table_mut().touch(group, addr, shared.now());

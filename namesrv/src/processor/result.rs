@@ -1,9 +1,9 @@
-//! What a request is answered with.
+//! The result type of request handlers.
 
 use protocol::code::response;
 use protocol::{Command, FieldError, Header};
 
-/// A request that is answered with an error code.
+/// An error response: its code and remark.
 #[derive(Debug)]
 pub(super) struct RequestError {
     pub code: i32,
@@ -28,7 +28,7 @@ impl From<FieldError> for RequestError {
 
 pub(super) type HandlerResult = Result<Command, RequestError>;
 
-/// Success, to be filled.
+/// Creates an empty success response.
 pub(super) fn success(request: &Command) -> Command {
     Command::response_to(request, response::SUCCESS)
 }

@@ -1,4 +1,4 @@
-//! Who serves a topic (105), and all that is known of brokers (106, 901).
+//! Handlers for topic routes (105) and cluster information (106, 901).
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ use super::shared::Shared;
 use crate::kv_config::ORDER_TOPIC_CONFIG;
 use crate::route_table::{Group, LEADER_ID, RouteTable};
 
-/// The JSON is always compact, with quoted keys: every client reads that, and the Go client nothing looser.
+/// Returns a topic's route. The JSON is always compact with quoted keys, which every client reads and the Go
+/// client requires.
 pub(super) fn by_topic(shared: &Shared, command: &Command) -> HandlerResult {
     let topic = command.ext.get("topic");
     let route = topic.and_then(|topic| route(&shared.table(), topic));
@@ -51,8 +52,9 @@ fn route(table: &RouteTable, topic: &str) -> Option<TopicRouteData> {
     Some(route)
 }
 
-/// Without what some client would stumble over: Go panics on an empty item, Java on one without a colon. Second names stand behind
-/// all first ones as long as they are registered, whatever was stored: a client sends to each name in here.
+/// Sanitizes an order config: the Go client panics on an empty item, and the Java client on one without a
+/// colon. Registered second names are appended whatever was stored, since clients send to every name in the
+/// list.
 fn order_conf(conf: &str, is_registered: impl Fn(&str) -> bool) -> Option<String> {
     let items = conf.split(';').map(str::trim).filter_map(|item| item.split_once(':'));
     let firsts: Vec<_> = items.filter(|(name, _)| names::first_name(name).is_none()).collect();
@@ -91,7 +93,7 @@ pub(super) fn cluster_info(shared: &Shared, command: &Command) -> Command {
     success(command).with_body(info.to_bytes())
 }
 
-/// An unknown group is one without members.
+/// Returns a group's members. An unknown group has none.
 pub(super) fn member_group(shared: &Shared, command: &Command) -> HandlerResult {
     let header: GetBrokerMemberGroup = read(command)?;
     let table = shared.table();

@@ -1,4 +1,4 @@
-//! What the parts of a name server share.
+//! State shared by the name server's tasks.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -12,17 +12,17 @@ use crate::config::{Config, LiveConfig};
 use crate::kv_config::{KvConfig, WRITE_PERM_WIPED};
 use crate::route_table::{RemovedBroker, RouteTable};
 
-/// What the parts of a name server share.
+/// The route table, the KV config and the open connections.
 pub(crate) struct Shared {
     table: RwLock<RouteTable>,
     pub kv: KvConfig,
     pub live: LiveConfig,
     clock: Arc<dyn Clock>,
-    /// Open connections by id: a broker that fell silent loses its own.
+    /// Open connections by id, so that an expired broker's connection can be closed.
     connections: Mutex<HashMap<u64, Arc<Connection>>>,
-    /// For the lines about registrations that are refused: whoever sends them can send many.
+    /// Rate limit for logging rejected registrations, which a peer can send in any number.
     pub rejection_log: LogLimit,
-    /// Of brokers that must prove the register secret; `None` where there is none.
+    /// `None` if no register secret is configured.
     pub(super) auth: Option<BrokerAuth>,
 }
 
@@ -42,17 +42,18 @@ impl Shared {
         }
     }
 
-    /// The clock that the table's times are of.
+    /// Returns the current time on the route table's clock.
     pub fn now(&self) -> Duration {
         self.clock.monotonic()
     }
 
-    /// For reading. The table asserts before it changes anything, so one that somebody panicked over is sound.
+    /// Locks the table for reading. It asserts before it mutates, so a poisoned lock still guards a
+    /// consistent table.
     pub fn table(&self) -> RwLockReadGuard<'_, RouteTable> {
         self.table.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// For changing.
+    /// Locks the table for writing.
     pub fn table_mut(&self) -> RwLockWriteGuard<'_, RouteTable> {
         self.table.write().unwrap_or_else(PoisonError::into_inner)
     }
@@ -70,7 +71,7 @@ impl Shared {
     }
 }
 
-/// Tells of brokers that left the routes.
+/// Logs brokers that were removed from the routes.
 pub(crate) fn log_removed(removed: &[RemovedBroker], reason: &str) {
     for RemovedBroker { group, id, addr, .. } in removed {
         tracing::info!(group, broker_id = id, addr, reason, "broker removed from the routes");

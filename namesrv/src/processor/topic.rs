@@ -1,4 +1,4 @@
-//! Topics: lists of them (206, 224, 304, 311–313), and what tools change (205, 327, 216, 217).
+//! Handlers for topic lists (206, 224, 304, 311–313) and topic administration (205, 327, 216, 217).
 
 use protocol::Command;
 use protocol::command::route::{
@@ -17,7 +17,7 @@ use crate::route_table::Queues;
 const UNIT: i32 = 1;
 const UNIT_SUB: i32 = 2;
 
-/// Writes a file: not for an async worker.
+/// Blocks on file I/O.
 pub(super) fn wipe_write_perm(shared: &Shared, command: &Command) -> HandlerResult {
     let header: WritePerm = read(command)?;
     if shared.table().group(&header.broker_name).is_some() {
@@ -28,7 +28,7 @@ pub(super) fn wipe_write_perm(shared: &Shared, command: &Command) -> HandlerResu
     Ok(success(command).with_header(&WipeWritePermResponse { wipe_topic_count: count as i32 }))
 }
 
-/// Writes a file: not for an async worker.
+/// Blocks on file I/O.
 pub(super) fn add_write_perm(shared: &Shared, command: &Command) -> HandlerResult {
     let header: WritePerm = read(command)?;
     shared.kv.delete(WRITE_PERM_WIPED, &header.broker_name).map_err(|error| kv_error(&error))?;
@@ -78,7 +78,7 @@ pub(super) fn by_cluster(shared: &Shared, command: &Command) -> HandlerResult {
     Ok(list(command, shared.table().topics_of_cluster(&header.cluster)))
 }
 
-/// The names of clusters and brokers are topics too, and some broker knows the others.
+/// Lists cluster and broker names as system topics, along with a broker that can list the rest.
 pub(super) fn system(shared: &Shared, command: &Command) -> Command {
     let table = shared.table();
     let mut topics = TopicList::default();
@@ -94,7 +94,7 @@ pub(super) fn system(shared: &Shared, command: &Command) -> Command {
     success(command).with_body(topics.to_bytes())
 }
 
-/// Topics by their unit flags; `filter` gets "is of a unit" and "has a subscription of a unit".
+/// Lists topics by their unit flags. `filter` receives the unit flag and the unit subscription flag.
 pub(super) fn unit(shared: &Shared, command: &Command, filter: fn(bool, bool) -> bool) -> HandlerResult {
     check_enabled(shared)?;
     let is_match =

@@ -1,16 +1,16 @@
-//! Who is in which broker group, who leads it, and which topics it serves. Pure: what brokers say and the time
-//! go in, routes come out. No sockets, no clock, no JSON.
+//! The route table: each group's members, leader and topics. It is pure logic, without sockets, a clock or
+//! JSON.
 //!
-//! The rules are those of RocketMQ's `RouteInfoManager`, and a few of ours, because our brokers put their Raft term
-//! into `dataVersion.stateVersion`:
+//! It follows RocketMQ's `RouteInfoManager`, with extra rules for Trireme brokers, which put their Raft term
+//! in `dataVersion.stateVersion`:
 //!
-//! - A claim to lead (broker id 0) from a lower term than the last leader's changes nothing. The term on record
-//!   outlives the leader's entry.
-//! - A term that no group can have reached is refused, and one in which nobody leads any more is forgotten after half a
-//!   minute: one false registration must not keep the true leader out.
-//! - A follower speaks for the group's topics only while nobody leads, and never takes them back to older data.
+//! - A leader registration (broker id 0) with a lower term than the last leader's is ignored. The recorded
+//!   term outlives the leader's entry.
+//! - An implausibly high term is rejected, and a term without a leader is forgotten after 30 s, so that one
+//!   bad registration cannot lock out the real leader.
+//! - A follower updates the group's topics only while there is no leader, and never with older data.
 //!
-//! A plain Java broker has state version 0 always, and so is treated as by a Java name server.
+//! A RocketMQ broker always has state version 0, and is treated as RocketMQ's own name server would treat it.
 
 mod types;
 
@@ -27,32 +27,31 @@ use protocol::{names, perm};
 pub(crate) use types::{Group, LEADER_ID, Queues, RegisterOutcome, Registration, RemovedBroker};
 use types::{Master, Member, RegisterError};
 
-/// All a name server knows. Names are kept sorted, so that equal tables give equal answers.
+/// The routing state. Maps are sorted, so equal tables produce identical responses.
 #[derive(Debug, Default)]
 pub(crate) struct RouteTable {
     /// Broker name to group. A group has at least one member.
     groups: BTreeMap<String, Group>,
-    /// Topic to broker name to queues. Neither map is empty, and every broker name in it has a group.
+    /// Topic to broker name to queues. Inner maps are never empty, and every broker name in them has a group.
     topics: BTreeMap<String, BTreeMap<String, Queues>>,
-    /// Groups whose write permission an operator has wiped: whatever they register, it stays so until it is added
-    /// again. They need not be known.
+    /// Groups whose write permission an operator has wiped. They stay read-only whatever they register, even
+    /// if they are not registered at the moment.
     wiped: BTreeSet<String>,
 }
 
 impl RouteTable {
-    /// A table that knows nothing but which groups may not be written to.
+    /// Creates an empty table in which the `wiped` groups are read-only.
     pub fn new(wiped: impl IntoIterator<Item = String>) -> Self {
         Self { wiped: wiped.into_iter().collect(), ..Self::default() }
     }
 
-    /// Takes in what one broker says of itself and its topics. With `is_complete`, a leader's topics are all
-    /// there are, and others of its group go.
+    /// Applies a broker's registration. With `is_complete`, a leader's registration also removes the group's
+    /// topics that it omits.
     ///
     /// # Errors
-    /// If a broker id that is new here comes with a single topic: that is an increment to a registration this
-    /// name server has not seen. The broker must register in full. Or if brokers of another cluster have that
-    /// group name: clients could not tell them apart. Or if no group can have reached its term. Nothing is changed
-    /// then.
+    /// Rejects the registration if a new broker id arrives with a single topic (an increment to a full
+    /// registration that this name server never saw), if another cluster already uses the group name, or if
+    /// the term is implausibly high.
     pub fn register(
         &mut self,
         registration: Registration,
@@ -119,7 +118,7 @@ impl RouteTable {
                 queues.perm &= !perm::WRITE;
             }
             let names = self.topics.entry(topic.clone()).or_default();
-            // A client that asks for a topic right after it was made does not ask again for half a minute.
+            // Add the second name right away: a client that looks up a new topic caches the route for 30 s.
             if has_second && queues.perm & perm::WRITE != 0 {
                 names.entry(second.clone()).or_insert(Queues { perm: perm::WRITE, ..queues });
             }
@@ -135,18 +134,18 @@ impl RouteTable {
         }
     }
 
-    /// Forgets a broker at its own wish; says whether it was known.
+    /// Removes a broker at its own request, and returns it if it was registered.
     pub fn unregister(&mut self, group: &str, addr: &str) -> Option<RemovedBroker> {
         let removed = self.remove_members(Some(group), |member| member.addr == addr);
         removed.into_iter().next()
     }
 
-    /// A connection has closed: forgets the brokers whose latest registration it carried.
+    /// Removes the brokers whose latest registration arrived on a connection that has closed.
     pub fn connection_closed(&mut self, connection: u64) -> Vec<RemovedBroker> {
         self.remove_members(None, |member| member.connection == connection)
     }
 
-    /// Forgets the brokers not heard from for longer than they may be silent.
+    /// Removes the brokers whose heartbeat has timed out.
     pub fn expire(&mut self, now: Duration) -> Vec<RemovedBroker> {
         self.remove_members(None, |member| member.last_heard + member.timeout < now)
     }
@@ -194,7 +193,7 @@ impl RouteTable {
         });
     }
 
-    /// A sign of life. The version of the broker's latest registration, if it is known.
+    /// Records a heartbeat. Returns the version of the broker's latest registration, if it is registered.
     pub fn touch(&mut self, group: &str, addr: &str, now: Duration) -> Option<DataVersion> {
         let members = &mut self.groups.get_mut(group)?.members;
         let member = members.values_mut().find(|member| member.addr == addr)?;
@@ -202,10 +201,11 @@ impl RouteTable {
         Some(member.version)
     }
 
-    /// The queues of a topic by broker name, with their groups; `None` if nobody serves it.
+    /// Returns a topic's groups and their queues, or `None` if no group serves it.
     ///
-    /// Second names appear only if every group that takes sends has one. A producer's list of queues is then doubled as a whole or
-    /// not at all, and a key keeps its queue. A group with a `groupAddress` counts as having no second name.
+    /// Second names appear only if every writable group has one. A producer's queue list is thus doubled as a
+    /// whole or not at all, and each key stays on its queue. A group with a `groupAddress` counts as having
+    /// no second name.
     pub fn route(&self, topic: &str) -> Option<Vec<(&Group, Queues)>> {
         let queues = self.topics.get(topic)?;
         let first_of = |name| names::first_name(name).filter(|first| queues.contains_key(*first));
@@ -215,7 +215,8 @@ impl RouteTable {
                 || group_queues.perm & perm::WRITE == 0
                 || (is_direct(name) && queues.contains_key(&names::second_name(name)))
         });
-        // RocketMQ's brokers may have any name; nothing is read under a second one.
+        // A RocketMQ broker could have a name that looks like a second name. Real second names are never
+        // readable.
         let visible = queues.iter().filter(|&(name, group_queues)| {
             first_of(name).is_none_or(|first| is_doubled && is_direct(first))
                 || group_queues.perm & perm::READ != 0
@@ -227,7 +228,7 @@ impl RouteTable {
         self.groups.get(name).expect("a topic names groups that are known")
     }
 
-    /// One group.
+    /// Returns the group with this name.
     pub fn group(&self, name: &str) -> Option<&Group> {
         self.groups.get(name)
     }
@@ -262,8 +263,8 @@ impl RouteTable {
             .map(|(topic, _)| topic.as_str())
     }
 
-    /// Takes the write permission from all queues of a group, also of those that it registers later; how many
-    /// topics it has. (In RocketMQ a registration with newer topics brings it back: any new topic did.)
+    /// Makes a group's queues read-only, including those that it registers later, and returns its number of
+    /// topics. In RocketMQ, the next registration with a changed topic restores the permission.
     pub fn wipe_write_perm(&mut self, group: &str) -> usize {
         if self.groups.contains_key(group) {
             self.wiped.insert(group.to_owned());
@@ -272,13 +273,13 @@ impl RouteTable {
         self.change_perm(group, |perm| perm & !perm::WRITE)
     }
 
-    /// Whether an operator has switched writing off, for the group that has this name as its first or second one.
+    /// Returns whether write permission is wiped for the group that has this first or second name.
     fn is_wiped(&self, name: &str) -> bool {
         let is_wiped = |name: &str| self.wiped.contains(name);
         is_wiped(name) || names::first_name(name).is_some_and(is_wiped)
     }
 
-    /// Lets all queues of a group be read and written; how many topics it has.
+    /// Makes a group's queues readable and writable, and returns its number of topics.
     pub fn add_write_perm(&mut self, group: &str) -> usize {
         self.wiped.remove(group);
         let second =
@@ -292,7 +293,7 @@ impl RouteTable {
         queues.map(|queues| queues.perm = change(queues.perm)).count()
     }
 
-    /// Forgets a topic: everywhere, or in one cluster.
+    /// Deletes a topic from one cluster, or from all.
     pub fn delete_topic(&mut self, topic: &str, cluster: Option<&str>) {
         let Some(queues) = self.topics.get_mut(topic) else { return };
         if let Some(cluster) = cluster {
@@ -305,7 +306,7 @@ impl RouteTable {
         }
     }
 
-    /// Adds the queues of one topic, group by group, up to the first group that is not known.
+    /// Adds a topic's queues group by group, stopping at the first unknown group.
     pub fn add_topic(&mut self, topic: &str, queues: impl IntoIterator<Item = (String, Queues)>) {
         for (group, mut queues) in queues {
             if self.is_wiped(&group) {
@@ -318,7 +319,7 @@ impl RouteTable {
         }
     }
 
-    /// Every relation that the fields promise. For tests.
+    /// Asserts the invariants documented on the fields.
     #[cfg(test)]
     fn check(&self) {
         for (name, group) in &self.groups {

@@ -1,4 +1,4 @@
-//! Stories about registrations, told without sockets or clocks.
+//! Route table tests, without sockets or clocks.
 
 use protocol::perm::{ALL, INHERIT, READ, READ_WRITE, WRITE};
 
@@ -15,7 +15,7 @@ fn version(term: i64, counter: i64) -> DataVersion {
     DataVersion { state_version: term, counter, timestamp: 1 }
 }
 
-/// A registration of group `g` with the topics `t1`, `t2`; its connection has the number of its port.
+/// A registration of group `g` with the topics `t1` and `t2`. Its connection id equals its port.
 fn broker(id: i64, port: u16, version: DataVersion) -> Registration {
     Registration {
         cluster: "c".into(),
@@ -107,18 +107,18 @@ fn a_deposed_leader_does_not_take_the_route_back() {
         ("0=h:2", Some(READ_WRITE), None)
     );
 
-    // Nor when its successor's connection is gone: the term is remembered as long as the group is.
+    // Not even after its successor disconnects: the term is kept as long as the group is.
     fixture.register(broker(3, 3, version(2, 1)));
     fixture.close(2);
     assert!(fixture.register(late.clone()).is_stale);
     assert_eq!(fixture.members(), "3=h:3");
 
-    // It may come back as a follower, and a late word of its reign does not cost it its place.
+    // It may return as a follower, and a late registration from its time as leader does not evict it.
     fixture.register(broker(1, 1, version(2, 1)));
     assert!(fixture.register(late.clone()).is_stale);
     assert_eq!(fixture.members(), "1=h:1 3=h:3");
 
-    // With the last member the group is forgotten, and its term: it may have been wiped and made anew.
+    // The term is dropped with the group's last member, since the group may be wiped and recreated.
     fixture.close(1);
     fixture.close(3);
     assert!(!fixture.register(late).is_stale);
@@ -145,7 +145,7 @@ fn java_brokers_replace_each_other_as_in_java() {
     assert_eq!(fixture.perm("t1"), Some(READ), "the counter of a Java broker may start anew");
     assert!(!fixture.register(broker(0, 3, version(0, 3))).is_stale);
     assert_eq!(fixture.members(), "0=h:3");
-    // One of ours replaces it, and is not replaced by one.
+    // A Trireme broker replaces a RocketMQ one, but not the other way around.
     fixture.register(broker(0, 4, version(5, 1)));
     assert!(fixture.register(broker(0, 3, version(0, 9))).is_stale);
     assert_eq!(fixture.members(), "0=h:4");
@@ -290,7 +290,6 @@ fn unregisters_by_address() {
     fixture.0.check();
 }
 
-/// S28: what an operator switched off stays off until it is switched on.
 #[test]
 fn write_permission_is_wiped_until_it_is_added_again() {
     let mut fixture = Fixture::default();
@@ -309,7 +308,7 @@ fn write_permission_is_wiped_until_it_is_added_again() {
     );
     fixture.0.add_topic("t3", [("g".into(), queues(READ_WRITE))]);
     assert_eq!(fixture.perm("t3"), Some(READ));
-    // Another leader, and all of them away for a while.
+    // It also survives a failover, and the loss of all members.
     fixture.register(with_topics(broker(0, 2, version(2, 1)), &[("t1", ALL), ("t2", READ_WRITE)]));
     assert_eq!(fixture.perm("t1"), Some(READ | INHERIT));
     fixture.close(1);
@@ -371,7 +370,7 @@ fn a_group_address_hides_the_second_names_of_a_route() {
     assert_eq!(fixture.0.route("t1").unwrap().len(), 4);
 }
 
-/// A group's second name is for writing alone, and what an operator switches off is off under both names.
+/// The second name is write-only, and wiping write permission applies to both names.
 #[test]
 fn both_names_of_a_group_are_wiped_together() {
     let mut fixture = Fixture::default();
@@ -396,7 +395,7 @@ fn both_names_of_a_group_are_wiped_together() {
     assert_eq!(fixture.0.route("new").unwrap().len(), 2);
 }
 
-/// S33: a second cluster does not take over the first one's brokers.
+/// A second cluster cannot take over the first one's broker name.
 #[test]
 fn broker_name_belongs_to_the_cluster_that_registered_it() {
     let mut fixture = Fixture::default();
@@ -437,7 +436,7 @@ fn topics_are_deleted_everywhere_or_in_one_cluster_and_added_one_by_one() {
     table.check();
 }
 
-/// S20: one registration of a stranger, of a huge term, had the route until the name server restarted.
+/// A single bogus registration with a huge term once held the route until the name server restarted.
 #[test]
 fn rejects_an_implausible_term() {
     let mut fixture = Fixture::default();
@@ -451,7 +450,7 @@ fn rejects_an_implausible_term() {
     assert_eq!(fixture.members(), "0=h:2");
 }
 
-/// S20: also a false term that is not absurd holds only as long as whoever told it is there.
+/// A plausible but false term holds only while its sender stays connected.
 #[test]
 fn forgets_a_term_without_a_leader() {
     let mut fixture = Fixture::default();

@@ -1,74 +1,75 @@
-//! What goes into the route table and what it is made of.
+//! Registrations, groups and members: the inputs and the contents of the route table.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::route::DataVersion;
 
-/// Broker id of whoever may be written to.
+/// The broker id of a group's leader.
 pub(crate) const LEADER_ID: i64 = 0;
-/// RocketMQ: `BrokerLiveInfo`, 120 s without a word.
+/// How long a broker stays registered without a heartbeat. From RocketMQ's `BrokerLiveInfo`.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What the clock allows: how far the term of a known group may rise at once, and how much more for each second since
-/// it was last heard of. An election takes longer than a tenth of a second.
+/// How far a known group's term may rise at once. `TERMS_PER_SECOND` is added for each second since the group
+/// was last heard from, because an election takes more than 100 ms.
 const TERM_JUMP_MAX: i64 = 1_000;
 const TERMS_PER_SECOND: i64 = 10;
-/// The term on record is forgotten when nobody has led for this long: much longer than a late packet is late, and a
-/// leader that clients know of registers every 30 s and leaves when its connection closes.
+/// How long the recorded term is kept without a leader. This is much longer than any packet delay, and a live
+/// leader registers every 30 s.
 const TERM_RETENTION: Duration = Duration::from_secs(30);
 
-/// A topic's queues on one broker group. RocketMQ: `QueueData`.
+/// A topic's queues on one broker group. Mirrors RocketMQ's `QueueData`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Queues {
     pub read: i32,
     pub write: i32,
     /// Bits: 4 read, 2 write, 1 inherit.
     pub perm: i32,
-    /// Bits: 1 unit, 2 has a subscription of a unit.
+    /// Bits: 1 unit, 2 unit subscription.
     pub topic_sys_flag: i32,
 }
 
-/// What one broker says of itself. RocketMQ: code 103.
+/// One broker's registration (request 103).
 #[derive(Clone, Debug)]
 pub(crate) struct Registration {
     pub cluster: String,
     /// `brokerName`.
     pub group: String,
-    /// 0 leads.
+    /// The broker id; 0 for the leader.
     pub id: i64,
-    /// Where clients reach it, `host:port`.
+    /// Its client address, as `host:port`.
     pub addr: String,
     /// Its `groupAddress`.
     pub group_address: Option<String>,
     pub ha_addr: String,
     pub zone: Option<String>,
-    /// `None` from brokers before 5.0, whose followers never speak for topics.
+    /// `None` from brokers before RocketMQ 5.0, whose followers never set topics.
     pub acting_master: Option<bool>,
-    /// `None` for the usual 120 s.
+    /// The heartbeat timeout, or `None` for the default of 120 s.
     pub timeout: Option<Duration>,
-    /// Which state of its topics it speaks of. The state version is the Raft term for our brokers, 0 for Java's.
+    /// The version of its topic table. The state version is the Raft term for Trireme brokers, and 0 for
+    /// RocketMQ's.
     pub version: DataVersion,
     pub topics: Vec<(String, Queues)>,
     pub filter_servers: Vec<String>,
-    /// The connection that carried this.
+    /// The connection that it arrived on.
     pub connection: u64,
 }
 
-/// What became of a registration.
+/// The outcome of an accepted registration.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct RegisterOutcome {
-    /// Ignored: somebody of a higher term holds its place.
+    /// It was ignored, because a higher term is on record.
     pub is_stale: bool,
-    /// The broker was not in the group, or had another id.
+    /// The broker was not in the group, or had a different id.
     pub is_new: bool,
-    /// For a follower: whom it follows.
+    /// For a follower, its leader.
     pub master: Option<Master>,
-    /// The group has another leader than before.
+    /// Set if the group's leader changed.
     pub leader_change: Option<LeaderChange>,
 }
 
-/// What a follower is told of its leader.
+/// The leader's addresses, as returned to a follower.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Master {
     pub addr: String,
@@ -84,55 +85,57 @@ impl Master {
 /// A new leader of a group.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct LeaderChange {
-    /// `None`: there was none.
+    /// The previous leader, if there was one.
     pub from: Option<String>,
     pub to: String,
     pub term: i64,
 }
 
-/// Why a registration was not taken.
+/// Why a registration was rejected.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RegisterError {
-    /// RocketMQ answers "register broker failed".
+    /// An incremental registration from an unknown broker. RocketMQ responds with "register broker failed".
     #[error("broker id {id} of {group} is not known here, and an increment of one topic does not make it so")]
     SingleTopic { group: String, id: i64 },
-    /// S33: it would replace brokers that it has nothing to do with.
+    /// The broker name belongs to another cluster, whose brokers this one would replace.
     #[error(
         "brokerName {group} is taken: cluster {known} has it at {addr}. Give the brokers of cluster {cluster} another brokerName, or stop those of {known} first"
     )]
     OtherCluster { group: String, cluster: String, known: String, addr: String },
-    /// No group can have had so many elections.
+    /// The group cannot have held this many elections.
     #[error(
         "term {term} of {group} is absurd: the highest on record is {known}, and it cannot be above {bound} yet"
     )]
     ImplausibleTerm { group: String, term: i64, known: i64, bound: i64 },
 }
 
-/// A broker that is no longer in a route.
+/// A broker that was removed from the routes.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct RemovedBroker {
     pub group: String,
     pub id: i64,
     pub addr: String,
-    /// The one that carried its latest registration.
+    /// The connection of its latest registration.
     pub connection: u64,
 }
 
-/// A broker group. RocketMQ: `BrokerData`.
+/// A broker group. Mirrors RocketMQ's `BrokerData`.
 #[derive(Debug)]
 pub(crate) struct Group {
     pub name: String,
-    /// That of its first registration.
+    /// The cluster of its first registration.
     pub cluster: String,
     pub zone: Option<String>,
     pub acting_master: bool,
-    /// `groupAddress`: topic routes show it instead of the members. The leader sets it, and it outlives the leader's entry.
+    /// `groupAddress`: topic routes show it instead of the members. The leader sets it, and it outlives the
+    /// leader's entry.
     pub address: Option<String>,
-    /// By broker id. An address has one id.
+    /// Members by broker id. Each address appears once.
     pub members: BTreeMap<i64, Member>,
-    /// That of the last leader's registration; stays when the leader goes. `None` if nobody led yet.
+    /// The version of the last leader's registration, which outlives the leader's entry. `None` if there has
+    /// been no leader.
     leader_version: Option<DataVersion>,
-    /// When a leader registered last, or was there last.
+    /// When a leader was last heard from.
     pub(super) led_at: Duration,
 }
 
@@ -145,9 +148,9 @@ pub(crate) struct Member {
     pub filter_servers: Vec<String>,
     /// The connection of its latest registration.
     pub connection: u64,
-    /// Time of the last sign of life, on the clock of whoever calls.
+    /// Time of its last registration or heartbeat, on the caller's clock.
     pub last_heard: Duration,
-    /// It is gone when not heard from for longer.
+    /// It expires after this long without one.
     pub timeout: Duration,
 }
 
@@ -165,7 +168,7 @@ impl Group {
         }
     }
 
-    /// Why `new` cannot be what it says it is.
+    /// Returns an error if the term of `new` is implausibly high.
     pub(super) fn check_term(&self, new: &Registration, now: Duration) -> Option<RegisterError> {
         let (term, known) = (new.version.state_version, self.highest_term());
         let last_heard = self.members.values().map(|member| member.last_heard).max().unwrap_or(now);
@@ -185,8 +188,8 @@ impl Group {
         terms.chain([self.term()]).max().unwrap_or(0)
     }
 
-    /// Lets go of a term in which nobody leads any longer, so that one false registration cannot keep the true leader out
-    /// forever.
+    /// Drops the recorded term once it has had no leader for a while, so that one bad registration cannot
+    /// lock out the real leader forever.
     pub(super) fn forget_term_without_leader(&mut self, now: Duration) {
         match self.leader() {
             Some(leader) => self.led_at = self.led_at.max(leader.last_heard),
@@ -195,18 +198,18 @@ impl Group {
         }
     }
 
-    /// Who leads, as far as brokers have told.
+    /// Returns the registered leader.
     pub fn leader(&self) -> Option<&Member> {
         self.members.get(&LEADER_ID)
     }
 
-    /// The term of the last leader that registered; 0 if there was none, or a plain Java one.
+    /// Returns the term of the last registered leader, or 0 if there was none or it was a RocketMQ broker.
     pub fn term(&self) -> i64 {
         self.leader_version.map_or(0, |version| version.state_version)
     }
 
-    /// Whether `new` comes from the past: its place is held by a higher term, or the same broker has spoken in a
-    /// higher one already.
+    /// Returns whether `new` is stale: its broker id or its address has already been registered in a higher
+    /// term.
     pub(super) fn is_stale(&self, new: &Registration) -> bool {
         let term = new.version.state_version;
         let is_deposed = new.id == LEADER_ID && term < self.term();
@@ -216,8 +219,8 @@ impl Group {
         is_deposed || self.members.iter().any(is_superseded)
     }
 
-    /// Drops other ids of the same address: an address moves when its broker is promoted or demoted. Returns
-    /// the version it had before, under whatever id.
+    /// Removes other ids that have the same address, since a broker's id changes when it is promoted or
+    /// demoted. Returns the address's previous version.
     pub(super) fn remove_other_ids(&mut self, new: &Registration) -> Option<DataVersion> {
         let before =
             self.members.values().find(|member| member.addr == new.addr).map(|member| member.version);
@@ -225,23 +228,24 @@ impl Group {
         before
     }
 
-    /// Whether `new` may set the group's topics. To be asked before it [enters](Self::enter).
+    /// Returns whether `new` may set the group's topics. Call it before [`Self::insert`].
     pub(super) fn accepts_topics_of(&self, new: &Registration) -> bool {
         let version = new.version;
         let Some(leader) = self.leader_version else { return new.id == LEADER_ID || self.is_prime(new) };
         if new.id == LEADER_ID {
-            // In one term the counter only grows, so a lower one is a late packet. Java's counter starts anew
-            // when its broker loses its disk, in the same "term" 0.
+            // Within a term the counter only grows, so a lower one is a late packet. RocketMQ's counter
+            // restarts, still in "term" 0, when a broker loses its disk.
             version.state_version != leader.state_version
                 || version.state_version == 0
                 || version.counter >= leader.counter
         } else {
-            // Terms say nothing here: a follower may know a new term and still lack old entries.
+            // Ignore the term here: a follower may know a new term and still lack old entries.
             self.is_prime(new) && version.counter >= leader.counter
         }
     }
 
-    /// Whether `new` is the follower that speaks while nobody leads: that of the lowest id.
+    /// Returns whether `new` is the follower with the lowest id, which sets the topics while there is no
+    /// leader.
     fn is_prime(&self, new: &Registration) -> bool {
         new.acting_master.is_some() && self.members.keys().all(|id| *id >= new.id)
     }
@@ -266,7 +270,7 @@ impl Group {
                 self.leader_version = Some(new.version);
             }
         }
-        // Of one broker in one term the counter only grows: a lower one is a late packet.
+        // For one broker in one term the counter only grows, so a lower one is a late packet.
         let is_late = |member: &&Member| {
             let (before, after) = (member.version, new.version);
             member.addr == new.addr

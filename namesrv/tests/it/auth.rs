@@ -1,4 +1,4 @@
-//! S20: with `registerSecret`, nobody says who leads who does not know it.
+//! With `registerSecret`, only brokers that know the secret can change routes.
 
 use protocol::Command;
 use protocol::code::{request, response};
@@ -37,7 +37,7 @@ async fn unauthenticated_requests_change_no_route() {
     assert_eq!(broker.call(signed.clone()).await.code, response::SUCCESS);
     assert_eq!(route_of_leader(&client).await.as_deref(), Some("127.0.0.1:30911"));
 
-    // Whoever it is has overheard it, or guesses, and wants the route, or wants none to be there.
+    // Replaying a signed request or guessing the secret can neither take over nor remove the route.
     let stranger_challenge = challenge(&stranger, signed).await;
     assert_ne!(stranger_challenge, broker_challenge, "a challenge is for one connection");
     let guess = RegisterSecret::new("two banks of oars");

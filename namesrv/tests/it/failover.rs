@@ -1,4 +1,4 @@
-//! What clients see of a three-node group while its leader changes.
+//! Routes of a three-node group during a failover.
 
 use std::collections::BTreeMap;
 
@@ -56,7 +56,7 @@ async fn closing_a_replaced_connection_removes_nothing() {
     node(0, 30911, 1).register(&old).await;
     node(0, 30911, 1).register(&new).await;
     old.connection.close();
-    // When a broker that registered over the old one too is gone, its closing was seen.
+    // Once a witness that disconnected later has been removed, the earlier close has been processed too.
     let witness = Broker::new(
         "RaftCluster",
         "witness",

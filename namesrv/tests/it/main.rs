@@ -1,4 +1,4 @@
-//! A whole name server over real sockets.
+//! Integration tests of the name server over real sockets.
 #![expect(clippy::unwrap_used, reason = "a story that cannot go on fails")]
 
 mod auth;

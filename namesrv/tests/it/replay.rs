@@ -1,5 +1,5 @@
-//! Recorded requests of real programs, and the answers of the name server of RocketMQ 5.3.3 to them: ours answers the
-//! same, but for the [`DIFFERENCES`].
+//! Replays requests recorded from real clients and brokers, and compares the responses with those of RocketMQ
+//! 5.3.3's name server. They must match except for the [`DIFFERENCES`].
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::support::*;
 
-/// Scenarios whose answers differ on purpose: what of the answer, and why.
+/// Intentional differences: the scenario, the part of the response, and the reason.
 const DIFFERENCES: &[(&str, Part, &str)] = &[
     ("ns-319", Part::Body, "our properties are fewer: no thread pools, no Netty, and two for HTTP"),
     ("ns-901", Part::Remark, "a success needs no remark"),
@@ -23,11 +23,11 @@ const DIFFERENCES: &[(&str, Part, &str)] = &[
         "the 5.3.3 broker says so of a deflated body; we look at the body",
     ),
 ];
-// And everywhere, see `assert_same_json`:
-// - JSON keys are always quoted, not only for those who ask for standard JSON.
-// - Lists come in the order of names, not in the order of a hash.
-// - A remark may say more than RocketMQ's, and never repeats its link to a web page.
-// - A brand-new broker that is refused leaves no group without members behind (106 shows one in RocketMQ).
+// These differences apply everywhere:
+// - JSON keys are always quoted, not only for clients that request standard JSON.
+// - Lists are sorted by name rather than by hash.
+// - A remark may add detail, and never includes RocketMQ's FAQ link.
+// - Rejecting a new broker leaves no empty group behind (request 106 shows one in RocketMQ).
 
 #[derive(Clone, Copy, PartialEq)]
 enum Part {
@@ -42,7 +42,7 @@ struct Recorded {
     command: Command,
 }
 
-/// Requests in the order of recording, each with its answer if there was one.
+/// The recorded requests in order, each with its response if it had one.
 struct Recording(Vec<(Recorded, Option<Command>)>);
 
 impl Recording {
@@ -88,7 +88,7 @@ macro_rules! recording {
     };
 }
 
-/// Sends the request and compares; a request that wants no answer is only sent.
+/// Sends a request and compares the response. One-way requests are only sent.
 async fn replay(peer: &Peer, request: &Recorded, expected: Option<&Command>) {
     if request.command.is_oneway() {
         peer.connection.oneway(request.command.clone()).unwrap();
@@ -120,7 +120,8 @@ async fn replay(peer: &Peer, request: &Recorded, expected: Option<&Command>) {
     }
 }
 
-/// Ours must be strict and compact JSON; the order of list members and of names does not count.
+/// Asserts that our body is strict, compact JSON that equals theirs, ignoring the order of keys and list
+/// items.
 fn assert_same_json(ours: &[u8], theirs: &[u8], context: &str) {
     if theirs.is_empty() || ours.is_empty() {
         assert_eq!(ours, theirs, "{context}");
@@ -149,13 +150,13 @@ fn sorted(value: Value) -> Value {
     }
 }
 
-/// A name server with the properties and the KV config that the recorded one had.
+/// Starts a name server with the properties and the KV config of the recorded one.
 async fn start_like_recorded() -> TestServer {
     TestServer::start_with_kv("orderMessageEnable=true", Some(r#"{"configTable":{"ORDER_TOPIC_CONFIG":{}}}"#))
         .await
 }
 
-/// Registers the brokers that `response` names, for requests whose registrations came over other connections.
+/// Registers the brokers that `response` lists, whose registrations were not part of the recording.
 async fn rebuild(peer: &Peer, request: &Command, response: &Command) {
     let body = &response.body;
     let (groups, topics): (Vec<BrokerData>, _) = match request.code {

@@ -1,4 +1,4 @@
-//! Starting, stopping, keeping the KV config, and peers that send what no peer should.
+//! Startup, shutdown, KV persistence, and malformed requests.
 
 use namesrv::{Namesrv, StartError};
 use platform::{Net, Platform, TokioNet};

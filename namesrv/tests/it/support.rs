@@ -1,4 +1,4 @@
-//! What the stories share: a name server on free ports, brokers and clients that talk to it.
+//! Test helpers: a name server on free ports, and fake brokers and clients.
 
 use std::future::Future;
 use std::path::Path;
@@ -17,14 +17,14 @@ use settings::Properties;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-/// Long enough for a loaded machine; a story that works never waits for it.
+/// Generous enough for a loaded machine. A passing test never waits this long.
 pub const DEADLINE: Duration = Duration::from_secs(20);
 
 pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     timeout(DEADLINE, future).await.unwrap_or_else(|_| panic!("waited in vain for {what}"))
 }
 
-/// The properties of a name server on free ports of the loopback interface, and `extra`.
+/// Builds a configuration with free loopback ports, plus the lines in `extra`.
 pub fn config(dir: &Path, extra: &str) -> Config {
     let kv = dir.join("kv.json");
     let text =
@@ -32,7 +32,7 @@ pub fn config(dir: &Path, extra: &str) -> Config {
     Config::read(Properties::parse(text.as_bytes(), "story.conf").unwrap(), "/nowhere").unwrap().0
 }
 
-/// A name server that runs, and where it keeps its file.
+/// A running name server and its data directory.
 pub struct TestServer {
     pub namesrv: Namesrv,
     pub dir: tempfile::TempDir,
@@ -94,7 +94,7 @@ impl Peer {
         }
     }
 
-    /// Asks for the route until `predicate` of it gives something.
+    /// Polls the route until `predicate` returns a value.
     pub async fn wait_for_route<T>(
         &self,
         topic: &str,

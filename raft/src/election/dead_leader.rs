@@ -1,18 +1,21 @@
-//! Gone is not silent: a leader whose process has ended is not waited for.
+//! Fast failover: elects a new leader without waiting for a timeout when the old leader's process has exited.
 //!
-//! A follower knows that the leader of a term is gone when a connection with it ended and, on a look at where it was,
-//! nobody listens there, another process of it answers, or it says itself that it does not lead that term. It then asks
-//! the other voters by pre-vote, and says why; a voter that is asked looks for itself, at once, and grants without regard
-//! to its lease only if it sees the same. With a majority the election follows. Whatever was not seen, such as the end of
-//! a connection that opens again, or a process that is stopped and does not answer, leaves everything to the time-outs.
+//! When a connection to the leader closes, the follower probes the leader's address. It declares the leader
+//! dead if the connection is refused, a new incarnation of the node responds, or the node reports that it is
+//! not the leader of that term. The follower then sends a pre-vote that is marked `leader_is_gone`. Each
+//! voter runs its own probe, and ignores the leader's lease only if it reaches the same conclusion. If a
+//! majority agrees, the election starts. Anything less conclusive, such as a connection that reopens or a
+//! paused process that does not respond, is left to the election timeout.
 //!
-//! Nothing that was promised rests on this: votes, terms and logs decide as ever, and the leases that are passed over
-//! serve against disturbance only. Bounds against that: one such election a term and node; and where something else than
-//! the end of a process may have refused connections, a firewall perhaps, no second one within a minute.
+//! Safety does not depend on this module. Votes, terms and logs decide as usual, and the leases that it
+//! releases only protect against needless elections. Two rules limit the disruption: a node starts at most
+//! one such election per term, and if the refused connections may have had another cause, such as a firewall,
+//! it does not start a second one within a minute.
 //!
-//! Two followers see the same end at the same moment. Each waits a random time; whoever is asked while it asks others
-//! itself gives way to the longer log, or the lower number. A voter that has the longer log than the candidate campaigns at
-//! once. `tests/it/dead_leader_model.rs` searches the rule in full.
+//! Both followers usually notice the failure at the same time, so each waits for a random delay. If their
+//! pre-votes still cross, the one with the shorter log yields, or the one with the higher id if the logs are
+//! equal. A voter whose log is longer than the candidate's campaigns immediately.
+//! `tests/it/dead_leader_model.rs` model-checks these rules.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -40,35 +43,36 @@ use crate::types::{LeaderId, Vote, log_id};
 use crate::view::View;
 use crate::{NodeId, node_name};
 
-/// One look, connection and handshake included, may take so long.
+/// Timeout for one probe, including the connection and the handshake.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
-/// How long a new leader may take to answer when it is met.
+/// Timeout for the first request to a new leader.
 const NEW_LEADER_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Between looks from which nothing followed: a process that ends closes its connections one by one, and its listener at
-/// last. Afterwards the time-outs have decided.
+/// Delays between inconclusive probes. An exiting process closes its connections one by one and its listener
+/// last, so the first probe can be too early. After the last delay, the election timeout takes over.
 const PROBE_BACKOFF_MS: [u64; 10] = [0, 1, 2, 4, 8, 16, 32, 64, 128, 256];
-/// The longest random wait before others are asked, in milliseconds.
+/// Maximum random delay before the pre-vote, in milliseconds.
 const JITTER_MS_MAX: u64 = 15;
-/// After a leader was held for gone for its refusals, and may have lived, no other one is for so long.
+/// After declaring a leader dead because of refused connections, a node does not do the same to another
+/// leader for this long, unless the first is known to have restarted.
 const COOLDOWN: Duration = Duration::from_secs(60);
-/// What was on its way from a leader that is gone is read within this time.
+/// Frames that a dead leader sent before it exited may still be read for this long.
 const LATE_FRAME_GRACE: Duration = Duration::from_millis(200);
 
-/// A leader, as a follower of it knows it.
+/// A leader and its term, as seen by a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Leadership {
     leader: NodeId,
     term: u64,
 }
 
-/// Who wins where two ask at the same time: the longer log, then the lower number.
+/// Orders simultaneous candidates: the longer log wins, then the lower node id.
 type Rank = (Option<LogPoint>, std::cmp::Reverse<NodeId>);
 
 fn rank(node: NodeId, last: Option<LogPoint>) -> Rank {
     (last, std::cmp::Reverse(node))
 }
 
-/// A leader that was held for gone, because nobody listened where it was.
+/// A leader that was declared dead because its address refused connections.
 #[derive(Clone, Copy, Debug)]
 struct RefusedConnection {
     leader: NodeId,
@@ -76,55 +80,55 @@ struct RefusedConnection {
     detected_at: Duration,
 }
 
-/// A leader that is known to be gone.
+/// A leader that is known to be dead.
 #[derive(Clone, Debug)]
 struct DeadLeader {
     leadership: Leadership,
-    /// How this node knows, in words.
+    /// The evidence, for logs and status output.
     reason: String,
     detected_at: Duration,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// The newest leader that is known to be gone.
+    /// The latest leader that is known to be dead.
     dead_leader: Option<DeadLeader>,
-    /// The newest one that refused connections.
+    /// The latest leader that refused connections.
     refused: Option<RefusedConnection>,
-    /// The term after which this node began its last election of this kind.
+    /// The term of the last dead leader that this node campaigned to replace.
     campaigned_after: Option<u64>,
-    /// What this node asks others with just now.
+    /// This node's rank while its own pre-vote is in flight.
     campaign_rank: Option<Rank>,
-    /// The term after which it has given way to another candidate.
+    /// The term of the last dead leader after which this node yielded to another candidate.
     yielded_after: Option<u64>,
 }
 
-/// What a node does beside another candidate.
+/// How this node reacts to another candidate's pre-vote.
 enum Tiebreak {
-    /// It asks for votes itself, and has more to show.
+    /// This node is campaigning too, and outranks the candidate.
     KeepCampaigning,
-    /// Its log is longer, and it may ask now.
+    /// This node has the longer log, so it should campaign now.
     HasLongerLog,
-    /// It would vote for the other one.
+    /// This node would vote for the candidate.
     Yield,
 }
 
-/// Looks after the leader that this node follows.
+/// Detects that the current leader has died, and starts an election.
 pub(crate) struct DeadLeaderDetector {
     network: Arc<Network>,
     raft: RaftHandle,
     reader: LogReader,
     views: watch::Receiver<View>,
     clock: Arc<dyn Clock>,
-    /// How long others may take to answer; afterwards the time-outs decide.
+    /// Timeout for pre-vote responses. After it, the election timeout takes over.
     response_timeout: Duration,
     rng: Mutex<StdRng>,
     state: Mutex<State>,
-    /// A candidate with a shorter log than this node's was refused.
+    /// Notified when this node rejects a candidate whose log is shorter than its own.
     has_longer_log: Notify,
 }
 
-/// What a watch works with.
+/// The dependencies of a [`DeadLeaderDetector`].
 pub(crate) struct DetectorContext {
     pub(crate) network: Arc<Network>,
     pub(crate) raft: RaftHandle,
@@ -152,7 +156,7 @@ impl DeadLeaderDetector {
         }
     }
 
-    /// Looks whenever a connection with the leader ended, until the node ends.
+    /// Probes the leader whenever a connection to it closes. Runs until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
             let skip_jitter = tokio::select! {
@@ -166,7 +170,8 @@ impl DeadLeaderDetector {
                 () = self.has_longer_log.notified() => true,
                 leader = self.network.next_leader() => {
                     let network = Arc::clone(&self.network);
-                    // A refusal tells something only at an address that is known to be the right one.
+                    // A refused connection only counts at an address where a handshake has succeeded, so
+                    // connect to each new leader once.
                     let connect = async move { network.request_report(leader, NEW_LEADER_CONNECT_TIMEOUT).await };
                     platform::spawn(connect);
                     continue;
@@ -193,14 +198,14 @@ impl DeadLeaderDetector {
         }
         match self.break_tie(leadership, candidate, last) {
             Tiebreak::KeepCampaigning => return false,
-            // Raft refuses the candidate.
+            // Raft will reject the candidate.
             Tiebreak::HasLongerLog => self.has_longer_log.notify_one(),
             Tiebreak::Yield => self.release_lease(leadership).await,
         }
         true
     }
 
-    /// What this node does beside another candidate; remembers it where it gives way.
+    /// Compares this node with another candidate, and records the term if it yields.
     fn break_tie(&self, leadership: Leadership, candidate: NodeId, last: Option<LogPoint>) -> Tiebreak {
         let mut state = self.state();
         if state.campaign_rank.is_some_and(|campaign_rank| campaign_rank > rank(candidate, last)) {
@@ -213,11 +218,11 @@ impl DeadLeaderDetector {
         Tiebreak::Yield
     }
 
-    /// Why the leader of `term` is held for gone, if it is.
+    /// The reason why the leader of `term` is considered dead, or `None` if it is not.
     pub(crate) fn death_reason(&self, term: u64) -> Option<String> {
         let dead_leader =
             self.state().dead_leader.clone().filter(|dead_leader| dead_leader.leadership.term == term)?;
-        // One that lives, though this node cannot reach it, goes on to lead.
+        // A leader that has been heard from since is alive, even if this node cannot connect to it.
         let last_heard = self.network.last_heard_from_leader(dead_leader.leadership.leader, term);
         last_heard
             .is_none_or(|last_heard| last_heard <= dead_leader.detected_at + LATE_FRAME_GRACE)
@@ -228,7 +233,7 @@ impl DeadLeaderDetector {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whom this node follows as a voter.
+    /// The leader that this node currently follows, if it is a voter.
     fn leadership(&self) -> Option<Leadership> {
         let own_id = *self.raft.node_id();
         let metrics = self.raft.metrics();
@@ -239,7 +244,7 @@ impl DeadLeaderDetector {
             .then_some(Leadership { leader, term: vote.leader_id.term })
     }
 
-    /// Looks until something follows from it.
+    /// Probes the leader until the result is conclusive or the attempts run out. Returns whether it is dead.
     async fn confirm_dead(&self, leadership: Leadership) -> bool {
         for pause_ms in PROBE_BACKOFF_MS {
             if self.death_reason(leadership.term).is_some() {
@@ -287,7 +292,8 @@ impl DeadLeaderDetector {
         }
     }
 
-    /// Whether another leader was held for gone a short time ago for the same reason, and may have lived.
+    /// Whether a different leader was recently declared dead because of refused connections, and may have
+    /// been alive.
     async fn is_cooling_down(&self, current: RefusedConnection) -> bool {
         let previous = self.state().refused;
         let Some(previous) = previous.filter(|previous| {
@@ -299,7 +305,7 @@ impl DeadLeaderDetector {
         if self.was_restarted(previous) {
             return false;
         }
-        // It may be there again, and nobody has told this node.
+        // The previous leader may have restarted without connecting to this node. A probe finds out.
         let _ = self.network.probe(previous.leader, 0, PROBE_TIMEOUT).await;
         if self.was_restarted(previous) {
             return false;
@@ -319,12 +325,12 @@ impl DeadLeaderDetector {
         self.network.peer_record(refused.leader).incarnation > refused.incarnation
     }
 
-    /// Whether this node may ask for votes now, which is less than being a voter.
+    /// Whether this voter is currently eligible to become the leader.
     fn may_campaign(&self) -> bool {
         self.network.fence() == Fence::Open && self.network.cannot_lead().is_none()
     }
 
-    /// Asks the others, and begins an election if a majority sees what this node sees.
+    /// Runs a pre-vote, and starts an election if a majority agrees that the leader is dead.
     async fn campaign(&self, leadership: Leadership, skip_jitter: bool) {
         if !skip_jitter {
             let jitter_ms =
@@ -363,13 +369,13 @@ impl DeadLeaderDetector {
         }
         info!(node, leader, term = leadership.term + 1, "asks for votes because the leader is gone");
         self.release_lease(leadership).await;
-        // Without raft's own pre-vote: that was the question.
+        // Skip openraft's pre-vote, since we have just run our own.
         if let Err(fatal) = self.raft.trigger().elect(false).await {
             warn!(node, %fatal, "no election");
         }
     }
 
-    /// Whether a majority, this node with it, would vote for this node.
+    /// Returns whether a majority, including this node, would vote for this node.
     async fn run_pre_vote(&self, leadership: Leadership, last: Option<LogPoint>) -> bool {
         let own_id = *self.raft.node_id();
         let vote =
@@ -380,14 +386,14 @@ impl DeadLeaderDetector {
         slow_vote_election::poll_majority(&self.raft, Some(leadership.leader), request_pre_vote).await
     }
 
-    /// From now on this node's vote does not wait for the end of the lease of that leader.
+    /// Releases the dead leader's lease, so that this node can vote immediately.
     async fn release_lease(&self, leadership: Leadership) {
         let vote = Vote {
             leader_id: LeaderId { term: leadership.term, voted_for: leadership.leader },
             committed: true,
         };
-        // That a leader hands over is what raft calls this; who is to lead then is none of this call's matter. Raft takes
-        // it only while that leader's vote is the newest one that it knows.
+        // openraft releases a lease when it sees a leadership transfer, and the target does not matter here.
+        // It ignores the request unless that leader's vote is still the latest.
         let release = TransferLeaderRequest::new(vote, leadership.leader, None);
         if let Err(fatal) = self.raft.handle_transfer_leader(release).await {
             warn!(node = node_name(*self.raft.node_id()), %fatal, "no vote");

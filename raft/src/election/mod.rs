@@ -1,5 +1,8 @@
-//! Who leads next, beside what openraft does by itself: elections without a wait for the lease when the leader is gone
-//! ([`dead_leader`]), elections on slow disks ([`slow_vote_election`]), and what the connections tell of both.
+//! Extensions to openraft's leader election.
+//!
+//! [`dead_leader`] skips the election timeout when the leader's process has exited, and
+//! [`slow_vote_election`] lets elections succeed on slow disks. The other modules collect the evidence that
+//! these two and the leader's lease need from the peer connections.
 
 pub(crate) mod dead_leader;
 mod probe;

@@ -1,6 +1,4 @@
-//! A look at a peer whose connection ended: whether anybody is there, who, and whether it leads.
-//!
-//! And what else this node knows of connections that ended: see [`crate::election::dead_leader`].
+//! Leader probes and disconnect tracking, which supply the evidence for [`crate::election::dead_leader`].
 
 use std::io;
 use std::sync::PoisonError;
@@ -16,32 +14,32 @@ use crate::network::messages::{Lane, Request, Response};
 use crate::network::{Link, Network, Peer, PeerError};
 use crate::{NodeId, node_name};
 
-/// What was found where the leader of a term was.
+/// The result of probing the leader of a term.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ProbeResult {
-    /// Nobody listens at the address at which it was met before.
+    /// The connection was refused at an address where an earlier handshake succeeded.
     ConnectionRefused {
-        /// That address.
+        /// The address that was probed.
         addr: String,
     },
-    /// Another process of it answers: the one that led is no more.
+    /// A newer incarnation of the node responded, so the process that was the leader has exited.
     Restarted,
-    /// It answers that it does not lead that term.
+    /// The node reports that it is not the leader of that term.
     NotLeader,
-    /// It answers that it leads that term.
+    /// The node reports that it is the leader of that term.
     Leader,
-    /// Nothing follows from what was found, which the text tells.
+    /// The probe proved nothing, for the given reason.
     Inconclusive(String),
 }
 
 impl Network {
-    /// A connection with a peer ended.
+    /// Records that a connection to or from a peer has closed.
     pub(crate) fn record_disconnect(&self, id: NodeId) {
         self.disconnected.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
         self.peer_disconnected.notify_one();
     }
 
-    /// The next peer with which a connection ended since it was asked last.
+    /// Waits for the next peer whose connection has closed.
     pub(crate) async fn next_disconnect(&self) -> NodeId {
         loop {
             let next = self.disconnected.lock().unwrap_or_else(PoisonError::into_inner).pop_first();
@@ -52,7 +50,7 @@ impl Network {
         }
     }
 
-    /// Who leads, when that is another node than before.
+    /// Waits until a new leader is heard from, and returns it.
     pub(crate) async fn next_leader(&self) -> NodeId {
         loop {
             self.new_leader.notified().await;
@@ -62,17 +60,18 @@ impl Network {
         }
     }
 
-    /// The connection for heartbeats to a peer broke. The next word from it makes up for it, and is asked for.
+    /// Marks a peer whose control connection broke as disconnected, and triggers a heartbeat. The next frame
+    /// from the peer clears the mark.
     pub(crate) async fn mark_disconnected(&self, peer: &Peer) {
         peer.is_disconnected.store(true, Ordering::Relaxed);
         self.invalidate_view();
         if let Some(raft) = self.raft.get() {
-            // Who does not lead has no heartbeats, and who is stopped needs none.
+            // This fails only if Raft has stopped, and does nothing on a follower.
             let _ = raft.trigger().heartbeat().await;
         }
     }
 
-    /// Whether so many of `voters` are in touch that they are a majority, this node with them.
+    /// Whether this node and its connected peers form a majority of `voters`.
     pub(crate) fn is_connected_to_majority(&self, voters: &[NodeId]) -> bool {
         let is_disconnected =
             |id| self.peer(id).is_some_and(|peer| peer.is_disconnected.load(Ordering::Relaxed));
@@ -80,23 +79,24 @@ impl Network {
         connected * 2 > voters.len()
     }
 
-    /// Returns when there is something to see that raft's metrics do not tell.
+    /// Waits until the view is out of date for a reason that openraft's metrics do not show.
     pub(crate) async fn view_invalidated(&self) {
         self.view_trigger.notified().await;
     }
 
-    /// There is.
+    /// Wakes the observer so that it publishes a new view.
     pub(crate) fn invalidate_view(&self) {
         self.view_trigger.notify_one();
     }
 
-    /// When `node` was last heard as the leader of `term`, by the monotonic clock, if no other leader was heard since.
+    /// The monotonic time at which `node` was last heard from as the leader of `term`. `None` if another
+    /// leader has been heard from since.
     pub(crate) fn last_heard_from_leader(&self, node: NodeId, term: u64) -> Option<Duration> {
         let contact = *self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
         contact.filter(|contact| contact.node == node && contact.term == term).map(|contact| contact.heard_at)
     }
 
-    /// Looks over a connection of its own whether a peer is there and leads `term`.
+    /// Opens a new connection to a peer, to find out whether it is alive and is the leader of `term`.
     pub(crate) async fn probe(&self, id: NodeId, term: u64, time_limit: Duration) -> ProbeResult {
         let Some(peer) = self.peer(id) else {
             return ProbeResult::Inconclusive(format!("{} is not known", node_name(id)));
@@ -109,7 +109,7 @@ impl Network {
         let (known, addr) = (self.peer_record(peer.id).incarnation, peer.addr());
         let connection = match self.platform.net.connect(&addr).await {
             Ok(connection) => connection,
-            // An address at which it was never met may be a wrong one.
+            // If no handshake ever succeeded at this address, the address may simply be wrong.
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && peer.is_verified_at(&addr) => {
                 return ProbeResult::ConnectionRefused { addr };
             }

@@ -1,9 +1,12 @@
-//! Since when a majority has followed this node, as far as it can know: each follower did when the last request was sent that it
-//! answered, and elects nobody else for a lease from then on.
+//! The time at which a quorum last acknowledged this leader, which is the start of its lease.
 //!
-//! openraft keeps the same by the log ids that it sent. Two requests may end at the same one, the later without an entry, and the
-//! answer to the first then counts for both: a leader that was stopped past its lease took a request of this moment for answered,
-//! and told what had been true before. Here each answer counts for its own request.
+//! A follower that responds to a request accepted this node as its leader no earlier than the request was
+//! sent, and will not elect another one for the length of a lease from then.
+//!
+//! openraft tracks the same thing by log id. Two requests can end at the same log id if the second has no
+//! entries, and the response to the first then counts for both. A leader that was paused beyond its lease
+//! could therefore treat a request that it had just sent as acknowledged, and serve stale reads. Here, each
+//! response counts only for its own request.
 
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
@@ -15,7 +18,7 @@ use crate::network::{FollowerAck, Network, Peer};
 use crate::timestamp::Timestamp;
 
 impl Peer {
-    /// It answered, as a follower, what was sent then.
+    /// Records that the peer acknowledged a request as this node's follower.
     pub(crate) fn record_ack(&self, ack: FollowerAck) {
         let mut latest = self.last_ack.lock().unwrap_or_else(PoisonError::into_inner);
         *latest = (*latest).max(Some(ack));
@@ -28,7 +31,8 @@ impl Peer {
 }
 
 impl Network {
-    /// Since when a majority of each of `configs` has certainly followed this node in `term`; `None` if none ever has.
+    /// The latest time at which a majority of each of `configs` is known to have followed this node in
+    /// `term`, or `None` if there is no such time.
     pub(crate) fn quorum_acked_at(&self, term: u64, configs: &[BTreeSet<NodeId>]) -> Option<Timestamp> {
         let now = self.clocks().now();
         if is_active("answers-mixed-up") {
@@ -41,7 +45,7 @@ impl Network {
     }
 }
 
-/// The latest moment since which more than half of them have followed.
+/// The latest time that more than half of `ack_times` have reached.
 fn majority_time(mut ack_times: Vec<Option<Timestamp>>) -> Option<Timestamp> {
     ack_times.sort_unstable_by(|a, b| b.cmp(a));
     *ack_times.get(ack_times.len() / 2)?

@@ -1,14 +1,17 @@
 //! Elections on slow disks.
 //!
-//! A vote is on disk before it is given. openraft waits for votes no longer than its shortest election time-out, and asks
-//! in a new term afterwards: where a sync takes longer than that, every vote comes too late, and nobody leads before the
-//! disks are quick again. So after an election of its own that came to nothing, a node goes about it another way. It asks
-//! the others by pre-vote, as ever; then it asks for their votes in the next term and *waits* for them; and only then it
-//! lets openraft begin the election of that term, whose questions are answered at once, since the votes are on disk.
+//! A voter must flush its vote before it responds. openraft waits for votes no longer than its minimum
+//! election timeout, and then tries again in a new term. If an fsync takes longer than that, every vote
+//! arrives too late, and the group has no leader until the disks recover.
 //!
-//! Nothing is counted here: the early question is Raft's own `RequestVote`, which may come early, twice or never. A voter that has
-//! just voted waits for its candidate for a few times as long as its disk took, and a node that asks waits for itself, so
-//! that no others raise the term meanwhile.
+//! So after one of its elections has timed out, a node changes strategy. It runs a pre-vote as usual, then
+//! requests votes for the next term itself and *waits* for them. Only then does it let openraft start the
+//! election for that term, which succeeds immediately because the votes are already on disk.
+//!
+//! This is safe because nothing here decides the election: the early request is an ordinary `RequestVote`,
+//! which Raft allows to arrive early, twice or never. To keep other nodes from raising the term in the
+//! meantime, a voter rejects their pre-votes for a few times as long as its own flush took, and so does the
+//! candidate while it waits.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -32,25 +35,26 @@ use crate::types::{LeaderId, Vote, log_id};
 use crate::view::View;
 use crate::{NodeId, node_name};
 
-/// The longest random wait before others are asked, in milliseconds: two that begin together would hold each other up.
+/// Maximum random delay before the pre-vote, in milliseconds. Two nodes that started together would block
+/// each other.
 const JITTER_MS_MAX: u64 = 150;
-/// How long a vote may take to be written.
+/// How long to wait for a voter to flush its vote.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Begins the elections that need patience.
+/// The task that runs slow-vote elections.
 pub(crate) struct SlowVoteElection {
     pub(crate) network: Arc<Network>,
     pub(crate) raft: RaftHandle,
     pub(crate) reader: LogReader,
     pub(crate) views: watch::Receiver<View>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// How long others may take to answer what needs no disk.
+    /// Timeout for requests that do not touch the peer's disk.
     pub(crate) response_timeout: Duration,
     pub(crate) rng: StdRng,
 }
 
 impl SlowVoteElection {
-    /// Until the node ends.
+    /// Runs until the node stops.
     pub(crate) async fn run(mut self) {
         loop {
             self.network.slow_election_requested().await;
@@ -60,7 +64,7 @@ impl SlowVoteElection {
         }
     }
 
-    /// The vote that this node has, if it knows no leader.
+    /// This node's current vote, or `None` if it knows a leader.
     fn vote_if_leaderless(&self) -> Option<Vote> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -87,11 +91,12 @@ impl SlowVoteElection {
             poll_majority(&self.raft, None, request_vote).await
         };
         if has_votes && self.vote_if_leaderless() == Some(initial_vote) {
-            // Without raft's own pre-vote: that was the question.
+            // Skip openraft's pre-vote, since we have just run our own.
             if let Err(fatal) = self.raft.trigger().elect(false).await {
                 warn!(node = node_name(own_id), %fatal, "no election");
             }
-            // This node's own vote takes about as long; if nothing comes of it, the next one should not wait for long.
+            // Flushing our own vote should take about as long. Bound the wait, so that a failed election does
+            // not delay the next one much.
             let elapsed = self.clock.monotonic().saturating_sub(started_at);
             let decided = self.views.wait_for(|view| view.leader.is_some() || view.term > term);
             let _ = timeout(elapsed * 3 + self.response_timeout, decided).await;
@@ -100,7 +105,8 @@ impl SlowVoteElection {
     }
 }
 
-/// Whether a majority of the voters, this node with it, says yes; all but `excluded` are asked, at the same time.
+/// Sends `request` concurrently to every other voter except `excluded`. Returns whether a majority, including
+/// this node, granted it.
 pub(crate) async fn poll_majority<F>(
     raft: &RaftHandle,
     excluded: Option<NodeId>,

@@ -1,4 +1,4 @@
-//! Elections that need patience, as far as they concern the connections: what is remembered of them, and who is told.
+//! Hooks through which the network layer tracks vote requests and triggers a slow-vote election.
 
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::NodeId;
 use crate::network::{Network, VoteTracker};
 use crate::types::{AppendResult, LeaderId, Vote};
 
-/// So many times as long as its vote took to be written a voter waits for the candidate that has it.
+/// A voter reserves its vote for the candidate for this multiple of the time it took to write the vote.
 const RESERVATION_FACTOR: u32 = 4;
 
 impl Network {
@@ -18,20 +18,22 @@ impl Network {
         self.vote_tracker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// openraft asks somebody for a vote in `term`.
+    /// Records that openraft has sent a vote request for `term`.
     pub(crate) fn record_vote_request(&self, term: u64) {
         self.vote_tracker().record_request(term);
     }
 
-    /// It has an answer, or knows that none will come.
+    /// Records that a vote request got a response, or certainly will not get one.
     pub(crate) fn record_vote_response(&self, term: u64) {
         self.vote_tracker().record_response(term);
     }
 
-    /// What openraft is told of a vote that `peer` knows of. openraft takes for granted that nobody knows of a vote for this node
-    /// before it does, but [`crate::election::slow_vote_election`] asks early; a node that leads an older term meanwhile would go on as the leader of
-    /// none. In a term in which openraft has not asked, this node's own vote is still free: it goes to the peer that told of the
-    /// term.
+    /// Adjusts a vote that `peer` reported, before it is passed to openraft.
+    ///
+    /// openraft assumes that no peer knows of a vote for this node before openraft has requested it, but
+    /// [`crate::election::slow_vote_election`] requests votes early. A node that meanwhile leads an older
+    /// term would then keep acting as the leader without a valid term. If openraft has not campaigned in the
+    /// term, this node's own vote is still free, so we give it to the peer that reported the term.
     pub(crate) fn sanitize_vote(&self, peer: NodeId, vote: Vote) -> Vote {
         let term = vote.leader_id.term;
         if vote.leader_id.voted_for != self.node || self.vote_tracker().has_campaigned_in(term) {
@@ -40,7 +42,7 @@ impl Network {
         Vote { leader_id: LeaderId { term, voted_for: peer }, committed: false }
     }
 
-    /// The same, of what came of entries.
+    /// Applies [`Network::sanitize_vote`] to the result of an append.
     pub(crate) fn sanitize_append_result(&self, peer: NodeId, result: AppendResult) -> AppendResult {
         result.map_err(|error| match error {
             StreamAppendError::HigherVote(vote) => {
@@ -50,8 +52,8 @@ impl Network {
         })
     }
 
-    /// Whether the next election takes patience, because this node's last one came to nothing. Whoever sees to that is
-    /// told.
+    /// Whether this node's last election timed out waiting for votes. If so, wakes the slow-vote election,
+    /// which replaces openraft's next attempt.
     pub(crate) fn should_defer_to_slow_election(&self) -> bool {
         let has_failed = !self.knows_leader() && self.vote_tracker().has_failed(self.last_leader_term());
         if has_failed {
@@ -60,27 +62,28 @@ impl Network {
         has_failed
     }
 
-    /// Whether raft goes by the vote of somebody who won: then no election of this node is open, however its last one ended.
+    /// Whether openraft knows an elected leader, in which case the outcome of this node's last election is
+    /// irrelevant.
     fn knows_leader(&self) -> bool {
         self.raft.get().is_some_and(|raft| raft.metrics().borrow_watched().current_leader.is_some())
     }
 
-    /// Returns when openraft would have begun an election that takes patience.
+    /// Waits until openraft has deferred an election to the slow-vote path.
     pub(crate) async fn slow_election_requested(&self) {
         self.slow_election_trigger.notified().await;
     }
 
-    /// This node has voted for `candidate`, which took so long.
+    /// Records that this node voted for `candidate`, and that writing the vote took `elapsed`.
     pub(crate) fn record_granted_vote(&self, candidate: NodeId, elapsed: Duration) {
         self.reserve_vote(candidate, elapsed * RESERVATION_FACTOR);
     }
 
-    /// For so long everybody but `candidate` is told to wait.
+    /// Rejects pre-votes from every node except `candidate` for `duration`.
     pub(crate) fn reserve_vote(&self, candidate: NodeId, duration: Duration) {
         self.vote_tracker().reserve(candidate, self.platform.clock.monotonic(), duration);
     }
 
-    /// Whom this node waits for, if that is not `candidate`.
+    /// The node that this node's vote is reserved for, unless that is `candidate`.
     pub(crate) fn reserved_for_other(&self, candidate: NodeId) -> Option<NodeId> {
         self.vote_tracker().reserved_for_other(candidate, self.platform.clock.monotonic())
     }

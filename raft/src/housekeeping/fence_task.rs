@@ -1,5 +1,5 @@
-//! Watches over the fence: asks the other members, founds or joins the group, and lifts the fence once this node is
-//! whole. The rules are in [`crate::membership::fence`].
+//! The fence task, which queries the other members, bootstraps or joins the group, and lifts the fence once
+//! this node has caught up. The rules are in [`crate::membership::fence`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,34 +22,35 @@ use crate::state::state_machine::RaftHandle;
 use crate::types::{LogId, TypeConfig, initial_members};
 use crate::{NodeId, node_name, node_names};
 
-/// Between two looks at the leader and two rounds of questions.
+/// Delay between rounds.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a member may take to answer; it may have to be connected to first.
+/// Timeout for a member's report, including the time to connect.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// At first it is only found out who is not there at all, so that this is told within a second of the start.
+/// A shorter timeout for the first round, so that missing members are reported within a second of startup.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
-/// What is waited for is told again every so many rounds.
+/// The reason for waiting is logged again after this many rounds.
 const ROUNDS_PER_REMINDER: u32 = 100;
 
-/// What a person is told of a group that is nothing but a name.
+/// The alarm for a group in which no member has any entries.
 const EMPTY_GROUP_ALARM: &str = "no member of this group has any entry: what there was is lost, or never was more than a name. Nobody founds it \
                        anew unasked. Put back a copy of a store; or, to begin with nothing, stop every node, empty all \
                        directories, and start them";
 
-/// What the watch over the fence needs.
+/// The task that manages this node's fence.
 pub(crate) struct FenceTask {
     pub(crate) network: Arc<Network>,
     pub(crate) files: Arc<Files>,
     pub(crate) raft: RaftHandle,
-    /// The members in the configuration, for a node whose log names none yet.
+    /// The configured members, which are used until the log contains a membership.
     pub(crate) members: BTreeSet<NodeId>,
-    /// This node is new and empty, and one of those who form the group.
+    /// Whether this node is new, empty and one of the group's initial members.
     pub(crate) may_bootstrap: bool,
-    /// Makes the id of a group.
+    /// Generates a group id.
     pub(crate) new_group_id: Box<dyn Fn() -> GroupId + Send + Sync>,
 }
 
-/// Whether this node has everything that a leader of its term has committed; that leader may be itself.
+/// Whether this node has everything that the leader of its current term has committed. It may be that leader
+/// itself.
 fn has_caught_up(metrics: &RaftMetrics<TypeConfig>) -> bool {
     let has_leader = metrics.current_leader.is_some() && metrics.vote.committed;
     let is_current_term = |id: &LogId| id.leader_id.term == metrics.current_term;
@@ -59,7 +60,7 @@ fn has_caught_up(metrics: &RaftMetrics<TypeConfig>) -> bool {
 }
 
 impl FenceTask {
-    /// Keeps the fence whenever it is raised, until the node ends.
+    /// Handles the fence each time it is raised. Runs until the node stops.
     pub(crate) async fn run(mut self) {
         loop {
             if self.network.is_fenced() {
@@ -69,7 +70,6 @@ impl FenceTask {
         }
     }
 
-    /// Watches over a closed fence until it is lifted.
     async fn run_until_lifted(&mut self) {
         let mut reports = BTreeMap::new();
         let mut rounds = 0_u32;
@@ -113,7 +113,7 @@ impl FenceTask {
         }
     }
 
-    /// Tells a person if no member has a single entry: raft elects nobody then.
+    /// Raises an alarm if no member has any entries, because Raft cannot elect a leader then.
     async fn check_for_empty_group(&self, voters: &BTreeSet<NodeId>) {
         let mut reports = BTreeMap::new();
         self.collect_reports(voters, &mut reports, REQUEST_TIMEOUT).await;
@@ -130,9 +130,10 @@ impl FenceTask {
         *self.raft.node_id()
     }
 
-    /// Asks those who were not heard yet, or who knew of no group or held nothing of it. Once is enough for the rest: what
-    /// this node promised before, it promised before they answered. Later terms are none of its old votes, and a bound that
-    /// rose with them would refuse every candidate.
+    /// Requests a report from each voter that has not sent one, or that had no group or no entries last time.
+    ///
+    /// One report is enough from the others, because any vote that this node has forgotten predates it. Later
+    /// terms cannot contain such a vote, and a bound that kept rising with them would reject every candidate.
     async fn collect_reports(
         &self,
         voters: &BTreeSet<NodeId>,
@@ -160,7 +161,7 @@ impl FenceTask {
         })
     }
 
-    /// Does what follows from what was heard.
+    /// Bootstraps or joins the group, if the decision allows it.
     async fn act_on(
         &mut self,
         decision: &FenceDecision,
@@ -180,7 +181,7 @@ impl FenceTask {
         self.files.join_group(group_id, next_generation(reports))?;
         self.network.clear_alarm(Alarm::Group);
         self.network.set_fence(fence);
-        // What peers know of this node is older than its place among them.
+        // The peers' last handshake with this node predates its new group id and generation.
         self.network.reconnect_all();
         if is_founder && let Err(error) = self.raft.initialize(initial_members(voters.clone())).await {
             error!(node = node_name(self.own_id()), %error, "cannot form the group");
@@ -194,7 +195,8 @@ impl FenceTask {
     fn report_progress(&self, decision: &FenceDecision, rounds: u32) {
         let node = node_name(self.own_id());
         match decision {
-            // Right after the first round: whoever starts one node alone is told why nothing happens.
+            // Reported from the first round on, so that someone who starts a single node sees why nothing
+            // happens.
             FenceDecision::Missing(missing) => {
                 let connect_error =
                     |id: &NodeId| self.network.peer(*id)?.unreachable(Duration::ZERO, Duration::ZERO);
@@ -225,7 +227,7 @@ impl FenceTask {
         }
     }
 
-    /// Takes down the mark on disk, after everything taken in is there too.
+    /// Flushes the log, then clears the fence's marks on disk.
     async fn lift(&self) -> std::io::Result<()> {
         let (done, flushed) = oneshot::channel();
         self.files.with_log(|log| {

@@ -1,4 +1,4 @@
-//! What a start could not do because of damage in the log: it is done once that is mended.
+//! Recovery steps that log damage blocked at startup, and that resume once the damage is repaired.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use tracing::error;
 use crate::log::files::Files;
 use crate::state::state_machine::{RaftHandle, StateMachine};
 
-/// What is known of damage in the log: once it differs, what could not be read before is worth another look.
+/// A summary of the known log damage. When it changes, a failed read is worth retrying.
 #[derive(PartialEq, Eq)]
 pub(crate) struct DamageMarker {
     version: u64,
@@ -22,7 +22,8 @@ impl DamageMarker {
     }
 }
 
-/// Counts queue offsets once what is damaged in the log was mended, or cut off. Before, this node follows and does not lead.
+/// Rebuilds the queue offsets once the damaged entries are repaired or truncated. Until then, this node can
+/// follow but cannot lead.
 pub(crate) async fn finish_rebuilding_offsets(files: Arc<Files>, mut seen: DamageMarker) {
     while files.blockers().blocks_offsets() {
         tokio::time::sleep(RETRY_INTERVAL).await;
@@ -34,11 +35,10 @@ pub(crate) async fn finish_rebuilding_offsets(files: Arc<Files>, mut seen: Damag
     }
 }
 
-/// Between two attempts to restore what the log could not give before.
+/// Interval between checks for repairs.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Restores the state of the checkpoint once what is damaged in the log below it was mended, whether or not there is
-/// something to apply.
+/// Restores the checkpoint once the log below it is repaired, even if there are no new entries to apply.
 pub(crate) async fn finish_restoring(raft: RaftHandle, files: Arc<Files>) {
     let mut seen = files.reader().damage_generation();
     while files.blockers().describe().is_some() {
@@ -56,7 +56,7 @@ pub(crate) async fn finish_restoring(raft: RaftHandle, files: Arc<Files>) {
             })
         });
         if retry.await.is_err() {
-            return; // raft has stopped, of which others tell
+            return; // Raft has stopped; the observer reports why
         }
     }
 }

@@ -1,7 +1,9 @@
-//! A node that cannot apply a committed entry, or cannot yet: it keeps its log and its votes, and does not lead.
+//! Stepping down when this node cannot apply a committed entry, permanently or until a repair. The node keeps
+//! its log and still votes.
 //!
-//! Another node may be able to apply it, for the fault may lie in this node's build or disk. If none can, the
-//! group serves nobody until a build comes that can; nothing is lost meanwhile, and every node says why.
+//! Another node may be able to apply the entry, since the fault may be in this node's build or disk. If none
+//! can, the group is unavailable until a fixed build is deployed. No data is lost in the meantime, and every
+//! node reports the reason.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,16 +21,18 @@ use crate::network::{Alarm, Network};
 use crate::state::state_machine::{Halted, RaftHandle};
 use crate::{NodeId, node_name};
 
-/// Between two attempts to give up the lead. Elections stay off meanwhile, whoever else would allow them.
+/// Interval between attempts to step down. A halted node also disables elections again each time, in case
+/// another task enabled them.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Between two times that the lead is given up for the sake of a follower: the next leader may have what this one has.
+/// Minimum time between step-downs on behalf of a blocked follower, because the next leader may have the same
+/// damage.
 const STEP_DOWN_COOLDOWN: Duration = Duration::from_secs(60);
-/// After so many offers of the lead for the same reason a person has to look.
+/// An alarm is raised after this many leadership offers for the same entry.
 const OFFERS_MAX: u32 = 10;
-/// How long a node may take to say whether it would take the lead.
+/// Timeout for requests to possible successors.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Waits until the node is halted, and keeps it from leading from then on.
+/// Waits until the node halts, and then keeps it from being the leader.
 pub(crate) async fn step_down_when_halted(
     mut halted: watch::Receiver<Option<Halted>>,
     network: Arc<Network>,
@@ -48,8 +52,8 @@ pub(crate) async fn step_down_when_halted(
     }
 }
 
-/// Gives up the lead whenever applying waits for a part of the log that is damaged: a leader that does not apply serves
-/// nobody. It may be elected again, for all may have to wait.
+/// Steps down whenever log damage blocks this node, because a leader that does not apply entries cannot serve
+/// clients. The node can still be elected again, since every node may be blocked.
 pub(crate) async fn step_down_when_blocked(
     blockers: Blockers,
     network: Arc<Network>,
@@ -86,7 +90,7 @@ pub(crate) async fn step_down_when_blocked(
             && last_step_down
                 .is_none_or(|last_step_down: Instant| last_step_down.elapsed() > STEP_DOWN_COOLDOWN)
         {
-            // Whoever has purged it gives that follower a snapshot.
+            // A leader that has already purged the entry will send that follower a snapshot instead.
             last_step_down = Some(Instant::now());
             let reason = "a follower waits for an entry that is damaged here, and that no other node has";
             step_down(&network, &raft, reason).await;
@@ -99,8 +103,8 @@ fn first_uncommitted_damage(log: &LogReader) -> Option<LogPoint> {
     log.first_damaged(uncommitted).and_then(|log_index| log.point(log_index))
 }
 
-/// Whom the others can elect, if a majority of the voters has never had the entry that is damaged here: then it is not
-/// committed, and no follower will ever get it from this leader, nor anything behind it.
+/// Picks a successor if a majority of the voters never received the `damaged` entry. The entry is then
+/// uncommitted, and this leader can never replicate it or anything after it.
 async fn successor_without_entry(damaged: LogPoint, network: &Network, raft: &RaftHandle) -> Option<NodeId> {
     let others = survey_voters(network, raft).await;
     let has_entry = others.iter().any(|(last, _)| *last >= Some(damaged));
@@ -109,7 +113,7 @@ async fn successor_without_entry(damaged: LogPoint, network: &Network, raft: &Ra
     others.first().filter(|_| is_majority && !has_entry).map(|(_, id)| *id)
 }
 
-/// The other voters that answer, with their last entries; the longest log first.
+/// The other voters that respond, with their last entries, longest log first.
 async fn survey_voters(network: &Network, raft: &RaftHandle) -> Vec<(Option<LogPoint>, NodeId)> {
     let voters: Vec<_> = raft.metrics().borrow_watched().membership_config.voter_ids().collect();
     let others = voters.into_iter().filter(|id| id != raft.node_id());
@@ -120,8 +124,8 @@ async fn survey_voters(network: &Network, raft: &RaftHandle) -> Vec<(Option<LogP
     last_entries
 }
 
-/// Has another node ask for votes although its log is shorter, which raft itself would not: the rest vote for it, and this
-/// node drops what it had alone.
+/// Makes `to` campaign although its log is shorter, which an ordinary transfer would not do. The remaining
+/// voters elect it, and this node then truncates the entries that only it had.
 async fn offer_leadership(to: NodeId, damaged: LogPoint, network: &Network, raft: &RaftHandle) {
     let vote = raft.metrics().borrow_watched().vote;
     info!(to = node_name(to), %damaged, "leaving the lead: no other node has this entry, and it is damaged here");
@@ -130,7 +134,8 @@ async fn offer_leadership(to: NodeId, damaged: LogPoint, network: &Network, raft
     }
 }
 
-/// What a person has to decide: the others are fenced, and may once have acknowledged what is here alone.
+/// The alarm for when no successor gets elected. The other nodes are fenced and may once have acknowledged
+/// the entry, so an operator has to decide.
 fn sole_copy_alarm(damaged: LogPoint, to: NodeId) -> String {
     format!(
         "entry {damaged} is damaged here, and no other node has it; {} was offered the lead {OFFERS_MAX} times, \

@@ -1,5 +1,5 @@
-//! What a leader sees to besides entries: that the group's feature level rises once every member can read what is new, and
-//! that the membership in the log tells where its members are.
+//! Membership upkeep on the leader: raises the group's feature level once every member supports a higher one,
+//! and keeps the members' addresses in the log up to date.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,16 +22,16 @@ use crate::view::View;
 use crate::warnings::Warnings;
 use crate::{NodeId, node_name};
 
-/// Between two looks at the members.
+/// Interval between checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// A change that finds no majority is given up after this time, and made again.
+/// A membership change that does not commit within this time is retried.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Looks after the members as long as the node runs.
+/// The task that maintains the feature level and the members' addresses.
 pub(crate) struct MembershipSync {
     pub(crate) node: NodeId,
-    /// As this node's own configuration says.
+    /// This node's addresses, from its configuration.
     pub(crate) own_member: Member,
-    /// `dLegerPeers`: the first membership.
+    /// The initial membership, from `dLegerPeers`.
     pub(crate) configured: BTreeMap<NodeId, String>,
     pub(crate) hold_level: bool,
     pub(crate) network: Arc<Network>,
@@ -42,10 +42,11 @@ pub(crate) struct MembershipSync {
 }
 
 impl MembershipSync {
-    /// Until the node's runtime ends.
+    /// Runs until the node stops.
     pub(crate) async fn run(mut self) {
         loop {
-            // A new leader looks at once, and when it has heard the last member: what all can, the group has from the beginning.
+            // Also check when this node becomes the leader, and when a peer reports a new level, so that a
+            // new group starts at the highest level that it supports.
             let was_ready = self.views.borrow().is_ready();
             tokio::select! {
                 biased;
@@ -67,7 +68,7 @@ impl MembershipSync {
         }
     }
 
-    /// The log counts, whatever the configuration says.
+    /// Warns if the configuration differs from the membership in the log, which takes precedence.
     fn check_configuration(&self, membership: &Membership) {
         let members: Vec<NodeId> = membership.nodes().map(|(id, _)| *id).collect();
         let configured: Vec<NodeId> = self.configured.keys().copied().collect();
@@ -86,7 +87,8 @@ impl MembershipSync {
         }
     }
 
-    /// Where a member is that only the log names. One that the configuration names is looked for where that says.
+    /// Learns the addresses of members that appear only in the log. For the others, the configured address is
+    /// used.
     fn learn_addresses(&self, membership: &Membership) {
         for (id, member) in membership.nodes() {
             if *id != self.node && !self.configured.contains_key(id) && !member.raft.is_empty() {
@@ -111,7 +113,7 @@ impl MembershipSync {
             to = supported,
             "every member can: raising the group's feature level"
         );
-        // Only as the leader that heard all of them.
+        // The entry is valid only in the term in which we checked the members.
         let leader = CommittedLeaderId::new(term);
         let written = self.raft.write(Proposed::Group(change)).with_leader(leader).await;
         if let Err(error) = written {
@@ -119,7 +121,7 @@ impl MembershipSync {
         }
     }
 
-    /// Every member says itself where it is.
+    /// Writes the addresses that members reported in their handshakes to the log, if they have changed.
     async fn publish_addresses(&self, membership: &Membership) {
         if self.level.group() < MEMBERS_HAVE_ADDRESSES {
             return;

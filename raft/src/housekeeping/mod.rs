@@ -1,4 +1,4 @@
-//! What a node does by itself, a file a task.
+//! Background tasks, one per file.
 
 pub(crate) mod fence_task;
 pub(crate) mod finish_recovery;

@@ -1,7 +1,9 @@
-//! What a node remembers of how far its peers' logs go: it is held against them when they greet, see [`crate::membership::identity`].
+//! Records how far each peer's log is known to reach. Handshakes are validated against this to detect
+//! rolled-back disks; see [`crate::membership::identity`].
 //!
-//! A leader knows what its followers have acknowledged. Its followers know no more of it than what is committed, which may
-//! have become so without its own disk. But a leader that goes on leading has synced what was committed a while ago.
+//! A leader knows what its followers have acknowledged. Followers know only the commit index, and an entry
+//! can commit before the leader has flushed it. So they assume that a node that is still the leader has
+//! flushed whatever was committed a while ago.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +17,14 @@ use crate::network::{Alarm, Network};
 use crate::state::state_machine::RaftHandle;
 use crate::types::log_point;
 
-/// How often it is written down. A disk that is put back to a state of less than this time ago may go unseen by a leader that
-/// was killed meanwhile.
+/// How often progress is saved. A rollback by less than this may go undetected if the leader is killed in the
+/// meantime.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// A leader has synced after so many intervals what the group had committed. One whose disk stood still for longer, and then lost
-/// its power, is taken for one whose disk was put back: it is filled again for nothing.
+/// A leader is assumed to have flushed a committed entry after this many intervals. If its disk stalls for
+/// longer and it then loses power, it looks rolled back and is refilled unnecessarily.
 const FLUSH_DELAY_INTERVALS: usize = 2;
 
-/// What a follower saw of its leader.
+/// A follower's observation of its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct LeaderSample {
     term: u64,
@@ -30,12 +32,12 @@ struct LeaderSample {
     committed: LogPoint,
 }
 
-/// What was seen of the leader lately, the newest last.
+/// Recent observations of the leader, oldest first.
 #[derive(Default)]
 struct LeaderHistory(Vec<Option<LeaderSample>>);
 
 impl LeaderHistory {
-    /// Takes in what is seen now, and returns what the leader certainly holds.
+    /// Adds an observation, and returns the last entry that the leader can be assumed to have flushed.
     fn push(&mut self, now: Option<LeaderSample>) -> Option<(NodeId, LogPoint)> {
         self.0.push(now);
         if self.0.len() <= FLUSH_DELAY_INTERVALS {
@@ -46,7 +48,7 @@ impl LeaderHistory {
     }
 }
 
-/// Remembers how far the logs of the peers go, for as long as this node runs.
+/// Saves the peers' progress periodically until the node stops.
 pub(crate) async fn record_peer_progress(network: Arc<Network>, files: Arc<Files>, raft: RaftHandle) {
     let mut tick = tokio::time::interval(INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -64,7 +66,7 @@ pub(crate) async fn record_peer_progress(network: Arc<Network>, files: Arc<Files
     }
 }
 
-/// The leader that this node follows, if it was heard within the last interval.
+/// Observes the current leader, if it was heard from within the last interval.
 fn sample_leader(network: &Network, raft: &RaftHandle) -> Option<LeaderSample> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();

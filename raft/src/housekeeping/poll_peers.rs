@@ -1,5 +1,5 @@
-//! Peer polling. Every node asks every other one for its health, which tests each link and fetches the leader's commit index for
-//! [`crate::caught_up`].
+//! Peer polling. Every node requests the health of every other node, which tests each link and fetches the
+//! leader's commit index for [`crate::caught_up`].
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
@@ -16,7 +16,7 @@ use crate::view::{PeerHealth, View};
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// While this node or the peer is catching up.
 const INTERVAL_BEHIND: Duration = Duration::from_millis(100);
-/// For the leader, and for a peer that does not answer.
+/// For the leader, and for a peer that does not respond.
 const INTERVAL_LEADER: Duration = Duration::from_millis(400);
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -25,7 +25,7 @@ const HEALTH_SINCE: u16 = 9;
 /// Such a build counts as caught up while its log lacks at most this many committed entries.
 const OLD_BUILD_LAG_MAX: u64 = 1_000;
 
-/// Polls all peers, including those added later, until the node ends.
+/// Polls all peers, including those added later, until the node stops.
 pub(crate) async fn run(network: Arc<Network>, mut views: watch::Receiver<View>) {
     let (mut polled, mut tasks) = (BTreeSet::<NodeId>::new(), JoinSet::new());
     loop {
@@ -53,7 +53,7 @@ async fn keep_polling(network: Arc<Network>, peer: Arc<Peer>, mut views: watch::
     }
 }
 
-/// Polls one peer and records the result. `None` if it does not answer.
+/// Polls one peer and records the result. Returns `None` if it does not respond.
 pub(crate) async fn poll(
     network: &Network,
     peer: &Peer,

@@ -1,7 +1,8 @@
-//! A node that cannot go on without an entry that is damaged in its log, while the others have purged it: what it did lives on in
-//! their state alone.
+//! Discarding a log that cannot be repaired.
 //!
-//! Such a node stops and says so. Its next start finds an empty log behind the fence, which the leader fills with a snapshot.
+//! If this node needs a damaged entry that the other nodes have already purged, the entry's effects survive
+//! only in their state. The node then stops and reports why. It restarts fenced and with an empty log, and
+//! the leader sends it a snapshot.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,12 +18,12 @@ use crate::log::files::Files;
 use crate::network::Network;
 use crate::state::state_machine::{Halted, RaftHandle};
 
-/// Between two looks.
+/// Interval between checks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long the others may take to say whether they could lead.
+/// Timeout for the other voters' health checks.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Gives up the log once it has to be.
+/// Watches for that situation, and discards the log when it arises.
 pub(crate) async fn refill(
     files: Arc<Files>,
     network: Arc<Network>,
@@ -35,7 +36,7 @@ pub(crate) async fn refill(
         let needed = halted_at.or_else(|| files.blockers().blocking_entry());
         let Some(log_index) = needed.filter(|index| files.reader().is_lost(*index)) else { continue };
         if !other_voters_are_healthy(&network, &raft).await {
-            continue; // what is left here may be all there is
+            continue; // this node may have the only remaining copy
         }
         let reason = format!(
             "entry {log_index} is damaged in this node's log, and the others have purged it: once started again, this node \
@@ -51,7 +52,7 @@ pub(crate) async fn refill(
     }
 }
 
-/// Whether every other voter has applied what is committed, and could lead.
+/// Whether every other voter can apply committed entries and could become the leader.
 async fn other_voters_are_healthy(network: &Network, raft: &RaftHandle) -> bool {
     let voters: Vec<NodeId> = raft.metrics().borrow_watched().membership_config.voter_ids().collect();
     let others = voters.into_iter().filter(|id| id != raft.node_id());

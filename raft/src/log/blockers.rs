@@ -1,23 +1,24 @@
-//! What a node waits for before it goes on applying: parts of its own log that are damaged, and are being fetched from
-//! other nodes meanwhile. It keeps its log and votes, and does not serve.
+//! Log damage that blocks this node while the entries are fetched from its peers.
+//!
+//! A blocked node keeps its log and still votes, but does not serve clients.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Shared by those who wait and those who tell of it.
+/// The current blockers, shared between the blocked tasks and those that report on them.
 #[derive(Clone, Default)]
 pub(crate) struct Blockers(Arc<Mutex<Inner>>);
 
 #[derive(Default)]
 struct Inner {
-    /// Raft runs, so that somebody can fetch what is missing: before, waiting would be in vain.
+    /// Whether Raft is running. Until then nothing can be repaired, so waiting would be pointless.
     is_running: bool,
-    /// Why the state of the checkpoint is not there yet.
+    /// Why the checkpoint has not been restored yet.
     restore: Option<String>,
     /// The committed entry that cannot be read.
     apply: Option<u64>,
-    /// The entry that keeps queue offsets from being counted.
+    /// The entry that prevents the queue offsets from being rebuilt.
     offsets: Option<u64>,
-    /// The entry that a follower waits for.
+    /// The entry that cannot be sent to a follower.
     replication: Option<u64>,
 }
 
@@ -38,7 +39,7 @@ impl Blockers {
         self.with(|blockers| blockers.restore = reason);
     }
 
-    /// Says whether that is news.
+    /// Returns whether the value changed.
     pub(crate) fn set_apply(&self, log_index: Option<u64>) -> bool {
         self.with(|blockers| std::mem::replace(&mut blockers.apply, log_index) != log_index)
     }
@@ -51,22 +52,22 @@ impl Blockers {
         self.with(|blockers| blockers.replication = log_index);
     }
 
-    /// The entry that a follower waits for, since it is damaged here.
+    /// The damaged entry that a follower needs.
     pub(crate) fn replication(&self) -> Option<u64> {
         self.with(|blockers| blockers.replication)
     }
 
-    /// Whether queue offsets cannot be counted yet.
+    /// Whether the queue offsets cannot be rebuilt yet.
     pub(crate) fn blocks_offsets(&self) -> bool {
         self.with(|blockers| blockers.offsets.is_some())
     }
 
-    /// The entry without which this node does not go on.
+    /// The damaged entry that this node itself needs in order to continue.
     pub(crate) fn blocking_entry(&self) -> Option<u64> {
         self.with(|blockers| blockers.apply.or(blockers.offsets))
     }
 
-    /// What is waited for, in a sentence; `None` if nothing is.
+    /// Describes what blocks this node, or returns `None` if nothing does.
     pub(crate) fn describe(&self) -> Option<String> {
         self.with(|blockers| match (&blockers.restore, blockers.apply, blockers.offsets) {
             (Some(reason), ..) => Some(format!(

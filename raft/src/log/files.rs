@@ -1,10 +1,12 @@
-//! What lies on a node's disk, opened together: the log, the checkpoints, and four slots beside them.
+//! A node's files: the log, the checkpoints and four slot files.
 //!
 //! ```text
-//! <dir>/commitlog/     the log's own            <dir>/raft/identity   whose directory this is
-//! <dir>/checkpoints/   states after an entry    <dir>/raft/vote       term, node, committed
-//!                                               <dir>/raft/snapshot   checkpoint that is the snapshot
-//!                                               <dir>/raft/peers      what is remembered of the peers
+//! <dir>/commitlog/      the log
+//! <dir>/checkpoints/    the applied state as of an entry
+//! <dir>/raft/identity   the group and node that own this directory
+//! <dir>/raft/vote       term, candidate, committed flag
+//! <dir>/raft/snapshot   which checkpoint serves as the snapshot
+//! <dir>/raft/peers      each peer's incarnation and progress
 //! ```
 
 use std::collections::BTreeMap;
@@ -31,8 +33,8 @@ use crate::membership::identity::{DirectoryState, GroupId, Incarnation, PeerClai
 use crate::membership::level::FeatureLevel;
 use crate::types::Vote;
 
-/// The log and its neighbours, shared between openraft's log store and the state machine. Both run on
-/// the node's thread, and no lock is held over an await.
+/// The open files, shared by the log store and the state machine. Both run on the Raft thread, and no lock is
+/// held across an await.
 pub(crate) struct Files {
     log: Mutex<Option<CommitLog>>,
     reader: LogReader,
@@ -42,17 +44,17 @@ pub(crate) struct Files {
     snapshot: Mutex<Slot<SnapshotRecord>>,
     identity: Mutex<Slot<Identity>>,
     peer_records: Mutex<Slot<PeerRecords>>,
-    /// Tells a file from its copy.
+    /// Inode and creation time of the identity file, which distinguish it from a copy.
     file_id: Option<(u64, u128)>,
-    /// A checkpoint that came from a leader and that the log does not follow yet.
+    /// A checkpoint received from the leader, until the log has been reset to it.
     installed: Mutex<Option<Checkpoint>>,
-    /// The group's feature level, as far as applied.
+    /// The group's feature level as of the last applied entry.
     level: FeatureLevel,
     blockers: Blockers,
     tasks: Tasks,
 }
 
-/// A vote as the slot holds it: term, node, committed.
+/// A stored vote: term, candidate, committed flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct VoteRecord(u64, NodeId, bool);
 
@@ -62,7 +64,7 @@ impl Record for VoteRecord {
     const BYTES_MAX: usize = ATOMIC_BYTES_MAX;
 }
 
-/// After which entry the checkpoint was taken that is the snapshot.
+/// The last entry of the checkpoint that serves as the snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct SnapshotRecord(LogPoint);
 
@@ -72,16 +74,16 @@ impl Record for SnapshotRecord {
     const BYTES_MAX: usize = ATOMIC_BYTES_MAX;
 }
 
-/// Whose directory this is.
+/// The owner and state of a directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Identity {
     group: String,
     node: NodeId,
-    /// `None` before it is founded or joined.
+    /// `None` until the node has bootstrapped or joined a group.
     group_id: Option<GroupId>,
     incarnation: Incarnation,
     directory_state: DirectoryState,
-    /// Inode and time of making of this very file, if the system can tell: a copy has others.
+    /// Inode and creation time of the identity file, if the file system reports them. They differ in a copy.
     birth: Option<(u64, u128)>,
 }
 
@@ -92,10 +94,10 @@ impl Record for Identity {
 }
 
 impl Identity {
-    /// Of a directory that is used for the first time.
+    /// The identity of a directory that is used for the first time.
     fn new(config: &NodeConfig, platform: &Platform, file_id: Option<(u64, u128)>) -> Self {
         let directory = platform.rng.rng("directory").random();
-        // Alone, or to be added by a leader, it has promised nothing to anybody.
+        // A single node, or one that waits to be added, cannot have earlier votes or acknowledgments.
         let is_new = config.bootstrap && config.members.len() > 1;
         let (directory_state, generation) =
             if is_new { (DirectoryState::New, 0) } else { (DirectoryState::Intact, 1) };
@@ -110,7 +112,8 @@ impl Identity {
         }
     }
 
-    /// It is used once more. Nobody else would know better of a node without peers.
+    /// Updates the identity for a new start. A single node is never marked as rolled back, since it has no
+    /// peers to recover from.
     fn on_start(
         mut self,
         config: &NodeConfig,
@@ -126,7 +129,8 @@ impl Identity {
         self
     }
 
-    /// A newborn has nothing to step back from. Anybody else needs a new place among the members.
+    /// A new directory has nothing to roll back, so it stays new. Either way, the directory needs a new
+    /// generation.
     fn mark_rolled_back(&mut self) {
         if self.directory_state != DirectoryState::New {
             self.directory_state = DirectoryState::RolledBack;
@@ -135,7 +139,7 @@ impl Identity {
     }
 }
 
-/// What is remembered of the peers.
+/// The stored record of each peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct PeerRecords(BTreeMap<NodeId, PeerRecord>);
 
@@ -163,12 +167,12 @@ impl<T: Record> Slot<T> {
         Ok(Self { file, value })
     }
 
-    /// On disk on return.
+    /// Writes and flushes the value.
     fn write(&mut self, value: T) -> io::Result<()> {
         self.put(value, true)
     }
 
-    /// On disk on return if `sync`; else it survives the process, but not the machine.
+    /// Writes the value. Without `sync`, it survives a process crash but not a power loss.
     fn put(&mut self, value: T, sync: bool) -> io::Result<()> {
         self.file.write(&codec::encode(&value)?, sync)?;
         self.value = Some(value);
@@ -181,7 +185,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Files {
-    /// Opens everything, and recovers the log.
+    /// Opens all files and recovers the log.
     pub(crate) fn open(
         config: &NodeConfig,
         platform: &Platform,
@@ -207,7 +211,7 @@ impl Files {
                     group: config.group.clone(),
                 });
             }
-            // Without its vote a node could vote twice in one term.
+            // A node that has lost its vote file could vote twice in one term.
             Some(_) if !vote_existed => {
                 return Err(file_error(&vote_path)(io::Error::new(
                     io::ErrorKind::NotFound,
@@ -229,7 +233,7 @@ impl Files {
             has_peers: config.members.len() > 1,
         };
         let (mut log, mut recovery) = CommitLog::open(platform, options, &mut checkpoints)?;
-        // Nothing is dropped: who knows whether the others are better off.
+        // Refuse to start instead of discarding the log, because the other nodes may be no better off.
         if let (Some(purged), None) = (recovery.purged, &recovery.checkpoint) {
             return Err(StartError::NoCheckpoint { purged });
         }
@@ -239,7 +243,7 @@ impl Files {
             recovery.may_have_lost_data = true;
         }
         let owner = identity.value.take().unwrap_or_else(|| Identity::new(config, platform, file_id));
-        // Without its newest vote it may have voted in a later term than the one it knows.
+        // If the latest vote is lost, the node may have voted in a later term than the one it now knows.
         let nonce = (identity.file.has_damaged_slot(), platform.rng.rng("life").random());
         let owner = owner.on_start(config, file_id, has_lost_vote, nonce);
         identity.write(owner).map_err(file_error(&raft_dir))?;
@@ -267,12 +271,12 @@ impl Files {
         &self.level
     }
 
-    /// What applying waits for.
+    /// The log damage that currently blocks this node.
     pub(crate) fn blockers(&self) -> &Blockers {
         &self.blockers
     }
 
-    /// Who does what must not hold up the raft thread.
+    /// Runs blocking work off the Raft thread.
     pub(crate) fn tasks(&self) -> &Tasks {
         &self.tasks
     }
@@ -281,15 +285,15 @@ impl Files {
         &self.reader
     }
 
-    /// Whether an append is done before it is on disk.
+    /// Whether an append completes before it is flushed.
     pub(crate) fn is_async(&self) -> bool {
         matches!(self.flush, FlushMode::Async { .. })
     }
 
-    /// Does something with the log.
+    /// Runs `work` on the log.
     ///
     /// # Errors
-    /// If the log is closed already, or what `work` says.
+    /// If the log is closed, or `work` fails.
     pub(crate) fn with_log<T>(&self, work: impl FnOnce(&mut CommitLog) -> io::Result<T>) -> io::Result<T> {
         match &mut *lock(&self.log) {
             Some(log) => work(log),
@@ -297,7 +301,7 @@ impl Files {
         }
     }
 
-    /// Flushes the log and leaves the mark of a clean shutdown.
+    /// Flushes the log and writes the clean shutdown marker.
     pub(crate) fn close_log(&self) -> io::Result<()> {
         lock(&self.log).take().map_or(Ok(()), CommitLog::close)
     }
@@ -306,15 +310,16 @@ impl Files {
         &self.checkpoints
     }
 
-    /// Counts the queue offsets that a damaged entry kept from being counted; that entry, if it is damaged still.
+    /// Rebuilds the queue offsets if damage prevented that earlier. Returns the index of the damaged entry
+    /// that still prevents it, if any.
     pub(crate) fn rebuild_offsets(&self) -> Option<u64> {
         if is_active("uncounted-leads") {
             return None;
         }
-        self.with_log(|log| Ok(log.rebuild_offsets().err())).unwrap_or_default() // a closed log counts nothing
+        self.with_log(|log| Ok(log.rebuild_offsets().err())).unwrap_or_default() // nothing to do if the log is closed
     }
 
-    /// Whether the checkpoint after `last` is there and whole. One that is damaged is removed: it is of no use to anybody.
+    /// Whether an intact checkpoint exists at `last`. A damaged one is deleted.
     pub(crate) async fn has_checkpoint(self: &Arc<Self>, last: LogPoint) -> io::Result<bool> {
         let files = Arc::clone(self);
         let check = move || {
@@ -328,22 +333,22 @@ impl Files {
         self.tasks.spawn_blocking(check).await
     }
 
-    /// Drops the checkpoints that the purged log needs no more. May wait for the disk.
+    /// Deletes the checkpoints that are no longer needed after a purge. May block on the disk.
     pub(crate) fn prune_checkpoints(&self) -> io::Result<()> {
         self.checkpoints.prune(self.reader.durably_purged()).map_err(io::Error::other)
     }
 
-    /// What this directory may be trusted with.
+    /// Whether this directory is intact, new or rolled back.
     pub(crate) fn directory_state(&self) -> DirectoryState {
         self.read_identity(|identity| identity.directory_state)
     }
 
-    /// The group it belongs to, if it knows of one.
+    /// The id of this node's group, if it has joined one.
     pub(crate) fn group_id(&self) -> Option<GroupId> {
         self.read_identity(|identity| identity.group_id)
     }
 
-    /// Which life of which directory this is.
+    /// The incarnation of this process.
     pub(crate) fn incarnation(&self) -> Incarnation {
         self.read_identity(|identity| identity.incarnation)
     }
@@ -359,12 +364,12 @@ impl Files {
         if slot.value.as_ref() == Some(&identity) { Ok(()) } else { slot.write(identity) }
     }
 
-    /// It holds all that the others hold. On disk on return.
+    /// Durably records that this directory has caught up with the group.
     pub(crate) fn mark_intact(&self) -> io::Result<()> {
         self.update_identity(|identity| identity.directory_state = DirectoryState::Intact)
     }
 
-    /// It belongs to this group; a directory without a generation takes this one. On disk on return.
+    /// Durably records the group id. `generation` is used if the directory has none yet.
     pub(crate) fn join_group(&self, group_id: GroupId, generation: u64) -> io::Result<()> {
         let file_id = self.file_id;
         self.update_identity(|identity| {
@@ -375,12 +380,12 @@ impl Files {
         })
     }
 
-    /// Its disk was put back to an older state. On disk on return.
+    /// Durably records that the disk was rolled back.
     pub(crate) fn mark_rolled_back(&self) -> io::Result<()> {
         self.update_identity(Identity::mark_rolled_back)
     }
 
-    /// What is remembered of a peer.
+    /// The stored record of a peer.
     pub(crate) fn peer_record(&self, peer: NodeId) -> PeerRecord {
         let peer_records = lock(&self.peer_records);
         peer_records
@@ -391,12 +396,12 @@ impl Files {
             .unwrap_or_default()
     }
 
-    /// Takes in what a peer said of itself, if it is new. On disk on return.
+    /// Durably records a peer's incarnation, if it is new.
     pub(crate) fn record_claim(&self, peer: NodeId, claim: &PeerClaim) -> io::Result<()> {
         self.update_peer_records(true, |peer_records| peer_records.entry(peer).or_default().update(claim))
     }
 
-    /// Peers acknowledged what is committed. Survives the process on return, and the machine some time later.
+    /// Records the last committed entry that each peer has acknowledged. The write is not flushed.
     pub(crate) fn record_acknowledged(
         &self,
         points: impl IntoIterator<Item = (NodeId, LogPoint)>,
@@ -418,24 +423,25 @@ impl Files {
         if change(&mut peer_records.0) { slot.put(peer_records, sync) } else { Ok(()) }
     }
 
-    /// From memory.
+    /// The current vote, from memory.
     pub(crate) fn vote(&self) -> Option<Vote> {
         let VoteRecord(term, voted_for, committed) = lock(&self.vote).value?;
         Some(Vote { leader_id: crate::types::LeaderId { term, voted_for }, committed })
     }
 
-    /// On disk on return.
+    /// Writes and flushes the vote.
     pub(crate) fn save_vote(&self, vote: &Vote) -> io::Result<()> {
         let vote = VoteRecord(vote.leader_id.term, vote.leader_id.voted_for, vote.committed);
         lock(&self.vote).put(vote, !is_active("vote-not-synced"))
     }
 
-    /// Which checkpoint is the snapshot that a follower may get.
+    /// The checkpoint that is sent to followers as the snapshot.
     pub(crate) fn snapshot(&self) -> Option<LogPoint> {
         lock(&self.snapshot).value.map(|SnapshotRecord(point)| point)
     }
 
-    /// On disk on return. A newer one that is there stays: one may be installed while an older one is built.
+    /// Durably makes the checkpoint at `point` the snapshot, unless a newer snapshot exists. A newer one can
+    /// be installed while an older one is being built.
     pub(crate) fn set_snapshot(&self, point: LogPoint) -> io::Result<()> {
         let mut slot = lock(&self.snapshot);
         let newer = slot.value.filter(|SnapshotRecord(known)| known.log_index > point.log_index);
@@ -445,12 +451,12 @@ impl Files {
         slot.write(SnapshotRecord(point))
     }
 
-    /// Remembers that the log is to follow `checkpoint`, which is on disk.
+    /// Notes that the log must be reset to `checkpoint`, which is already on disk.
     pub(crate) fn set_installed(&self, checkpoint: Checkpoint) {
         *lock(&self.installed) = Some(checkpoint);
     }
 
-    /// The installed checkpoint after `point`, if the log does not follow it yet.
+    /// Takes the installed checkpoint at `point`, if the log has not been reset to it yet.
     pub(crate) fn take_installed(&self, point: LogPoint) -> Option<Checkpoint> {
         lock(&self.installed).take_if(|checkpoint| checkpoint.last == point)
     }
@@ -461,7 +467,7 @@ mod tests {
     use super::*;
     use crate::suite::golden;
 
-    /// A follower installs a snapshot while an older one is still being built, and the older is finished last.
+    /// A follower installs a snapshot while an older one is being built, and the older one finishes last.
     #[test]
     fn an_older_snapshot_replaces_a_newer_one_only_if_that_is_missing() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,5 +1,7 @@
-//! openraft's log storage over the commitlog: hands appends to it in order, and tells openraft when
-//! they are flushed. Where and how bytes lie is the commitlog's business.
+//! openraft's log storage, implemented on the commitlog.
+//!
+//! It appends entries in order and notifies openraft when they are flushed. The on-disk layout belongs to the
+//! `store` crate.
 
 use std::fmt::Debug;
 use std::io;
@@ -21,39 +23,40 @@ use crate::log::files::Files;
 use crate::log::verified_read::{APPLY_BYTES, VerifiedReader, Verify, bounds};
 use crate::types::{Entry, LogId, TypeConfig, Vote, log_id, log_point};
 
-/// Bytes of entries that one request to a follower may carry; a larger entry goes alone.
+/// Maximum bytes of entries in one append request. A larger entry is sent on its own.
 pub(crate) const REQUEST_BYTES_MAX: u64 = 1 << 20;
 
-/// Between two looks at an entry that is damaged.
+/// Interval between attempts to read a damaged entry.
 const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A follower hears something after so long, though what it misses cannot be read.
+/// How long replication waits for a damaged entry before it sends the follower an empty request.
 const REPLICATION_STALL_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// The log as openraft sees it. Clones see the same log.
+/// The log storage that openraft uses. Clones share the same log.
 ///
-/// A reader that meets damage does not fail, for that would end the node: it waits until the entry is mended, with all
-/// that stands behind it. The damage is told to the log, and whoever mends takes it from there.
+/// A read error would stop the node, so a reader that finds damage reports it to the commitlog and waits for
+/// the repair task instead. Everything after the damaged entry waits too.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     files: Arc<Files>,
     log: VerifiedReader,
-    /// Where the last request to a follower began, for the reader of that one.
+    /// The first index of this reader's previous replication request.
     last_request_start: Option<u64>,
-    /// The damaged entry at which that reader stands still.
+    /// The damaged entry that blocks this replication reader.
     blocked_at: Option<u64>,
-    /// The first entry that the state does not have when raft begins.
+    /// The first entry that the restored state does not include.
     first_to_apply: u64,
 }
 
 impl LogStore {
-    /// `first_to_apply`: the first entry that the state does not have yet.
+    /// `first_to_apply` is the first entry that the restored state does not include.
     pub(crate) fn new(files: Arc<Files>, first_to_apply: u64) -> Self {
         let log = VerifiedReader(files.reader().clone());
         Self { files, log, last_request_start: None, blocked_at: None, first_to_apply }
     }
 
-    /// Entries to be applied, until `bytes_max` or the first damaged one; waits while that is the first one.
+    /// Reads entries to apply, stopping at `bytes_max` or before a damaged entry. If the first entry is
+    /// damaged, waits for its repair.
     async fn read_or_wait(
         &self,
         range: &(impl RangeBounds<u64> + Sync),
@@ -100,7 +103,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        // Who asks for the same once more was not content with it: another node tests every entry it gets.
+        // The follower verifies every entry, so a repeated request may mean that it found damage. Verify
+        // everything this time.
         let is_retry = self.last_request_start.is_some_and(|before| start <= before);
         self.last_request_start = Some(start);
         let verify = if is_retry { Verify::All } else { Verify::FromDisk };
@@ -122,8 +126,9 @@ impl RaftLogReader<TypeConfig> for LogStore {
                     "an entry for a follower is damaged in this node's log: waits until it is mended"
                 );
             }
-            // raft may only be asking how far the follower's log agrees, for which it needs no entry: none makes it ask
-            // that and come again, and so pass by what is damaged on every node, if the follower had it once.
+            // openraft may only be probing for the follower's matching index, which needs no entries. An
+            // empty result lets the probe proceed, so replication can get past an entry that is damaged on
+            // every node if the follower already has it.
             if started_at.elapsed() >= REPLICATION_STALL_TIMEOUT {
                 return Ok(Vec::new());
             }
@@ -131,7 +136,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         }
     }
 
-    /// What is applied, in pieces: everything is tested before it becomes state.
+    /// Streams entries to apply, in chunks. Each entry is verified before it reaches the state machine.
     async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -143,7 +148,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
             }
             let entries = store.read_or_wait(&(next..end), APPLY_BYTES).await?;
             if entries.is_empty() && store.files.reader().last().is_none_or(|last| last.log_index < next) {
-                return Ok(None); // behind the end
+                return Ok(None); // past the end of the log
             }
             match (entries.first(), entries.last().map(RaftEntry::index)) {
                 (Some(first), Some(last)) if first.index() == next => {
@@ -160,7 +165,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         Ok(self.files.vote())
     }
 
-    /// The last entry of each term in the range: what openraft's own search would find by reading.
+    /// The last entry of each term in the range. openraft's default would read entries to search for them.
     async fn get_key_log_ids(&mut self, range: RangeInclusive<LogId>) -> io::Result<Vec<LogId>> {
         let (first, last) = (log_point(range.start()), log_point(range.end()));
         let starts = self.files.reader().term_starts();
@@ -168,7 +173,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 }
 
-/// From the first entry of each term to the last of each, within `first..=last`.
+/// Converts the first entry of each term into the last entry of each term, within `first..=last`.
 fn last_of_each_term(starts: &[LogPoint], first: LogPoint, last: LogPoint) -> Vec<LogPoint> {
     let mut term = first.term;
     let mut ends = Vec::new();
@@ -198,9 +203,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        // openraft takes a saved vote as proof that every append before it is flushed too: without this
-        // wait a follower would acknowledge entries that are not on its disk. In async mode they count
-        // as flushed already.
+        // openraft treats a saved vote as proof that all earlier appends are flushed too. Without this
+        // barrier, a follower would acknowledge entries that are not on its disk. In async mode they already
+        // count as flushed.
         if !self.files.is_async() {
             let (done, flushed) = oneshot::channel();
             self.files.with_log(|log| {
@@ -222,13 +227,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        // What is purged is applied too, and cannot be applied again.
-        // Nor what is damaged: it is applied once a leader says again that it is committed, and it is mended.
+        // Purged entries are already applied and cannot be replayed. Damaged entries cannot be replayed
+        // either: they are applied after their repair, once a leader reports the commit index again.
         let reader = self.files.reader();
         let mut committed = reader.committed();
         let unreadable = match committed {
             Some(last) if !self.files.blockers().is_running() => {
-                // Applied before raft runs, when nobody mends.
+                // These entries are applied before Raft starts, when nothing can be repaired yet.
                 self.log.first_unreadable(&(self.first_to_apply..=last.log_index))?
             }
             _ => None,
@@ -254,8 +259,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, last_kept: Option<LogId>) -> io::Result<()> {
-        // The network refuses what would lead here; if it came all the same, the node ends with a sentence, and keeps
-        // its log.
+        // The network layer rejects requests that would truncate committed entries. If one gets through
+        // anyway, stop the node with a clear error and keep the log.
         let committed = self.files.reader().committed();
         if committed.map(|committed| committed.log_index) > last_kept.map(|kept| kept.index) {
             let kept = last_kept.map_or("nothing".to_string(), |kept| kept.index.to_string());
@@ -281,7 +286,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             None => self.files.with_log(|log| log.purge_to(upto))?,
         }
         let files = Arc::clone(&self.files);
-        // To remove a large file can take longer than an election. What is left is removed next time.
+        // Deleting a large file can take longer than an election timeout. Anything left over is deleted next
+        // time.
         drop(self.files.tasks().spawn_blocking(move || {
             if let Err(error) = files.prune_checkpoints() {
                 warn!(%error, "cannot remove old checkpoints");

@@ -1,4 +1,4 @@
-//! The commitlog as openraft's log, and the small files beside it.
+//! Raft's storage: the commitlog as openraft's log, and the metadata files next to it.
 
 pub(crate) mod blockers;
 pub(crate) mod files;

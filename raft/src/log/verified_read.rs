@@ -1,4 +1,5 @@
-//! Entries of the commitlog, their checksums tested. Nothing waits here: a damaged entry is an answer.
+//! Commitlog reads with checksum verification. A damaged entry is reported to the caller; nothing here waits
+//! for a repair.
 
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
@@ -7,25 +8,27 @@ use store::{EntryKind, LogReader, StoredEntry};
 
 use crate::types::{Entry, decode_membership};
 
-/// What is read at once to be applied.
+/// Maximum bytes to read at a time for applying.
 pub(crate) const APPLY_BYTES: u64 = 4 << 20;
 
-/// Whose checksums are tested.
+/// Which entries a read verifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verify {
     All,
-    /// But for messages that are damaged on every node: they are taken in if what is left of them allows it.
+    /// All except message entries that are damaged on every node. The state machine applies those if enough
+    /// of them is left.
     ForApply,
-    /// Of entries that may have come from the disk.
+    /// Only entries that may have been read from the disk.
     FromDisk,
 }
 
-/// A reader of the commitlog that tests what it reads.
+/// A commitlog reader that verifies checksums.
 #[derive(Clone)]
 pub(crate) struct VerifiedReader(pub(crate) LogReader);
 
 impl VerifiedReader {
-    /// The log index of the first damaged entry in `range`: in full segments only a reader finds it.
+    /// The index of the first damaged entry in `range`. Recovery does not scan sealed segments, so only a
+    /// read finds damage there.
     pub(crate) fn first_unreadable(&self, range: &impl RangeBounds<u64>) -> io::Result<Option<u64>> {
         let mut range = self.existing(range);
         while !range.is_empty() {
@@ -46,7 +49,7 @@ impl VerifiedReader {
         start.max(first)..end.min(last.log_index + 1)
     }
 
-    /// The same, where all of `range` exists.
+    /// Like [`Self::read_existing`], for a range that is entirely in the log.
     fn read(&self, range: Range<u64>, bytes_max: u64, verify: Verify) -> io::Result<Result<Vec<Entry>, u64>> {
         let reader = &self.0;
         let first = range.start;
@@ -77,7 +80,7 @@ impl VerifiedReader {
             entries.truncate(position);
         }
         for entry in entries.iter().filter(|entry| entry.header.kind == EntryKind::Membership) {
-            // raft takes it for granted that it can be read; a newer build may have written it.
+            // openraft assumes that a membership can be decoded, but a newer build may have written it.
             decode_membership(&entry.payload())
                 .map_err(|error| io::Error::other(format!("entry {}: {error}", entry.header.log_index)))?;
         }
@@ -85,8 +88,8 @@ impl VerifiedReader {
         Ok(if is_damaged { Err(first) } else { Ok(entries.into_iter().map(Entry::from).collect()) })
     }
 
-    /// The entries of what exists of `range`, until `bytes_max` or the first damaged one; `Err` with its index if that is the
-    /// first one already.
+    /// Reads the part of `range` that exists, stopping at `bytes_max` or before a damaged entry. If the first
+    /// entry is damaged, the inner result is an `Err` with its index.
     pub(crate) fn read_existing(
         &self,
         range: &impl RangeBounds<u64>,
@@ -97,7 +100,8 @@ impl VerifiedReader {
         if existing.is_empty() { Ok(Ok(Vec::new())) } else { self.read(existing, bytes_max, verify) }
     }
 
-    /// All entries of `range`, a place alone for each that is damaged: before raft runs, when nobody mends.
+    /// Reads all of `range`, with a placeholder for each damaged entry. Used before Raft starts, when nothing
+    /// can be repaired yet.
     pub(crate) fn read_at_start(&self, range: &impl RangeBounds<u64>) -> io::Result<Vec<Entry>> {
         let range = self.existing(range);
         let mut entries: Vec<Entry> = Vec::new();
@@ -120,7 +124,7 @@ impl VerifiedReader {
     }
 }
 
-/// As a half-open range.
+/// Converts a range to half-open bounds.
 pub(crate) fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,

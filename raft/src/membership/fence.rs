@@ -1,28 +1,33 @@
-//! The fence of a node that may have forgotten what it once promised: its directory is new, its disk was put back to an
-//! older state, its log ends before something it knew, or it was in async mode when its machine lost power.
+//! The fence, which keeps a node that may have lost votes or acknowledged entries out of elections.
 //!
-//! Without the fence, such a node and one lagging follower could elect a leader that misses acknowledged
-//! entries. So a fenced node starts no election and grants no vote until one of these holds:
+//! A node is fenced if its directory is new, its disk was rolled back, its log is shorter than it once was,
+//! or its machine lost power in async flush mode. Without the fence, such a node and one lagging follower
+//! could elect a leader that lacks acknowledged entries. A fenced node therefore neither campaigns nor votes
+//! until one of the following holds:
 //!
-//! 1. It has taken in what a leader of its term has committed, or has become that leader by 2. It may then do everything again.
-//! 2. It has heard the last entry and the term of every other voter. It may then vote, but only for a
-//!    candidate that has at least the highest entry of them, in a term that none of them has seen yet, and
-//!    campaign if it has that entry itself. This is for the day on which all nodes are fenced, and the
-//!    first election needs all of them; the very first start of a group is such a day.
+//! 1. It has everything that the leader of its term has committed, or it became that leader under rule 2. The
+//!    fence is lifted.
+//! 2. Every other voter has reported its last entry and term. The node may then vote, but only for a
+//!    candidate that has at least the highest of those entries, in a term above all of those terms. It may
+//!    campaign if it has that entry itself. This rule lets a group recover when all of its nodes are fenced,
+//!    which includes its very first start.
 //!
-//! A node that is not [`Standing::Intact`] has forgotten its votes too. Another leader than the one it follows may have
-//! been elected with one of them, and may have committed entries that only the two of them had. So it is not
-//! let out by 1 before 2 holds as well, and it forms no group before it knows that there is none. Nor does it
-//! *acknowledge* an entry before 2 holds, and then none of a term below the highest it heard of
-//! ([`Network::may_acknowledge`]): a deposed leader and it would be a majority. `tests/it/model.rs` searches these
-//! rules in full, and shows what goes wrong without each of them.
+//! A node whose directory is not [`DirectoryState::Intact`] has lost its votes too. One of them may have
+//! elected a newer leader than the one it follows, and that leader may have committed entries that only the
+//! two of them had. So for such a node, rule 1 applies only after rule 2 holds, and it does not bootstrap a
+//! group until it knows that none exists. It also does not *acknowledge* entries until rule 2 holds, and then
+//! none from a term below the highest reported one ([`Network::may_acknowledge`]), since it would otherwise
+//! form a majority with a deposed leader. `tests/it/model.rs` model-checks these rules and shows a violation
+//! for each one that is removed.
 //!
-//! A group is founded by one member only, once all of them are there and empty, or once a majority is and the operator
-//! has said so. The others learn its id from whoever has it; an id alone makes no group, since its founder may have died
-//! before the first entry. The decisions are here, what follows from them is in
-//! [`crate::housekeeping::fence_task`].
+//! Exactly one member, the founder, bootstraps a group. It does so once all members have reported that they
+//! are empty, or once a majority has and the operator forces it. The others learn the group id from any node
+//! that has it. An id alone does not make a group, because the founder may have crashed before writing the
+//! first entry.
 //!
-//! [`Standing::Intact`]: crate::membership::identity::Standing::Whole
+//! This module only makes the decisions; [`crate::housekeeping::fence_task`] acts on them.
+//!
+//! [`DirectoryState::Intact`]: crate::membership::identity::DirectoryState::Intact
 //! [`Network::may_acknowledge`]: crate::network::Network::may_acknowledge
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,49 +38,49 @@ use store::LogPoint;
 use crate::NodeId;
 use crate::membership::identity::{GroupId, PeerRecord, founder};
 
-/// Who may be voted for.
+/// Which candidates this node may vote for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fence {
-    /// Whoever raft allows.
+    /// Any candidate that Raft allows.
     Open,
-    /// Nobody.
+    /// None.
     Closed,
     /// A candidate whose last entry is at or above `last`, in a term above `term`.
     Above { last: Option<LogPoint>, term: u64 },
 }
 
-/// What a peer told of itself.
+/// A peer's report to a fenced node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeerReport {
     pub(crate) last: Option<LogPoint>,
     pub(crate) term: u64,
     pub(crate) is_new_directory: bool,
-    /// The group it belongs to, if it knows of one.
+    /// The id of the peer's group, if it has joined one.
     pub(crate) group_id: Option<GroupId>,
-    /// Its operator has said that members which are not there may be left out.
+    /// Whether the operator has allowed the peer to proceed without the missing members.
     pub(crate) is_forced: bool,
-    /// Those with a vote, as its log has it; empty before it has a group.
+    /// The voters according to the peer's log. Empty until it has joined a group.
     pub(crate) voters: BTreeSet<NodeId>,
-    /// What it remembers of the node that asks.
+    /// The peer's record of the node that requested the report.
     pub(crate) record_of_caller: PeerRecord,
 }
 
 impl PeerReport {
-    /// Whether it never belonged to a group, or to one that has nothing in it but its membership.
+    /// Whether the peer has a new directory that contains at most the initial membership entry.
     fn is_new(&self) -> bool {
         self.is_new_directory && self.last.is_none_or(|last| last.log_index == 0)
     }
 }
 
 impl PeerReport {
-    /// Whether its directory is new, and there is no entry in it.
+    /// Whether the peer has a new directory without any entries.
     pub(crate) fn is_empty(&self) -> bool {
         self.is_new_directory && self.last.is_none()
     }
 }
 
 impl Fence {
-    /// Whether a candidate for `term` with this last entry may be voted for.
+    /// Whether this node may vote for a candidate with the given term and last entry.
     pub(crate) fn admits(self, candidate_term: u64, candidate_last: Option<LogPoint>) -> bool {
         match self {
             _ if is_active("no-fence") => true,
@@ -86,40 +91,39 @@ impl Fence {
     }
 }
 
-/// What a closed fence is judged from.
+/// Everything that a fenced node knows when it makes a decision.
 pub(crate) struct FenceInputs<'a> {
-    /// This node.
     pub(crate) own_id: NodeId,
-    /// The group it belongs to, if it knows of one.
+    /// The id of this node's group, if it has joined one.
     pub(crate) group_id: Option<GroupId>,
-    /// Its directory is new and empty, and it is one of those who form the group.
+    /// Whether this node is new, empty and one of the group's initial members.
     pub(crate) may_bootstrap: bool,
-    /// The operator has said that members which are not there may be left out.
+    /// Whether the operator has allowed this node to proceed without the missing members.
     pub(crate) is_forced: bool,
     pub(crate) voters: &'a BTreeSet<NodeId>,
     pub(crate) reports: &'a BTreeMap<NodeId, PeerReport>,
 }
 
-/// What follows from what was heard so far.
+/// What a fenced node does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FenceDecision {
-    /// Nothing yet: these members were not heard.
+    /// Wait for these members to report.
     Missing(Vec<NodeId>),
-    /// Nothing yet: there is no group, and it is for this member to found it.
+    /// Wait for this member to bootstrap the group.
     AwaitFounder(NodeId),
-    /// Members belong to different groups: one of the addresses, or of the disks, is of another cluster.
+    /// The members belong to different groups, so an address or a disk is from another cluster.
     ConflictingGroups(BTreeSet<GroupId>),
-    /// There is no group, and it is for this node to found it.
+    /// No group exists, and this node must bootstrap it.
     Bootstrap {
-        /// The id that was made for it before, by a founder that died before the group's first entry.
+        /// The id to reuse, if an earlier founder crashed before writing the first entry.
         group_id: Option<GroupId>,
         fence: Fence,
     },
-    /// It belongs to this group.
+    /// Join this group.
     Join(GroupId, Fence),
 }
 
-/// What follows from what was heard so far.
+/// Decides what a fenced node does next, given the reports so far.
 pub(crate) fn decide(inputs: &FenceInputs<'_>) -> FenceDecision {
     let FenceInputs { own_id, voters, reports, .. } = *inputs;
     let others = || voters.iter().copied().filter(|id| *id != own_id);
@@ -139,7 +143,8 @@ pub(crate) fn decide(inputs: &FenceInputs<'_>) -> FenceDecision {
     let fence = Fence::Above { last, term };
     let founder = founder(voters.iter().copied());
     let is_founder = inputs.may_bootstrap && (inputs.is_forced || founder == Some(own_id));
-    // There is an id, and no group yet: nobody else would make it.
+    // If a group id exists but no node has an entry, the founder must finish the bootstrap, because no other
+    // node will.
     let has_no_entries = missing.is_empty() && voter_reports().all(PeerReport::is_empty);
     match groups.first().copied() {
         Some(group_id) if is_founder && has_no_entries => {
@@ -151,9 +156,12 @@ pub(crate) fn decide(inputs: &FenceInputs<'_>) -> FenceDecision {
     }
 }
 
-/// The operator's word stands for members that are not there, where a majority is. To found a group, none of it may hold
-/// anything, and the word of one is enough for all. A node that joins one needs its own: what it forgot may have made a
-/// majority with a member that is not there, and the operator alone knows that this one is lost for good.
+/// Whether the operator's override allows a decision without the missing members. A majority must always have
+/// reported.
+///
+/// To bootstrap, all of that majority must be new, and an override on any one of them is enough. To join an
+/// existing group, a node needs its own override: an entry that it lost may have been committed together with
+/// a missing member, and only the operator knows that this member is permanently gone.
 fn may_skip_missing(inputs: &FenceInputs<'_>) -> bool {
     let FenceInputs { voters, reports, .. } = *inputs;
     let is_bootstrap_forced = inputs.is_forced || reports.values().any(|report| report.is_forced);
@@ -162,8 +170,8 @@ fn may_skip_missing(inputs: &FenceInputs<'_>) -> bool {
     is_majority && if are_all_new { is_bootstrap_forced } else { inputs.is_forced }
 }
 
-/// Who has to be heard: those that this node knows of, and those in the logs of the members that have a group. A
-/// configuration that was shortened does not make the group smaller: the log is the truth.
+/// The voters that must report: those this node knows, plus those in the log of any peer that has joined a
+/// group. Removing a node from the configuration does not shrink the group, because the log is authoritative.
 pub(crate) fn required_voters(
     known: &BTreeSet<NodeId>,
     reports: &BTreeMap<NodeId, PeerReport>,
@@ -172,7 +180,8 @@ pub(crate) fn required_voters(
     known.iter().chain(with_group.flat_map(|report| &report.voters)).copied().collect()
 }
 
-/// The generation of a directory that has none: above all that its peers remember of this node.
+/// The generation for a directory that has none: one above the highest that its peers have recorded for this
+/// node.
 pub(crate) fn next_generation(reports: &BTreeMap<NodeId, PeerReport>) -> u64 {
     reports.values().map(|report| report.record_of_caller.incarnation.generation).max().unwrap_or(0) + 1
 }
@@ -262,7 +271,6 @@ mod tests {
         assert_eq!(decide(&inputs), FenceDecision::Missing(vec![]));
     }
 
-    /// S6: who founds a group, and when.
     #[test]
     fn one_member_bootstraps_once_all_are_empty_or_the_operator_forces_it() {
         let bootstrap =
@@ -274,7 +282,7 @@ mod tests {
         let founded = PeerReport { group_id: Some(GroupId(7)), last: point(0, 0), ..new() };
         let joined = FenceDecision::Join(GroupId(7), Fence::Above { last: point(0, 0), term: 0 });
         assert_eq!(decide_for(2, true, false, &[(1, founded.clone()), (3, new())]), joined);
-        // By force, on any of them, and the others follow it.
+        // An override on any node makes it the founder, and the others join it.
         assert_eq!(decide_for(3, true, true, &[(2, new())]), bootstrap);
         assert_eq!(
             decide_for(3, true, true, &[]),
@@ -288,7 +296,8 @@ mod tests {
         assert_eq!(decide_for(2, true, false, &[(3, founded)]), FenceDecision::Missing(vec![1]));
     }
 
-    /// The founder made an id and died before the first entry: found by the simulation, in which nobody ever led then.
+    /// The founder generated an id and crashed before the first entry. Without this rule, no leader would
+    /// ever be elected.
     #[test]
     fn a_group_with_an_id_but_no_entries_is_bootstrapped_once_all_report() {
         let joined = PeerReport { group_id: Some(GroupId(7)), ..new() };
@@ -324,7 +333,6 @@ mod tests {
         assert_eq!(decide_with_group_id(&[(2, joined)]), FenceDecision::Missing(vec![3]));
     }
 
-    /// S7: a configuration that was shortened.
     #[test]
     fn a_shortened_configuration_makes_the_group_no_smaller() {
         let known = BTreeSet::from([1, 2]);
@@ -333,7 +341,6 @@ mod tests {
         assert_eq!(required_voters(&known, &BTreeMap::from([(2, new())])), known);
     }
 
-    /// S6: a node of another cluster.
     #[test]
     fn members_of_different_groups_are_detected() {
         let other = PeerReport { group_id: Some(GroupId(8)), ..member(point(3, 9), 3) };

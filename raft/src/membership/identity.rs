@@ -1,13 +1,16 @@
-//! Who a node is, and what its peers remember of it.
+//! Node identity and rollback detection.
 //!
-//! A group has a random id, made once when it is founded, and told in every handshake: a node of another group with the
-//! same name and the same addresses is refused. Each directory has a random id, a generation (a new directory under an
-//! old node is given the next one, once it has heard every member) and a count of its starts. Peers remember the newest
-//! of these, and the last committed entry that its log certainly has ([`crate::housekeeping::remember`]). What a node says of itself is
-//! held against that at every greeting, by both sides: a disk that was put back to an older state is *seen*, told in words,
-//! fenced, and refilled like a new one, since its votes are as old as its log.
+//! A group gets a random id when it is bootstrapped. The id is sent in every handshake, so a node from
+//! another group is rejected even if it has the same name and addresses.
 //!
-//! What cannot be seen: a disk put back while every node that remembers better is dead. See `docs/replace.md`.
+//! Each directory has a random id, a generation and a start count, which together form its [`Incarnation`]. A
+//! new directory for an existing node gets the next generation once every member has reported. Peers record
+//! each node's latest incarnation and the last committed entry that its log is known to contain
+//! ([`crate::housekeeping::peer_progress`]). Both sides validate every handshake against these records. A
+//! node whose disk was rolled back is thus detected, reported, fenced and refilled like a new node, since its
+//! votes are as stale as its log.
+//!
+//! A rollback goes undetected while every node with a newer record is down. See `docs/replace.md`.
 
 use platform::mutants::is_active;
 use serde::{Deserialize, Serialize};
@@ -15,7 +18,7 @@ use store::LogPoint;
 
 use crate::NodeId;
 
-/// The random id of a group; 128 bits.
+/// A group's random 128-bit id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct GroupId(pub u128);
 
@@ -25,33 +28,36 @@ impl std::fmt::Display for GroupId {
     }
 }
 
-/// What a directory may be trusted with.
+/// How far a directory can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum DirectoryState {
-    /// It holds all it ever acknowledged, and all its votes.
+    /// It has every entry it acknowledged and every vote it cast.
     Intact,
-    /// It was empty at its first start, and is not yet known to hold all that a node of its name may have promised
-    /// before: the disk may be a new one under an old node.
+    /// It was empty at its first start and has not caught up yet. It may be a replacement disk for a node
+    /// that has already voted and acknowledged entries.
     New,
-    /// Its disk was put back to an older state: it has forgotten entries and votes.
+    /// It was restored to an older state, and has lost entries and votes.
     RolledBack,
 }
 
-/// Which life of which directory speaks. Later ones are greater, in this order.
+/// Identifies one process start in one directory. Later incarnations compare greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Incarnation {
-    /// Rises with each new directory under the same node; 0 before it has heard every member.
+    /// Increases with each new directory for the same node. 0 until every member has reported.
     pub(crate) generation: u64,
-    /// How often it was started, in the upper half; on disk before anything is said. The lower half is random: a disk that is
-    /// put back to how it was between two starts counts the second one again, and draws another number. Builds that drew none
-    /// counted in the lower half, so that for them too each start is greater than the one before.
+    /// The start count in the upper 32 bits and a random nonce in the lower 32, flushed before the first
+    /// handshake.
+    ///
+    /// A disk that is rolled back to a point between two starts repeats the second start's count, but draws a
+    /// different nonce. Older builds kept the count in the lower half, so they too see each start as greater
+    /// than the last.
     pub(crate) starts: u64,
-    /// Random, made with the directory.
+    /// A random id, generated when the directory is first used.
     pub(crate) directory: u128,
 }
 
 impl Incarnation {
-    /// One more start of the same directory. `skip_one` counts one that the disk may have forgotten.
+    /// Counts a new start. `skip_one` accounts for a start that the disk may have lost.
     pub(crate) fn start(&mut self, skip_one: bool, nonce: u32) {
         let count = self.start_count() + 1 + u64::from(skip_one);
         self.starts = count << 32 | u64::from(nonce);
@@ -65,25 +71,25 @@ impl Incarnation {
     }
 }
 
-/// What a node remembers of a peer. Never taken back, only replaced by what is newer.
+/// What a node has recorded about a peer. It only ever moves forward.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PeerRecord {
     pub(crate) incarnation: Incarnation,
-    /// The last entry that this directory acknowledged and that is committed: no truncation may take it away.
+    /// The last committed entry that this directory acknowledged. No truncation can remove it.
     pub(crate) last_acknowledged: Option<LogPoint>,
 }
 
-/// What a node says of itself in a greeting.
+/// What a node claims about itself in a handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PeerClaim {
     pub(crate) incarnation: Incarnation,
-    /// Last entry of its log.
+    /// The last entry of its log.
     pub(crate) last: Option<LogPoint>,
-    /// It declares that it may have forgotten entries: its log may be shorter than it was.
+    /// Whether it declares that it may have lost entries, so that a shorter log is expected.
     pub(crate) is_fenced: bool,
 }
 
-/// A node that says less of itself than is remembered of it.
+/// Evidence that a node's disk was rolled back: its claim is behind the record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Rollback {
     #[error(
@@ -106,13 +112,13 @@ pub(crate) enum Rollback {
 }
 
 impl PeerRecord {
-    /// Whether what a node says of itself fits what is remembered of it.
+    /// Validates a node's claim against this record.
     ///
     /// # Errors
-    /// If it steps back and does not declare it.
+    /// If the node has lost state without declaring it.
     pub(crate) fn check(&self, claim: &PeerClaim) -> Result<(), Rollback> {
         let (current, known) = (claim.incarnation, self.incarnation);
-        // A new directory has no place yet, and acknowledges nothing before it has one.
+        // A new directory has no generation yet, and acknowledges nothing until it has one.
         if current.generation == 0 || known.generation == 0 || is_active("step-back-unseen") {
             return Ok(());
         }
@@ -142,12 +148,13 @@ impl PeerRecord {
         }
     }
 
-    /// The same without its log, for what was said at an unknown time: it may have acknowledged more since.
+    /// The record without the log position, for validating a claim of unknown age. The node may have
+    /// acknowledged more entries since it made the claim.
     pub(crate) fn without_progress(self) -> Self {
         Self { last_acknowledged: None, ..self }
     }
 
-    /// Takes in what was said and found fitting. Returns whether there is something new to remember.
+    /// Updates the record from a validated claim. Returns whether it changed.
     pub(crate) fn update(&mut self, claim: &PeerClaim) -> bool {
         if claim.incarnation <= self.incarnation {
             return false;
@@ -159,7 +166,7 @@ impl PeerRecord {
         true
     }
 
-    /// The peer acknowledged `point`, which is committed.
+    /// Records that the peer acknowledged the committed entry `point`. Returns whether the record changed.
     pub(crate) fn record_acknowledged(&mut self, point: LogPoint) -> bool {
         let is_new = self.incarnation.generation > 0 && self.last_acknowledged < Some(point);
         if is_new {
@@ -169,7 +176,7 @@ impl PeerRecord {
     }
 }
 
-/// The member that founds a new group: one only, so that there is one group id.
+/// The member that bootstraps a new group. There is only one, so that there is only one group id.
 pub(crate) fn founder(members: impl IntoIterator<Item = NodeId>) -> Option<NodeId> {
     members.into_iter().min()
 }
@@ -186,7 +193,7 @@ mod tests {
         PeerClaim { incarnation: Incarnation { generation, starts, directory: 7 }, last, is_fenced: false }
     }
 
-    /// While a greeting is on its way, the node that wrote it may acknowledge more over another connection.
+    /// While a handshake is in flight, its sender may acknowledge more entries on another connection.
     #[test]
     fn a_delayed_handshake_is_checked_for_its_incarnation_only() {
         let mut record = PeerRecord::default();
@@ -197,7 +204,6 @@ mod tests {
         assert!(record.without_progress().check(&claim(1, 3, Some(point(2, 9)))).is_err());
     }
 
-    /// S4: a disk put back.
     #[test]
     fn a_claim_below_the_record_is_a_rollback() {
         let mut record = PeerRecord::default();
@@ -217,7 +223,8 @@ mod tests {
         assert!(entries.to_string().contains("ends at"), "{entries}");
     }
 
-    /// A node that was down when the copy was made: it led in the start after that, and in the same term voted for another one.
+    /// The disk was copied while the node was down. The node became leader after its next start, and after
+    /// the rollback it could vote for another node in the same term.
     #[test]
     fn a_repeated_start_count_is_a_rollback() {
         let (mut record, mut known) = (PeerRecord::default(), claim(1, 4, None));
@@ -231,7 +238,7 @@ mod tests {
         assert_eq!(record.check(&damaged), Ok(()), "it knows that it may have forgotten one");
     }
 
-    /// Nodes are upgraded one by one, and those that are not yet compare directories and starts as they are.
+    /// During a rolling upgrade, older builds compare the `directory` and `starts` fields as plain numbers.
     #[test]
     fn incarnations_stay_ordered_for_builds_without_a_start_nonce() {
         let before = claim(1, 4, None);

@@ -1,5 +1,5 @@
-//! The group's feature level, and what a leader sees to besides entries: that it rises once every member can read what
-//! is new, and that the membership in the log tells where its members are.
+//! The group's feature level, which determines the formats that members may write. The leader raises it once
+//! every member supports a higher one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -8,15 +8,15 @@ use serde::{Deserialize, Serialize};
 use store::codec::{self, Record};
 use tokio::sync::Notify;
 
-/// From this level on the membership in the log has names and addresses.
+/// The level from which the membership in the log includes names and addresses.
 pub(crate) const MEMBERS_HAVE_ADDRESSES: u16 = 2;
 
-/// The level that the group has, as far as this node has applied its log.
+/// The group's feature level as of this node's last applied entry.
 #[derive(Clone, Debug)]
 pub(crate) struct FeatureLevel(Arc<(AtomicU16, Notify)>);
 
 impl Default for FeatureLevel {
-    /// Of every group before it first rises.
+    /// Every group starts at level 1.
     fn default() -> Self {
         Self(Arc::new((AtomicU16::new(1), Notify::new())))
     }
@@ -27,13 +27,13 @@ impl FeatureLevel {
         self.0.0.load(Ordering::Relaxed)
     }
 
-    /// It never falls.
+    /// Raises the level. It never decreases.
     pub(crate) fn raise(&self, level: u16) {
         self.0.0.fetch_max(level, Ordering::Relaxed);
         self.0.1.notify_waiters();
     }
 
-    /// Returns once the group has that level.
+    /// Waits until the group has reached `level`.
     pub(crate) async fn reached(&self, level: u16) {
         loop {
             let raised = self.0.1.notified();
@@ -45,10 +45,10 @@ impl FeatureLevel {
     }
 }
 
-/// A change of the group's own state, in an entry of its own kind.
+/// A change to the group's own state, stored in a dedicated kind of entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum GroupChange {
-    /// All members can read what this level brings.
+    /// Every member supports this level.
     RaiseLevel(u16),
 }
 
@@ -58,13 +58,13 @@ impl Record for GroupChange {
     const BYTES_MAX: usize = 4096;
 }
 
-/// Why this build cannot belong to a group of that level.
+/// Checks that this build supports `level`.
 pub(crate) fn check(level: u16) -> Result<(), LevelError> {
     let ours = codec::feature_level();
     if level <= ours { Ok(()) } else { Err(LevelError { level, ours }) }
 }
 
-/// This build cannot belong to the group.
+/// This build is too old for the group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the group's feature level is {level}, this build has {ours}; it takes a newer build")]
 pub(crate) struct LevelError {

@@ -1,16 +1,16 @@
-//! Who belongs to a group, and where each of them is to be reached.
+//! A member's name and addresses.
 
 use serde::{Deserialize, Serialize};
 
-/// One member, as the membership in the log has it. Empty texts are not known yet.
+/// A member as recorded in the log. An empty string means that the value is not known yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// `n0` and so on.
+    /// The node's name, such as `n0`.
     pub name: String,
-    /// `host:port` for its peers.
+    /// `host:port` for peers.
     pub raft: String,
-    /// `host:port` for clients of the application.
+    /// `host:port` for the application's clients.
     pub remoting: String,
-    /// `host:port` of its HTTP views; empty without any.
+    /// `host:port` of the HTTP server, or empty if there is none.
     pub http: String,
 }

@@ -1,4 +1,4 @@
-//! Who belongs to the group and what each node may be trusted with: definitions and rules, without connections or files.
+//! Membership, node identity and fencing. These modules hold the types and rules, and do no I/O.
 
 pub(crate) mod fence;
 pub(crate) mod identity;

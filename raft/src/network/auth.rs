@@ -1,14 +1,16 @@
-//! Proof of membership: with a secret, both sides of a connection prove that they know it before anything else is said.
+//! Mutual authentication with the peer secret, which precedes the handshake.
 //!
 //! ```text
-//! caller                                              listener
-//!   Challenge: from, to, caller's nonce           ->
-//!                                                 <-  Proof: listener's nonce, HMAC(2, from, to, both nonces)
-//!   Proof: no nonce, HMAC(1, from, to, both nonces) ->
-//!   Hello, and everything else                    ->
+//! caller                                                listener
+//!   Challenge: from, to, caller's nonce             ->
+//!                                                   <-  Auth: listener's nonce, HMAC(2, from, to, both nonces)
+//!   Auth: no nonce, HMAC(1, from, to, both nonces)  ->
+//!   Hello, and everything else                      ->
 //! ```
-//! HMAC-SHA256 (RFC 2104) over the side, both ids, both nonces, and the key that only the two ends of this TLS connection have: no answer
-//! serves on another connection, between other nodes, or in the other direction, nor for anybody who stands in between.
+//!
+//! Each MAC is an HMAC-SHA256 (RFC 2104) of the side, both node ids, both nonces and the TLS channel key. It
+//! therefore cannot be replayed on another connection, between other nodes or in the other direction, and a
+//! man in the middle cannot relay it.
 
 use bytes::Bytes;
 use hmac::{Hmac, Mac};
@@ -26,7 +28,7 @@ use crate::{NodeId, node_name};
 
 type Nonce = [u8; 32];
 
-/// First word of a caller that has a secret.
+/// The first message from a caller that has a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Challenge {
     from: NodeId,
@@ -40,10 +42,10 @@ impl Record for Challenge {
     const BYTES_MAX: usize = 128;
 }
 
-/// What proves it.
+/// Proof that the sender knows the secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct AuthResponse {
-    /// Zeros from the caller, whose nonce is in its challenge.
+    /// All zeros from the caller, whose nonce is in its challenge.
     nonce: Nonce,
     mac: [u8; 32],
 }
@@ -54,10 +56,10 @@ impl Record for AuthResponse {
     const BYTES_MAX: usize = 128;
 }
 
-/// The secret, and what only the two ends of a TLS connection have.
+/// The secret and, over TLS, the channel key that only the two ends of the connection know.
 pub(super) type Credentials<'a> = (&'a PeerSecret, Option<&'a ChannelKey>);
 
-/// Who proves that it knows the secret.
+/// The side that computes a MAC.
 #[derive(Clone, Copy)]
 enum Side {
     Caller = 1,
@@ -96,30 +98,30 @@ async fn receive<R: Record>(reader: &mut FrameReader, kind: FrameKind) -> Result
     Ok(codec::decode(&frame.body)?)
 }
 
-/// Why a proof failed.
+/// Why authentication failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AuthError {
-    /// The connection is of no more use.
+    /// The connection broke or delivered an invalid frame.
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// A record that cannot be read or written.
+    /// A record could not be encoded or decoded.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// The other side refused, in these words.
+    /// The other side rejected the connection for the given reason.
     #[error("{0}")]
     Rejected(String),
-    /// Whoever listens does not know the secret.
+    /// The listener does not know the secret.
     #[error("{} does not know this node's peerSecret", node_name(*.0))]
     Listener(NodeId),
-    /// Whoever calls does not know the secret.
+    /// The caller does not know the secret.
     #[error("it calls itself {} and does not know the peerSecret", node_name(*.0))]
     Caller(NodeId),
-    /// Another node is called.
+    /// The caller meant to reach a different node.
     #[error("{} is wanted", node_name(*.0))]
     WrongNode(NodeId),
 }
 
-/// The caller's side.
+/// Runs the caller's side of the exchange.
 ///
 /// # Errors
 /// If the connection breaks, or the listener does not know the secret.
@@ -140,9 +142,8 @@ pub(super) async fn authenticate_as_caller(
     send(writer, FrameKind::Auth, &AuthResponse { nonce: [0; 32], mac: ours }).await
 }
 
-/// The listener's side. Whatever fails, a stranger learns nothing but that a secret is wanted.
-///
-/// Returns the node that proved itself.
+/// Runs the listener's side of the exchange, and returns the authenticated node. An unauthenticated caller
+/// learns only that a secret is required.
 ///
 /// # Errors
 /// If the connection breaks, or the caller does not know the secret.
@@ -180,7 +181,7 @@ mod tests {
 
     const SECRET: &str = "three banks of oars";
 
-    /// What the two sides find of each other.
+    /// Runs the exchange, and returns the result on each side.
     async fn authenticate(
         caller: (&str, Option<ChannelKey>),
         listener: (&str, Option<ChannelKey>),
@@ -224,7 +225,7 @@ mod tests {
         assert!(listener.unwrap_err().to_string().contains("n2 is wanted"));
     }
 
-    /// He passes on what both say, over a connection with each.
+    /// A relay has a separate TLS connection to each node, so the channel keys differ.
     #[tokio::test]
     async fn a_man_in_the_middle_is_detected() {
         let (caller, _) = authenticate((SECRET, Some([1; 32])), (SECRET, Some([1; 32])), 2).await;

@@ -1,4 +1,4 @@
-//! A small call to a peer, on its way to the task that has the connection.
+//! Calls to a peer, queued for the task that owns the lane's connection.
 
 use std::time::Duration;
 
@@ -8,28 +8,28 @@ use tokio::time::timeout;
 
 use super::frame::FrameKind;
 
-/// Why a call got no answer.
+/// Why a call got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum LaneError {
-    /// It never left this node.
+    /// The request was never sent.
     #[error("not sent: {0}")]
     NotSent(String),
-    /// It left; nobody knows what became of it.
+    /// The request was sent, and its outcome is unknown.
     #[error("no answer: {0}")]
     NoResponse(String),
 }
 
-/// One call on its way to the lane's task.
+/// A call in a lane's queue.
 pub(crate) struct LaneCall {
     pub(super) kind: FrameKind,
     pub(super) body: Vec<Bytes>,
     pub(super) responder: oneshot::Sender<Result<Bytes, LaneError>>,
 }
 
-/// A call that has its place on the lane.
+/// A queued call whose response can be awaited.
 pub(crate) struct PendingCall(oneshot::Receiver<Result<Bytes, LaneError>>);
 
-/// Calls, and waits for the answer.
+/// Sends a request and waits for the response.
 pub(crate) async fn call(
     lane: &mpsc::Sender<LaneCall>,
     kind: FrameKind,
@@ -39,10 +39,10 @@ pub(crate) async fn call(
     enqueue(lane, kind, body)?.response(time_limit).await
 }
 
-/// Puts a call behind those that are on the lane already.
+/// Appends a call to the lane's queue.
 ///
 /// # Errors
-/// `NotSent` if too many calls are waiting, or the node is stopped.
+/// `NotSent` if the queue is full or the node is stopped.
 pub(crate) fn enqueue(
     lane: &mpsc::Sender<LaneCall>,
     kind: FrameKind,
@@ -59,10 +59,10 @@ pub(crate) fn enqueue(
 }
 
 impl PendingCall {
-    /// Waits for the answer.
+    /// Waits for the response.
     ///
     /// # Errors
-    /// As [`LaneError`] says.
+    /// See [`LaneError`].
     pub(crate) async fn response(self, time_limit: Duration) -> Result<Bytes, LaneError> {
         match timeout(time_limit, self.0).await {
             Ok(Ok(outcome)) => outcome,

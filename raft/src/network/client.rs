@@ -1,4 +1,4 @@
-//! openraft's view of the network: one client a target and purpose.
+//! openraft's network traits, implemented on the peer lanes. There is one client per target and purpose.
 
 use std::future::Future;
 use std::sync::atomic::Ordering;
@@ -32,47 +32,50 @@ use crate::state::snapshot_data::SnapshotData;
 use crate::timestamp::RaftInstant;
 use crate::types::{AppendRequest, AppendResult, Snapshot, TypeConfig, Vote};
 
-/// Why openraft does not begin an election.
+/// Fails openraft's pre-vote so that the slow-vote election can take over.
 #[derive(Debug, thiserror::Error)]
 #[error("the last election came to nothing; the next one waits for votes to be on disk")]
 struct SlowElectionPending;
 
-/// So many heartbeats in a row may stay unanswered before others are held back.
+/// Heartbeats are throttled after this many in a row get no response.
 const UNANSWERED_MAX: u32 = 8;
-/// For so many intervals: long enough for an election.
+/// While throttled, one heartbeat is sent per this many intervals, which leaves enough time for an election.
 const BACKOFF_INTERVALS: u32 = 20;
 
-/// Why openraft's heartbeat is not sent.
+/// Returned to openraft instead of sending a throttled heartbeat.
 #[derive(Debug, thiserror::Error)]
 #[error("the last {UNANSWERED_MAX} heartbeats were not answered")]
 struct HeartbeatSuppressed;
 
-/// Makes clients for openraft.
+/// Creates clients for openraft.
 pub(crate) struct Factory(pub(crate) Arc<Network>);
 
-/// One client: a target, and whether it is the one that carries entries.
+/// A client for one target, used either for replication or for control traffic.
 pub(crate) struct Client {
     network: Arc<Network>,
     target: NodeId,
     peer: Option<Arc<Peer>>,
     carries_entries: bool,
-    /// In a mutex only because openraft wants a client that can be shared; it has one user.
+    /// The mutex is never contended. It is here only because openraft requires `Sync`.
     replication_link: Mutex<Option<ReplicationLink>>,
     heartbeats: HeartbeatThrottle,
 }
 
-/// Heartbeats since something last came from the target. A leader that hears nobody may still be heard by all, and as long as it
-/// is, nobody elects another one: so it falls silent for a while.
+/// Throttles heartbeats to a peer that does not respond.
+///
+/// In a one-way partition, the followers still receive the leader's heartbeats, and will not elect a new
+/// leader for as long as they do. So a leader that gets no responses goes quiet for a while.
 #[derive(Default)]
 struct HeartbeatThrottle {
-    /// When something came, in the peer's own count.
+    /// The peer's `last_contact` value when the count started.
     contact: u64,
     unanswered: u32,
     last_sent: Option<RaftInstant>,
 }
 
 impl HeartbeatThrottle {
-    /// Whether one more may be sent at `now`, which is then counted. `contact` is when something last came.
+    /// Returns whether a heartbeat may be sent at `now`, and counts it if so. `contact` is the peer's current
+    /// `last_contact` value.
     fn try_send(&mut self, contact: u64, now: RaftInstant, interval: Duration) -> bool {
         if contact != self.contact {
             *self = Self { contact, ..Self::default() };
@@ -117,7 +120,7 @@ impl Client {
         }
     }
 
-    /// The target, which may have become known only after this client was made.
+    /// Looks up the target, whose address may have been learned after this client was created.
     fn peer(&mut self) -> Result<Arc<Peer>, PeerError> {
         if self.peer.is_none() {
             self.peer = self.network.peer(self.target);
@@ -217,7 +220,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let (vote, last, transfer) = vote_parts(&request);
         let time_limit = option.soft_ttl();
         let response = self.request_vote(&Request::Vote { vote, last, transfer }, time_limit).await;
-        // A peer that is not there is not slow.
+        // Only a request that was sent and got no response indicates a slow voter. An unreachable peer does
+        // not.
         if !matches!(response, Err(RPCError::Network(_))) {
             self.network.record_vote_response(term);
         }
@@ -229,7 +233,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        // openraft asks when its own patience is over; who asks because the leader is gone is `crate::election::dead_leader`.
+        // openraft calls this when its election timeout expires. Pre-votes after a dead leader come from
+        // `crate::election::dead_leader` instead.
         if self.network.should_defer_to_slow_election() {
             return Err(unreachable_because(SlowElectionPending));
         }
@@ -295,7 +300,7 @@ mod tests {
         assert_eq!(sent(7, 0..until), (0..until).collect::<Vec<_>>());
         let next = until - 1 + BACKOFF_INTERVALS;
         assert_eq!(sent(7, until..next + 5), [next], "one now and then, for who comes back");
-        // A leader that stood still has sent nothing that could be answered.
+        // Only heartbeats that were sent are counted, so a pause of the leader does not trigger the throttle.
         assert_eq!(sent(8, 60..62), [60, 61], "the peer was heard");
     }
 }

@@ -1,4 +1,4 @@
-//! Why nothing came of talking to a peer.
+//! Errors on connections to peers.
 
 use std::time::Duration;
 
@@ -11,103 +11,103 @@ use super::messages::{Mismatch, UnexpectedResponse};
 use crate::membership::identity::Rollback;
 use crate::{NodeId, node_name};
 
-/// Why there is no connection to a peer, or no answer over one.
+/// Why a connection or a request to a peer failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PeerError {
-    /// No connection.
+    /// The connection could not be opened.
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    /// The connection is of no more use.
+    /// The connection broke or delivered an invalid frame.
     #[error("{}", frame::describe_close(.0))]
     Frame(#[from] FrameError),
-    /// A record that cannot be read or written.
+    /// A record could not be encoded or decoded.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// Nobody greeted back.
+    /// The peer did not complete the handshake.
     #[error("no welcome: {0}")]
     NoWelcome(#[source] FrameError),
-    /// The peer refused, in these words.
+    /// The peer rejected the connection for the given reason.
     #[error("{0}")]
     Rejected(String),
-    /// It speaks no TLS.
+    /// The TLS handshake failed.
     #[error("it does not speak TLS ({0}); all members need the same peerSecret")]
     Tls(#[source] std::io::Error),
-    /// One of the two does not know the secret.
+    /// One side does not know the secret.
     #[error(transparent)]
     Auth(#[from] AuthError),
-    /// The two do not fit.
+    /// The two nodes are incompatible.
     #[error(transparent)]
     Mismatch(#[from] Mismatch),
-    /// Another node is there.
+    /// A different node is listening at the address.
     #[error("{} answered", node_name(*.0))]
     WrongNode(NodeId),
-    /// This node has stepped back.
+    /// The peer's record shows that this node's disk was rolled back.
     #[error("{} remembers more of this node: {step_back}", node_name(*.peer))]
     RolledBack {
-        /// Who remembers.
+        /// The peer that has the record.
         peer: NodeId,
-        /// How it shows.
+        /// The evidence.
         step_back: Rollback,
     },
-    /// The peer has stepped back.
+    /// The peer's disk was rolled back.
     #[error("{}: {step_back}; it is to be fenced and filled again", node_name(*.peer))]
     PeerRolledBack {
-        /// Which.
+        /// The peer.
         peer: NodeId,
-        /// How it shows.
+        /// The evidence.
         step_back: Rollback,
     },
-    /// What the peer said of itself cannot be kept.
+    /// The peer's incarnation could not be saved.
     #[error("cannot remember {}: {source}", node_name(*.peer))]
     SaveRecord {
-        /// Which.
+        /// The peer.
         peer: NodeId,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
-    /// This node's place in the group cannot be written down.
+    /// The group id could not be saved.
     #[error("cannot join the group: {0}")]
     Join(#[source] std::io::Error),
-    /// The call did not get through.
+    /// The call got no response.
     #[error(transparent)]
     Lane(#[from] LaneError),
-    /// The answer does not fit the question.
+    /// The peer rejected the request, or sent the wrong kind of response.
     #[error(transparent)]
     UnexpectedResponse(#[from] UnexpectedResponse),
-    /// No address is known.
+    /// The peer's address is not known.
     #[error("no address is known for {}", node_name(*.0))]
     Unknown(NodeId),
-    /// It took too long.
+    /// Connecting timed out.
     #[error("no connection within {0:?}")]
     ConnectTimeout(Duration),
-    /// Nothing came while something was owed.
+    /// The peer stopped acknowledging entries.
     #[error("{} silent for {silence_max:?} with entries on the way", node_name(*.peer))]
     Silent {
-        /// Who.
+        /// The peer.
         peer: NodeId,
-        /// For how long.
+        /// The timeout that expired.
         silence_max: Duration,
     },
-    /// The connection is not wanted any more; the text says why.
+    /// The connection is obsolete, for the given reason.
     #[error("{0}")]
     Moved(String),
-    /// An answer that is not the next one.
+    /// An acknowledgment arrived out of order.
     #[error("acknowledgement {found} where {expected:?} was due")]
     OutOfOrder {
-        /// What came.
+        /// The frame id that was received.
         found: u64,
-        /// What was due.
+        /// The frame id that was expected.
         expected: Option<u64>,
     },
     /// This node is stopped.
     #[error("the node is stopped")]
     Stopped,
-    /// Where it happened.
+    /// Adds the peer's address to an error.
     #[error("{addr}: {source}")]
     At {
         /// The peer's address.
         addr: String,
-        /// What.
+        /// The cause.
         source: Box<PeerError>,
     },
 }

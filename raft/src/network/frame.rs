@@ -1,10 +1,11 @@
-//! Frames between nodes, and reading and writing them. Every bound is checked here, before anything is
-//! allocated.
+//! Framing for connections between nodes. Every size limit is checked here, before anything is allocated.
 //!
 //! ```text
 //! body length: u32 | kind: u8 | 3 zero bytes | id: u64 | crc32c of these 16 bytes: u32 | body
 //! ```
-//! The checksum of the head finds lost boundaries and strangers at once; bodies carry their own.
+//!
+//! The header checksum immediately detects lost frame boundaries and foreign protocols. Bodies carry their
+//! own checksums.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -19,36 +20,36 @@ const CRC_OFFSET: usize = ID_OFFSET + size_of::<u64>();
 const HEADER_BYTES: usize = CRC_OFFSET + size_of::<u32>();
 const _: () = assert!(HEADER_BYTES == 20);
 
-/// Room for at least this much is offered to each read, so that small frames come several at a time.
+/// Minimum buffer space for each read, so that one read can return several small frames.
 const READ_BYTES_MIN: usize = 16 << 10;
 
-/// What a frame is.
+/// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum FrameKind {
-    /// First of a connection: who calls, and for what.
+    /// The caller's handshake.
     Hello = 1,
-    /// The answer: who is called.
+    /// The listener's handshake.
     Welcome = 2,
-    /// The other answer: why not. The connection ends.
+    /// The reason why the listener rejects the connection, which it then closes.
     Rejection = 3,
-    /// A small call of raft itself.
+    /// A control request.
     Call = 4,
-    /// Its answer, same id.
+    /// The response to the `Call` with the same id.
     Response = 5,
-    /// Entries, in the log's own bytes.
+    /// Log entries in their stored form.
     Append = 6,
-    /// Their outcome, same id.
+    /// The result of the `Append` with the same id.
     Ack = 7,
-    /// A call of the application, its own bytes.
+    /// An opaque request from the application.
     AppCall = 8,
-    /// Its answer, same id.
+    /// The response to the `AppCall` with the same id.
     AppResponse = 9,
-    /// A piece of a snapshot.
+    /// A chunk of a snapshot.
     Snapshot = 10,
-    /// Before the hello, where a secret is wanted.
+    /// Starts authentication. It precedes `Hello` if the group has a secret.
     Challenge = 11,
-    /// That the secret is known.
+    /// A MAC that proves knowledge of the secret.
     Auth = 12,
 }
 
@@ -71,7 +72,7 @@ impl FrameKind {
         ALL.into_iter().find(|kind| *kind as u8 == byte)
     }
 
-    /// Largest body of a frame of this kind.
+    /// Maximum body size for this kind of frame.
     pub(crate) const fn body_bytes_max(self) -> usize {
         match self {
             Self::Challenge | Self::Auth => 128,
@@ -84,29 +85,29 @@ impl FrameKind {
     }
 }
 
-/// A frame that must not be read on; the connection is of no more use.
+/// A read error, after which the connection must be closed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FrameError {
-    /// The stream ended or broke.
+    /// The stream was closed or failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The head is not one of ours.
+    /// The header is invalid.
     #[error("not a frame of a raft peer")]
     Header,
-    /// The body would be too large.
+    /// The announced body exceeds the limit.
     #[error("{kind:?} frame of {bytes} bytes exceeds the limit of {limit} bytes")]
     TooLarge {
-        /// What was announced.
+        /// The kind of frame.
         kind: FrameKind,
-        /// Its body.
+        /// The announced size.
         bytes: usize,
-        /// The largest allowed.
+        /// Maximum size.
         limit: usize,
     },
-    /// It is not what should come now.
+    /// This kind of frame is not allowed at this point.
     #[error("{0:?} frame where it does not belong")]
     Unexpected(FrameKind),
-    /// The body is not what it should be.
+    /// The body is invalid.
     #[error("bad body: {0}")]
     Body(String),
 }
@@ -117,7 +118,7 @@ impl From<store::codec::CodecError> for FrameError {
     }
 }
 
-/// One frame read.
+/// A received frame.
 #[derive(Debug)]
 pub(crate) struct Frame {
     pub(crate) kind: FrameKind,
@@ -125,7 +126,7 @@ pub(crate) struct Frame {
     pub(crate) body: Bytes,
 }
 
-/// Reads frames from one connection, into a buffer that is used again when nobody holds on to its bytes.
+/// Reads frames from a connection. Its buffer is reused once the returned bodies are dropped.
 pub(crate) struct FrameReader {
     source: Box<dyn AsyncRead + Send + Unpin>,
     buf: BytesMut,
@@ -136,7 +137,7 @@ impl FrameReader {
         Self { source, buf: BytesMut::new() }
     }
 
-    /// Whether the next frame is of this kind, once its head is there. It stays to be read.
+    /// Waits for the next header and returns whether it is of this kind, without consuming it.
     pub(crate) async fn next_is(&mut self, kind: FrameKind) -> bool {
         loop {
             if let Some(header) = self.buf.first_chunk::<HEADER_BYTES>() {
@@ -149,7 +150,7 @@ impl FrameReader {
         }
     }
 
-    /// The next frame, which must be one of `allowed`.
+    /// Reads the next frame, whose kind must be in `allowed`.
     pub(crate) async fn next(&mut self, allowed: &[FrameKind]) -> Result<Frame, FrameError> {
         loop {
             let frame_bytes = match self.buf.first_chunk::<HEADER_BYTES>() {
@@ -192,12 +193,12 @@ fn parse_header(header: [u8; HEADER_BYTES]) -> Result<(FrameKind, u64, usize), F
     Ok((FrameKind::parse(kind).ok_or(FrameError::Header)?, id, body_bytes))
 }
 
-/// A frame to write: its head and the parts of its body, none of them copied.
+/// One or more frames to write, held as a list of buffers so that bodies are not copied.
 pub(crate) struct OutboundFrames(VecDeque<Bytes>);
 
 impl OutboundFrames {
     /// # Panics
-    /// If the body is larger than its kind may be: the caller has to see to that.
+    /// If the body exceeds the limit for `kind`.
     pub(crate) fn new(kind: FrameKind, id: u64, body: impl IntoIterator<Item = Bytes>) -> Self {
         let mut parts: VecDeque<Bytes> = body.into_iter().filter(|part| !part.is_empty()).collect();
         let body_bytes: usize = parts.iter().map(Bytes::len).sum();
@@ -215,16 +216,16 @@ impl OutboundFrames {
         Self(parts)
     }
 
-    /// Appends another frame, to be written in the same go.
+    /// Appends more frames, to be sent in the same write.
     pub(crate) fn append(&mut self, other: Self) {
         self.0.extend(other.0);
     }
 
-    /// Writes all of it.
+    /// Writes all frames and flushes.
     pub(crate) async fn write_to<W: AsyncWrite + Unpin + ?Sized>(mut self, mut to: &mut W) -> io::Result<()> {
-        // Through the reference, because the method wants a sized writer.
+        // Go through the reference, because the method needs a sized writer.
         AsyncWriteExt::write_all_buf(&mut to, &mut self).await?;
-        // Without TLS there is nothing to do.
+        // This is a no-op without TLS.
         to.flush().await
     }
 }
@@ -260,7 +261,7 @@ impl Buf for OutboundFrames {
     }
 }
 
-/// Text of an error that ended a connection.
+/// Describes the error that closed a connection.
 pub(super) fn describe_close(error: &FrameError) -> String {
     match error {
         FrameError::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => "connection closed".into(),

@@ -1,4 +1,4 @@
-//! How two nodes greet each other: what each says of itself, and what follows from it.
+//! The handshake between two nodes, which exchanges identities and detects rolled-back disks.
 
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
@@ -25,15 +25,15 @@ use crate::state::state_machine::RaftHandle;
 use crate::types::log_point;
 use crate::{NodeId, node_name};
 
-/// Connecting and the handshake may take this long together.
+/// Timeout for connecting and completing the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// A connection after its handshake.
+/// A connection that has completed its handshake.
 pub(crate) struct Link {
     pub(crate) reader: FrameReader,
     pub(crate) writer: Box<dyn AsyncWrite + Send + Unpin>,
-    /// Where it leads.
+    /// The address that was dialed.
     pub(crate) addr: String,
-    /// Which process of the peer is at its other end.
+    /// The incarnation of the process at the other end.
     pub(crate) incarnation: Incarnation,
 }
 
@@ -42,7 +42,8 @@ impl Network {
         let files = self.files.upgrade();
         let files = files.as_deref();
         if let (Some(files), Some(raft)) = (files, self.raft.get()) {
-            // The newest there is; `crate::housekeeping::peer_record` does this now and then, and tells of errors.
+            // Send the latest progress. `crate::housekeeping::peer_progress` also saves it periodically, and
+            // reports errors.
             let _ = files.record_acknowledged(Self::acknowledged_commits(raft));
         }
         Hello {
@@ -65,8 +66,8 @@ impl Network {
         }
     }
 
-    /// What the peers have acknowledged and is committed, if this node leads. Whatever is both can never be cut again;
-    /// what is only acknowledged can.
+    /// On the leader, the last committed entry that each peer has acknowledged. Uncommitted entries are left
+    /// out because they can still be truncated.
     pub(crate) fn acknowledged_commits(raft: &RaftHandle) -> Vec<(NodeId, LogPoint)> {
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -76,14 +77,14 @@ impl Network {
             .collect()
     }
 
-    /// Holds what both sides say of themselves against what the other one remembers: the peer against `known`, and this node
-    /// against what is in the peer's greeting, so that it finds out for itself that it has stepped back.
+    /// Checks both nodes for a rollback: the peer against `known`, and this node against the record in the
+    /// peer's handshake.
     ///
-    /// Both go on acknowledging entries on other connections while greetings are on their way. So `known` is from before the
-    /// peer wrote its greeting, and of itself this node says what is true now.
+    /// Both nodes keep acknowledging entries on other connections during a handshake. So `known` must predate
+    /// the peer's handshake, and this node is checked using its current state.
     ///
     /// # Errors
-    /// If one of them has stepped back. Nothing more is said on this connection then.
+    /// If either disk was rolled back. The connection must not be used then.
     pub(super) fn check_for_rollback(
         &self,
         peer: &Peer,
@@ -108,7 +109,7 @@ impl Network {
             .record_claim(peer.id, &theirs.claim())
             .map_err(|source| PeerError::SaveRecord { peer: peer.id, source })?;
         match (files.group_id(), theirs.group_id) {
-            // A node that waits to be added learns from whoever adds it where it belongs.
+            // A node that waits to be added takes the group id from the node that adds it.
             (None, Some(group_id)) if files.directory_state() == DirectoryState::Intact => {
                 files.join_group(group_id, 1).map_err(PeerError::Join)
             }
@@ -116,7 +117,7 @@ impl Network {
         }
     }
 
-    /// This node's disk was put back to an older state: it has forgotten entries and votes, and knows now.
+    /// Fences this node after a peer's record has shown that its disk was rolled back.
     pub(super) fn handle_own_rollback(&self, detected_by: NodeId, handle_own_rollback: Rollback) {
         let text = format!(
             "{} remembers more of this node than this node does: {handle_own_rollback}. It is fenced and filled again from the \
@@ -124,7 +125,7 @@ impl Network {
             node_name(detected_by)
         );
         self.raise_alarm(Alarm::Fence, text);
-        // Before the mark is on disk, so that nothing is promised meanwhile.
+        // Close the fence before the write, so that nothing is voted for or acknowledged in the meantime.
         self.set_fence(Fence::Closed);
         if let Some(raft) = self.raft.get() {
             raft.runtime_config().elect(false);
@@ -137,7 +138,7 @@ impl Network {
         self.fence_raised.notify_one();
     }
 
-    /// Takes in what a peer said of itself.
+    /// Updates the peer's state from its handshake.
     pub(super) async fn record_handshake(&self, peer: &Peer, hello: &Hello) {
         self.record_contact(peer);
         *peer.metadata.lock().unwrap_or_else(PoisonError::into_inner) =
@@ -151,15 +152,14 @@ impl Network {
         if let Some(raft) = self.raft.get()
             && (hello.fenced || was_fenced)
         {
-            // Before anything is sent on this connection: a leader that finds a log shorter than it was takes that for a
-            // bug, and is right except for a node that was fenced. The next revert uses this up; it is not taken back, since
-            // greetings may come in another order than they were written in. Whoever does not lead refuses it, and need
-            // not know.
+            // openraft treats a follower's shrinking log as a bug, which is right unless the follower was
+            // fenced. So allow one revert before anything is sent on this connection. The permission is never
+            // withdrawn, because handshakes can arrive out of order. On a follower the call fails harmlessly.
             let _ = raft.trigger().allow_next_revert(&peer.id, true).await;
         }
     }
 
-    /// Connects to a peer and shakes hands.
+    /// Connects to a peer and performs the handshake.
     pub(super) async fn connect(&self, peer: &Peer, lane: Lane) -> Result<Link, PeerError> {
         let addr = peer.addr();
         let attempt = async {
@@ -177,7 +177,7 @@ impl Network {
         link
     }
 
-    /// Shakes hands on a connection to a peer at `addr`.
+    /// Performs the handshake on a new connection to the peer at `addr`.
     pub(crate) async fn handshake(
         &self,
         peer: &Peer,
@@ -239,7 +239,8 @@ impl Network {
 }
 
 impl Peer {
-    /// Returns when it no longer listens at `addr`, or has to be greeted again, with the reason.
+    /// Waits until a connection to `addr` is obsolete, because the peer has moved or a new handshake is
+    /// needed. Returns the reason.
     pub(super) async fn invalidated(&self, network: &Network, addr: &str) -> String {
         tokio::select! {
             biased;
@@ -249,7 +250,7 @@ impl Peer {
     }
 }
 
-/// Returns when this node has something new to say of itself.
+/// Waits until this node's identity changes in a way that needs a new handshake.
 async fn reconnect_requested(network: &Network) {
     network.handshake_epoch.subscribe().changed().await.ok(); // the network outlives its connections
 }

@@ -1,8 +1,7 @@
-//! Calls over one connection: many at a time, each with its own time, answered in any order.
+//! A lane: concurrent calls multiplexed over one connection, each with its own timeout.
 //!
-//! One task owns the connection. It connects when there is something to say, and gives the connection
-//! up when it breaks or when the peer owes answers and stays silent. What was sent by then stays
-//! unanswered; nothing is sent twice.
+//! One task owns the connection. It connects when a call is queued, and drops the connection when it breaks
+//! or the peer stops responding. Calls that were already sent then fail; none is ever sent twice.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64};
@@ -22,11 +21,11 @@ use super::peer::{ConnectionOrder, Peer, SILENCE_TIMEOUT};
 use super::state::Network;
 use crate::{NodeId, node_name};
 
-/// Calls that may wait on one lane.
+/// Capacity of a lane's queue.
 const LANE_CALLS_MAX: usize = 1024;
 
 impl Network {
-    /// Learns where a peer listens.
+    /// Sets a peer's address, and starts its lanes if the peer is new.
     pub(crate) fn set_addr(self: &Arc<Self>, id: NodeId, addr: String) {
         if id == self.node {
             return;
@@ -73,12 +72,12 @@ impl Network {
     }
 }
 
-/// Serves one lane to one peer, until the peer is forgotten.
+/// Serves one lane until the peer is dropped.
 async fn run(network: Weak<Network>, peer: Weak<Peer>, lane: Lane, mut calls: mpsc::Receiver<LaneCall>) {
     while let Some(first) = calls.recv().await {
         let (Some(network), Some(peer)) = (network.upgrade(), peer.upgrade()) else { return };
         if first.responder.is_closed() {
-            continue; // nobody waits any more
+            continue; // the caller has given up
         }
         match network.connect(&peer, lane).await {
             Ok(link) => {
@@ -93,7 +92,8 @@ async fn run(network: Weak<Network>, peer: Weak<Peer>, lane: Lane, mut calls: mp
             Err(error) => {
                 let reason = error.to_string();
                 debug!(node = node_name(network.node), peer = node_name(peer.id), ?lane, %reason, "cannot connect");
-                // All that came meanwhile would have gone over the same connection.
+                // Fail the calls that queued up in the meantime too, since they would have used this
+                // connection.
                 let mut unsent = Some(first);
                 while let Some(call) = unsent {
                     let _ = call.responder.send(Err(LaneError::NotSent(reason.clone())));
@@ -104,13 +104,13 @@ async fn run(network: Weak<Network>, peer: Weak<Peer>, lane: Lane, mut calls: mp
     }
 }
 
-/// Calls that are sent and not answered.
+/// Calls that are waiting for a response.
 #[derive(Default)]
 struct PendingCalls {
     responders: BTreeMap<u64, oneshot::Sender<Result<Bytes, LaneError>>>,
-    /// Since when something is owed without anything coming.
+    /// When the peer last responded, or when the first of the pending calls was sent.
     silent_since: Option<Instant>,
-    /// A caller gave up since anything last came.
+    /// Whether a caller has timed out since the last response.
     overdue: bool,
 }
 
@@ -127,7 +127,7 @@ impl PendingCalls {
         responder
     }
 
-    /// An application may take its time: silence alone is not a fault until a caller has given up.
+    /// The application may be slow, so silence counts as a failure only once a caller has timed out.
     fn is_silent_too_long(&mut self) -> bool {
         let before = self.responders.len();
         self.responders.retain(|_, responder| !responder.is_closed());
@@ -136,8 +136,8 @@ impl PendingCalls {
     }
 }
 
-/// Sends and receives until the connection is of no more use, and says why, and whether that is for the other side or
-/// something between.
+/// Sends calls and dispatches responses until the connection ends. Returns the reason, and whether the
+/// connection broke, as opposed to being closed by this node.
 async fn serve_connection(
     network: &Network,
     peer: &Peer,
@@ -169,7 +169,7 @@ async fn serve_connection(
             let frame = result.map_err(|error: FrameError| describe_close(&error))?;
             network.record_contact(peer);
             if let Some(responder) = lock().remove(frame.id) {
-                let _ = responder.send(Ok(frame.body)); // whoever asked may have stopped waiting
+                let _ = responder.send(Ok(frame.body)); // the caller may have given up
             }
         }
         #[expect(unreachable_code, reason = "gives the block its type")]
@@ -184,7 +184,7 @@ async fn serve_connection(
             }
         }
     };
-    // Answers are bounded by what was written, so they cannot keep writing back for good.
+    // Reads have priority. They cannot starve writes, because each response needs an earlier request.
     let mut is_broken = true;
     let reason = tokio::select! {
         biased;

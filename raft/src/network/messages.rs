@@ -1,5 +1,7 @@
-//! What nodes say to each other, as bytes: the small forms (records of `store::codec`) and the append
-//! frame, which carries the log's own bytes behind a fixed head.
+//! The messages between nodes and their encodings.
+//!
+//! Control messages are `store::codec` records. An append request is a fixed header followed by the entries
+//! exactly as they are stored in the log.
 
 use std::collections::BTreeSet;
 
@@ -20,26 +22,25 @@ use crate::types::{
 };
 use crate::{NodeId, node_name};
 
-/// Version of everything that is said between nodes.
+/// Version of the protocol between nodes.
 pub(crate) const PROTOCOL_VERSION: u32 = 2;
 
-/// What a connection is for; each peer has one of each.
+/// The purpose of a connection. A node opens at most one of each to every peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Lane {
-    /// Entries.
+    /// Log entries.
     Replication,
-    /// Heartbeats, votes, transfers: small, and never behind anything large.
+    /// Heartbeats, votes and transfers, which must never queue behind large frames.
     Control,
     /// Snapshots.
     Snapshot,
     /// The application's calls.
     App,
-    /// The application's calls that arrive in the order in which they were made. Builds below the feature level that
-    /// brought it do not know it, and hang up.
+    /// The application's calls that must arrive in order. Builds that predate this lane close the connection.
     Ordered,
 }
 
-/// First word of either side.
+/// The handshake message, which both sides send.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hello {
     pub(crate) protocol_version: u32,
@@ -49,20 +50,20 @@ pub(crate) struct Hello {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     pub(crate) lane: Lane,
-    /// The speaker may have forgotten entries, and its log may be shorter than it was.
+    /// Whether the sender may have lost entries, so that its log may be shorter than before.
     pub(crate) fenced: bool,
-    /// `None` before the speaker belongs to a group.
+    /// `None` until the sender has joined a group.
     pub(crate) group_id: Option<GroupId>,
     pub(crate) incarnation: Incarnation,
-    /// Last entry of the speaker's log.
+    /// The last entry of the sender's log.
     pub(crate) last: Option<LogPoint>,
-    /// What the speaker remembers of the other side.
+    /// The sender's record of the receiver.
     pub(crate) record_of_peer: PeerRecord,
-    /// What the speaker's build can write and read.
+    /// The highest feature level that the sender's build supports.
     pub(crate) feature_level: u16,
-    /// What the group's members all can, as far as the speaker has applied its log.
+    /// The group's feature level as of the sender's last applied entry.
     pub(crate) group_level: u16,
-    /// Where the speaker is.
+    /// The sender's addresses.
     pub(crate) member: Member,
     pub(crate) metadata: Vec<u8>,
 }
@@ -73,7 +74,7 @@ impl Record for Hello {
     const BYTES_MAX: usize = FrameKind::Hello.body_bytes_max();
 }
 
-/// Why two nodes do not talk to each other. Told to the other side as text, and logged on both.
+/// Why two nodes cannot talk to each other. It is sent to the other side as text and logged on both.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Mismatch {
     #[error("protocol version {theirs} here is {ours}")]
@@ -98,12 +99,12 @@ pub(crate) enum Mismatch {
 }
 
 impl Hello {
-    /// What the speaker says of itself.
+    /// The sender's claim about its own state.
     pub(crate) fn claim(&self) -> PeerClaim {
         PeerClaim { incarnation: self.incarnation, last: self.last, is_fenced: self.fenced }
     }
 
-    /// Whether `self`, as said by a caller, suits `ours`.
+    /// Checks that this handshake from a peer is compatible with `ours`.
     pub(crate) fn check(&self, ours: &Self) -> Result<(), Mismatch> {
         if self.protocol_version != ours.protocol_version {
             return Err(Mismatch::Protocol { theirs: self.protocol_version, ours: ours.protocol_version });
@@ -138,12 +139,11 @@ impl Hello {
     }
 }
 
-/// A vote: term, node, committed.
+/// A vote on the wire: term, candidate, committed flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WireVote(u64, NodeId, bool);
 
 impl WireVote {
-    /// The term of the vote.
     pub(crate) fn term(self) -> u64 {
         self.0
     }
@@ -161,7 +161,7 @@ impl From<WireVote> for Vote {
     }
 }
 
-/// A log id: term, log index.
+/// A log id on the wire: term, log index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WireLogId(u64, u64);
 
@@ -177,7 +177,7 @@ impl From<WireLogId> for LogId {
     }
 }
 
-/// A small call.
+/// A request on the control lane.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Request {
     Heartbeat {
@@ -193,26 +193,29 @@ pub(crate) enum Request {
     PreVote {
         vote: WireVote,
         last: Option<WireLogId>,
-        /// The candidate holds the leader of the term before for gone, and asks whoever sees the same to vote without
-        /// regard to the lease. A build that does not know this goes by the lease.
+        /// The candidate has found the previous term's leader dead, and asks voters that agree to ignore its
+        /// lease. Older builds honor the lease regardless.
         leader_is_gone: bool,
     },
-    /// What is the last entry of your log, your term, and are you new, of which group, and what do you remember of me? Asked by a node that may have forgotten.
+    /// Requests the peer's last entry, term, group, voters and its record of the caller. A fenced node needs
+    /// these from every voter.
     Report,
     Transfer {
         from: WireVote,
         to: NodeId,
         last: Option<WireLogId>,
     },
-    /// Would you take the lead if it were handed to you? A transfer to a node that would not costs an election.
+    /// Asks whether the peer would accept leadership. A transfer to a node that declines it costs an
+    /// election.
     MayLead,
-    /// Do you lead this term? A build that does not know the question hangs up, from which nothing follows.
+    /// Asks whether the peer is the leader of this term. Older builds close the connection, which is
+    /// inconclusive.
     IsLeader(u64),
     /// Sent only to builds of feature level 9 and above.
     Health,
 }
 
-/// What a small call, a snapshot or an append came to.
+/// The response to a control request, an append or a snapshot chunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Response {
     Appended(Option<WireLogId>),
@@ -229,9 +232,9 @@ pub(crate) enum Response {
         is_new_directory: bool,
         group_id: Option<GroupId>,
         is_forced: bool,
-        /// Those with a vote, as the log of the node that answers has it; empty before it has a group.
+        /// The voters according to the responder's log. Empty until it has joined a group.
         voters: BTreeSet<NodeId>,
-        /// What the node that answers remembers of the one that asks.
+        /// The responder's record of the caller.
         record_of_caller: PeerRecord,
     },
     Transferred,
@@ -244,12 +247,12 @@ pub(crate) enum Response {
         actual: Option<WireLogId>,
     },
     Snapshot(WireVote),
-    /// It cannot be answered now; the text says why.
+    /// The request was rejected for the given reason.
     Rejected(String),
     MayLead,
-    /// So many bytes of a snapshot are there, and more are to come.
+    /// This many bytes of the snapshot have been received, and more are expected.
     SnapshotChunk(u64),
-    /// Whether it leads the term it was asked about.
+    /// Whether the responder is the leader of the given term.
     IsLeader(bool),
     Health {
         is_caught_up: bool,
@@ -273,7 +276,7 @@ impl Record for Response {
 }
 
 impl Request {
-    /// The term that it asks this node to take in, if any.
+    /// The term that the request carries, if any.
     pub(crate) fn term(&self) -> Option<u64> {
         match self {
             Self::Heartbeat { vote, .. }
@@ -301,7 +304,7 @@ impl Request {
     }
 }
 
-/// The parts of a vote request.
+/// Splits a vote request into its wire fields: vote, last log id, transfer flag.
 pub(crate) fn vote_parts(request: &VoteRequest<TypeConfig>) -> (WireVote, Option<WireLogId>, bool) {
     (WireVote::from(&request.vote), request.last_log_id.map(Into::into), request.leadership_transfer)
 }
@@ -351,7 +354,7 @@ impl From<AppendResult> for Response {
 }
 
 impl Response {
-    /// The outcome of an append; `Err` if this is none.
+    /// Converts this into the result of an append. Fails for any other kind of response.
     pub(crate) fn into_append_result(self) -> Result<AppendResult, UnexpectedResponse> {
         match self {
             Self::Appended(last) => Ok(Ok(last.map(Into::into))),
@@ -361,19 +364,19 @@ impl Response {
         }
     }
 
-    /// The bytes of a frame. A reason that is too long for one is left out.
+    /// Encodes the response as a frame body. One that is too large is replaced by a rejection that says so.
     pub(crate) fn to_bytes(&self) -> Bytes {
         let encoded = codec::encode(self).or_else(|error| codec::encode(&Self::Rejected(error.to_string())));
         Bytes::from(encoded.expect("an error of the codec is a short text"))
     }
 
-    /// What to report when this is not the answer that fits the question.
+    /// Wraps a response that does not match its request in an error.
     pub(crate) fn into_unexpected(self) -> UnexpectedResponse {
         UnexpectedResponse(Box::new(self))
     }
 }
 
-/// An answer that does not fit the question, a refusal mostly.
+/// A response that does not match its request. It is usually a rejection.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) struct UnexpectedResponse(Box<Response>);
 
@@ -386,10 +389,11 @@ impl std::fmt::Display for UnexpectedResponse {
     }
 }
 
-/// Fixed head of an append frame's body; entries follow.
+/// Size of the fixed header that precedes the entries in an append frame.
 const APPEND_HEAD_BYTES: usize = 8 + 8 + 1 + 2 * (1 + 8 + 8) + 4;
 
-/// Encodes an append request whose entries are all sealed: a head, then each entry's own bytes.
+/// Encodes an append request as a header followed by each entry's stored bytes, without copying them. All
+/// entries must be sealed.
 pub(crate) fn encode_append(request: &AppendRequest) -> Vec<Bytes> {
     let mut head = BytesMut::with_capacity(APPEND_HEAD_BYTES);
     head.put_u64(request.vote.leader_id.term);
@@ -413,11 +417,11 @@ pub(crate) fn encode_append(request: &AppendRequest) -> Vec<Bytes> {
     parts
 }
 
-/// Decodes an append request and verifies every entry: lengths, checksum, place in the sequence.
+/// Decodes an append request, and verifies each entry's length, checksum and index.
 ///
 /// # Errors
-/// If anything is not as a leader would send it. The connection must end then, because a slice of the
-/// sender's log may have been overwritten under it after a truncation.
+/// If the request is malformed. The connection must then be closed, because the sender's log may have been
+/// truncated and overwritten while it was sending from it.
 pub(crate) fn decode_append(mut body: Bytes) -> Result<AppendRequest, FrameError> {
     if body.len() < APPEND_HEAD_BYTES {
         return Err(FrameError::Body(format!(

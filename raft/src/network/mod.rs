@@ -1,9 +1,12 @@
-//! Node-to-node connections: five per peer at most, by what they carry ([`messages::Lane`]), each opened by the node that
-//! has something to say.
+//! Connections between nodes.
 //!
-//! [`state`] is what all of them have in common, [`peer`] one other node, [`handshake`] how two nodes meet. What is said is in
-//! [`messages`], how it is framed in [`frame`]. [`lane`], [`replication`] and [`snapshot`] speak, [`server`] listens, [`respond`]
-//! answers.
+//! A node opens up to five connections to each peer, one per kind of traffic ([`messages::Lane`]), and opens
+//! each when it first has something to send.
+//!
+//! - [`state`] and [`peer`] hold the state that the connections share.
+//! - [`messages`] and [`frame`] define the wire format, and [`handshake`] opens a connection.
+//! - [`lane`], [`replication`] and [`snapshot`] send requests.
+//! - [`server`] accepts connections, and [`respond`] handles control requests.
 
 mod auth;
 mod call;

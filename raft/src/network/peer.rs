@@ -1,4 +1,4 @@
-//! One other node: where it is, what it said of itself, and the ways to it.
+//! Per-peer state: its address, the contents of its last handshake, and the lanes to it.
 
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -15,63 +15,64 @@ use crate::timestamp::Timestamp;
 use crate::view::PeerHealth;
 use crate::{NodeId, node_name};
 
-/// A peer that owes answers may be silent for this long.
+/// A connection is dropped if the peer is silent for this long while requests are pending.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The term of a request that a peer answered as a follower, and when it was sent.
+/// The term and send time of a request that a peer acknowledged as a follower.
 pub(crate) type FollowerAck = (u64, Timestamp);
 
-/// One other node.
+/// Another node of the group.
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
     pub(super) addr: watch::Sender<String>,
     pub(super) metadata: Mutex<Option<Bytes>>,
-    /// Where it says it is.
+    /// The addresses from its last handshake.
     pub(super) member: Mutex<Option<Member>>,
-    /// What its build can, as it said last; 0 before.
+    /// The feature level from its last handshake, or 0 before the first.
     pub(super) feature_level: AtomicU16,
-    /// Monotonic milliseconds, plus one, of the last valid frame from it; 0 for never.
+    /// The monotonic time of its last valid frame in milliseconds, plus one. 0 means never.
     pub(super) last_contact: AtomicU64,
-    /// Greetings that failed since the last one that did not.
+    /// The number of consecutive failed handshakes.
     pub(super) failed_handshakes: AtomicU32,
-    /// It said that it may have forgotten entries.
+    /// Whether it was fenced at its last handshake.
     pub(super) fenced: AtomicBool,
-    /// The connection for heartbeats broke, and nothing was heard since.
+    /// Whether the control connection broke and no frame has arrived since.
     pub(crate) is_disconnected: AtomicBool,
-    /// The last request that it answered as a follower of this node.
+    /// The latest request that it acknowledged as this node's follower.
     pub(crate) last_ack: Mutex<Option<FollowerAck>>,
-    /// Its answer to the last poll; `None` if there was none.
+    /// Its response to the last poll, or `None` if it did not respond.
     pub(crate) health: Mutex<Option<PeerHealth>>,
     /// Whether it belonged to a group at the last handshake.
     pub(crate) has_group: AtomicBool,
-    /// Where it was met last.
+    /// The address of the last successful outbound handshake.
     pub(super) verified_addr: Mutex<Option<String>>,
-    /// Since when, by the monotonic clock, each attempt to connect to it fails, and why the last one did.
+    /// If connection attempts are failing: the monotonic time of the first failure, and the latest error.
     pub(super) unreachable: Mutex<Option<(Duration, String)>>,
     pub(super) control: mpsc::Sender<LaneCall>,
     pub(super) app: mpsc::Sender<LaneCall>,
     pub(super) ordered: mpsc::Sender<LaneCall>,
     pub(super) snapshot: mpsc::Sender<LaneCall>,
-    /// Its connections to this node for calls in order.
+    /// Its inbound connections on the ordered lane.
     pub(super) incoming_ordered: ConnectionOrder,
 }
 
-/// Connections that replace each other, so that nothing that still comes over an older one is taken after what came over a
-/// younger one.
+/// Orders successive connections, so that a late frame on an old connection is never processed after a frame
+/// on a newer one.
 #[derive(Default)]
 pub(super) struct ConnectionOrder {
-    /// How many were accepted.
+    /// The number of connections accepted so far.
     accepted: AtomicU64,
-    /// The youngest one that brought anything; 0 before.
+    /// The newest connection that has delivered a frame, or 0 if none has.
     newest_active: AtomicU64,
 }
 
 impl ConnectionOrder {
-    /// The number of a connection that is accepted now.
+    /// Assigns a number to a new connection.
     pub(super) fn accept(&self) -> u64 {
         self.accepted.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Whether what this connection brings may still be taken.
+    /// Whether a frame from this connection may still be processed. If so, older connections are rejected
+    /// from now on.
     pub(super) fn admit(&self, connection: u64) -> bool {
         self.newest_active.fetch_max(connection, Ordering::Relaxed) <= connection
     }
@@ -82,7 +83,7 @@ impl Peer {
         self.addr.borrow().clone()
     }
 
-    /// Returns when it no longer listens at `addr`, with the reason.
+    /// Waits until the peer's address is no longer `addr`, and returns a message that says so.
     pub(super) async fn moved_from(&self, addr: &str) -> String {
         let mut addrs = self.addr.subscribe();
         loop {
@@ -95,41 +96,42 @@ impl Peer {
         }
     }
 
-    /// Where it says it is.
+    /// The addresses from its last handshake.
     pub(crate) fn member(&self) -> Option<Member> {
         self.member.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// What its build can, as it said last; 0 before.
+    /// The feature level from its last handshake, or 0 before the first.
     pub(crate) fn feature_level(&self) -> u16 {
         self.feature_level.load(Ordering::Relaxed)
     }
 
-    /// Why no connection to it could be made for `time` or longer, if that is so at `now`, with the address that was tried.
+    /// The latest connection error, including the address, if every attempt has failed for at least
+    /// `duration`.
     pub(crate) fn unreachable(&self, now: Duration, duration: Duration) -> Option<String> {
         let unreachable = self.unreachable.lock().unwrap_or_else(PoisonError::into_inner);
         let (since, reason) = unreachable.as_ref()?;
         (now.saturating_sub(*since) >= duration).then(|| reason.clone())
     }
 
-    /// What it told about itself.
+    /// The application metadata from its last handshake.
     pub(crate) fn metadata(&self) -> Option<Bytes> {
         self.metadata.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Calls the application on it.
+    /// Calls the application on the peer.
     pub(crate) async fn call_app(&self, request: Bytes, time_limit: Duration) -> Result<Bytes, LaneError> {
         call::call(&self.app, FrameKind::AppCall, vec![request], time_limit).await
     }
 
-    /// Takes the next place among the calls to the application on it that arrive in order.
+    /// Queues a call to the application on the peer's ordered lane.
     pub(crate) fn enqueue_ordered(&self, request: Vec<Bytes>) -> Result<PendingCall, LaneError> {
         call::enqueue(&self.ordered, FrameKind::AppCall, request)
     }
 }
 
 impl Peer {
-    /// Whether this node has met it at `addr` last.
+    /// Whether the last successful outbound handshake was at `addr`.
     pub(crate) fn is_verified_at(&self, addr: &str) -> bool {
         self.verified_addr.lock().unwrap_or_else(PoisonError::into_inner).as_deref() == Some(addr)
     }

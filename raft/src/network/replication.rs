@@ -1,5 +1,7 @@
-//! Entries to one peer: requests as openraft makes them, acknowledgements in the same order, as many on
-//! the way as openraft allows.
+//! The leader's side of log replication: a pipelined stream of append requests to one peer.
+//!
+//! Requests are written as openraft produces them, and acknowledgments come back in the same order. openraft
+//! limits how many are in flight.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -26,25 +28,25 @@ use super::rpc_error::unreachable_because;
 use super::state::Network;
 use crate::types::{AppendRequest, AppendResult, TypeConfig};
 
-/// A bulk connection between two streams.
+/// A replication connection, which is reused from one stream to the next.
 pub(super) struct ReplicationLink {
     link: Link,
-    /// Id of the last frame sent on it.
+    /// The id of the last frame sent.
     last_id: u64,
 }
 
 type Outcome = Result<AppendResult, RPCError<TypeConfig>>;
 
-/// Outcomes that openraft has not taken yet.
+/// Maximum number of results that openraft has not consumed yet.
 const OUTCOMES_MAX: usize = 64;
-/// A request with this many bytes of entries shows that the leader is busy: the next one comes soon.
+/// After a request of this size the leader counts as busy, so the next request is expected soon.
 const BUSY_BYTES: usize = 8 << 10;
-/// A busy leader's request without entries waits this long for one with entries. It only carries the commit index, and by itself it
-/// costs both nodes a write, a read and a wake-up.
+/// A busy leader holds an empty request this long, to send it together with the next one. It carries only the
+/// commit index, and on its own it would cost a write, a read and a wake-up.
 const COMMIT_LINGER: Duration = Duration::from_millis(1);
 
-/// Sends what `input` yields, and yields what becomes of it. The connection in `cached_link` is used, and put
-/// back if it is still good when all requests are answered.
+/// Sends the requests from `input` and yields their results. Reuses the connection in `cached_link`, and puts
+/// it back if the stream ends cleanly.
 pub(super) fn replicate<'s, S>(
     network: &'s Network,
     peer: Result<Arc<Peer>, PeerError>,
@@ -57,7 +59,7 @@ where
     let (outcomes, receiver) = mpsc::channel(OUTCOMES_MAX);
     let work = async move {
         if let Err(reason) = exchange(network, peer, cached_link, input, &outcomes).await {
-            // The other end of this channel is polled together with this future, until it ends.
+            // The receiver is polled together with this future, so it is still there.
             let _ = outcomes.send(Err(unreachable_because(reason))).await;
         }
     };
@@ -69,16 +71,16 @@ where
                 Some(outcome) = receiver.recv() => return Some((outcome, (work, receiver))),
                 () = running => {}
             }
-            work = None; // its sender is gone with it, so the receiver ends after what is left
+            work = None; // drops the sender, so the receiver ends once it is drained
         }
         receiver.recv().await.map(|outcome| (outcome, (work, receiver)))
     })
 }
 
-/// Requests that are sent and not answered.
+/// Requests that are waiting for an acknowledgment.
 #[derive(Default)]
 struct PendingAppends {
-    /// Their ids, terms, and when each was sent.
+    /// The frame id, term and send time of each request.
     requests: VecDeque<(u64, FollowerAck)>,
     silent_since: Option<Instant>,
     input_ended: bool,
@@ -90,7 +92,7 @@ impl PendingAppends {
         self.silent_since.get_or_insert_with(Instant::now);
     }
 
-    /// Whether answers are owed, and whether no more requests will come.
+    /// Whether any request is pending, and whether the input has ended.
     fn has_pending(&self) -> (bool, bool) {
         (!self.requests.is_empty(), self.input_ended)
     }
@@ -102,8 +104,7 @@ impl PendingAppends {
     }
 }
 
-/// Moves requests and acknowledgements until the input has ended and all is answered, or until one
-/// answer ends it.
+/// Runs the stream until the input has ended and every request is acknowledged, or until a response ends it.
 async fn exchange(
     network: &Network,
     peer: Result<Arc<Peer>, PeerError>,
@@ -111,7 +112,7 @@ async fn exchange(
     mut input: impl Stream<Item = AppendRequest> + Send + Unpin,
     outcomes: &mpsc::Sender<Outcome>,
 ) -> Result<(), PeerError> {
-    // Before connecting: openraft waits inside this stream between attempts.
+    // Wait for the first request before connecting, because openraft applies its backoff inside this stream.
     let Some(first) = input.next().await else { return Ok(()) };
     let peer = peer?;
     let mut connection = match cached_link.take().filter(|connection| connection.link.addr == peer.addr()) {
@@ -124,7 +125,7 @@ async fn exchange(
     Ok(())
 }
 
-/// One connection while it is used: what was sent on it, and where the outcomes go.
+/// The state shared by the reader, the writer and the watchdog of one connection.
 struct Pipeline<'a> {
     network: &'a Network,
     peer: &'a Peer,
@@ -133,7 +134,7 @@ struct Pipeline<'a> {
     request_sent: Notify,
 }
 
-/// Sends and receives; says whether the connection can be used again.
+/// Drives both directions of a connection. Returns whether it can be reused.
 async fn pipeline(
     network: &Network,
     peer: &Peer,
@@ -152,7 +153,8 @@ async fn pipeline(
     tokio::pin!(write, read, watchdog, moved);
     let mut writing = true;
     loop {
-        // Acknowledgements are bounded by what was written, so they cannot keep writing back for good.
+        // Reads have priority. They cannot starve writes, because each acknowledgment needs an earlier
+        // request.
         tokio::select! {
             biased;
             outcome = &mut read => return Ok(outcome? && !writing),
@@ -168,7 +170,7 @@ impl Pipeline<'_> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sends requests until there are no more. `last_id` is that of the last frame sent on the connection.
+    /// Writes requests until the input ends. `last_id` is the id of the last frame sent on the connection.
     async fn write(
         &self,
         writer: &mut (dyn AsyncWrite + Send + Unpin),
@@ -194,7 +196,7 @@ impl Pipeline<'_> {
         Ok(())
     }
 
-    /// The frame of the next request, which counts as sent from now on.
+    /// Encodes a request and registers it as pending.
     async fn frame(&self, request: &AppendRequest, last_id: &mut u64) -> OutboundFrames {
         *last_id += 1;
         if is_active("ack-before-quorum") {
@@ -207,8 +209,8 @@ impl Pipeline<'_> {
         OutboundFrames::new(FrameKind::Append, *last_id, encode_append(request))
     }
 
-    /// Receives acknowledgements until all requests have theirs. Says whether more may be sent on this connection: not
-    /// after one that ends the stream.
+    /// Reads acknowledgments until none is pending and the input has ended. Returns `false` if a response
+    /// ended the stream, in which case the connection must not be reused.
     async fn read(&self, reader: &mut FrameReader) -> Result<bool, PeerError> {
         while self.wait_for_pending().await {
             let frame = reader.next(&[FrameKind::Ack]).await?;
@@ -225,7 +227,7 @@ impl Pipeline<'_> {
                 self.peer.record_ack(ack);
             }
             if !(is_active("ack-before-quorum") && result.is_ok()) {
-                // The receiver is polled with us; if it is gone, so are we.
+                // The receiver is polled together with this future, so it is still there.
                 let _ = self.outcomes.send(Ok(result)).await;
             }
             if ends_stream {
@@ -235,7 +237,7 @@ impl Pipeline<'_> {
         Ok(true)
     }
 
-    /// Returns once an answer is owed, or `false` if none is and no more requests will come.
+    /// Waits until a request is pending. Returns `false` if none is and the input has ended.
     async fn wait_for_pending(&self) -> bool {
         loop {
             let (has_pending, input_ended) = self.pending().has_pending();
@@ -246,7 +248,7 @@ impl Pipeline<'_> {
         }
     }
 
-    /// Returns when the peer owes an answer, and nothing has come for too long.
+    /// Returns an error once a request is pending and the peer has been silent for too long.
     async fn watch_for_silence(&self) -> PeerError {
         let mut tick = interval(SILENCE_TIMEOUT / 8);
         loop {
@@ -263,7 +265,8 @@ mod tests {
     use super::*;
     use crate::timestamp::Clocks;
 
-    /// A leader that was stopped past its lease has an answer from before in its socket, and sends something at once.
+    /// A leader that was paused beyond its lease finds an old response in its socket, and immediately sends a
+    /// new request.
     #[test]
     fn a_response_counts_only_for_its_own_request() {
         let (mut pending, clocks) =

@@ -1,4 +1,4 @@
-//! What this node asks its peers besides what openraft asks.
+//! Control requests that this crate sends to peers on its own, without going through openraft.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::view::PeerHealth;
 use crate::{NodeId, node_name};
 
 impl Network {
-    /// The last entry in a peer's log, and its term.
+    /// Requests a peer's last entry, term and membership.
     pub(crate) async fn request_report(
         &self,
         id: NodeId,
@@ -49,7 +49,7 @@ impl Network {
         }
     }
 
-    /// Whether a peer would take the lead now; `Err` says why not.
+    /// Checks whether a peer would accept leadership now. The error carries its reason.
     pub(crate) async fn check_may_lead(&self, id: NodeId, time_limit: Duration) -> Result<(), PeerError> {
         match self.send_request(id, &Request::MayLead, time_limit).await? {
             Response::MayLead => Ok(()),
@@ -57,7 +57,7 @@ impl Network {
         }
     }
 
-    /// A peer's health, and its commit index if it serves as the leader.
+    /// Requests a peer's health, and its commit index if it is a ready leader.
     pub(crate) async fn request_health(
         &self,
         id: NodeId,
@@ -71,7 +71,8 @@ impl Network {
         }
     }
 
-    /// Has a peer ask for votes at once, however short its log is, as long as this node's `vote` is the newest it knows.
+    /// Makes a peer campaign immediately, however short its log is, provided that `vote` is the latest it
+    /// knows.
     pub(crate) async fn offer_leadership(
         &self,
         id: NodeId,
@@ -85,7 +86,7 @@ impl Network {
         }
     }
 
-    /// Asks a peer whether it would vote for this node; `leader_is_gone` says why, where it is so.
+    /// Sends a pre-vote. `leader_is_gone` marks one that follows a dead leader.
     pub(crate) async fn request_pre_vote(
         &self,
         id: NodeId,
@@ -99,7 +100,7 @@ impl Network {
         self.send_vote_request(id, &request, time_limit).await
     }
 
-    /// Asks a peer for its vote; `true` when that is on its disk.
+    /// Requests a peer's vote. Returns `true` once the peer has granted and flushed it.
     pub(crate) async fn request_vote(
         &self,
         id: NodeId,

@@ -1,4 +1,4 @@
-//! What this node answers to raft's calls, and what it takes from a leader.
+//! Handlers for control requests, and the checks that an append must pass before it reaches openraft.
 
 use std::sync::Arc;
 
@@ -21,17 +21,18 @@ use crate::types::{AppendRequest, AppendResult, TypeConfig, log_point};
 use crate::view::View;
 use crate::{NodeId, node_name};
 
-/// What this node knows of who leads, for the answers to its peers.
+/// The leadership state that the handlers need.
 pub(crate) trait LeaderMonitor: Send + Sync {
-    /// Whether this node leads `term`, as far as it may say that it does not: also its view must have told so.
+    /// Whether this node is the leader of `term`. It returns `false` only once the published view agrees,
+    /// because peers may elect a new leader as soon as they hear that.
     fn is_leader_of(&self, term: u64) -> bool;
 
-    /// This node's views.
+    /// The channel on which this node's views are published.
     fn views(&self) -> &watch::Receiver<View>;
 
-    /// Prepares the answer to a candidate for `term` that says that the leader of the term before is gone: looks for
-    /// itself, and passes over its lease if it sees the same. `false` if this node asks for votes itself and does not give
-    /// way.
+    /// Handles a pre-vote for `term` from a candidate that has found the previous leader dead. Probes that
+    /// leader, and releases its lease if it is dead. Returns `false` if this node is campaigning too and does
+    /// not yield.
     fn on_dead_leader_pre_vote(
         &self,
         candidate: NodeId,
@@ -40,7 +41,7 @@ pub(crate) trait LeaderMonitor: Send + Sync {
     ) -> BoxFuture<'_, bool>;
 }
 
-/// Why nothing is taken from a leader.
+/// Why an append or a heartbeat is rejected.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AppendRejection {
     #[error(transparent)]
@@ -63,7 +64,7 @@ impl From<AppendRejection> for FrameError {
     }
 }
 
-/// Whether the log has an entry of another term there.
+/// Whether the log has an entry with a different term at the same index.
 fn conflicts_with_log(reader: &LogReader, point: LogPoint) -> bool {
     let starts = reader.term_starts();
     let is_in_log = reader.last().is_some_and(|last| point.log_index <= last.log_index);
@@ -71,10 +72,11 @@ fn conflicts_with_log(reader: &LogReader, point: LogPoint) -> bool {
     is_in_log && term.is_some_and(|term| term != point.term)
 }
 
-/// So much higher than the own term is not a term that elections lead to: they raise it by one each.
+/// The largest plausible jump in the term. Each election raises it by only one.
 const TERM_STEP_MAX: u64 = 1 << 20;
 
-/// A term that no election can have led to: a stranger, or a damaged peer. Taken in, it would be the last one.
+/// A term that elections cannot have produced, so the sender is faulty or not a member. Accepting it could
+/// exhaust the term space.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("term {term} is more than {TERM_STEP_MAX} above term {ours} of this node: no election leads there")]
 pub(super) struct ImplausibleTerm {
@@ -93,7 +95,7 @@ impl ImplausibleTerm {
     }
 }
 
-/// Answers raft's calls.
+/// Handles control requests.
 pub(super) struct Responder {
     pub(super) raft: RaftHandle,
     pub(super) network: Arc<Network>,
@@ -101,13 +103,12 @@ pub(super) struct Responder {
     pub(super) monitor: Arc<dyn LeaderMonitor>,
 }
 
-/// An answer that says why there is none.
 fn reject(reason: impl std::fmt::Display) -> Response {
     Response::Rejected(reason.to_string())
 }
 
 impl Responder {
-    /// Answers one call.
+    /// Handles one request.
     pub(super) async fn respond(&self, from: NodeId, request: Request) -> Response {
         let (raft, network) = (&self.raft, &self.network);
         if let Some(Err(error)) = request.term().map(|term| check_term(raft, term)) {
@@ -166,7 +167,7 @@ impl Responder {
     }
 
     fn health(&self) -> Response {
-        // From the metrics: under load the indexes of a view are a little old.
+        // Use the metrics, because the indexes in a view lag slightly under load.
         let committed = self.raft.metrics().borrow_watched().local_committed;
         let (is_caught_up, is_leading) = {
             let view = self.monitor.views().borrow();
@@ -228,10 +229,10 @@ impl Responder {
         self.raft.pre_vote(vote_request(vote, last, false)).await.map_or_else(reject, Response::from)
     }
 
-    /// Whether entries, or a heartbeat, may be handed to raft.
+    /// Checks whether an append or a heartbeat may be passed to openraft.
     ///
     /// # Errors
-    /// Why not.
+    /// See [`AppendRejection`].
     pub(super) fn check_append(&self, request: &AppendRequest) -> Result<(), AppendRejection> {
         let (network, reader) = (&self.network, &self.reader);
         let term = request.vote.leader_id.term;
@@ -244,21 +245,23 @@ impl Responder {
             previous.into_iter().chain(entries).take_while(|point| point.log_index <= committed.log_index);
         let Some(point) = known.find(|point| conflicts_with_log(reader, *point)) else { return Ok(()) };
         if term < network.voted_term() {
-            // A deposed leader has entries that never counted. Raft refuses them, and tells it of the newer term.
+            // A deposed leader's entries were never committed. openraft rejects them and returns the newer
+            // term.
             return Ok(());
         }
-        // Two leaders have committed different entries: a promise was broken somewhere, by a disk or by a person.
+        // Two leaders have committed different entries, so a disk or an operator has violated Raft's
+        // assumptions.
         let rejection = AppendRejection::Contradiction { term, log_index: point.log_index, committed };
         network.raise_alarm(Alarm::Contradiction, rejection.to_string());
         Err(rejection)
     }
 }
 
-/// What raft makes of a heartbeat, told without a wait for the disk.
+/// Passes a heartbeat to openraft, and responds without waiting for the disk.
 ///
-/// Raft answers once everything that it took before is synced, and a disk that takes 100 ms for it would make a leader
-/// believe that nobody follows it. A heartbeat brings no entry: its success says only that this node follows that
-/// leader now, and of that its leader draws no more than how long nobody else can have been elected.
+/// openraft responds only after all earlier appends are flushed, so a slow disk would make the leader believe
+/// that it has lost its followers. A heartbeat has no entries. Its success means only that this node
+/// currently follows that leader, which uses it for nothing but its lease.
 async fn process_heartbeat(
     raft: &RaftHandle,
     request: AppendRequest,
@@ -266,9 +269,9 @@ async fn process_heartbeat(
     let leader = request.vote;
     let (sender, receiver) = oneshot::channel();
     let accepted = async {
-        // Raft looks at this after the heartbeat, which was polled, and so sent, first.
+        // openraft runs this after the heartbeat, which is polled first and so is queued first.
         let check = move |state: &RaftState<TypeConfig>| {
-            let _ = sender.send(*state.vote_ref() == leader); // raft's own answer may have come first
+            let _ = sender.send(*state.vote_ref() == leader); // openraft's own response may have won the race
         };
         raft.external_request(check).await.is_ok() && receiver.await.unwrap_or(false)
     };
@@ -283,7 +286,7 @@ async fn process_heartbeat(
 mod tests {
     use super::*;
 
-    /// S19: six small frames of a stranger, and no leader ever again.
+    /// Without this check, a few small frames could leave the group permanently without a leader.
     #[test]
     fn an_implausible_term_is_rejected() {
         assert_eq!(ImplausibleTerm::check(8, 7), Ok(()));

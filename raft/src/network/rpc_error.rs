@@ -1,11 +1,11 @@
-//! How openraft is told that something went wrong on the way to a peer.
+//! Conversions from this crate's network errors to openraft's.
 
 use openraft::errors::{NetworkError, RPCError, Unreachable};
 
 use super::call::LaneError;
 use crate::types::TypeConfig;
 
-/// An error after which openraft waits before it tries again.
+/// An error that makes openraft back off before it retries.
 pub(super) fn unreachable_because(reason: impl ToString) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::from_string(reason))
 }

@@ -1,4 +1,4 @@
-//! The listening side: handshakes, and what each lane's frames are handed to.
+//! The peer listener, which accepts connections, performs the handshake and dispatches each lane's frames.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -28,20 +28,20 @@ use crate::state::state_machine::RaftHandle;
 use crate::types::{AppendRequest, AppendResult};
 use crate::{NodeId, node_name};
 
-/// A caller has this long to introduce itself.
+/// Timeout for each step of an inbound handshake.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
-/// Connections at a time, strangers included.
+/// Maximum number of open connections, including unauthenticated ones.
 const CONNECTIONS_MAX: usize = 1024;
-/// Calls of one connection that may be at work at a time; then it is not read further.
+/// Maximum number of concurrent calls per connection. Reading pauses at the limit.
 const CALLS_MAX: usize = 256;
-/// Append requests of one connection between the socket and raft.
+/// Maximum number of append requests per connection that are queued for openraft.
 const APPENDS_MAX: usize = 16;
-/// Entries are refused while the log takes no more than this beside them.
+/// Entries are rejected if they would leave less than this much space in the log.
 const RESERVED_BYTES: u64 = 4 << 10;
-/// After a failed accept, which mostly means that there are too many open files.
+/// Delay after a failed accept, which usually means that the process has too many open files.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
-/// What a connection is served with.
+/// The state shared by all inbound connections.
 struct Server {
     network: Arc<Network>,
     responder: Arc<Responder>,
@@ -49,7 +49,7 @@ struct Server {
     handler: Arc<dyn PeerHandler>,
 }
 
-/// Accepts and serves until the node's runtime ends.
+/// Accepts and serves connections until the node stops.
 pub(crate) async fn serve(
     network: Arc<Network>,
     listener: Box<dyn Listener>,
@@ -81,7 +81,8 @@ pub(crate) async fn serve(
 }
 
 impl Server {
-    /// Lets nobody in who does not know the secret, if there is one. `Some` with who proved itself, if proof is wanted.
+    /// Authenticates the caller if this node has a secret. Returns `None` if the caller is rejected, and
+    /// `Some(None)` if no authentication is required.
     async fn authenticate(
         &self,
         reader: &mut FrameReader,
@@ -91,7 +92,7 @@ impl Server {
     ) -> Option<Option<NodeId>> {
         let network = &self.network;
         let Some(secret) = &network.secret else { return Some(None) };
-        // One that speaks TLS has the secret.
+        // A node that uses TLS has a secret, so it must authenticate.
         let may_skip_auth = network.secret_is_optional && channel.is_none();
         if may_skip_auth && timeout(HELLO_TIMEOUT, reader.next_is(FrameKind::Hello)).await == Ok(true) {
             return Some(None);
@@ -105,7 +106,7 @@ impl Server {
         );
         let reason = match timeout(HELLO_TIMEOUT, authenticating).await {
             Ok(Ok(node)) => return Some(Some(node)),
-            // The caller's address list is wrong, not its secret.
+            // The caller has the wrong address, which is not an authentication failure.
             Ok(Err(AuthError::WrongNode(expected))) => {
                 let mismatch = Mismatch::Node { asked: expected, ours: network.node };
                 network.warn_throttled(format!("refused {}: {mismatch}", from.ip()));
@@ -116,7 +117,7 @@ impl Server {
             Err(_) => format!("no proof within {HELLO_TIMEOUT:?}"),
         };
         network.warn_throttled(format!("dropped {}: no proof of membership: {reason}", from.ip()));
-        // A stranger learns nothing but this; a member without its secret learns what to do.
+        // This reveals nothing to an outsider, and tells a misconfigured member what to fix.
         reject(writer, &"the members of this group prove that they know its peerSecret").await;
         None
     }
@@ -143,7 +144,7 @@ impl Server {
                     Ok(hello) => hello,
                     Err(error) => {
                         if error.is_unsupported() {
-                            // A node of another build is to know why.
+                            // Tell a node with an incompatible build why it is rejected.
                             reject(&mut *writer, &error).await;
                         }
                         return network.warn_throttled(format!("dropped {}: bad hello: {error}", from.ip()));
@@ -164,7 +165,7 @@ impl Server {
         if let Err(mismatch) = hello.check(&ours) {
             let text = format!("refused {} from {}: {mismatch}", node_name(hello.from), from.ip());
             match mismatch {
-                // Of members only: a stranger could make up names without end.
+                // Raise alarms only for members, since an outsider could invent any number of ids.
                 Mismatch::GroupId { .. } if network.peer(hello.from).is_some() => {
                     network.raise_alarm(Alarm::Peer(hello.from), text);
                 }
@@ -177,7 +178,7 @@ impl Server {
             network.warn_throttled(format!("refused {}: {reason}", from.ip()));
             return reject(&mut *writer, &reason).await;
         };
-        // The welcome goes out even to a node that has stepped back: it learns from it that it has.
+        // Send the welcome even to a rolled-back node, because that is how it finds out.
         let rollback_check =
             network.check_for_rollback(&peer, &hello, &ours, &ours.record_of_peer.without_progress());
         if rollback_check.is_ok() {
@@ -212,7 +213,7 @@ impl Server {
         }
     }
 
-    /// Hands entries to raft, and answers in order.
+    /// The follower's side of replication: passes append requests to openraft and acknowledges them in order.
     async fn serve_replication(
         &self,
         peer: &Peer,
@@ -237,7 +238,7 @@ impl Server {
                     check_space(last.header.end().0, log.ends().appended.0, log.remaining_capacity())?;
                 }
                 if requests.send(request).await.is_err() {
-                    return Ok(()); // raft has ended the stream; its last answer is on its way
+                    return Ok(()); // openraft has ended the stream; the writer still sends its last result
                 }
             }
         };
@@ -247,7 +248,7 @@ impl Server {
                 let mut ends_stream = false;
                 id += 1;
                 let mut frames = ack_frame(id, outcome, &mut ends_stream);
-                // What is ready goes in the same write.
+                // Batch all results that are ready into one write.
                 while !ends_stream {
                     let Some(Some(outcome)) = outcomes.next().now_or_never() else { break };
                     id += 1;
@@ -261,7 +262,8 @@ impl Server {
             Ok(())
         };
         tokio::pin!(read, write);
-        // Answers are bounded by what was read, so they cannot keep reading back for good.
+        // Writes have priority. They cannot starve reads, because each acknowledgment needs an earlier
+        // request.
         tokio::select! {
             biased;
             outcome = &mut write => outcome,
@@ -272,7 +274,7 @@ impl Server {
         }
     }
 
-    /// Answers calls, each in a task of its own.
+    /// Serves a call lane, running each call in its own task.
     async fn serve_calls(
         &self,
         peer: &Arc<Peer>,
@@ -292,20 +294,20 @@ impl Server {
                 let frame = reader.next(&[FrameKind::Call, FrameKind::AppCall, FrameKind::Snapshot]).await?;
                 self.network.record_contact(peer);
                 if in_order.is_some_and(|connection| !peer.incoming_ordered.admit(connection)) {
-                    return Ok(()); // a younger connection has replaced this one
+                    return Ok(()); // a newer connection has replaced this one
                 }
-                while tasks.try_join_next().is_some() {} // only to forget those that are done
+                while tasks.try_join_next().is_some() {} // reap finished tasks
                 let work = self.start_call(peer.id, frame, &incoming)?;
                 let responses = responses.clone();
                 tasks.spawn(platform::in_current_group(async move {
-                    let _ = responses.send(work.await).await; // without a connection there is nobody to answer
+                    let _ = responses.send(work.await).await; // the connection may have closed
                     drop(permit);
                 }));
             }
             #[expect(unreachable_code, reason = "gives the block its type")]
             Ok::<(), FrameError>(())
         };
-        // Answers are bounded by what was read, so they cannot keep reading back for good.
+        // Writes have priority. They cannot starve reads, because each response needs an earlier request.
         tokio::select! {
             biased;
             outcome = write_responses(&mut *writer, &mut receiver) => outcome,
@@ -313,10 +315,10 @@ impl Server {
         }
     }
 
-    /// Takes one call. The future gives its answer.
+    /// Starts one call, and returns a future for its response frame.
     ///
     /// # Errors
-    /// If the frame cannot be read.
+    /// If the frame cannot be decoded.
     fn start_call(
         &self,
         from: NodeId,
@@ -338,7 +340,7 @@ impl Server {
         }
     }
 
-    /// Takes one piece of a snapshot.
+    /// Starts processing one snapshot chunk.
     fn start_chunk(
         &self,
         id: u64,
@@ -361,7 +363,7 @@ impl Server {
     }
 }
 
-/// Writes answers as they come, and those that are ready in the same write.
+/// Writes responses as they complete, batching those that are ready.
 async fn write_responses(
     writer: &mut (dyn AsyncWrite + Send + Unpin),
     responses: &mut mpsc::Receiver<OutboundFrames>,
@@ -375,11 +377,13 @@ async fn write_responses(
     Ok(())
 }
 
-/// Checks that the log has room for entries that end at commitlog offset `end`. Offsets are the same on every node, so this also accounts
-/// for entries that are still on their way into the log, and does not count those that are sent again.
+/// Checks that the log has space for entries that end at commitlog offset `end`. Offsets are the same on
+/// every node, so this includes entries that are still queued for the log, and excludes those that are
+/// resent.
 ///
 /// # Errors
-/// If it has none: a write that fails would end this node, and a leader that is refused tries again.
+/// If there is not enough space. A failed write would stop this node, whereas the leader retries after a
+/// rejection.
 fn check_space(end: u64, appended: u64, space_left: Option<u64>) -> Result<(), AppendRejection> {
     let bytes = end.saturating_sub(appended);
     match space_left {
@@ -390,17 +394,18 @@ fn check_space(end: u64, appended: u64, space_left: Option<u64>) -> Result<(), A
     }
 }
 
-/// Says why there will be no connection.
+/// Tells the caller why its connection is rejected.
 async fn reject(writer: &mut (dyn AsyncWrite + Send + Unpin), reason: &(dyn std::fmt::Display + Sync)) {
     let rejection = OutboundFrames::new(FrameKind::Rejection, 0, [Bytes::from(reason.to_string())]);
-    let _ = timeout(HELLO_TIMEOUT, rejection.write_to(writer)).await; // it is refused either way
+    let _ = timeout(HELLO_TIMEOUT, rejection.write_to(writer)).await; // best effort
 }
 
 fn response_frame(id: u64, response: &Response) -> OutboundFrames {
     OutboundFrames::new(FrameKind::Response, id, [response.to_bytes()])
 }
 
-/// The application keeps to the limit; one that does not gets its caller an empty answer, which is none of its own.
+/// Frames an application response. An oversized one is replaced by an empty body, which is never a valid
+/// response.
 fn app_response_frame(id: u64, bytes: Bytes) -> OutboundFrames {
     let limit = FrameKind::AppResponse.body_bytes_max();
     if bytes.len() > limit {
@@ -410,7 +415,7 @@ fn app_response_frame(id: u64, bytes: Bytes) -> OutboundFrames {
     OutboundFrames::new(FrameKind::AppResponse, id, [bytes])
 }
 
-/// One acknowledgement; sets `ends` if none follows.
+/// Frames an acknowledgment, and sets `ends_stream` if it is the last one.
 fn ack_frame<E: ToString>(
     id: u64,
     outcome: Result<AppendResult, E>,

@@ -1,5 +1,7 @@
-//! Checkpoints to a node that lags past the retained log: piece by piece over the snapshot lane, each answered before
-//! the next one goes, from file to file.
+//! Snapshot transfer, for a follower that has fallen behind the retained log.
+//!
+//! The checkpoint file is sent over the snapshot lane in chunks, each of which is acknowledged before the
+//! next is sent. Neither side holds the whole file in memory.
 
 use std::time::Duration;
 
@@ -20,22 +22,22 @@ use crate::state::snapshot_data::SnapshotData;
 use crate::state::state_machine::RaftHandle;
 use crate::types::{Snapshot, SnapshotMeta, StoredMembershipRecord, TypeConfig, Vote};
 
-/// Bytes of a checkpoint in one frame.
+/// Checkpoint bytes per frame.
 const CHUNK_BYTES: usize = 1 << 20;
-/// After the last piece the other node verifies all of it and takes it in.
+/// Timeout for the last chunk, after which the follower verifies and installs the whole snapshot.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Head of a snapshot frame; bytes of the checkpoint's file follow.
+/// The header of a snapshot frame. A chunk of the checkpoint file follows it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct ChunkHeader {
     vote: WireVote,
     last: Option<WireLogId>,
     membership: StoredMembershipRecord,
-    /// Where the bytes belong.
+    /// The chunk's offset in the file.
     offset: u64,
-    /// Bytes of the whole file.
+    /// The size of the whole file.
     total_bytes: u64,
-    /// Of the bytes that follow.
+    /// Checksum of the chunk.
     crc32c: u32,
 }
 
@@ -46,13 +48,13 @@ impl Record for ChunkHeader {
 }
 
 impl ChunkHeader {
-    /// The term of the leader that sent it.
+    /// The sending leader's term.
     pub(super) fn term(&self) -> u64 {
         self.vote.term()
     }
 }
 
-/// Takes the body of a snapshot frame apart.
+/// Splits a snapshot frame into its header and its chunk, and verifies the checksum.
 pub(super) fn decode_chunk(mut body: Bytes) -> Result<(ChunkHeader, Bytes), CodecError> {
     let mut rest = &body[..];
     let header: ChunkHeader = codec::decode_prefix(&mut rest)?;
@@ -64,7 +66,7 @@ pub(super) fn decode_chunk(mut body: Bytes) -> Result<(ChunkHeader, Bytes), Code
     Ok((header, body))
 }
 
-/// Sends a checkpoint, and returns the vote of the node that took it.
+/// Sends a snapshot, and returns the receiver's vote.
 pub(super) async fn send(
     tasks: &Tasks,
     peer: &Peer,
@@ -103,7 +105,7 @@ pub(super) async fn send(
     }
 }
 
-/// Why a piece of a snapshot was not taken in.
+/// Why a snapshot chunk was rejected.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ChunkError {
     #[error("the first piece of the snapshot is missing")]
@@ -120,12 +122,12 @@ pub(super) enum ChunkError {
     Raft(#[from] Fatal<TypeConfig>),
 }
 
-/// The checkpoint that comes over one connection.
+/// The snapshot that is being received on one connection.
 #[derive(Default)]
 pub(super) struct SnapshotReceiver(Mutex<Option<IncomingCheckpoint>>);
 
 impl SnapshotReceiver {
-    /// Takes in one piece; with the last one the whole is handed to raft.
+    /// Stores one chunk. After the last one, passes the snapshot to openraft.
     pub(super) async fn receive(
         &self,
         tasks: &Tasks,
@@ -148,7 +150,7 @@ impl SnapshotReceiver {
     ) -> Result<Response, ChunkError> {
         let mut slot = self.0.lock().await;
         if header.offset == 0 {
-            *slot = None; // what was left of an earlier try goes first
+            *slot = None; // discard any earlier attempt first
             *slot = Some(dir.receive()?);
         }
         let receiving = slot.as_mut().ok_or(ChunkError::MissingFirst)?;

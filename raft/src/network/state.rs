@@ -1,4 +1,4 @@
-//! What every connection of this node has in common: what is told on each, and what is known of the peers.
+//! The state shared by all of a node's connections: its identity, fence, alarms and peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,10 +29,10 @@ use crate::types::Vote;
 use crate::view::TransferOffer;
 use crate::{NodeId, node_name};
 
-/// The same complaint about a peer is logged again after this time.
+/// Identical warnings are logged at most once per interval.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What every connection of this node has in common.
+/// The state shared by all of a node's connections.
 pub(crate) struct Network {
     pub(crate) platform: Platform,
     pub(super) spawner: Spawner,
@@ -41,70 +41,70 @@ pub(crate) struct Network {
     pub(super) segment_bytes: u64,
     pub(super) metadata: Bytes,
     pub(super) secret: Option<PeerSecret>,
-    /// Whether nodes without the secret are let in.
+    /// Whether peers without the secret are accepted.
     pub(super) secret_is_optional: bool,
-    /// With a secret: hides what nodes say to each other.
+    /// Encrypts the connections, if a secret is configured.
     pub(super) tls: Option<tls::Peers>,
     pub(super) member: Member,
     pub(super) level: FeatureLevel,
-    /// Closed while this node may have forgotten entries; told to peers.
+    /// Closed while this node may have lost entries. Peers learn this in the handshake.
     pub(super) fence: Mutex<Fence>,
     catch_up: Mutex<CatchUpTracker>,
-    /// Who last sent something as a leader.
+    /// The latest contact with a leader.
     pub(crate) leader_contact: Mutex<Option<LeaderContact>>,
-    /// Elections while nobody leads.
+    /// State for slow-vote elections.
     pub(crate) vote_tracker: Mutex<VoteTracker>,
-    /// An election came to nothing, and the next one takes patience.
+    /// Notified when a slow-vote election should start.
     pub(crate) slow_election_trigger: Notify,
-    /// It cannot apply what is committed, and must not lead.
+    /// Whether this node cannot apply a committed entry, and so must not lead.
     pub(super) is_halted: AtomicBool,
-    /// Why it could not serve as the leader just now, as its user says.
+    /// The application's reason why this node cannot be the leader at the moment.
     pub(super) unfit: Mutex<Option<String>>,
     /// Why another node would be a better leader, although this one is healthy.
     prefers_to_follow: Mutex<Option<String>>,
-    /// Who this node is, and what it remembers of its peers. Gone when the node is.
+    /// This node's identity and peer records. The files are dropped when the node stops.
     pub(super) files: Weak<Files>,
-    /// Something raised the fence.
+    /// Notified when the fence is raised.
     pub(super) fence_raised: Notify,
-    /// Peers to which a connection ended, until somebody looks.
+    /// Peers whose connection has closed, until the dead leader detector picks them up.
     pub(crate) disconnected: Mutex<BTreeSet<NodeId>>,
     pub(crate) peer_disconnected: Notify,
-    /// Somebody else began to lead.
+    /// Notified when a new leader is heard from.
     pub(crate) new_leader: Notify,
-    /// Whether the lead was offered to another node.
+    /// The latest term in which this node offered leadership to another.
     pub(crate) transfer_offer: TransferOffer,
-    /// There is something to see that raft's metrics do not tell.
+    /// Notified when the view is out of date for a reason that openraft's metrics do not show.
     pub(crate) view_trigger: Notify,
-    /// A peer's build can something else than was known of it.
+    /// Notified when a peer reports a different feature level.
     pub(crate) peer_level_changed: Notify,
-    /// The operator has said that members which are not there may be left out when the group is founded.
+    /// Whether the operator has allowed this node to proceed without the missing members.
     pub(super) is_forced: AtomicBool,
-    /// What a person has to look at, until it is over.
+    /// Active conditions that need an operator's attention.
     pub(super) alarms: Mutex<BTreeMap<Alarm, String>>,
-    /// Raised when this node has something new to say of itself in its greetings.
+    /// Incremented to make every outbound connection repeat its handshake.
     pub(super) handshake_epoch: watch::Sender<u64>,
-    /// Set once raft is built; a leader has to be told of a peer that may have forgotten entries.
+    /// Set once openraft is built. The handshake uses it to tell a leader that a peer may have lost entries.
     pub(crate) raft: OnceLock<RaftHandle>,
     pub(super) peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
     pub(super) recent_warnings: Mutex<BTreeMap<String, Duration>>,
 }
 
-/// What an alarm is about; there is one of each at a time.
+/// The subject of an alarm. At most one alarm per subject is active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Alarm {
-    /// This node is fenced for a reason that a person should know.
+    /// This node is fenced for a reason other than a new directory.
     Fence,
-    /// This node has no vote before members were heard of that are not there.
+    /// This node cannot vote until some missing members have reported.
     Missing,
     /// The members belong to different groups.
     Group,
-    /// A leader contradicts what this node knows to be committed.
+    /// A leader's log conflicts with entries that this node has committed.
     Contradiction,
-    /// It cannot be written down what the peers acknowledged.
+    /// The peers' progress could not be saved.
     PeerRecords,
-    /// This node alone has an entry, which is damaged, and nobody leads without it.
+    /// This node has the only copy of a damaged entry, and no other node can be elected without it.
     SoleCopy,
-    /// A peer says less of itself than is remembered of it.
+    /// The handshake with this peer fails, for example because its disk was rolled back.
     Peer(NodeId),
 }
 
@@ -119,7 +119,7 @@ pub(crate) enum AckRejection {
     OldTerm { term: u64, heard: u64 },
 }
 
-/// A leader was heard.
+/// A frame received from a leader.
 #[derive(Clone, Copy)]
 pub(crate) struct LeaderContact {
     pub(crate) term: u64,
@@ -128,14 +128,14 @@ pub(crate) struct LeaderContact {
 }
 
 impl LeaderContact {
-    /// Whoever leads the newest term: what a deposed leader said may arrive late, and tells nothing of now.
+    /// Keeps the contact with the higher term, because frames from a deposed leader can arrive late.
     fn merge(self, previous: Option<Self>) -> Self {
         previous.filter(|previous| previous.term > self.term).unwrap_or(self)
     }
 }
 
 impl Network {
-    /// The clocks of this machine.
+    /// The machine's clocks.
     pub(crate) fn clocks(&self) -> Clocks {
         Clocks(Arc::clone(&self.platform.clock))
     }
@@ -143,7 +143,7 @@ impl Network {
     /// Must be called inside the node's runtime.
     ///
     /// # Errors
-    /// If a certificate cannot be used, or the machine gives no randomness.
+    /// If a certificate is unusable, or no randomness is available.
     pub(crate) fn new(
         platform: Platform,
         config: &NodeConfig,
@@ -194,7 +194,7 @@ impl Network {
         self.catch_up.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The highest feature level that the builds of all `members` support; 0 until each has been met.
+    /// The highest feature level that all `members` support, or 0 until each has completed a handshake.
     pub(crate) fn common_level(&self, members: impl Iterator<Item = NodeId>) -> u16 {
         let level = |id| match self.peer(id) {
             _ if id == self.node => codec::feature_level(),
@@ -203,7 +203,7 @@ impl Network {
         members.map(level).min().unwrap_or(0)
     }
 
-    /// Whether this node may have forgotten entries.
+    /// Whether this node may have lost entries.
     pub(crate) fn is_fenced(&self) -> bool {
         self.fence() != Fence::Open
     }
@@ -216,7 +216,7 @@ impl Network {
         *self.fence.lock().unwrap_or_else(PoisonError::into_inner) = fence;
     }
 
-    /// A peer sent something under this vote.
+    /// Records that a peer sent an append or a heartbeat with this vote.
     pub(super) fn record_leader_contact(&self, vote: &Vote) {
         if vote.committed {
             let (term, node) = (vote.leader_id.term, vote.leader_id.voted_for);
@@ -230,7 +230,7 @@ impl Network {
         }
     }
 
-    /// The newest term in which somebody else was heard as the leader.
+    /// The latest term in which another node was heard from as the leader.
     pub(crate) fn last_leader_term(&self) -> Option<u64> {
         self.leader_contact
             .lock()
@@ -238,59 +238,60 @@ impl Network {
             .map(|leader_contact| leader_contact.term)
     }
 
-    /// Whether `node` was heard as the leader of `term` within the last `time`.
+    /// Whether `node` was heard from as the leader of `term` within the last `duration`.
     pub(crate) fn heard_from_leader_within(&self, node: NodeId, term: u64, duration: Duration) -> bool {
         let last_heard = self.last_heard_from_leader(node, term);
         last_heard
             .is_some_and(|heard_at| self.platform.clock.monotonic().saturating_sub(heard_at) <= duration)
     }
 
-    /// What this node's directory may be trusted with.
+    /// Whether this node's directory is intact, new or rolled back.
     pub(crate) fn directory_state(&self) -> DirectoryState {
         self.files.upgrade().map_or(DirectoryState::Intact, |files| files.directory_state())
     }
 
-    /// The newest term that this node knows of, as it is on its disk; 0 if it knows of none.
+    /// The term of the stored vote, or 0 if there is none.
     pub(super) fn voted_term(&self) -> u64 {
         self.files.upgrade().and_then(|files| files.vote()).map_or(0, |vote| vote.leader_id.term)
     }
 
-    /// The group this node belongs to, if it knows of one.
+    /// The id of this node's group, if it has joined one.
     pub(crate) fn group_id(&self) -> Option<GroupId> {
         self.files.upgrade()?.group_id()
     }
 
-    /// What this node remembers of a peer.
+    /// The stored record of a peer.
     pub(crate) fn peer_record(&self, peer: NodeId) -> PeerRecord {
         self.files.upgrade().map(|files| files.peer_record(peer)).unwrap_or_default()
     }
 
-    /// Whether members that are not there may be left out when the group is founded.
+    /// Whether the operator has allowed this node to proceed without the missing members.
     pub(crate) fn is_forced(&self) -> bool {
         self.is_forced.load(Ordering::Relaxed)
     }
 
-    /// The operator says so, or what he said is done with.
+    /// Sets or clears the operator's override.
     pub(crate) fn set_forced(&self, is_forced: bool) {
         self.is_forced.store(is_forced, Ordering::Relaxed);
     }
 
-    /// Returns when the fence was raised since the last call.
+    /// Waits until the fence is raised, or returns immediately if it was raised since the last call.
     pub(crate) async fn wait_for_fence(&self) {
         self.fence_raised.notified().await;
     }
 
-    /// Connections are made anew, because this node has something new to say of itself.
+    /// Reopens all outbound connections, so that peers learn this node's new state.
     pub(crate) fn reconnect_all(&self) {
         self.handshake_epoch.send_modify(|count| *count += 1);
     }
 
-    /// Tells a person, in the log and in every view, until it is over.
+    /// Logs an alarm, and shows it in every view until it is cleared.
     pub(crate) fn raise_alarm(&self, alarm: Alarm, text: String) {
         let mut alarms = self.alarms.lock().unwrap_or_else(PoisonError::into_inner);
         if alarms.get(&alarm) != Some(&text) {
             if alarm != Alarm::Missing {
-                // A member that starts a moment later is nothing to act on; the fence task logs it by itself.
+                // A member that starts a little later needs no action, so the fence task logs that as a
+                // warning instead.
                 error!(group = %self.group, node = node_name(self.node), "{text}");
             }
             alarms.insert(alarm, text);
@@ -305,19 +306,20 @@ impl Network {
         self.alarms.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&alarm)
     }
 
-    /// What a person has to look at.
+    /// The messages of all active alarms.
     pub(crate) fn alarms(&self) -> Vec<String> {
         self.alarms.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
-    /// Whether this node may acknowledge, and follow, what a leader of `term` sends.
+    /// Checks whether this node may acknowledge requests from the leader of `term`.
     ///
-    /// A node with a new directory has forgotten its term: a deposed leader and such a node would be a majority that
-    /// acknowledges what the real one contradicts. So it acknowledges nothing before it has heard every member, and
-    /// then nothing below the highest term it heard of. A node that lost only the end of its log still has its term.
+    /// A node with a new directory has lost its term, so it could form a majority with a deposed leader and
+    /// acknowledge entries that conflict with the real leader's. It therefore acknowledges nothing until
+    /// every member has reported, and then nothing below the highest reported term. A node that lost only the
+    /// tail of its log still knows its term.
     ///
     /// # Errors
-    /// With the reason, if it may not.
+    /// See [`AckRejection`].
     pub(crate) fn may_acknowledge(&self, term: u64) -> Result<(), AckRejection> {
         if self.directory_state() == DirectoryState::Intact || is_active("newborn-acknowledges") {
             return Ok(());
@@ -329,22 +331,22 @@ impl Network {
         }
     }
 
-    /// Whether this node cannot apply what is committed.
+    /// Whether this node cannot apply a committed entry.
     pub(crate) fn is_halted(&self) -> bool {
         self.is_halted.load(Ordering::Relaxed)
     }
 
-    /// What applying waits for on this node.
+    /// The log damage that blocks this node, if any.
     pub(crate) fn blocked_reason(&self) -> Option<String> {
         self.files.upgrade()?.blockers().describe()
     }
 
-    /// Tells the network so; for good.
+    /// Marks this node as halted for the rest of the process's life.
     pub(crate) fn set_halted(&self) {
         self.is_halted.store(true, Ordering::Relaxed);
     }
 
-    /// Why the lead must not be handed to this node now.
+    /// The reason why leadership must not be transferred to this node now, if any.
     pub(crate) fn cannot_lead(&self) -> Option<String> {
         self.unfit_reason()
             .or_else(|| self.prefers_to_follow.lock().unwrap_or_else(PoisonError::into_inner).clone())
@@ -372,12 +374,12 @@ impl Network {
         self.unfit.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Says why this node could not serve as the leader, or that it could again.
+    /// Sets or clears the application's reason why this node cannot be the leader.
     pub(crate) fn set_unfit(&self, reason: Option<String>) {
         *self.unfit.lock().unwrap_or_else(PoisonError::into_inner) = reason;
     }
 
-    /// Tells the network whom it works for.
+    /// Attaches the openraft instance. Must be called only once.
     pub(crate) fn set_raft(&self, raft: RaftHandle) {
         assert!(self.raft.set(raft).is_ok(), "a network works for one raft");
     }
@@ -390,7 +392,7 @@ impl Network {
         self.peers.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
-    /// Milliseconds since something valid came from `peer`.
+    /// Milliseconds since the last valid frame from `peer`.
     pub(crate) fn contact_age_ms(&self, peer: &Peer) -> Option<u64> {
         let last = peer.last_contact.load(Ordering::Relaxed).checked_sub(1)?;
         Some((self.platform.clock.monotonic().as_millis() as u64).saturating_sub(last))
@@ -401,7 +403,7 @@ impl Network {
         peer.last_contact.store(self.platform.clock.monotonic().as_millis() as u64 + 1, Ordering::Relaxed);
     }
 
-    /// Logs what is wrong with a peer, but not the same over and over.
+    /// Logs a warning about a peer, unless the same one was logged recently.
     pub(super) fn warn_throttled(&self, message: String) {
         const WARNINGS_MAX: usize = 64;
         let now = self.platform.clock.monotonic();
@@ -424,8 +426,9 @@ impl Network {
 mod tests {
     use super::*;
 
-    /// A node that had stood for election between two leaders, and heard the first one last, took that for a failure of its own
-    /// election: it waited for votes that nobody owed it, and two nodes of three elected nobody.
+    /// If a node campaigns between two leaders and hears from the older one last, it must not conclude that
+    /// its own election timed out. It would wait for votes that never come, and two nodes out of three would
+    /// fail to elect a leader.
     #[test]
     fn a_late_frame_from_a_deposed_leader_is_ignored() {
         let contact = |term, node| LeaderContact { term, node, heard_at: Duration::from_secs(term) };

@@ -1,8 +1,9 @@
-//! Nodes that share a secret speak TLS, without certificates to manage: see [`tls::Peers`].
+//! TLS between nodes that share a secret, with no certificates to manage.
 //!
-//! Builds below [`TLS_SINCE`] speak plain text only. As long as the group may have one, a node accepts both, and tries the other one
-//! after a greeting that failed. From that level on it speaks and accepts TLS only. While an operator gives the secret to one node after the
-//! other (`peerSecretOptional`), nodes without it are let in as well.
+//! Builds below [`TLS_SINCE`] support only plaintext. While the group may still contain one, a node accepts
+//! both transports, and switches to the other one after a failed handshake. From that feature level on, it
+//! uses and accepts only TLS. With `peerSecretOptional`, which lets an operator roll out the secret one node
+//! at a time, nodes without the secret are accepted too.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,24 +17,24 @@ use super::peer::Peer;
 use super::state::Network;
 use crate::NodeId;
 
-/// How a connection begins.
+/// The transport for an outbound connection.
 #[derive(Clone, Copy)]
 enum Transport {
     Tls,
-    /// For a build that speaks no TLS.
+    /// For builds without TLS.
     Plain,
-    /// For a node that has no secret yet.
+    /// For nodes that do not have the secret yet.
     Unauthenticated,
 }
 
-/// What the caller proves.
+/// How the caller authenticates.
 pub(super) enum AuthMode {
-    /// That it knows the secret, and over TLS that it is at the end of this very connection.
+    /// With the secret, bound to this connection's channel key if it uses TLS.
     Secret(Option<ChannelKey>),
     Skip,
 }
 
-/// Why a connection that came in is of no use.
+/// Why an inbound connection was dropped.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AcceptError {
     #[error("a connection without a word")]
@@ -45,7 +46,8 @@ pub(super) enum AcceptError {
 }
 
 impl Network {
-    /// How the next greeting of a peer is tried: the likeliest way first, and after each failure the next one.
+    /// Picks the transport for the next handshake: the most likely one first, and the next one after each
+    /// failure.
     fn transport(&self, peer: &Peer) -> Transport {
         let mut candidates = vec![Transport::Tls];
         if self.level.group() < TLS_SINCE {
@@ -58,10 +60,10 @@ impl Network {
         candidates[peer.failed_handshakes.load(Ordering::Relaxed) as usize % candidates.len()]
     }
 
-    /// The caller's side: the connection as it is to be used, and what is to be proved on it.
+    /// Sets up the transport on an outbound connection, and returns how to authenticate on it.
     ///
     /// # Errors
-    /// If the peer does not speak TLS.
+    /// If the TLS handshake fails.
     pub(super) async fn secure_outbound(
         &self,
         peer: &Peer,
@@ -78,10 +80,10 @@ impl Network {
         }
     }
 
-    /// The listener's side.
+    /// Sets up the transport on an inbound connection.
     ///
     /// # Errors
-    /// As [`AcceptError`] says.
+    /// See [`AcceptError`].
     pub(super) async fn secure_inbound(
         &self,
         connection: Connection,
@@ -96,7 +98,7 @@ impl Network {
         Ok((connection, Some(key)))
     }
 
-    /// Connections from before all members could speak TLS are made anew.
+    /// Reopens all connections once every member supports TLS.
     pub(crate) async fn upgrade_to_tls(self: Arc<Self>) {
         if self.tls.is_some() && self.level.group() < TLS_SINCE {
             self.level.reached(TLS_SINCE).await;
@@ -104,7 +106,7 @@ impl Network {
         }
     }
 
-    /// Takes note of how greeting a peer went.
+    /// Records whether a handshake succeeded, which determines the next transport to try.
     pub(super) fn record_handshake_result(&self, id: NodeId, succeeded: bool) {
         let Some(peer) = self.peer(id) else { return };
         if succeeded {

@@ -1,26 +1,26 @@
-//! What a node remembers of elections while nobody leads: whether one of its own came to nothing, and whom it waits for
-//! because it has given him its vote. Pure; times are those of the node's monotonic clock.
+//! State for slow-vote elections: whether this node's last election timed out, and which candidate its vote
+//! is reserved for. There is no I/O here, and all times are monotonic.
 
 use std::time::Duration;
 
 use crate::NodeId;
 
-/// Nobody is waited for longer than this, however slow the disk is.
+/// Upper bound on a reservation, however slow the disk is.
 const RESERVATION_MAX: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// Tracks this node's outstanding vote requests and its vote reservation.
 #[derive(Debug, Default)]
 pub(crate) struct VoteTracker {
-    /// The newest term in which this node asked for votes.
+    /// The latest term in which this node requested votes.
     campaign_term: Option<u64>,
-    /// Questions of that term that nobody has answered.
+    /// Requests in that term that have had no response.
     pending: usize,
-    /// Whom this node waits for, and until when.
+    /// The candidate that this node's vote is reserved for, and when that expires.
     reserved_for: Option<(NodeId, Duration)>,
 }
 
 impl VoteTracker {
-    /// This node asks somebody for a vote in `term`.
+    /// Records a vote request for `term`.
     pub(crate) fn record_request(&mut self, term: u64) {
         if self.campaign_term < Some(term) {
             (self.campaign_term, self.pending) = (Some(term), 0);
@@ -28,30 +28,30 @@ impl VoteTracker {
         self.pending += usize::from(self.campaign_term == Some(term));
     }
 
-    /// It was answered, or nobody is there to do so.
+    /// Records a response, or that the peer is unreachable.
     pub(crate) fn record_response(&mut self, term: u64) {
         if self.campaign_term == Some(term) {
             self.pending = self.pending.saturating_sub(1);
         }
     }
 
-    /// Whether this node has asked for votes in `term`, or in a newer one.
+    /// Whether this node has requested votes in `term` or a later term.
     pub(crate) fn has_campaigned_in(&self, term: u64) -> bool {
         self.campaign_term >= Some(term)
     }
 
-    /// Whether an election of this node came to nothing because a voter was too slow, where `leader_term` is the newest term with a
-    /// leader. One that refused its vote was not.
+    /// Whether this node's last election failed because a voter did not respond in time. A rejection counts
+    /// as a response. `leader_term` is the latest term known to have had a leader.
     pub(crate) fn has_failed(&self, leader_term: Option<u64>) -> bool {
         self.campaign_term > leader_term && self.pending > 0
     }
 
-    /// For so long everybody but `candidate` has to wait.
+    /// Reserves this node's vote for `candidate` for `duration`.
     pub(crate) fn reserve(&mut self, candidate: NodeId, now: Duration, duration: Duration) {
         self.reserved_for = Some((candidate, now + duration.min(RESERVATION_MAX)));
     }
 
-    /// Whom this node waits for, if that is not `candidate`.
+    /// The node that the vote is reserved for, unless that is `candidate`.
     pub(crate) fn reserved_for_other(&self, candidate: NodeId, now: Duration) -> Option<NodeId> {
         let (reserved_for, until) = self.reserved_for?;
         (reserved_for != candidate && now < until).then_some(reserved_for)

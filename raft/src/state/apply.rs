@@ -1,102 +1,104 @@
-//! What the application does with committed entries.
+//! The [`Apply`] trait, through which the application receives committed entries.
 
 use bytes::Bytes;
 use store::{Checkpoint, LogPoint, LogReader, SealState, SectionWriter, StoredEntry};
 
-/// What applying one entry gave. Goes back to whoever proposed it.
+/// The result of applying an entry, which is returned to its proposers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reply {
-    /// One pair a unit of a units entry, in order, of the application's own meaning (for a broker:
-    /// queue offset, commitlog offset). Proposals merged into one entry each get back their part.
+    /// One application-defined pair per unit, in order. The broker uses it for the queue offset and the
+    /// commitlog offset. Proposals that were merged into one entry each get their own part.
     pub units: Vec<(u64, u64)>,
-    /// One answer an effect, in order. A command is one effect.
+    /// One value per effect, in order. A command counts as one effect.
     pub values: Vec<Bytes>,
 }
 
-/// The state could not be brought to a checkpoint, or a checkpoint made of it.
+/// A checkpoint could not be written or restored.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot write or restore the state: {cause}")]
 pub struct ApplyError {
-    /// What went wrong.
+    /// The cause.
     #[source]
     pub cause: Box<dyn std::error::Error + Send + Sync>,
-    /// What was to be read of the log is damaged. It is fetched from another node, and then it may be tried again.
+    /// Whether the cause is log damage, in which case the restore can be retried after a repair.
     pub is_damage: bool,
 }
 
 impl ApplyError {
-    /// From any error, or from a text.
+    /// Wraps an error or a message.
     pub fn new(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
         Self { cause: cause.into(), is_damage: false }
     }
 
-    /// The log is damaged where it was to be read.
+    /// Wraps an error that was caused by log damage.
     pub fn damage(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
         Self { cause: cause.into(), is_damage: true }
     }
 }
 
-/// A committed entry that the application cannot take in. The node applies nothing from it on, and says so:
-/// guessed or left out, its tables would differ from the other nodes' forever.
+/// Why the application cannot apply a committed entry. The node stops applying at that entry, because
+/// skipping it or guessing would make its state diverge permanently from the other nodes'.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Halt {
-    /// The entry is at fault, or this build: the node stays and says so.
+    /// The fault is in the entry or in this build. The node keeps running and reports the reason.
     #[error("{0}")]
     Entry(String),
-    /// This node's disk is at fault: the node stops for good, as with any failed write.
+    /// The fault is in this node's disk. The node stops, as it does after any failed write.
     #[error("{0}")]
     Disk(String),
 }
 
-/// Writes the sections of a state, one a table. Called on another thread, and again if the disk did not take it.
+/// Writes a state's sections, one per table. It is called on another thread, and again if the write fails.
 pub type WriteSections = Box<dyn Fn(&mut SectionWriter) -> std::io::Result<()> + Send + Sync>;
 
-/// The seal state at the moment of a checkpoint. Called on another thread too: there may be many queues.
+/// Returns the seal state as of a checkpoint. It is also called on another thread, since there may be many
+/// queues.
 pub type ReadSeal = Box<dyn Fn() -> SealState + Send + Sync>;
 
-/// The application's state: a function of the committed log.
+/// The application's state machine, whose state is a function of the committed log.
 ///
-/// All methods are called on the node's own thread, one at a time. None may block or sync.
+/// All methods are called on the Raft thread, one at a time, and must not block or flush.
 pub trait Apply: Send + 'static {
-    /// Takes in one committed entry of units and effects, or one command. They come in log order, each exactly once since
-    /// the checkpoint last restored. What can be known of an entry before it is taken in is to be asked before anything of
-    /// it can be seen.
+    /// Applies a committed entry of units and effects, or a command. Entries arrive in log order, each
+    /// exactly once since the last restored checkpoint. The implementation must validate the entry before it
+    /// makes any part of it visible.
     ///
     /// # Errors
-    /// If it cannot be taken in. Nothing more is applied and no checkpoint is asked for in this run of the node,
-    /// so that the next start tries the same entry again, perhaps with a build that understands it.
+    /// If the entry cannot be applied. This process then applies nothing more and takes no checkpoints, so
+    /// the next start retries the same entry, perhaps with a build that understands it.
     fn apply(&mut self, entry: &StoredEntry) -> Result<Reply, Halt>;
 
-    /// Whether what is left of an entry of units that is damaged on every node can be taken in like any other: where each
-    /// unit belongs is clear, and the damaged ones are refused to whoever asks for them.
+    /// Whether an entry of units that is damaged on every node can still be applied. That requires each
+    /// unit's queue position to be known; reads of the damaged units then fail.
     fn can_apply_damaged(&self, entry: &StoredEntry) -> bool {
         let _ = entry;
         false
     }
 
-    /// After each run of entries: everything up to `upto` (inclusive) is applied. For write-outs and
-    /// wake-ups.
+    /// Called after each batch of entries, when everything up to and including `upto` is applied. This is the
+    /// place to start writes and wake readers.
     fn applied(&mut self, upto: LogPoint) {
         let _ = upto;
     }
 
-    /// The state exactly after the last applied entry: the seal state, and an immutable copy of the rest that knows
-    /// how to write itself. Takes no longer for a larger state.
+    /// Captures the state as of the last applied entry, as closures that read the seal state and write an
+    /// immutable copy of the rest. Must take constant time.
     fn checkpoint(&mut self) -> (ReadSeal, WriteSections);
 
-    /// Brings the state to the one of `checkpoint`, or to the empty one. Called at start, before anything else. Entries
-    /// after it are applied again; those before it may be read from `log` as far back as it is retained.
+    /// Resets the state to `checkpoint`, or to the empty state. It is called at startup, before any other
+    /// method. Later entries are then applied again, and earlier ones can be read from `log` if they are
+    /// still retained.
     ///
     /// # Errors
-    /// If the checkpoint cannot be read. The node stops then, as it does if a section of it was not read. If the log is
-    /// damaged it stays, and calls this again once something was mended, on another thread; nothing else is called before
-    /// it has succeeded, but [`Apply::install`].
+    /// If the checkpoint cannot be read, which stops the node, as does leaving one of its sections unread. If
+    /// the error is log damage, the node keeps running and calls this again on another thread after a repair.
+    /// Until that succeeds, only [`Apply::install`] may be called.
     fn restore(&mut self, checkpoint: Option<&Checkpoint>, log: &LogReader) -> Result<(), ApplyError>;
 
-    /// Replaces the state by the one of `checkpoint`, which a leader has sent: the log goes on right after it,
-    /// and holds nothing before it any more.
+    /// Replaces the state with a checkpoint from the leader. The log continues right after it and has no
+    /// earlier entries.
     ///
     /// # Errors
-    /// If the checkpoint cannot be read. The node stops then.
+    /// If the checkpoint cannot be read, which stops the node.
     fn install(&mut self, checkpoint: &Checkpoint) -> Result<(), ApplyError>;
 }

@@ -1,5 +1,5 @@
-//! A node's state in checkpoints: taken on the raft thread in no time, written by a worker of its own, and handed to
-//! openraft as a snapshot without being read into memory.
+//! Checkpoints of the applied state. They are captured in constant time on the Raft thread, written by a
+//! background worker, and passed to openraft as snapshots without being loaded into memory.
 
 use std::io;
 use std::sync::Arc;
@@ -22,16 +22,16 @@ use crate::state::snapshot_data::SnapshotData;
 use crate::types::{Snapshot, SnapshotMeta, StoredMembership, StoredMembershipRecord, log_id};
 use crate::warnings::Warnings;
 
-/// A checkpoint that the disk did not take is tried again after this time.
+/// Delay before retrying a checkpoint that could not be written.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// Checkpoints that wait for their next try; of more, the oldest are given up.
+/// Maximum number of checkpoints waiting for a retry. Beyond it, the oldest are dropped.
 const RETRIES_MAX: usize = 4;
 
-/// What of a checkpoint is this crate's own.
+/// This crate's section of a checkpoint.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct RaftState {
     pub(crate) membership: StoredMembershipRecord,
-    /// The group's.
+    /// The group's feature level.
     pub(crate) feature_level: u16,
 }
 
@@ -41,7 +41,7 @@ impl Record for RaftState {
     const BYTES_MAX: usize = 2 << 20;
 }
 
-/// The state after one entry, which nothing changes any more.
+/// An immutable copy of the state as of one entry.
 pub(crate) struct CapturedState {
     pub(crate) last: LogPoint,
     pub(crate) next_offset: CommitlogOffset,
@@ -51,7 +51,7 @@ pub(crate) struct CapturedState {
 }
 
 impl CapturedState {
-    /// On disk on return, which takes as long as it is large.
+    /// Writes and flushes the checkpoint, which takes time proportional to its size.
     pub(crate) fn write(&self, dir: &CheckpointDir) -> Result<StagedCheckpoint, CheckpointError> {
         dir.write(self.last, self.next_offset, &(self.seal)(), |sections: &mut SectionWriter| {
             sections.put(&self.raft)?;
@@ -60,7 +60,7 @@ impl CapturedState {
     }
 }
 
-/// The membership in a checkpoint, and the group's feature level, which this build must have.
+/// Reads a checkpoint's membership and feature level. Fails if this build does not support that level.
 pub(crate) fn raft_state_of(checkpoint: &Checkpoint) -> io::Result<(StoredMembership, u16)> {
     let state = checkpoint.sections.read::<RaftState>()?;
     let state = state.ok_or_else(|| io::Error::other("the checkpoint has no membership"))?;
@@ -68,7 +68,7 @@ pub(crate) fn raft_state_of(checkpoint: &Checkpoint) -> io::Result<(StoredMember
     Ok((state.membership.try_into()?, state.feature_level))
 }
 
-/// Every section was read by somebody.
+/// Checks that the restore read every section.
 pub(crate) fn check_all_read(checkpoint: &Checkpoint) -> io::Result<()> {
     let unread = checkpoint.sections.unread();
     let Some((name, kind)) = unread.first() else { return Ok(()) };
@@ -78,15 +78,15 @@ pub(crate) fn check_all_read(checkpoint: &Checkpoint) -> io::Result<()> {
     )))
 }
 
-/// The snapshot that `checkpoint` is.
+/// Wraps a checkpoint as an openraft snapshot.
 pub(crate) fn to_snapshot(checkpoint: Checkpoint) -> io::Result<Snapshot> {
     let (last_membership, _) = raft_state_of(&checkpoint)?;
     let meta = SnapshotMeta { last_log_id: Some(log_id(checkpoint.last)), last_membership };
     Ok(Snapshot { meta, snapshot: SnapshotData::Stored(checkpoint) })
 }
 
-/// Writes checkpoints beside the raft thread, each after the log is on disk up to it. What the disk does not take is
-/// told and tried again.
+/// Writes checkpoints off the Raft thread, each once the log is flushed up to it. Failed writes are reported
+/// and retried.
 #[derive(Clone)]
 pub(crate) struct CheckpointWriter(JobSender<Job>);
 
@@ -98,10 +98,10 @@ struct Job {
 }
 
 impl CheckpointWriter {
-    /// The worker ends when the last handle is gone.
+    /// Starts the worker, which stops when the last handle is dropped.
     pub(crate) fn start(tasks: &Tasks, files: Arc<Files>, warnings: Warnings) -> io::Result<(Self, Worker)> {
         let work = WriterWorker { files, warnings, retries: Vec::new() };
-        // Whoever asks for a checkpoint is the flusher, which must not wait.
+        // The queue is unbounded because jobs are sent by the flusher, which must not block.
         let (jobs, worker) = tasks.start("checkpoint", None, work)?;
         Ok((Self(jobs), worker))
     }
@@ -113,12 +113,12 @@ impl CheckpointWriter {
         keep: CheckpointKind,
         done: Option<oneshot::Sender<io::Result<()>>>,
     ) {
-        // A checkpoint beyond the end of the log would make a restart purge the log up to it, so the
-        // entries must be on disk first.
+        // A checkpoint beyond the end of the log would make a restart purge the log up to it, so flush the
+        // entries first.
         let jobs = self.0.clone();
         let barrier = files.with_log(|log| {
             log.flush_barrier(Box::new(move |flushed| {
-                jobs.send(Job { state, keep, flushed, done }); // at the node's end nobody listens
+                jobs.send(Job { state, keep, flushed, done }); // ignored if the node is stopping
             }));
             Ok(())
         });
@@ -132,7 +132,7 @@ impl CheckpointWriter {
 struct WriterWorker {
     files: Arc<Files>,
     warnings: Warnings,
-    /// What the disk did not take.
+    /// Jobs that failed and are waiting for a retry.
     retries: Vec<Job>,
 }
 
@@ -165,10 +165,11 @@ impl WriterWorker {
         }
         match (outcome, job.done.take()) {
             (outcome, Some(done)) => {
-                let _ = done.send(outcome); // whoever asked may be gone
+                let _ = done.send(outcome); // the caller may be gone
             }
             (Err(_), None) => {
-                // A newer one serves as well to restart from; a boundary is wanted for itself.
+                // A newer checkpoint replaces an older one for restarts, but each boundary checkpoint is
+                // needed for purging.
                 self.retries.retain(|other| {
                     other.keep != CheckpointKind::Newest || job.keep != CheckpointKind::Newest
                 });

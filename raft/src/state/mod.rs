@@ -1,4 +1,4 @@
-//! The application's state as openraft's state machine: applying, checkpoints, snapshots.
+//! openraft's state machine: applying entries, checkpoints and snapshots.
 
 pub(crate) mod apply;
 pub(crate) mod checkpoints;

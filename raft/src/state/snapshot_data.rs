@@ -1,21 +1,21 @@
-//! What openraft hands around as a snapshot: a checkpoint of this node, or one that came from a leader.
+//! The payload of an openraft snapshot.
 
 use std::io;
 
 use store::{Checkpoint, CheckpointDir, StagedCheckpoint};
 
-/// What openraft hands around as a snapshot.
+/// A local checkpoint, or one received from the leader.
 pub(crate) enum SnapshotData {
-    /// Nothing was ever applied.
+    /// No entry has been applied yet.
     Empty,
     /// One of this node's checkpoints.
     Stored(Checkpoint),
-    /// Come from a leader, and without a name yet.
+    /// Received from the leader, and still in a temporary file.
     Received(StagedCheckpoint),
 }
 
 impl SnapshotData {
-    /// What came from a leader, ready to be named.
+    /// Converts the data into a temporary checkpoint file that is ready to be installed.
     pub(crate) fn into_unnamed(self, dir: &CheckpointDir) -> io::Result<StagedCheckpoint> {
         match self {
             Self::Received(unnamed) => Ok(unnamed),

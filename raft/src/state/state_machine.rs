@@ -1,8 +1,10 @@
-//! openraft's state machine over the application's [`Apply`]: committed entries in order, checkpoints,
-//! and snapshots, which are nothing but the checkpoint at the purge boundary.
+//! openraft's state machine, implemented on the application's [`Apply`].
 //!
-//! A boundary is the last entry of a segment. Just before the first entry of the next segment is applied
-//! the state is exactly "after the boundary", and a checkpoint of it is taken.
+//! It applies committed entries in order and takes checkpoints. A snapshot is simply the checkpoint at the
+//! purge boundary.
+//!
+//! A boundary is the last entry of a segment. Its checkpoint is taken just before the first entry of the next
+//! segment is applied.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -30,51 +32,51 @@ use crate::types::{
     log_point,
 };
 
-/// The running raft.
+/// A handle to the openraft instance.
 pub(crate) type RaftHandle = Raft<TypeConfig, StateMachine>;
 
-/// Between two checkpoints a restart has at most this much to apply again, and one segment at most.
+/// A checkpoint is taken after this many bytes, and at each segment boundary, which bounds the replay after a
+/// restart.
 const CHECKPOINT_BYTES: u64 = 256 << 20;
-/// What an entry counts besides its bytes: small ones take little room and time all the same, and a group of consumers can fill a
-/// log with nothing else.
+/// The fixed cost charged for each entry. Small entries still take time to replay, and consumer offsets alone
+/// can fill a log with them.
 const ENTRY_COST_BYTES: u64 = 4 << 10;
-/// Applied in one go before other tasks of the node get their turn.
+/// The state machine yields to other tasks after this many entries or bytes.
 const BATCH_ENTRIES_MAX: usize = 64;
 const BATCH_BYTES_MAX: u64 = 4 << 20;
 
-/// Between two looks whether something was mended.
+/// Interval between checks for repairs.
 const REPAIR_POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// Committed entries become state here.
+/// Applies committed entries to the application's state.
 pub(crate) struct StateMachine {
-    /// In a mutex only because openraft wants a state machine that can be shared; it has one user.
+    /// The mutex is never contended. It is here only because openraft requires `Sync`.
     apply: Mutex<Option<Box<dyn Apply>>>,
-    /// The checkpoint that could not be restored yet, for the log is damaged below it.
+    /// A checkpoint that cannot be restored until the log below it is repaired.
     pending: Option<Checkpoint>,
     files: Arc<Files>,
     applied: Option<LogPoint>,
-    /// Where the last applied entry ends, or where the log goes on behind it.
+    /// The commitlog offset after the last applied entry.
     next_offset: CommitlogOffset,
     membership: StoredMembership,
-    /// What a restart would have to apply again: bytes, and [`ENTRY_COST_BYTES`] for each entry.
+    /// The cost of a replay from the last checkpoint: bytes, plus [`ENTRY_COST_BYTES`] per entry.
     since_checkpoint_bytes: u64,
-    /// The boundary that retention wants to be the snapshot.
+    /// The boundary that retention has chosen as the next snapshot.
     snapshot_boundary: SnapshotBoundary,
     writer: CheckpointWriter,
-    /// Set once an entry could not be taken in.
+    /// Set once an entry could not be applied.
     halted: watch::Sender<Option<Halted>>,
 }
 
-/// Where applying stopped for good, and why.
+/// Where and why applying stopped permanently.
 #[derive(Clone, Debug)]
 pub(crate) struct Halted {
-    /// Last entry that was applied.
+    /// The index of the last applied entry.
     pub(crate) applied_index: u64,
-    /// In a sentence.
     pub(crate) reason: String,
 }
 
-/// A boundary, handed from retention to the state machine.
+/// A slot through which retention passes a boundary to the state machine.
 #[derive(Clone, Default)]
 pub(crate) struct SnapshotBoundary(Arc<Mutex<Option<LogPoint>>>);
 
@@ -89,7 +91,7 @@ impl SnapshotBoundary {
 }
 
 impl StateMachine {
-    /// Restores the application to `checkpoint`, or to nothing.
+    /// Restores the application to `checkpoint`, or to the empty state.
     pub(crate) fn new(
         mut apply: Box<dyn Apply>,
         files: Arc<Files>,
@@ -136,12 +138,12 @@ impl StateMachine {
         &mut **apply.as_mut().expect("it is taken only while its one user waits for it")
     }
 
-    /// Whether the state of the checkpoint is not there yet.
+    /// Whether the checkpoint still has to be restored.
     pub(crate) fn is_pending(&self) -> bool {
         self.pending.is_some()
     }
 
-    /// Restores what could not be restored before, if it can be now. Off this thread, for it may read much.
+    /// Retries a pending restore. It runs on another thread because it may read much of the log.
     pub(crate) async fn retry_restore(&mut self) -> io::Result<()> {
         let Some(checkpoint) = self.pending.take() else { return Ok(()) };
         let apply = self.apply.get_mut().unwrap_or_else(PoisonError::into_inner).take();
@@ -161,7 +163,7 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Returns once the state of the checkpoint is there.
+    /// Waits until the checkpoint has been restored.
     async fn wait_for_restore(&mut self) -> io::Result<()> {
         let mut seen = None;
         while self.is_pending() {
@@ -177,8 +179,8 @@ impl StateMachine {
         Ok(())
     }
 
-    /// The state after the last applied entry; `next_offset` is where the log goes on. None once an entry could
-    /// not be taken in: parts of it may be in the state.
+    /// Captures the state as of the last applied entry. `next_offset` is where the log continues. Returns
+    /// `None` on a halted node, whose state may include part of the failed entry.
     fn capture(&mut self, next_offset: CommitlogOffset) -> Option<CapturedState> {
         if self.is_halted() || self.is_pending() {
             return None;
@@ -194,17 +196,18 @@ impl StateMachine {
         Some(CapturedState { last, next_offset, seal, raft, write })
     }
 
-    /// Writes a checkpoint of the state now; `done` hears of it. Nothing applied is fine.
+    /// Writes a checkpoint now and reports the result to `done`. Succeeds without writing if there is no
+    /// state to capture.
     pub(crate) fn checkpoint_now(&mut self, done: oneshot::Sender<io::Result<()>>) {
         match self.capture(self.next_offset) {
             Some(checkpoint) => self.writer.save(&self.files, checkpoint, CheckpointKind::Newest, Some(done)),
             None => {
-                let _ = done.send(Ok(())); // whoever asked may be gone
+                let _ = done.send(Ok(())); // the caller may be gone
             }
         }
     }
 
-    /// Before an entry of the next segment is applied the state is the one at the boundary.
+    /// Takes the boundary checkpoint if `entry` is the first in its segment.
     fn checkpoint_at_boundary(&mut self, entry: &StoredEntry) {
         let segment_bytes = self.files.reader().segment_bytes();
         let crossed = self.next_offset.0 > 0
@@ -217,7 +220,7 @@ impl StateMachine {
         }
     }
 
-    /// After a restart from a boundary, or behind an installed snapshot, it is there already.
+    /// The boundary checkpoint already exists after a restart from it, or after a snapshot was installed.
     fn has_boundary_checkpoint(&self) -> bool {
         let checkpoints = self.files.checkpoints().list();
         checkpoints
@@ -229,7 +232,7 @@ impl StateMachine {
         self.halted.borrow().is_some()
     }
 
-    /// Applies nothing any more. The node stays: it keeps the log and its votes, and tells why.
+    /// Stops applying entries. The node keeps running, keeps its log, still votes, and reports the reason.
     fn halt(&mut self, id: &LogId, halt: &Halt) {
         let reason = format!("cannot apply entry {} of term {}: {halt}", id.index, id.leader_id.term);
         error!(log_index = id.index, term = id.leader_id.term, reason = %halt, "nothing more is applied on this node");
@@ -242,7 +245,7 @@ impl StateMachine {
         if entry.is_damaged() {
             return Err(Halt::Entry("it is damaged on this node".into()));
         }
-        // Drafts come only from a test that has no log, and leave gaps.
+        // Drafts reach this point only in openraft's storage suite, which leaves gaps.
         if let Some(applied) = self.applied.filter(|_| entry.sealed().is_some())
             && (applied.log_index + 1 != id.index || applied.term > id.leader_id.term)
         {
@@ -287,7 +290,8 @@ impl StateMachine {
         Ok(reply)
     }
 
-    /// A change of the group's own state. One that this build does not understand must not be left out.
+    /// Applies a change to the group's own state. One that this build does not understand halts the node,
+    /// since it must not be skipped.
     fn apply_group_change(&mut self, entry: &StoredEntry) -> Result<(), Halt> {
         let change =
             codec::decode::<GroupChange>(&entry.payload()).map_err(|error| Halt::Entry(error.to_string()))?;
@@ -324,8 +328,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let (mut batch_entries, mut batch_bytes) = (0, 0);
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
-            // raft counts what comes here as applied; `View` and `read_index` know better. Whoever waits hears
-            // that the outcome is unknown.
+            // openraft counts skipped entries as applied, which `View` and `read_index` correct for. Dropping
+            // the responder gives the proposer an unknown outcome.
             if self.is_halted() {
                 continue;
             }
@@ -360,8 +364,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if !force {
             return None;
         }
-        // Asked at start, when something is purged and no snapshot is found: never a newer one than the
-        // boundary, or every retained entry would be purged up to it.
+        // openraft forces a snapshot at startup if the log is purged and none is found. It must not be newer
+        // than the purge boundary, or all retained entries up to it would be purged.
         let Some(purged) = files.reader().purged() else { return Some(self.get_snapshot_builder().await) };
         if files.has_checkpoint(purged).await.unwrap_or_default() {
             return Some(SnapshotBuilder { files, source: SnapshotSource::Stored(purged) });
@@ -385,7 +389,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if announced != Some(found) {
             return Err(io::Error::other(format!("snapshot of {announced:?} holds a checkpoint of {found}")));
         }
-        // On disk before anything else changes: opening again finishes what a crash after this leaves.
+        // Make the checkpoint durable before changing anything else, so that recovery can finish the install
+        // after a crash.
         let named = self.files.checkpoints().publish(unnamed, CheckpointKind::Installed);
         let checkpoint = named.map_err(io::Error::other)?;
         self.files.set_snapshot(checkpoint.last)?;
@@ -401,12 +406,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.files.level().raise(level);
         self.since_checkpoint_bytes = 0;
         self.apply().applied(checkpoint.last);
-        self.files.set_installed(checkpoint); // openraft asks for the purge up to it next
+        self.files.set_installed(checkpoint); // openraft purges up to it next
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        // One that is older than what was purged is what a damaged record of the snapshot has left.
+        // A snapshot that predates the purge point can only come from a damaged snapshot slot.
         let purged_index = self.files.reader().purged().map_or(0, |purged| purged.log_index);
         let Some(point) = self.files.snapshot().filter(|point| point.log_index >= purged_index) else {
             return Ok(None);
@@ -417,7 +422,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Restores the application; `true` if it has to be done again, because the log is damaged where it is read.
+/// Restores the application. Returns `true` if log damage prevented that, so it must be retried.
 fn restore(apply: &mut dyn Apply, checkpoint: &Checkpoint, files: &Files) -> Result<bool, ApplyError> {
     match apply.restore(Some(checkpoint), files.reader()) {
         Ok(()) => {
@@ -441,11 +446,11 @@ pub(crate) struct SnapshotBuilder {
 }
 
 enum SnapshotSource {
-    /// The checkpoint after this entry, which is on disk.
+    /// The existing checkpoint at this entry.
     Stored(LogPoint),
-    /// Taken just now.
+    /// A state that was just captured.
     Captured(Box<CapturedState>),
-    /// Nothing was ever applied.
+    /// No entry has been applied yet.
     Empty,
 }
 
@@ -473,7 +478,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 return Ok(Snapshot { meta: SnapshotMeta::default(), snapshot: SnapshotData::Empty });
             }
         };
-        // This runs on raft's thread, and while other files are removed a sync can take longer than a lease.
+        // Flush off the Raft thread, because an fsync can outlast a lease while other files are being
+        // deleted.
         let (files, last) = (Arc::clone(&self.files), checkpoint.last);
         self.files.tasks().spawn_blocking(move || files.set_snapshot(last)).await?;
         to_snapshot(checkpoint)

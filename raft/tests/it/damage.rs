@@ -1,12 +1,12 @@
-//! Damage in a node's log, met by whoever reads it: nobody ends, and what waits goes on once it is mended. Mending is the
-//! application's; here the stories do it.
+//! Log damage never stops a node, and blocked work resumes after a repair. Repairs are the application's job,
+//! so these tests perform them.
 
 use raft::NodeId;
 
 use crate::disk::{TestDisk, change_byte};
 use crate::group::{Group, wait_for};
 
-/// Changes a byte of an entry, counted from its begin, in the file of a node, running or not.
+/// Corrupts one byte of the entry at `offset` in a node's log. The node may be running.
 fn corrupt(group: &Group, id: NodeId, offset: u64, byte: u64) {
     let path = group.dir(id).join(format!("commitlog/commitlog/{:020}", offset - offset % (1 << 20)));
     change_byte(&path, offset % (1 << 20) + byte);
@@ -16,7 +16,7 @@ fn entry_offset(group: &Group, id: NodeId, log_index: u64) -> u64 {
     group.node(id).log().position(log_index).unwrap().unwrap().offset.0
 }
 
-/// Gives `id` what `from` has of all that is damaged.
+/// Repairs all known damage on `id` with entries from `from`.
 fn repair(group: &Group, id: NodeId, from: NodeId) {
     let (log, other) = (group.node(id).log(), group.node(from).log());
     for damage in log.damage() {
@@ -31,7 +31,7 @@ async fn write_commands(group: &Group, count: u32) {
     }
 }
 
-/// A damaged header or body, read to be replicated: the stream to that follower stands still until it is mended.
+/// Replication to the follower stalls at a damaged header or body until it is repaired.
 #[tokio::test]
 async fn a_leader_keeps_serving_while_an_entry_for_a_follower_is_damaged() {
     for byte in [1, 60] {
@@ -52,7 +52,7 @@ async fn a_leader_keeps_serving_while_an_entry_for_a_follower_is_damaged() {
             if reported.is_some() { Ok(()) } else { Err(view) }
         })
         .await;
-        // Others are served, and nobody ends.
+        // The group keeps serving, and no node stops.
         group.command("meanwhile").await;
         assert!(group.view(leader).fatal.is_none(), "byte {byte}");
         assert!(group.view(lagging).last_log_index < damaged, "byte {byte}: nothing damaged is handed on");
@@ -62,7 +62,8 @@ async fn a_leader_keeps_serving_while_an_entry_for_a_follower_is_damaged() {
     }
 }
 
-/// Damage above the checkpoint, found at the start: nothing behind it is cut, applying waits, in words.
+/// Damage above the checkpoint is found at startup. Nothing is truncated, and the node reports why applying
+/// is paused.
 #[tokio::test]
 async fn a_node_that_starts_with_a_hole_resumes_applying_after_the_repair() {
     for byte in [1, 9, 60] {
@@ -78,7 +79,7 @@ async fn a_node_that_starts_with_a_hole_resumes_applying_after_the_repair() {
         group.start_node(victim);
         assert!(group.node(victim).log().last().unwrap().log_index >= last, "byte {byte}: nothing is cut");
         if byte == 1 {
-            // The magic follows from its place, and the checksum agrees.
+            // The magic number can be restored in place, and the checksum confirms it.
             assert_eq!(group.node(victim).log().damage(), []);
         } else {
             let message = wait_for("the node to say what it waits for", || {
@@ -104,7 +105,7 @@ async fn a_node_that_starts_with_a_hole_resumes_applying_after_the_repair() {
     }
 }
 
-/// A checkpoint that the disk does not take is told, and tried again; what is half written counts for nothing.
+/// A checkpoint that cannot be written is reported and retried, and the partial file is ignored.
 #[tokio::test]
 async fn a_failed_checkpoint_is_reported_and_retried_and_never_partly_used() {
     let mut group = Group::start(1);
@@ -114,7 +115,7 @@ async fn a_failed_checkpoint_is_reported_and_retried_and_never_partly_used() {
     group.set_disk(1, disk.clone());
     group.start_node(1);
     disk.refuse_checkpoints(true);
-    // More than a segment: a boundary is passed, and a checkpoint of it wanted.
+    // Write more than a segment, so that a boundary checkpoint is due.
     for n in 0..30 {
         group.command(&format!("{n} {}", "oar".repeat(20_000))).await;
     }
@@ -126,7 +127,7 @@ async fn a_failed_checkpoint_is_reported_and_retried_and_never_partly_used() {
     assert!(message.contains("checkpoint after"), "{message}");
     group.node(1).checkpoint_now().await.unwrap_err();
     group.command("served all the same").await;
-    // A start in between finds what was whole before, and applies the rest again.
+    // A restart uses the previous checkpoint and replays the rest.
     group.crash(1).await;
     group.start_node(1);
     group.command("after a start").await;
@@ -144,7 +145,8 @@ async fn a_failed_checkpoint_is_reported_and_retried_and_never_partly_used() {
     assert_eq!(group.recorder(1).commands().len(), 32);
 }
 
-/// The first entry that a node has, where raft looks at its start; and a clean end while applying waits.
+/// openraft reads the first entries at startup. The node must also shut down cleanly while applying is
+/// blocked.
 #[tokio::test]
 async fn a_node_whose_first_entries_are_damaged_starts_and_stops() {
     let mut group = Group::start(3);
@@ -158,7 +160,7 @@ async fn a_node_whose_first_entries_are_damaged_starts_and_stops() {
     for offset in &offsets {
         corrupt(&group, victim, *offset, 9);
     }
-    // Nobody mends here, and a leader that cannot read the only entries it has would lead in vain.
+    // Let the others elect a leader first. Nothing repairs the log here, so this node could not serve as one.
     group.command("without it").await;
     group.start_node(victim);
     group.command("meanwhile").await;
@@ -170,7 +172,7 @@ async fn a_node_whose_first_entries_are_damaged_starts_and_stops() {
     let other = group.running().into_iter().find(|id| *id != victim).unwrap();
     wait_for("the damage to be known again", || {
         let log = group.node(victim).log();
-        let _ = log.verify(log.ends().min, log.ends().committed); // the first damage ends it
+        let _ = log.verify(log.ends().min, log.ends().committed); // stops at the first damage
         repair(&group, victim, other);
         let is_intact = log.verify(log.ends().min, log.ends().committed).is_ok();
         if is_intact { Ok(()) } else { Err(log.damage()) }

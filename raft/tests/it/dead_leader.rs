@@ -1,6 +1,7 @@
-//! A leader whose process has ended is not waited for; one that lives is not deposed for a connection that ended.
+//! Fast failover: a leader whose process has exited is replaced immediately, but a closed connection alone
+//! deposes no leader.
 //!
-//! The time-outs of these groups are so long that no election in these stories comes from them.
+//! The election timeouts in these tests are so long that they never trigger an election.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,12 +14,12 @@ use tokio::task::JoinHandle;
 
 use crate::group::{Group, TIMEOUT, wait_for};
 
-/// Stands before one node, passes connections on, and can break and refuse them.
+/// A TCP proxy in front of one node, which can break and refuse connections.
 struct Firewall {
     addr: SocketAddr,
     target: String,
     accepting: JoinHandle<()>,
-    /// Raised to end the connections there are.
+    /// Incremented to close the open connections.
     breaks: watch::Sender<u64>,
 }
 
@@ -73,7 +74,7 @@ async fn accept(
     (addr, accepting)
 }
 
-/// A group whose nodes are patient once they have a leader.
+/// Starts a group, and switches it to very long election timeouts once it has a leader.
 async fn group(nodes: u64) -> Group {
     let use_long_timeouts = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&use_long_timeouts);
@@ -101,7 +102,8 @@ async fn group(nodes: u64) -> Group {
     group
 }
 
-/// Returns when every follower has met its leader where it is: a refusal says nothing before.
+/// Makes every follower complete a handshake with the leader, since a refused connection does not count
+/// before that.
 async fn connect_followers(group: &Group) -> NodeId {
     let leader = group.leader().await;
     for follower in group.running().into_iter().filter(|id| *id != leader) {
@@ -136,7 +138,7 @@ async fn a_dead_leader_is_replaced_in_a_group_of_five_with_one_node_down() {
     group.settle().await;
 }
 
-/// Its process is there again before anybody could be refused.
+/// The new process is listening before any probe can be refused.
 #[tokio::test]
 async fn a_leader_that_restarts_immediately_is_replaced_too() {
     let mut group = group(3).await;
@@ -151,7 +153,7 @@ async fn a_leader_that_restarts_immediately_is_replaced_too() {
     }
 }
 
-/// All that the followers have is the end of their connections and a leader that answers: nothing follows from it.
+/// The followers lose their connections, but the leader responds to their probes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_that_reopens_causes_no_election() {
     let group = group(3).await;
@@ -181,7 +183,8 @@ async fn a_connection_that_reopens_causes_no_election() {
     assert_eq!((group.view(leader).term, group.leader().await), (term, leader));
 }
 
-/// Something between them refuses connections to a leader that lives: it is deposed once, and its successor is left alone.
+/// A firewall refuses connections to a live leader. That leader is deposed, but the cooldown protects its
+/// successor.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_live_leader_behind_a_firewall_is_deposed_once_and_nothing_is_lost() {
     let group = group(3).await;

@@ -1,37 +1,38 @@
-//! A small model of the rule by which a leader is held for gone, searched in full: whom it deposes, and whom never.
+//! An exhaustive model check of dead leader detection, to establish which leaders it can depose.
 //!
-//! Three nodes; node 0 leads when the story begins. Its process may end and be started again, it may step back by itself,
-//! connections to it may break, and a wall may stand between it and a follower, behind which it lives. What follows after a
-//! vote is `model.rs`'s matter, in which anybody may campaign at any time: nothing that is promised rests on this rule.
+//! There are three nodes, one of which starts as the leader. The leader can be killed, restart or step down,
+//! its connections can break, and a firewall can refuse a follower's connections to it. Safety after a vote
+//! is covered by `model.rs`, in which any node may campaign at any time, so it does not depend on these
+//! rules.
 
 use stateright::{Checker, Model, Property};
 
 const FOLLOWERS: [usize; 2] = [0, 1];
 
-/// What the rule demands.
+/// The rules under test.
 #[derive(Clone, Copy, Debug)]
 struct Rules {
-    /// The end of a connection alone is not enough: whoever lost it looks.
+    /// A follower probes the leader after a disconnect, instead of declaring it dead right away.
     probes: bool,
-    /// A voter that is asked looks for itself.
+    /// A voter runs its own probe before it grants a pre-vote.
     voter_probes: bool,
 }
 
-/// The rules of `raft::gone`.
+/// The rules that `election/dead_leader.rs` implements.
 const OURS: Rules = Rules { probes: true, voter_probes: true };
 
 #[expect(clippy::struct_excessive_bools, reason = "a state to be searched, not one to be used")]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Follower {
-    /// Its connection with the leader has ended since it looked last.
+    /// Its connection to the leader has closed since its last probe.
     disconnected: bool,
-    /// It holds the leader for gone.
+    /// It has declared the leader dead.
     declared_dead: bool,
-    /// Something refuses its connections to a leader that lives.
+    /// A firewall refuses its connections to the leader.
     is_firewalled: bool,
-    /// There was such a wall.
+    /// A firewall has done so at some point.
     was_firewalled: bool,
-    /// It has begun its one election.
+    /// It has started its one election.
     campaigned: bool,
     granted: bool,
 }
@@ -39,16 +40,16 @@ struct Follower {
 #[expect(clippy::struct_excessive_bools, reason = "a state to be searched, not one to be used")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
-    /// The leader's process runs.
+    /// The leader's process is running.
     is_alive: bool,
-    /// It leads the term; a process that is started again does not.
+    /// It is the leader of the term. A restarted process is not.
     is_leader: bool,
     starts: u8,
     breaks: u8,
     followers: [Follower; 2],
-    /// Somebody was elected in the next term.
+    /// A leader was elected in the next term.
     elected: bool,
-    /// The leader led when that happened.
+    /// The old leader was still leading at that point.
     was_deposed: bool,
 }
 
@@ -57,13 +58,13 @@ enum Step {
     Kill,
     Start,
     StepDown,
-    /// A connection ends, and opens again or not.
+    /// A connection closes.
     Break(usize),
     Firewall(usize),
     RemoveFirewall(usize),
-    /// Whoever lost its connection looks where the leader was.
+    /// A disconnected follower probes the leader.
     Probe(usize),
-    /// Whoever knows asks the other one, which may look and grant.
+    /// A follower that has declared the leader dead sends a pre-vote to the other one.
     PreVote(usize),
     Elect(usize),
 }
@@ -71,7 +72,7 @@ enum Step {
 struct Group(Rules);
 
 impl Group {
-    /// What a look at the leader shows.
+    /// Whether this follower's probe finds the leader dead.
     fn probe_finds_dead(&self, state: &State, follower: usize) -> bool {
         !self.0.probes || state.followers[follower].is_firewalled || !state.is_alive || !state.is_leader
     }
@@ -138,7 +139,7 @@ impl Model for Group {
                 let grants = !self.0.voter_probes
                     || before.followers[other].declared_dead
                     || self.probe_finds_dead(before, other);
-                // Who has been granted a vote for the term does not grant one.
+                // A follower that has won a vote in this term does not grant one.
                 if grants && !before.followers[other].granted {
                     state.followers[other].declared_dead = true;
                     state.followers[id].granted = true;
@@ -178,7 +179,7 @@ impl Model for Group {
     }
 }
 
-/// Which promises the rules break.
+/// The invariants that `rules` violate.
 fn violations(rules: Rules) -> Vec<&'static str> {
     let checker = Group(rules).checker().threads(2).spawn_bfs().join();
     println!("{rules:?}: {} states", checker.unique_state_count());
@@ -197,7 +198,7 @@ fn a_reachable_leader_is_never_deposed() {
     assert_eq!(violations(OURS), [] as [&str; 0]);
 }
 
-/// That the search would see it.
+/// Shows that the model check can find a violation.
 #[test]
 fn without_probes_a_live_leader_is_deposed() {
     assert!(!violations(Rules { probes: false, ..OURS }).is_empty());

@@ -1,4 +1,5 @@
-//! The operating system's disk, on a machine that was booted again, or that fails to sync when told to.
+//! A real disk with fault injection: a changed boot id, failing or hanging syncs, and no space for
+//! checkpoints.
 
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -8,7 +9,7 @@ use std::sync::{Arc, Condvar, Mutex};
 
 use platform::{Disk, DiskFile, DiskLock, OpenMode, OsDisk, Space};
 
-/// Clones are the same disk.
+/// A disk for one node. Clones share their faults.
 #[derive(Clone)]
 pub struct TestDisk {
     boot_id: String,
@@ -25,7 +26,7 @@ struct SyncStall {
 }
 
 impl TestDisk {
-    /// A machine booted for the `count`th time.
+    /// A disk whose boot id is that of the machine's `count`th boot.
     pub fn booted(count: u32) -> Self {
         Self {
             boot_id: format!("boot {count}"),
@@ -35,18 +36,18 @@ impl TestDisk {
         }
     }
 
-    /// Whether there is no room for checkpoints from now on.
+    /// Makes checkpoint writes fail with a full disk, or succeed again.
     pub fn refuse_checkpoints(&self, refuse: bool) {
         self.refuses_checkpoints.store(refuse, Ordering::Relaxed);
     }
 
-    /// Whether syncs hang from now on; those that hang go on when they no longer do.
+    /// Makes syncs hang, or releases them.
     pub fn hang(&self, hang: bool) {
         *self.stall.is_stalled.lock().unwrap() = hang;
         self.stall.changed.notify_all();
     }
 
-    /// No sync succeeds any more.
+    /// Makes every later sync fail.
     pub fn fail(&self) {
         self.fails.store(true, Ordering::Relaxed);
     }
@@ -56,7 +57,7 @@ struct TestFile {
     file: Arc<dyn DiskFile>,
     fails: Arc<AtomicBool>,
     stall: Arc<SyncStall>,
-    /// For a checkpoint.
+    /// Set if this file is a checkpoint.
     refuses: Option<Arc<AtomicBool>>,
 }
 
@@ -116,7 +117,7 @@ impl DiskFile for TestFile {
 
     fn write_all_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         if self.refuses.as_ref().is_some_and(|refuses| refuses.load(Ordering::Relaxed)) {
-            // Half of it is there all the same.
+            // Leave a partial write behind.
             let half: Vec<IoSlice<'_>> =
                 parts.iter().map(|part| IoSlice::new(&part[..part.len() / 2])).collect();
             self.file.write_all_at(&half, offset)?;
@@ -159,7 +160,7 @@ impl DiskFile for TestFile {
     }
 }
 
-/// Changes a bit of a file, as a disk does.
+/// Flips one bit of a file.
 pub fn change_byte(path: &Path, offset: u64) {
     let file = OsDisk.open(path, OpenMode::ReadWrite).unwrap();
     let mut byte = [0];

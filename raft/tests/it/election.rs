@@ -1,4 +1,4 @@
-//! Leaders come and go; what was acknowledged stays.
+//! Leader elections never lose acknowledged entries.
 
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ async fn repeated_leader_crashes_lose_nothing_acknowledged() {
     }
 }
 
-/// Under load, or while files are deleted, a sync takes longer than a lease.
+/// Under load, or while files are being deleted, an fsync can outlast a lease.
 #[tokio::test]
 async fn a_leader_stays_ready_while_the_disks_of_the_others_hang() {
     let disks = [1; 3].map(TestDisk::booted);

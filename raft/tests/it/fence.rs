@@ -1,4 +1,4 @@
-//! Nodes that lost what they had acknowledged, and nodes whose disk fails.
+//! Fencing of nodes that lost acknowledged entries or their vote, and nodes whose disk fails.
 
 use std::path::Path;
 
@@ -49,7 +49,7 @@ async fn a_node_that_lost_acknowledged_entries_is_fenced_until_it_catches_up() {
         group.command(&format!("late {n}")).await;
     }
     group.settle().await;
-    // The machine loses power: what was in the page cache is gone, the vote is not.
+    // Simulate a power loss, which loses the unflushed entries but not the vote.
     group.crash(victim).await;
     OsDisk.remove_dir_all(&log).unwrap();
     copy_dir(backup.path(), &log);
@@ -62,7 +62,7 @@ async fn a_node_that_lost_acknowledged_entries_is_fenced_until_it_catches_up() {
     .await;
     assert_eq!(group.settle().await.commands.len(), 40);
     assert!(group.running().into_iter().all(|id| group.view(id).fatal.is_none()));
-    // And it may lead again.
+    // The node can become the leader again.
     let leader = group.leader().await;
     if leader != victim {
         let time_limit = std::time::Duration::from_secs(10);
@@ -128,7 +128,7 @@ async fn a_failed_flush_stops_the_node_but_not_the_group() {
     disk.fail();
     let node = group.node(1);
     let outcome = node.propose(Proposal::command(Bytes::from("during"))).await;
-    // Two others may have it on their disks before this node knows that its own has failed.
+    // The other two may flush the entry before this node notices that its disk has failed.
     assert!(matches!(outcome, Ok(_) | Err(ProposeError::Unknown | ProposeError::Stopped)), "{outcome:?}");
     wait_for("the node to stop", || {
         let view = group.view(1);
@@ -143,7 +143,7 @@ async fn a_failed_flush_stops_the_node_but_not_the_group() {
     assert_eq!(commands.last().unwrap().1, b"after");
 }
 
-/// S18: the newer slot of the vote has rotted, and nobody knows in which term the node voted last.
+/// The newer slot of the vote file is corrupt, so the term of the node's last vote is unknown.
 #[tokio::test]
 async fn a_damaged_vote_fences_the_node() {
     let mut group = Group::start(3);
@@ -172,7 +172,7 @@ async fn a_damaged_vote_fences_the_node() {
     group.settle().await;
 }
 
-/// A new node that was started alone said nothing for ten seconds, and raised no alarm.
+/// Someone who starts a single new node must see why nothing happens.
 #[tokio::test]
 async fn a_new_node_promptly_reports_the_missing_members() {
     let mut group = Group::stopped(3);
@@ -184,7 +184,7 @@ async fn a_new_node_promptly_reports_the_missing_members() {
         if has_alarm { Ok(()) } else { Err(view) }
     })
     .await;
-    // Half a second, and whatever a busy machine adds; without it there was none at all.
+    // It takes half a second. The bound leaves room for a busy machine.
     assert!(started_at.elapsed() < std::time::Duration::from_secs(5), "{:?}", started_at.elapsed());
     group.start_node(2);
     group.start_node(3);

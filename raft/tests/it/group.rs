@@ -1,4 +1,4 @@
-//! A group of nodes in this process, and how to wait for something in it.
+//! A test fixture that runs a Raft group in this process.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -18,10 +18,10 @@ use tempfile::TempDir;
 
 use crate::disk::TestDisk;
 
-/// Waits at most this long for anything.
+/// The timeout for every wait.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Looks again until `check` finds something; then says what it waited for and what it saw last.
+/// Polls `check` until it succeeds. On a timeout, panics with `what` and the last observation.
 pub async fn wait_for<T, S: Debug>(what: &str, mut check: impl FnMut() -> Result<T, S>) -> T {
     let mut tick = tokio::time::interval(Duration::from_millis(5));
     let deadline = tokio::time::Instant::now() + TIMEOUT;
@@ -37,7 +37,7 @@ pub async fn wait_for<T, S: Debug>(what: &str, mut check: impl FnMut() -> Result
     }
 }
 
-/// What a node has applied: a list of commands, and of units their queue offsets.
+/// A node's applied state: its commands and the end of each queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
     pub commands: Vec<(u64, Vec<u8>)>,
@@ -47,10 +47,10 @@ pub struct State {
     pub installs: usize,
 }
 
-/// A command that begins so is not taken in by a node that fears it.
+/// A command with this prefix halts the nodes that are set to reject it.
 pub const POISON: &[u8] = b"poison";
 
-/// An [`Apply`] that keeps everything, and fears [`POISON`] if told so.
+/// An [`Apply`] that records everything. If the flag is set, it halts on [`POISON`].
 #[derive(Clone, Default)]
 pub struct Recorder(pub Arc<Mutex<State>>, pub bool);
 
@@ -139,7 +139,7 @@ impl Recorder {
     }
 }
 
-/// Answers a call with its own words.
+/// Responds to a call by echoing it.
 pub struct Echo;
 
 impl PeerHandler for Echo {
@@ -148,27 +148,27 @@ impl PeerHandler for Echo {
     }
 }
 
-/// One node's place: its directory outlives the node.
+/// A node's directory and address, which survive restarts.
 struct Member {
     dir: TempDir,
     addr: String,
     running: Option<(Node, Recorder)>,
 }
 
-/// How long stories wait for all members of a new group.
+/// How long to wait for all members of a new group to lift their fences.
 const FIRST_START_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// A group of nodes, some of them running.
+/// A group of nodes, any of which may be stopped.
 pub struct Group {
     members: BTreeMap<NodeId, Member>,
     adjust: Box<dyn Fn(&mut NodeConfig) + Send + Sync>,
-    /// Whether a leader was asked for before.
+    /// Whether [`Group::leader`] has been called before.
     had_leader: AtomicBool,
-    /// Machines that are not like the one this runs on.
+    /// Nodes that use a disk with fault injection.
     disks: BTreeMap<NodeId, TestDisk>,
-    /// Nodes that fear [`POISON`] from their next start on.
+    /// Nodes that halt on [`POISON`] from their next start on.
     pub rejects_poison: std::collections::BTreeSet<NodeId>,
-    /// A node that is started again must find its port free.
+    /// Keeps the ports reserved while a node is stopped.
     _ports: PortBlock,
 }
 
@@ -182,7 +182,7 @@ impl Group {
         group
     }
 
-    /// None of them runs yet.
+    /// Creates a group without starting any node.
     pub fn stopped(count: u64) -> Self {
         Self::stopped_with(count, |_| {})
     }
@@ -208,7 +208,7 @@ impl Group {
         }
     }
 
-    /// Starts nodes on these disks, the first one's first.
+    /// Starts one node on each disk, in order.
     pub fn start_on(disks: &[TestDisk]) -> Self {
         let mut group = Self::stopped(disks.len() as u64);
         for (id, disk) in (1..).zip(disks) {
@@ -233,7 +233,7 @@ impl Group {
         config
     }
 
-    /// Starts a node that does not run.
+    /// Starts a stopped node.
     pub fn start_node(&mut self, id: NodeId) {
         let config = self.config(id);
         let recorder = Recorder(Arc::default(), self.rejects_poison.contains(&id));
@@ -246,7 +246,7 @@ impl Group {
         assert!(before.is_none(), "node {id} runs already");
     }
 
-    /// From its next start on, a node's files lie on this disk.
+    /// Makes a node use `disk` from its next start on.
     pub fn set_disk(&mut self, id: NodeId, disk: TestDisk) {
         self.disks.insert(id, disk);
     }
@@ -271,22 +271,22 @@ impl Group {
         self.members[&id].dir.path()
     }
 
-    /// Ends a node as a crash would.
+    /// Stops a node as if it had crashed.
     pub async fn crash(&mut self, id: NodeId) {
         let (node, _) = self.members.get_mut(&id).unwrap().running.take().expect("the node runs");
         node.crash().await;
     }
 
-    /// Ends a node in order.
+    /// Shuts a node down cleanly.
     pub async fn shut_down(&mut self, id: NodeId) {
         let (node, _) = self.members.get_mut(&id).unwrap().running.take().expect("the node runs");
         node.shutdown().await.unwrap();
     }
 
-    /// The node that is ready to serve.
+    /// Waits for a ready leader and returns it.
     pub async fn leader(&self) -> NodeId {
-        // At its first start a node votes once it has heard of all others: stories begin after that, unless one
-        // of them never comes.
+        // Every node starts fenced. The first call waits for the fences to lift, unless a member never
+        // starts.
         let started_at = tokio::time::Instant::now();
         let is_first = !self.had_leader.swap(true, Ordering::Relaxed);
         wait_for("a leader that is ready", || {
@@ -303,7 +303,7 @@ impl Group {
         .await
     }
 
-    /// Fails if `leader` does not lead in its term, ready, at every moment of `time`.
+    /// Asserts that `leader` stays ready in its current term for `duration`.
     pub async fn stays_ready(&self, leader: NodeId, duration: Duration) {
         let term = self.view(leader).term;
         let started_at = tokio::time::Instant::now();
@@ -315,7 +315,7 @@ impl Group {
         }
     }
 
-    /// Proposes a command to whoever leads, again whenever it was certainly not proposed.
+    /// Proposes a command to the current leader, retrying only if it was certainly not appended.
     pub async fn command(&self, command: &str) -> Receipt {
         loop {
             let leader = self.leader().await;
@@ -327,7 +327,7 @@ impl Group {
         }
     }
 
-    /// Waits until all running nodes have applied the same, without a look at what their logs hold.
+    /// Waits until all running nodes have applied the same entries, without reading their logs.
     pub async fn settle_without_digests(&self) {
         let ids = self.running();
         wait_for("all nodes to have applied the same", || {
@@ -339,10 +339,11 @@ impl Group {
         .await;
     }
 
-    /// Waits until all running nodes have applied the same, and checks that their logs are the same.
+    /// Waits until all running nodes have applied the same entries, and asserts that their logs and states
+    /// are equal.
     pub async fn settle(&self) -> State {
         let ids = self.running();
-        // From the logs and states themselves: a view may be a moment old.
+        // Use the logs themselves, because a view can be slightly stale.
         wait_for("equal logs, applied to their ends, on all nodes", || {
             let lasts: Vec<_> = ids.iter().map(|id| self.node(*id).log().last()).collect();
             let views: Vec<_> = ids.iter().map(|id| self.view(*id)).collect();

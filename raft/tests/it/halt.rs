@@ -1,4 +1,4 @@
-//! An entry that a node cannot take in, and proposals of a term that has passed.
+//! Entries that a node cannot apply, and proposals for a past term.
 
 use std::time::Duration;
 
@@ -13,18 +13,18 @@ fn command(text: &str) -> Proposal {
     Proposal::command(Bytes::from(text.to_owned()))
 }
 
-/// Hands the lead to `id`, again and again if need be: a busy machine elects somebody now and then.
+/// Transfers leadership to `id`, retrying if needed, since a busy machine causes occasional elections.
 async fn make_leader(group: &Group, id: u64) {
     loop {
         let leader = group.leader().await;
         if leader == id {
             return;
         }
-        let _ = group.node(leader).transfer_leader(id, TIMEOUT).await; // looked at in the next round
+        let _ = group.node(leader).transfer_leader(id, TIMEOUT).await; // checked in the next iteration
     }
 }
 
-/// Proposes at whoever leads, in the term in which it does; returns node and term.
+/// Proposes to the current leader in its current term, and returns both.
 async fn propose_now(group: &Group, text: &str) -> (u64, u64) {
     loop {
         let leader = group.leader().await;
@@ -40,7 +40,6 @@ async fn propose_now(group: &Group, text: &str) -> (u64, u64) {
     }
 }
 
-/// S1: what was decided in a term is proposed in that term or not at all.
 #[tokio::test]
 async fn a_proposal_for_a_past_term_is_rejected() {
     let group = Group::start(3);
@@ -56,7 +55,7 @@ async fn a_proposal_for_a_past_term_is_rejected() {
     assert!(state.commands.iter().all(|(_, command)| command != b"too late"), "{:?}", state.commands);
 }
 
-/// S1: a node that cannot apply an entry says so, stays up, and does not lead.
+/// A node that cannot apply an entry reports why, keeps running, and gives up leadership.
 #[tokio::test]
 async fn a_halted_node_steps_down_and_keeps_running() {
     let mut group = Group::start(3);
@@ -66,7 +65,7 @@ async fn a_halted_node_steps_down_and_keeps_running() {
     group.shut_down(leader).await;
     group.rejects_poison.insert(leader);
     group.start_node(leader);
-    // Once it follows, it may lead.
+    // Make it the leader, so that it proposes the entry itself.
     let poisoned = loop {
         make_leader(&group, leader).await;
         match group.node(leader).propose(command("poison")).await {
@@ -95,7 +94,7 @@ async fn a_halted_node_steps_down_and_keeps_running() {
     let view = group.view(leader);
     assert!(view.fatal.is_none() && view.applied_index < group.view(next).applied_index, "{view:?}");
     assert_eq!(group.recorder(leader).commands(), [b"before".to_vec()]);
-    // It copies the log all the same: a build without fear goes on from where it stands.
+    // It still replicates the log, so a fixed build continues where it stopped.
     group.shut_down(leader).await;
     group.rejects_poison.clear();
     group.start_node(leader);
@@ -104,7 +103,7 @@ async fn a_halted_node_steps_down_and_keeps_running() {
     assert_eq!(applied, [b"before".to_vec(), b"poison".to_vec(), b"after".to_vec()]);
 }
 
-/// S1: an entry that no node can apply kills none of them, not at the next start either.
+/// An entry that no node can apply does not crash any of them, even after a restart.
 #[tokio::test]
 async fn a_halted_single_node_survives_restarts() {
     let mut group = Group::start_with(1, |_| {});

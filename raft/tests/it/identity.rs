@@ -1,4 +1,4 @@
-//! Directories that are not what they were: new, of another group, or put back to an older state.
+//! Directories that are new, belong to another group, or were rolled back.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::fence::copy_dir;
 use crate::group::{Group, wait_for};
 
-/// Longer than any election, and than the patience that once founded a group without its missing members.
+/// How long to wait before concluding that nothing happens. It is longer than any election.
 const NO_PROGRESS_TIMEOUT: Duration = Duration::from_secs(4);
 
 async fn commands(group: &Group, what: &str, count: usize) {
@@ -21,7 +21,7 @@ async fn commands(group: &Group, what: &str, count: usize) {
     }
 }
 
-/// Removes all that a node has on disk.
+/// Deletes all of a node's files.
 pub fn wipe(group: &Group, id: NodeId) {
     for path in OsDisk.list(group.dir(id)).unwrap() {
         if path.is_dir() { OsDisk.remove_dir_all(&path).unwrap() } else { OsDisk.remove_file(&path).unwrap() }
@@ -44,7 +44,7 @@ async fn wait_until_unfenced(group: &Group) {
     .await;
 }
 
-/// S6 and S7: two empty directories of three are not a group.
+/// Two empty directories out of three must not form a group.
 #[tokio::test]
 async fn two_new_disks_do_not_bootstrap_while_the_third_member_is_down() {
     let mut group = Group::start(3);
@@ -66,7 +66,7 @@ async fn two_new_disks_do_not_bootstrap_while_the_third_member_is_down() {
     assert!(group.running().into_iter().all(|id| group.view(id).group_id == Some(first)));
 }
 
-/// S6: the operator's word stands for a member that is not there.
+/// The operator's override replaces the missing member's report.
 #[tokio::test]
 async fn bootstrapping_without_a_member_needs_an_override() {
     let mut group = Group::start(3);
@@ -87,7 +87,7 @@ async fn bootstrapping_without_a_member_needs_an_override() {
     wait_until_unfenced(&group).await;
 }
 
-/// No group is dead forever: one member is lost for good, and another one has a new disk.
+/// The group can recover when one member is permanently lost and another has a new disk.
 #[tokio::test]
 async fn joining_without_a_lost_member_needs_an_override() {
     let mut group = Group::start(3);
@@ -108,7 +108,7 @@ async fn joining_without_a_lost_member_needs_an_override() {
     wait_until_unfenced(&group).await;
 }
 
-/// S6: a node of another cluster, with the same group name and at the same address.
+/// A node from another cluster has the same group name and address.
 #[tokio::test]
 async fn a_disk_from_another_group_with_the_same_name_raises_alarms() {
     let (mut group, mut other) = (Group::start(3), Group::start(3));
@@ -136,7 +136,7 @@ async fn a_disk_from_another_group_with_the_same_name_raises_alarms() {
     assert!(group.view(3).fatal.is_none());
 }
 
-/// S5: what the model shows, on real nodes: alone with a new disk, a leader acknowledges nothing.
+/// The model's counterexample on real nodes: a leader and a new disk must not form a quorum.
 #[tokio::test]
 async fn a_new_disk_acknowledges_nothing_until_every_member_has_reported() {
     let mut group = Group::start(3);
@@ -160,8 +160,8 @@ async fn a_new_disk_acknowledges_nothing_until_every_member_has_reported() {
     assert_eq!(commands.last().unwrap().1, b"by all");
 }
 
-/// Puts the files of `from` over those of a node, in place, as a snapshot of a virtual machine does: nothing on the
-/// disk itself tells.
+/// Overwrites a node's files in place, like restoring a virtual machine snapshot, so that the inodes do not
+/// reveal it.
 fn roll_back(group: &Group, id: NodeId, from: &std::path::Path) {
     for name in ["raft", "commitlog", "checkpoints"] {
         let (from, to) = (from.join(name), group.dir(id).join(name));
@@ -172,7 +172,6 @@ fn roll_back(group: &Group, id: NodeId, from: &std::path::Path) {
     }
 }
 
-/// S4: a disk that is put back to an older state.
 #[tokio::test]
 async fn a_rolled_back_disk_is_detected_fenced_and_refilled() {
     let mut group = Group::start(3);
@@ -195,7 +194,7 @@ async fn a_rolled_back_disk_is_detected_fenced_and_refilled() {
         if has_alarm && view.fenced { Ok(()) } else { Err(view) }
     })
     .await;
-    // It counts for nothing before everybody was heard.
+    // It does not count toward a quorum until every member has reported.
     let node = group.node(leader);
     let outcome =
         timeout(NO_PROGRESS_TIMEOUT, node.propose(Proposal::command(Bytes::from("by one and an old disk"))))
@@ -209,7 +208,7 @@ async fn a_rolled_back_disk_is_detected_fenced_and_refilled() {
     assert_eq!(late, 20, "acknowledged and lost");
 }
 
-/// S4: a directory that is restored from a copy, while the only node that knows better is dead.
+/// A directory is restored from a copy while the only node with a newer record is down.
 #[tokio::test]
 async fn a_copied_directory_and_a_lagging_node_elect_no_leader() {
     let mut group = Group::start(3);
@@ -241,7 +240,7 @@ async fn a_copied_directory_and_a_lagging_node_elect_no_leader() {
     assert_eq!(group.settle().await.commands.len(), 41);
 }
 
-/// S7: by hand, with a shortened `dLegerPeers`.
+/// An operator removes a member from `dLegerPeers` by hand.
 #[tokio::test]
 async fn a_new_disk_with_a_shortened_list_of_members_does_not_make_the_group_smaller() {
     let is_short = Arc::new(AtomicBool::new(false));

@@ -1,8 +1,8 @@
-//! A small model of votes, acknowledgements and lost disks, searched in full: what a node that lost its disk, or the
-//! end of its log, may do before it is whole again. Its [`Rules`] are those that `raft::fence` names.
+//! An exhaustive model check of the fence: what a node that lost its disk, or the tail of its log, may do
+//! until it has caught up. The [`Rules`] are those of `membership/fence.rs`.
 //!
-//! Three nodes, every exchange between two of them is one step and may happen at any time or never, so every partition
-//! and every pause is among the paths. Disks are lost one at a time: the next one only when all nodes are whole.
+//! There are three nodes. Each exchange between two of them is one step that may happen at any time or never,
+//! which covers every partition and every pause. Only one node has lost data at a time.
 
 use std::fmt::Debug;
 
@@ -13,30 +13,30 @@ const TERM_MAX: u8 = 3;
 const LOG_MAX: usize = 2;
 const MAJORITY: usize = NODES / 2 + 1;
 
-/// What a node may do before it has heard every member.
+/// What a node may do before every member has reported.
 #[derive(Clone, Copy, Debug)]
 struct Permissions {
     acknowledge: bool,
     vote: bool,
 }
 
-/// What a node that is not whole may do before it has heard every member; afterwards, in terms and for candidates that
-/// are not below what it heard.
+/// The permissions for each kind of data loss. Once every member has reported, a node may vote and
+/// acknowledge above the reported bound.
 #[derive(Clone, Copy, Debug)]
 struct Rules {
-    /// Its log, term and vote are gone.
+    /// For a node that lost its log, term and vote.
     new_disk: Permissions,
-    /// The end of its log is gone.
+    /// For a node that lost the tail of its log.
     lost_tail: Permissions,
 }
 
-/// The rules of `raft::fence`.
+/// The rules that `membership/fence.rs` implements.
 const OURS: Rules = Rules {
     new_disk: Permissions { acknowledge: false, vote: false },
     lost_tail: Permissions { acknowledge: true, vote: false },
 };
 
-/// One entry, known by who made it in which term.
+/// An entry, identified by its term and its proposer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Entry {
     term: u8,
@@ -56,9 +56,9 @@ enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum DiskState {
     Intact,
-    /// Log, term and vote are gone.
+    /// The log, term and vote are lost.
     New,
-    /// The end of the log is gone.
+    /// The tail of the log is lost.
     LostTail,
 }
 
@@ -69,7 +69,7 @@ struct Node {
     log: Vec<Entry>,
     role: Role,
     disk: DiskState,
-    /// What the others told since the disk was lost.
+    /// The reports from the other nodes since the loss.
     report: [Option<(End, u8)>; NODES],
 }
 
@@ -78,7 +78,7 @@ impl Node {
         (self.log.last().map_or(0, |entry| entry.term), self.log.len())
     }
 
-    /// The highest end and term of all others, once all of them were heard.
+    /// The highest log end and term among the other nodes, once all of them have reported.
     fn reported_bound(&self, own_id: usize) -> Option<(End, u8)> {
         let others = (0..NODES).filter(|node| *node != own_id);
         others.map(|node| self.report[node]).try_fold(((0, 0), 0), |(end, term), reports| {
@@ -106,7 +106,7 @@ impl Node {
         }
     }
 
-    /// Takes over a term at least as high as its own.
+    /// Moves to `term` if it is higher than the current one.
     fn observe_term(&mut self, term: u8) {
         if term > self.term {
             (self.term, self.voted_for, self.role) = (term, None, Role::Follower);
@@ -117,9 +117,9 @@ impl Node {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
     nodes: Vec<Node>,
-    /// What was acknowledged to clients, by place in the log.
+    /// The entries acknowledged to clients, by log index.
     acknowledged: Vec<Option<Entry>>,
-    /// Two different entries were acknowledged for one place.
+    /// Whether two different entries were acknowledged at the same index.
     contradicted: bool,
     losses: u8,
 }
@@ -136,7 +136,7 @@ enum Step {
         leader: usize,
         follower: usize,
     },
-    /// What a majority holds is acknowledged to clients.
+    /// The leader acknowledges to clients what a majority has.
     Commit(usize),
     LoseDisk(usize),
     LoseTail(usize),
@@ -144,7 +144,7 @@ enum Step {
         to: usize,
         from: usize,
     },
-    /// It has what a leader of its term has committed.
+    /// The node has everything that the leader of its term has committed.
     CatchUp {
         leader: usize,
         node: usize,
@@ -153,7 +153,7 @@ enum Step {
 
 struct Disks {
     rules: Rules,
-    /// Also the end of a log alone may be lost.
+    /// Whether a node can also lose only the tail of its log.
     may_lose_tail: bool,
     losses_max: u8,
 }
@@ -162,7 +162,7 @@ impl Disks {
     fn committed(leader: &Node) -> usize {
         let Role::Leader { matched } = &leader.role else { return 0 };
         let held = |length: usize| matched.iter().filter(|matched| **matched >= length).count() >= MAJORITY;
-        // Only an entry of the own term is committed by counting (Raft paper, 5.4.2).
+        // Only an entry from the leader's own term is committed by counting replicas (Raft paper, 5.4.2).
         (1..=leader.log.len())
             .rev()
             .find(|length| held(*length) && leader.log[length - 1].term == leader.term)
@@ -341,7 +341,7 @@ impl Model for Disks {
     }
 }
 
-/// Searches everything, and says which step by step path contradicts an acknowledgement, if any does.
+/// Explores every state, and returns a path to two conflicting acknowledgments if there is one.
 fn contradiction(rules: Rules, may_lose_tail: bool) -> Option<Vec<Step>> {
     let checker = Disks { rules, may_lose_tail, losses_max: 1 }.checker().threads(2).spawn_bfs().join();
     println!("{rules:?}: {} states", checker.unique_state_count());
@@ -353,7 +353,7 @@ fn contradiction(rules: Rules, may_lose_tail: bool) -> Option<Vec<Step>> {
     path
 }
 
-/// S5, and that the search would see it.
+/// Shows that the rule is needed, and that the model check can find a violation.
 #[test]
 fn a_new_disk_that_acknowledges_too_early_is_unsafe() {
     let path =

@@ -1,4 +1,4 @@
-//! Strangers, nodes of other groups, and nodes that do not fit.
+//! The peer port rejects garbage, misconfigured nodes and nodes without the secret.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
@@ -24,7 +24,7 @@ async fn random_bytes_on_the_peer_port_change_nothing() {
         let (mut reader, mut writer) = (connection.reader, connection.writer);
         let mut bytes = vec![0; rng.random_range(20..4096)];
         rng.fill_bytes(&mut bytes);
-        // It may hang up while we are still talking.
+        // The node may close the connection in the middle of the write.
         let _ = writer.write_all(&bytes).await;
         let closed = tokio::time::timeout(Duration::from_secs(10), reader.read_to_end(&mut Vec::new())).await;
         assert!(closed.is_ok(), "the node listens on to nonsense");
@@ -33,7 +33,7 @@ async fn random_bytes_on_the_peer_port_change_nothing() {
     assert_eq!(group.settle().await.commands.len(), 2);
 }
 
-/// A group whose node 3 comes back, with an empty directory and another configuration.
+/// A group whose node 3 restarts with an empty directory and a changed configuration.
 async fn group_with_misconfigured_node(
     adjust: impl Fn(&mut raft::NodeConfig) + Send + Sync + 'static,
 ) -> Group {
@@ -75,7 +75,7 @@ async fn a_node_of_another_group_is_rejected() {
     assert!(alarms.iter().all(|alarm| alarm.contains("group another, this is group group")), "{alarms:?}");
 }
 
-/// Of the stranger's alarms, those that are not about waiting for members.
+/// Node 3's alarms, except the one about missing members.
 fn rejection_alarms(group: &Group) -> Vec<String> {
     let alarms = group.view(3).alarms.into_iter();
     let rejections: Vec<_> = alarms.filter(|alarm| !alarm.starts_with("waits for")).collect();
@@ -83,7 +83,6 @@ fn rejection_alarms(group: &Group) -> Vec<String> {
     rejections
 }
 
-/// S19: with a secret, nobody is heard who does not know it.
 #[tokio::test]
 async fn a_node_with_the_wrong_secret_is_rejected_and_raises_an_alarm() {
     const SECRET: &str = "three banks of oars, pulling together";
@@ -116,7 +115,8 @@ async fn a_node_with_the_wrong_secret_is_rejected_and_raises_an_alarm() {
     assert_eq!(group.settle().await.commands.len(), 2);
 }
 
-/// One node after the other gets the secret, and then lets in only those that have it. The group works all the time.
+/// The secret is rolled out one node at a time, first as optional and then as required. The group stays
+/// available throughout.
 #[tokio::test]
 async fn a_running_group_gets_a_secret_node_by_node() {
     const OPTIONAL: u8 = 1;

@@ -1,4 +1,4 @@
-//! A group of one node: for development, and the plainest case of all.
+//! A single-node group, as used in development.
 
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
@@ -65,7 +65,7 @@ async fn oversized_proposals_and_proposals_to_a_stopped_node_fail() {
     let group = Group::start(1);
     group.leader().await;
     let node = group.node(1);
-    // A command takes its head too from then on.
+    // At the current feature level, a command's size includes its effect header.
     node.views().wait_for(|view| view.group_feature_level == FEATURE_LEVEL).await.unwrap();
     let (limit, record_bytes_max) = (512 << 10, (512 << 10) - EFFECT_OVERHEAD_BYTES);
     let large = Bytes::from(vec![7; record_bytes_max + 1]);
@@ -78,7 +78,7 @@ async fn oversized_proposals_and_proposals_to_a_stopped_node_fail() {
     assert!(matches!(stopped, Err(ProposeError::Stopped | ProposeError::Unknown)), "{stopped:?}");
 }
 
-/// How many proposals of 256 KiB a node takes while its disk hangs, of at most 400.
+/// The number of 256 KiB proposals that a node accepts while its disk hangs, up to 400.
 async fn accepted_while_disk_hangs(mutant: Option<&'static str>) -> usize {
     let disk = TestDisk::booted(1);
     let group = Group::start_on(std::slice::from_ref(&disk));
@@ -101,7 +101,7 @@ async fn accepted_while_disk_hangs(mutant: Option<&'static str>) -> usize {
     accepted.len()
 }
 
-/// What a disk does not take must not fill the memory instead.
+/// Proposals that cannot be written must not pile up in memory.
 #[tokio::test]
 async fn a_hanging_disk_causes_backpressure() {
     let accepted = accepted_while_disk_hangs(None).await;

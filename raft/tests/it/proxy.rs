@@ -1,4 +1,4 @@
-//! A link that can hang: what goes over it stays in the sockets until it is released.
+//! A follower behind a frozen link, whose traffic stays in the socket buffers until it is released.
 
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ async fn a_hung_follower_blocks_neither_commits_nor_purges() {
     let leader = group.leader().await;
     let hung = leader % 3 + 1;
     let proxy = Proxy::start(group.node(hung).local_addr().to_string()).await;
-    // New connections of the leader go through the proxy once the old ones are gone.
+    // Changing the address makes the leader reconnect through the proxy.
     group.node(leader).set_peer_addr(hung, &proxy.addr);
     let node = group.node(leader);
     let mut freeze = tokio::time::interval(Duration::from_millis(50));
@@ -71,7 +71,7 @@ async fn a_hung_follower_blocks_neither_commits_nor_purges() {
     .await;
     let min = node.purge_before(CommitlogOffset(2 << 20)).await.unwrap();
     assert_eq!(min, CommitlogOffset(2 << 20));
-    // Not at this very moment, perhaps: on a busy machine this process itself stands still for longer than a lease.
+    // Wait instead of asserting, because a busy machine can pause this process for longer than a lease.
     wait_for("the leader to be ready", || {
         let view = group.view(leader);
         if view.is_ready() { Ok(()) } else { Err(view) }

@@ -1,4 +1,4 @@
-//! Followers that were away, and followers that were wrong.
+//! Log replication to lagging and diverged followers, and application calls between nodes.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -33,14 +33,14 @@ async fn an_old_leaders_uncommitted_entries_are_truncated() {
     for id in &others {
         group.crash(*id).await;
     }
-    // Nobody else has these; the old leader writes them while its lease lasts.
+    // The old leader appends these while its lease lasts, but no other node receives them.
     let node = group.node(old);
     let before = group.view(old).last_log_index;
     let lost: Vec<_> =
         (0..10).map(|n| node.propose(Proposal::command(Bytes::from(format!("lost {n}"))))).collect();
     wait_for("the old leader to write them", || {
         let last = node.log().last();
-        // They share entries, as many as waited when the one before went out.
+        // The proposals are batched, so the number of entries varies.
         if last.is_some_and(|last| last.log_index > before) { Ok(()) } else { Err(last) }
     })
     .await;
@@ -79,7 +79,7 @@ async fn applications_call_each_other() {
     assert!(group.node(1).call_peer(9, Bytes::new(), time_limit).await.is_err());
 }
 
-/// Notes what arrives, and never answers a call that says "wait".
+/// Records the calls that arrive, and never responds to "wait".
 #[derive(Clone, Default)]
 struct Arrivals {
     received: Arc<Mutex<Vec<Bytes>>>,
@@ -99,7 +99,7 @@ impl PeerHandler for Arrivals {
 
 #[tokio::test]
 async fn ordered_calls_arrive_in_order_and_are_not_blocked_by_other_calls() {
-    const WAITING: usize = 256; // as many as are taken from one connection at a time
+    const WAITING: usize = 256; // the limit of concurrent calls per connection
     let group = Group::stopped(2);
     let caller = Node::start(group.config(1), Platform::os(), Recorder::default(), Arc::new(Echo)).unwrap();
     let too_early = caller.call_ordered(2, vec!["too early".into()], TIMEOUT).await;
@@ -133,7 +133,7 @@ async fn ordered_calls_arrive_in_order_and_are_not_blocked_by_other_calls() {
                 caller.call_ordered(2, parts, TIMEOUT)
             })
             .collect();
-        // The place is taken at the call, so it does not matter who is awaited first.
+        // The order is fixed by the call, so it does not matter which future is awaited first.
         for (call, number) in calls.into_iter().zip(&numbers).rev() {
             assert_eq!(call.await.unwrap(), *number);
         }

@@ -1,4 +1,4 @@
-//! Old segments go, and a follower that needs them gets the snapshot instead.
+//! Purging old segments, and sending a snapshot to a follower that needs them.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use store::CommitlogOffset;
 use crate::disk::{TestDisk, change_byte};
 use crate::group::{Echo, Group, Recorder, wait_for};
 
-/// Makes the log longer by about `count` times 100 KiB.
+/// Appends `count` commands of about 100 KiB each.
 async fn fill(group: &Group, name: &str, count: usize) {
     for n in 0..count {
         group.command(&format!("{name} {n} {}", "x".repeat(100 << 10))).await;
@@ -26,7 +26,7 @@ async fn purge_two_segments(group: &Group, id: u64) {
     })
     .await;
     let boundary = CommitlogOffset(2 << 20);
-    // The checkpoint may still be on its way to the disk.
+    // The checkpoint may not be written yet.
     let mut min = group.node(id).log().ends().min;
     let mut tick = tokio::time::interval(Duration::from_millis(10));
     while min < boundary {
@@ -54,20 +54,21 @@ async fn a_follower_beyond_the_purge_point_gets_a_snapshot_and_then_the_log() {
     assert_eq!(state.commands.len(), 43);
     assert_eq!(group.recorder(lagging).state().installs, 1);
     assert_eq!(group.node(lagging).log().ends().min, CommitlogOffset(2 << 20));
-    // And what it has it keeps.
+    // The installed snapshot survives a restart.
     group.crash(lagging).await;
     fill(&group, "after", 2).await;
     group.start_node(lagging);
     assert_eq!(group.settle().await.commands.len(), 45);
 }
 
-/// A boundary's checkpoint is read only then: one that had rotted ended the node, at every try to make room.
+/// A boundary checkpoint is first read by the purge. A damaged one must neither stop the node nor block
+/// purging.
 #[tokio::test]
 async fn a_purge_skips_a_damaged_checkpoint() {
     let group = Group::start(1);
     fill(&group, "some", 45).await;
     let node = group.node(1);
-    node.checkpoint_now().await.unwrap(); // and so those at the boundaries before it
+    node.checkpoint_now().await.unwrap(); // also waits for the earlier boundary checkpoints
     let (kept, wanted) = (CommitlogOffset(1 << 20), CommitlogOffset(2 << 20));
     let mut files =
         std::fs::read_dir(group.dir(1).join("checkpoints")).unwrap().map(|entry| entry.unwrap().path());
@@ -79,7 +80,8 @@ async fn a_purge_skips_a_damaged_checkpoint() {
     group.command("after").await;
 }
 
-/// While large files are removed a sync can take longer than a lease: raft's thread waits for none of a purge.
+/// An fsync can outlast a lease while large files are being deleted, so the Raft thread must not wait for any
+/// during a purge.
 #[tokio::test]
 async fn a_leader_that_purges_stays_ready_while_its_disk_hangs() {
     let disks = [1; 3].map(TestDisk::booted);
@@ -87,7 +89,7 @@ async fn a_leader_that_purges_stays_ready_while_its_disk_hangs() {
     fill(&group, "some", 45).await;
     let leader = group.leader().await;
     let node = group.node(leader);
-    node.checkpoint_now().await.unwrap(); // and so those at the boundaries before it
+    node.checkpoint_now().await.unwrap(); // also waits for the earlier boundary checkpoints
     let disk = &disks[leader as usize - 1];
     disk.hang(true);
     let boundary = CommitlogOffset(2 << 20);
@@ -117,8 +119,8 @@ async fn a_purged_log_restarts_where_it_was() {
     assert_eq!(Bytes::from(group.recorder(1).commands().pop().unwrap()), "more");
 }
 
-/// What was purged lives on in checkpoints alone: a state without it was taken for whole. The log stays as it is, since nobody
-/// knows whether the other nodes are better off.
+/// The effects of purged entries exist only in checkpoints, so the node must not start without one. It keeps
+/// its log, because the other nodes may be no better off.
 #[tokio::test]
 async fn a_purged_log_without_an_intact_checkpoint_fails_to_start_and_is_kept() {
     for count in [1, 3] {
@@ -145,7 +147,7 @@ fn damage_checkpoints(group: &Group, id: u64) {
     }
 }
 
-/// Changes a bit in the middle of a file.
+/// Flips a bit in the middle of a file.
 fn damage(path: &Path) {
     let bytes = OsDisk.open(path, OpenMode::Read).unwrap().len().unwrap();
     change_byte(path, bytes / 2);

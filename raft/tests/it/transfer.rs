@@ -1,4 +1,4 @@
-//! The lead is handed over, and the group changes.
+//! Leadership transfers and membership changes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ async fn under_load_no_proposal_fails_because_of_a_transfer() {
                 let mut target = 0;
                 while !stop.load(Ordering::Relaxed) {
                     let command = format!("task {task} command {}", sent.len());
-                    // Again only where it was certainly not proposed; anything else is a failure.
+                    // Retry only if the proposal was certainly not appended. Any other error fails the test.
                     loop {
                         match nodes[target].propose(Proposal::command(Bytes::from(command.clone()))).await {
                             Ok(_) => break,
@@ -72,7 +72,7 @@ async fn a_transfer_waits_until_the_target_is_eligible() {
     let term = group.view(leader).term;
     let to = leader % 3 + 1;
     group.crash(to).await;
-    // With a new directory it may have forgotten entries: it leads nobody before it has caught up.
+    // With a new directory the node is fenced, and cannot lead until it has caught up.
     OsDisk.remove_dir_all(group.dir(to)).unwrap();
     group.start_node(to);
     group.node(leader).transfer_leader(to, Duration::from_secs(10)).await.unwrap();

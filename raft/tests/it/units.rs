@@ -1,4 +1,4 @@
-//! Message units as the log seals them, made and read by hand: this crate has no word for them.
+//! Builds and parses message units by hand, since this crate does not depend on `protocol`.
 
 use bytes::{Buf, BytesMut};
 
@@ -17,7 +17,7 @@ pub struct Unit {
     pub store_timestamp_ms: u64,
 }
 
-/// One unit without offsets. Layout: RocketMQ, `MessageDecoder`, version 1.
+/// A unit without offsets, in RocketMQ's version 1 layout (`MessageDecoder`).
 pub fn unit(topic: &str, queue_id: u32, body: &[u8]) -> BytesMut {
     let mut bytes = vec![0; BODY_BYTES_AT];
     bytes[4..8].copy_from_slice(&MAGIC.to_be_bytes());
@@ -32,7 +32,7 @@ pub fn unit(topic: &str, queue_id: u32, body: &[u8]) -> BytesMut {
     BytesMut::from(&bytes[..])
 }
 
-/// All units of a payload.
+/// Parses all units in a payload.
 pub fn walk(mut payload: &[u8]) -> Vec<Unit> {
     let mut units = Vec::new();
     while payload.has_remaining() {

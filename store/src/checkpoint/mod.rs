@@ -1,4 +1,5 @@
-//! Checkpoints: the application's state after one entry, and what the log needs to go on behind that entry.
+//! Checkpoints: the application state as of one log entry, plus what the log needs to resume after that
+//! entry.
 
 mod sections;
 
@@ -16,12 +17,12 @@ use crate::{CommitlogOffset, LogPoint};
 use sections::FileHeader;
 pub use sections::{SectionWriter, Sections};
 
-/// What sealing needs to know of all earlier entries.
+/// The state that sealing carries from one entry to the next.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SealState {
-    /// Topic, queue id and next queue offset, sorted; a queue that is not listed begins at 0.
+    /// Sorted (topic, queue id, next queue offset) triples. A queue that is not listed starts at 0.
     pub queue_ends: Vec<(String, u32, u64)>,
-    /// Store timestamps never fall below it.
+    /// The latest store timestamp. Later messages never get an earlier one.
     pub last_store_timestamp_ms: u64,
 }
 
@@ -31,66 +32,67 @@ impl Record for SealState {
     const BYTES_MAX: usize = 1 << 30;
 }
 
-/// State exactly after the entry `last`, in a file.
+/// A file-backed snapshot of the state right after the entry `last`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Checkpoint {
-    /// The last entry whose effect is in it.
+    /// The last entry that the checkpoint covers.
     pub last: LogPoint,
-    /// Where that entry ends, or where the next one begins.
+    /// The offset at which the log continues after that entry.
     pub next_offset: CommitlogOffset,
-    /// For sealing the next entry.
+    /// The state needed to seal the next entry.
     pub seal: SealState,
-    /// The state of the layers above, which this crate never looks into.
+    /// The state of the higher layers, opaque to this crate.
     pub sections: Sections,
 }
 
-/// Why a checkpoint is kept.
+/// The purpose of a checkpoint, which decides how long it is retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckpointKind {
-    /// To restart from; the newest two of all are kept.
+    /// A restart point. The two newest checkpoints of any kind are retained.
     Newest,
-    /// Because it stands between two segments; kept until a later boundary is purged.
+    /// Taken at a segment boundary. Retained until the log is purged up to a later boundary.
     Boundary,
-    /// Received from a leader. May be ahead of the log: opening the log makes it follow.
+    /// Received from a leader. It may be ahead of the log, in which case opening the log resets the log to
+    /// it.
     Installed,
 }
 
-/// What is known of a checkpoint without reading it.
+/// The metadata encoded in a checkpoint's file name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckpointInfo {
-    /// The last entry whose effect is in it.
+    /// The last entry that the checkpoint covers.
     pub last: LogPoint,
-    /// Where that entry ends, or where the next one begins.
+    /// The offset at which the log continues after that entry.
     pub next_offset: CommitlogOffset,
-    /// Why it is kept.
+    /// Its purpose.
     pub kind: CheckpointKind,
 }
 
-/// Why checkpoints could not be read or written.
+/// An error reading or writing a checkpoint.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
-    /// The system refused.
+    /// An I/O error.
     #[error("{}: {source}", path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A file that is whole, and that this build cannot read.
+    /// The file is intact, but this build cannot decode it.
     #[error("checkpoint after {last}: {source}")]
     Unsupported {
-        /// The last entry whose effect is in it.
+        /// The last entry that the checkpoint covers.
         last: LogPoint,
-        /// What is not known.
+        /// The decoding error.
         source: CodecError,
     },
 }
 
-/// How many of the newest are kept whatever they are for.
+/// Number of most recent checkpoints that are retained regardless of their kind.
 const RETAINED_COUNT: usize = 2;
 
-/// Where checkpoints are written and received before they have a name. Clones are of the same directory.
+/// A handle for staging checkpoints in the checkpoint directory. Clones share the directory.
 #[derive(Clone)]
 pub struct CheckpointDir {
     disk: Arc<dyn Disk>,
@@ -98,20 +100,20 @@ pub struct CheckpointDir {
     next_temp_id: Arc<AtomicU64>,
 }
 
-/// A whole checkpoint on disk that has no name yet. Dropped without one it is gone.
+/// A complete, durable checkpoint in a temporary file. Dropping it unpublished deletes the file.
 pub struct StagedCheckpoint {
-    /// What it is.
+    /// The contents.
     pub checkpoint: Checkpoint,
     file: TempFile,
 }
 
-/// A checkpoint that is being received from another node. Dropped before its end it is gone.
+/// A checkpoint being received from another node. Dropping it unfinished deletes the file.
 pub struct IncomingCheckpoint {
     file: TempFile,
     bytes: u64,
 }
 
-/// A file that goes with its owner.
+/// A temporary file that is deleted on drop unless it was published.
 struct TempFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -124,13 +126,13 @@ impl Drop for TempFile {
         if !self.is_published
             && let Err(error) = self.disk.remove_file(&self.path)
         {
-            // The next start removes it.
+            // The next startup removes it.
             tracing::warn!(path = %self.path.display(), %error, "a half-written checkpoint is left");
         }
     }
 }
 
-/// The file of one of the directory's checkpoints.
+/// A handle to the file of a published checkpoint.
 pub struct CheckpointFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -138,11 +140,11 @@ pub struct CheckpointFile {
 }
 
 impl CheckpointDir {
-    /// Writes a checkpoint: the seal state, and what `write` puts. On disk on return. Takes as long as the disk does,
-    /// and holds nothing that others wait for.
+    /// Writes a checkpoint with the seal state and the sections that `write` adds. It is durable on return.
+    /// Blocks on the disk, but holds no lock.
     ///
     /// # Errors
-    /// If the disk fails, or `write` does; then nothing is left of it.
+    /// If the disk or `write` fails. The partial file is removed.
     pub fn write(
         &self,
         last: LogPoint,
@@ -157,7 +159,7 @@ impl CheckpointDir {
             write(&mut writer)?;
             writer.finish()
         });
-        // What was written is held against what is read before anything relies on it.
+        // Read the file back and verify it before anything relies on it.
         let read = written.and_then(|()| Sections::open(Arc::clone(&file.file)));
         let (_, sections) = read.map_err(io_at(&file.path))?;
         Ok(StagedCheckpoint {
@@ -166,7 +168,7 @@ impl CheckpointDir {
         })
     }
 
-    /// Begins to receive a checkpoint from another node.
+    /// Starts receiving a checkpoint from another node.
     ///
     /// # Errors
     /// If the disk fails.
@@ -185,7 +187,7 @@ impl CheckpointDir {
 }
 
 impl IncomingCheckpoint {
-    /// Takes in the bytes behind those that are there.
+    /// Appends the next chunk of the file.
     ///
     /// # Errors
     /// If the disk fails.
@@ -196,15 +198,15 @@ impl IncomingCheckpoint {
         Ok(())
     }
 
-    /// Bytes taken in so far.
+    /// Number of bytes received so far.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// All of it is there: verifies it. On disk on return.
+    /// Syncs and verifies the complete file.
     ///
     /// # Errors
-    /// If the disk fails, or it is damaged, or this build cannot read it; then nothing is left of it.
+    /// If the disk fails, the file is corrupt, or this build cannot decode it. The file is removed.
     pub fn finish(self) -> Result<StagedCheckpoint, CheckpointError> {
         let TempFile { path, file, .. } = &self.file;
         let synced = file.set_len(self.bytes).and_then(|()| file.sync_data());
@@ -220,17 +222,17 @@ fn read(file: Arc<dyn DiskFile>) -> io::Result<Checkpoint> {
     Ok(Checkpoint { last, next_offset, seal, sections })
 }
 
-/// The directory of checkpoints. Who asks what there is waits for no disk.
+/// The set of checkpoints in a directory. Listing them never blocks on the disk.
 pub struct Checkpoints {
     directory: CheckpointDir,
     /// Oldest first.
     catalog: Mutex<Vec<CheckpointInfo>>,
-    /// Held while files come and go, and taken before `catalog`.
+    /// Held while files are renamed or removed. Lock order: before `catalog`.
     file_ops: Mutex<()>,
 }
 
 impl Checkpoints {
-    /// Opens `dir`, which is made if missing, and drops what was half written.
+    /// Opens `dir`, creating it if needed, and removes partially written files.
     ///
     /// # Errors
     /// If the disk fails.
@@ -248,30 +250,30 @@ impl Checkpoints {
             }
         }
         catalog.sort_by_key(|info| info.last.log_index);
-        disk.sync_dir(&dir).map_err(io_at(&dir))?; // of a process killed before it could
+        disk.sync_dir(&dir).map_err(io_at(&dir))?; // the previous process may have died before this sync
         let directory = CheckpointDir { disk, dir, next_temp_id: Arc::default() };
         Ok(Self { directory, catalog: Mutex::new(catalog), file_ops: Mutex::default() })
     }
 
-    /// For writing and receiving them without holding on to all of this.
+    /// Returns a handle for staging checkpoints that does not borrow `self`.
     pub fn dir(&self) -> CheckpointDir {
         self.directory.clone()
     }
 
-    /// All of them, oldest first.
+    /// Lists all checkpoints, oldest first.
     pub fn list(&self) -> Vec<CheckpointInfo> {
         self.catalog().clone()
     }
 
-    /// Reads the checkpoint after `last` through; `None` if there is none or it is damaged.
+    /// Loads and verifies the checkpoint at `last`. Returns `None` if it is missing or corrupt.
     ///
     /// # Errors
-    /// If the disk fails, or another build wrote it.
+    /// If the disk fails, or this build cannot decode the checkpoint.
     pub fn load(&self, last: LogPoint) -> Result<Option<Checkpoint>, CheckpointError> {
         self.find(last).map_or(Ok(None), CheckpointFile::load)
     }
 
-    /// The file of the checkpoint after `last`, to be read without holding on to all of this.
+    /// Returns a handle to the checkpoint at `last` that does not borrow `self`.
     pub fn find(&self, last: LogPoint) -> Option<CheckpointFile> {
         let info = self.catalog().iter().find(|info| info.last == last).copied()?;
         Some(CheckpointFile { disk: Arc::clone(&self.directory.disk), path: self.path_of(&info), last })
@@ -281,11 +283,14 @@ impl Checkpoints {
         sync::lock(&self.catalog)
     }
 
-    /// Gives one its name; on disk on return. The log must be on disk through its last entry before, unless it was
-    /// received. One of the same entry is replaced, and stays a boundary if either is.
+    /// Durably renames a staged checkpoint to its final name.
+    ///
+    /// Unless the checkpoint was received from a leader, the log must already be durable through its last
+    /// entry. An existing checkpoint of the same entry is replaced, and the result is a boundary if either
+    /// one is.
     ///
     /// # Errors
-    /// If the disk fails; what was there before still is.
+    /// If the disk fails. The previous checkpoint is left in place.
     pub fn publish(
         &self,
         staged: StagedCheckpoint,
@@ -317,7 +322,7 @@ impl Checkpoints {
         Ok(checkpoint)
     }
 
-    /// Removes the checkpoint after `last`, if there is one.
+    /// Removes the checkpoint at `last`, if there is one.
     ///
     /// # Errors
     /// If the disk fails.
@@ -326,8 +331,8 @@ impl Checkpoints {
         self.remove_all(|info| info.last == last)
     }
 
-    /// Drops what is no longer needed once the log is purged up to `purged`, for good: all but the newest two, the
-    /// boundaries above it, and the one it stands at.
+    /// Removes the checkpoints that are obsolete once the log is durably purged up to `purged`. Retains the
+    /// two newest, the one at `purged`, and the boundaries above it.
     ///
     /// # Errors
     /// If the disk fails.
@@ -343,7 +348,8 @@ impl Checkpoints {
         self.remove_all(|info| !newest.contains(&info.last) && !needed(info))
     }
 
-    /// Nobody finds them from here on; a file that cannot be removed is removed at the next try.
+    /// Unlists the matching checkpoints and deletes their files. After a failure the rest are listed again,
+    /// so that the next call retries.
     fn remove_all(&self, is_garbage: impl Fn(&CheckpointInfo) -> bool) -> Result<(), CheckpointError> {
         let garbage: Vec<_> = self.catalog().extract_if(.., |info| is_garbage(info)).collect();
         for (index, info) in garbage.iter().enumerate() {
@@ -361,7 +367,7 @@ impl Checkpoints {
         self.directory.disk.sync_dir(&self.directory.dir).map_err(io_at(&self.directory.dir))
     }
 
-    /// The index, the term and the offset in the name, so that a directory tells what is there.
+    /// The file name carries index, term and offset, so a directory listing is enough to build the catalog.
     fn path_of(&self, info: &CheckpointInfo) -> PathBuf {
         let CheckpointInfo { last, next_offset, kind } = info;
         let kind = match kind {
@@ -374,10 +380,10 @@ impl Checkpoints {
 }
 
 impl CheckpointFile {
-    /// Reads it through; `None` if it is damaged.
+    /// Loads and verifies the checkpoint. Returns `None` if it is corrupt.
     ///
     /// # Errors
-    /// If the disk fails, or another build wrote it.
+    /// If the disk fails, or this build cannot decode the checkpoint.
     pub fn load(self) -> Result<Option<Checkpoint>, CheckpointError> {
         let Self { disk, path, last } = self;
         let damaged = |reason: &dyn std::fmt::Display| {
@@ -411,13 +417,13 @@ fn parse_file_name(path: &Path) -> Option<CheckpointInfo> {
     Some(CheckpointInfo { last: LogPoint { term, log_index }, next_offset, kind })
 }
 
-/// What this build cannot read, if that is what is wrong.
+/// Returns the decoding error if the data is intact but unsupported by this build.
 fn unsupported_cause(error: &io::Error) -> Option<CodecError> {
     let error = error.get_ref()?.downcast_ref::<CodecError>()?;
     error.is_unsupported().then(|| error.clone())
 }
 
-/// Whether the bytes are wrong, rather than the disk refusing them.
+/// Whether the error means corrupt data rather than an I/O failure.
 fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }

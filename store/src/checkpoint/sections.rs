@@ -1,9 +1,9 @@
-//! What a checkpoint's file holds: sections, one a table, each written and read piece by piece, so that neither a
-//! table nor all of them need be in memory as bytes.
+//! The checkpoint file format: one section per table. Sections are streamed in chunks, so no encoded table
+//! has to fit in memory.
 //!
 //! ```text
-//! record `checkpoint` | for each section: record `section`, pieces, a piece of no bytes | record `checkpoint-end`
-//! piece: bytes: u32 | crc32c of these 4 bytes and of the rest: u32 | at most 1 MiB of the section
+//! record `checkpoint` | per section: record `section`, chunks, an empty chunk | record `checkpoint-end`
+//! chunk: length: u32 | crc32c of the length and the data: u32 | up to 1 MiB of data
 //! ```
 
 use std::io::{self, IoSlice, Read, Write};
@@ -16,16 +16,16 @@ use serde::{Deserialize, Serialize};
 use crate::codec::{self, CodecError, RECORD_HEADER_BYTES, Record};
 use crate::{CommitlogOffset, LogPoint};
 
-/// Bytes of a piece.
+/// Maximum data bytes per chunk.
 const CHUNK_BYTES: usize = 1 << 20;
 const CHUNK_HEADER_BYTES: usize = size_of::<u32>() + size_of::<u32>();
 
-/// Begins the file.
+/// The first record of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FileHeader {
-    /// The last entry whose effect is in it.
+    /// The last entry that the checkpoint covers.
     pub(super) last: LogPoint,
-    /// Where that entry ends, or where the next one begins.
+    /// The offset at which the log continues after that entry.
     pub(super) next_offset: CommitlogOffset,
 }
 
@@ -35,12 +35,12 @@ impl Record for FileHeader {
     const BYTES_MAX: usize = 512;
 }
 
-/// Begins a section.
+/// The record that starts a section.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct SectionHeader {
     kind: u16,
     version: u16,
-    /// What its kind is called, for a build that does not know it.
+    /// The name of the kind, so that a build that does not know it can report it.
     name: String,
 }
 
@@ -50,11 +50,11 @@ impl Record for SectionHeader {
     const BYTES_MAX: usize = 512;
 }
 
-/// Ends the file: without it, it was not written to its end.
+/// The last record of the file. A file without it is incomplete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct FileFooter {
     sections: u32,
-    /// Of all that stands before it.
+    /// File length, excluding this record.
     bytes: u64,
 }
 
@@ -64,19 +64,19 @@ impl Record for FileFooter {
     const BYTES_MAX: usize = 512;
 }
 
-/// Where a section lies in its file.
+/// The location of a section in its file.
 #[derive(Debug)]
 struct Section {
     header: SectionHeader,
-    /// Of its first piece.
+    /// File position of the first chunk.
     position: u64,
-    /// Without the heads of its pieces.
+    /// Data length, excluding chunk headers.
     bytes: u64,
-    /// Somebody knew what it is.
+    /// Set once a caller has read the section, which shows that this build knows its kind.
     is_read: AtomicBool,
 }
 
-/// Writes the file of a checkpoint, section by section.
+/// Writes a checkpoint file section by section.
 pub struct SectionWriter {
     file: Arc<dyn DiskFile>,
     position: u64,
@@ -90,10 +90,10 @@ impl SectionWriter {
         Ok(writer)
     }
 
-    /// Writes one table.
+    /// Writes one table as a section.
     ///
     /// # Errors
-    /// If the disk fails, or the table cannot be written.
+    /// If the disk fails, or the table cannot be encoded.
     pub fn put<R: Record>(&mut self, table: &R) -> io::Result<()> {
         self.write_record(&SectionHeader { kind: R::KIND, version: R::VERSION, name: R::NAME.to_owned() })?;
         let mut chunks = ChunkWriter { writer: self, chunk: Vec::with_capacity(CHUNK_BYTES) };
@@ -123,7 +123,7 @@ impl SectionWriter {
     }
 }
 
-/// Gathers a section into pieces.
+/// Splits a section into chunks.
 struct ChunkWriter<'w> {
     writer: &'w mut SectionWriter,
     chunk: Vec<u8>,
@@ -158,7 +158,7 @@ fn chunk_header(chunk: &[u8]) -> [u8; CHUNK_HEADER_BYTES] {
     header
 }
 
-/// The piece at `position` in `chunk`, verified. Returns where the next one begins.
+/// Reads and verifies the chunk at `position`. Returns the position of the next one.
 fn read_chunk(file: &dyn DiskFile, position: u64, end: u64, chunk: &mut Vec<u8>) -> io::Result<u64> {
     let damaged =
         |reason: &str| io::Error::new(io::ErrorKind::InvalidData, format!("{reason} at byte {position}"));
@@ -181,7 +181,7 @@ fn read_chunk(file: &dyn DiskFile, position: u64, end: u64, chunk: &mut Vec<u8>)
     Ok(body_position + bytes as u64)
 }
 
-/// The sections of a file that was read through once and found whole. Its handle outlives the file's name.
+/// The sections of a verified checkpoint file. They stay readable after the file is renamed or deleted.
 #[derive(Clone, Default)]
 pub struct Sections(Option<Arc<Inner>>);
 
@@ -198,7 +198,7 @@ impl std::fmt::Debug for Sections {
 }
 
 impl PartialEq for Sections {
-    /// The same kinds, versions and lengths.
+    /// Compares kinds, versions and lengths, but not contents.
     fn eq(&self, other: &Self) -> bool {
         let shape = |of: &Self| -> Vec<_> {
             of.sections().iter().map(|section| (section.header.clone(), section.bytes)).collect()
@@ -208,7 +208,7 @@ impl PartialEq for Sections {
 }
 
 impl Sections {
-    /// Reads a file through and verifies all of it; nothing but one piece is in memory.
+    /// Verifies the whole file, holding one chunk in memory at a time.
     pub(super) fn open(file: Arc<dyn DiskFile>) -> io::Result<(FileHeader, Self)> {
         let bytes = file.len()?;
         let mut position = 0;
@@ -241,10 +241,10 @@ impl Sections {
         self.0.as_ref().map_or(&[], |inner| &inner.sections)
     }
 
-    /// Reads one table; `None` if the checkpoint has none of its kind.
+    /// Reads one table. Returns `None` if the checkpoint has no section of its kind.
     ///
     /// # Errors
-    /// If the disk fails, or it has a version that this build does not read.
+    /// If the disk fails, or this build does not support the section's version.
     pub fn read<R: Record>(&self) -> io::Result<Option<R>> {
         let Some(inner) = &self.0 else { return Ok(None) };
         let Some(section) = inner.sections.iter().find(|section| section.header.kind == R::KIND) else {
@@ -277,18 +277,18 @@ impl Sections {
         Err(CodecError::Version { name, kind: R::KIND, found, oldest, newest }.into())
     }
 
-    /// The names and kinds of the sections that nobody has read: this build does not know what they are.
+    /// Returns the name and kind of each section that has not been read, and is thus unknown to this build.
     pub fn unread(&self) -> Vec<(String, u16)> {
         let unread = self.sections().iter().filter(|section| !section.is_read.load(Ordering::Relaxed));
         unread.map(|section| (section.header.name.clone(), section.header.kind)).collect()
     }
 
-    /// Bytes of the whole file.
+    /// The file size in bytes.
     pub fn file_bytes(&self) -> u64 {
         self.0.as_ref().map_or(0, |inner| inner.bytes)
     }
 
-    /// A part of the file as it is, for another node.
+    /// Reads raw bytes of the file, for transfer to another node.
     ///
     /// # Errors
     /// If the disk fails.
@@ -301,7 +301,7 @@ impl Sections {
     }
 }
 
-/// The bytes of a section, piece by piece.
+/// Streams the data of a section.
 struct ChunkReader<'f> {
     file: &'f dyn DiskFile,
     position: u64,
@@ -334,7 +334,7 @@ fn is_kind<R: Record>(file: &dyn DiskFile, position: u64, end: u64) -> io::Resul
     Ok(u16::from_be_bytes(kind) == R::KIND)
 }
 
-/// The small record at `position`, which is moved behind it.
+/// Reads the small record at `position` and advances past it.
 fn read_record<R: Record>(file: &dyn DiskFile, position: &mut u64, end: u64) -> io::Result<R> {
     let bytes = end.saturating_sub(*position).min(R::BYTES_MAX.max(RECORD_HEADER_BYTES) as u64) as usize;
     let mut buf = vec![0; bytes];
@@ -364,7 +364,6 @@ mod tests {
         golden(&[FileFooter { sections: 3, bytes: 4096 }], &[]);
     }
 
-    /// S16: a table far above one piece is written and read piece by piece, and whatever is wrong with it is found.
     #[test]
     fn large_table_round_trips_and_corruption_is_detected() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new());

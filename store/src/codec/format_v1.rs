@@ -1,18 +1,18 @@
-//! Records as builds of format version 1 wrote them: version and checksum, and a little-endian body. A log that was carried over
-//! from there still has them in its entries.
+//! Records in format version 1: a version byte, a checksum and a little-endian body. They still occur in the
+//! entries of a log that was migrated from that format.
 
 use bincode::Options;
 use serde::de::DeserializeOwned;
 
 const VERSION: u8 = 1;
 
-/// The body of such a record, if these bytes are one.
+/// Returns the body if `bytes` is an intact version 1 record.
 pub fn body(bytes: &[u8]) -> Option<&[u8]> {
     let ([VERSION, crc @ ..], body) = bytes.split_first_chunk::<5>()? else { return None };
     (u32::from_be_bytes(*crc) == crc32c::crc32c(body)).then_some(body)
 }
 
-/// Reads a body.
+/// Decodes a body.
 ///
 /// # Errors
 /// If it is not exactly a `T`.

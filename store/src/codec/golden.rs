@@ -1,19 +1,18 @@
-//! The bytes that every version of every kind once had, kept in the tree, and the two questions asked of them.
+//! Golden-file checks that keep record encodings stable.
 //!
-//! `testdata/<name>-v<version>.bin` holds the sample records of one version, one behind the other, and is written
-//! once: with `TRIREME_WRITE_GOLDEN=1` a test adds a file that is missing, and never touches one that is there.
+//! `testdata/<name>-v<version>.bin` holds the concatenated sample records of one version. With
+//! `TRIREME_WRITE_GOLDEN=1`, a test creates a missing file. It never overwrites an existing one.
 
 use std::fmt::Debug;
 use std::path::Path;
 
 use super::{Record, decode_prefix, encode_into};
 
-/// Holds `newest`, the samples of today's version, against the golden bytes in `dir`, and reads the golden bytes
-/// of every version in `old` as what they stood for.
+/// Checks that `newest` encodes to the current golden file in `dir`, and that the golden file of each version
+/// in `old` still decodes to its samples.
 ///
 /// # Panics
-/// If an old version does not decode to its samples, if today's bytes are not the newest golden ones, or if a
-/// version has no golden bytes.
+/// If either check fails, or a golden file is missing.
 #[track_caller]
 #[expect(clippy::disallowed_methods, reason = "a test reads its own data")]
 pub fn check<R: Record + PartialEq + Debug>(dir: &Path, newest: &[R], old: &[(u16, &[R])]) {

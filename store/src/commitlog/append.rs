@@ -1,4 +1,5 @@
-//! Appending: entries get their place, are sealed or verified, and go to the disk with one write a segment.
+//! The append path: assign each entry its commitlog offset, seal or verify it, and issue one write per
+//! segment.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -25,28 +26,28 @@ use crate::{CommitlogOffset, LogPoint, sync};
 
 const PAD: [u8; ALIGN_BYTES as usize] = [0; ALIGN_BYTES as usize];
 
-/// With less left than this, and with less than half a segment, the next segment must be there.
+/// The next segment is preallocated once less than this, or less than half a segment, remains.
 const PREALLOCATE_AHEAD_BYTES: u64 = 128 << 20;
 
-/// Entries that have a place, and are not written yet.
+/// Entries that have been assigned offsets but are not yet written.
 struct Batch {
     headers: Vec<EntryHeader>,
     encoded: Vec<EntryBytes>,
-    /// Segments that the log rolls into, in order.
+    /// The new segments this batch rolls into, in order.
     rolled: Vec<Arc<Segment>>,
-    /// Where the log ends behind the last of them.
+    /// The log end after the last entry.
     end: u64,
     last: Option<LogPoint>,
 }
 
-/// The bytes of one entry.
+/// The encoded form of one entry.
 enum EntryBytes {
     Sealed(Bytes),
     Draft { header: [u8; ENTRY_HEADER_BYTES], parts: Vec<BytesMut>, pad: usize },
 }
 
 impl EntryBytes {
-    /// In one piece.
+    /// Returns the entry as one contiguous buffer.
     fn into_bytes(self) -> Bytes {
         if let Self::Sealed(bytes) = self {
             return bytes;
@@ -145,7 +146,7 @@ impl CommitLog {
         }
     }
 
-    /// Finds the entry's place and makes its bytes. Whatever fails here has not touched the disk's entries.
+    /// Assigns the entry its offset and encodes it. A failure here leaves the log on disk unchanged.
     fn add_entry(&mut self, batch: &mut Batch, entry: PendingEntry) -> Result<(), AppendError> {
         let entry_bytes = entry.entry_bytes();
         let limit = self.options.segment_bytes.min(u64::from(u32::MAX));
@@ -248,7 +249,7 @@ impl CommitLog {
             let expected = CommitlogOffset(offset);
             return Err(AppendError::Offset { log_index, found: header.offset, expected });
         }
-        // Over a hole the leader's numbers are taken as they are.
+        // While a hole hides the queue offsets, the leader's offsets are accepted unchecked.
         if header.kind == EntryKind::Units && self.rebuild.is_none() {
             let invalid = |source| AppendError::Entry { log_index, source };
             stored.effects().map_err(invalid)?;
@@ -260,7 +261,8 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Right behind `last`, or anywhere behind it if `last` is purged: an empty log goes on at any index.
+    /// An entry must directly follow `last`, unless `last` is purged: an empty log can resume at any later
+    /// index.
     fn may_follow(&self, last: LogPoint, log_index: u64) -> bool {
         let purged = sync::read(&self.shared.state).purged;
         log_index == last.log_index + 1 || (purged == Some(last) && log_index > last.log_index)
@@ -276,7 +278,7 @@ impl CommitLog {
         }
     }
 
-    /// Writes the entries of each segment, and the filler that ends it, with one call.
+    /// Writes the batch with one vectored write per segment, including the filler that closes a segment.
     fn write_batch(&self, batch: &Batch) -> io::Result<()> {
         let (mut segment, mut end) = {
             let state = sync::read(&self.shared.state);
@@ -284,7 +286,7 @@ impl CommitLog {
         };
         let mut rolled = batch.rolled.iter();
         let mut slices: Vec<IoSlice<'_>> = Vec::with_capacity(4 * batch.encoded.len());
-        let mut fillers = Vec::new(); // made first, for the slices borrow them
+        let mut fillers = Vec::new(); // built first because the slices borrow them
         for next in &batch.rolled {
             let before = batch.headers.iter().rev().map(EntryHeader::end).find(|end| end.0 <= next.base());
             fillers.push(filler(before.map_or(end, |end| end.0), next.base()));
@@ -307,8 +309,8 @@ impl CommitLog {
         write(&segment, start, &slices)
     }
 
-    /// Reserves room ahead: the next segment is made while what is left of this one still takes all that may be on the
-    /// way, so that a full disk is known before an append needs it.
+    /// Preallocates the next segment while this one can still hold everything in flight, so that a full disk
+    /// is detected before an append needs the space.
     pub(super) fn prepare_next(&self, tail: &Segment, end: u64) {
         let bytes = self.options.segment_bytes;
         if tail.limit() - end < (bytes / 2).max(PREALLOCATE_AHEAD_BYTES.min(bytes))
@@ -318,7 +320,7 @@ impl CommitLog {
         }
     }
 
-    /// Makes written entries readable.
+    /// Makes the written entries visible to readers.
     fn publish(&mut self, batch: Batch) -> (Vec<EntryHeader>, FlushJob) {
         let Batch { headers, encoded, rolled, end, last } = batch;
         for (header, image) in headers.iter().zip(encoded) {
@@ -357,7 +359,7 @@ impl CommitLog {
     }
 }
 
-/// Base and sidecar of a segment that takes no more entries; `None` if it has none.
+/// Seals a segment's index and returns its base and encoded sidecar. Returns `None` for an empty segment.
 pub(super) fn seal_tail(part: &mut IndexedSegment) -> Option<(u64, Vec<u8>)> {
     part.index.first()?;
     part.index.seal();
@@ -376,7 +378,7 @@ impl PendingEntry {
     }
 }
 
-/// What ends a segment that no further entry fits in; `None` if it is full to the last byte.
+/// Builds the filler that closes a segment. Returns `None` if the segment is exactly full.
 fn filler(end: u64, next_base: u64) -> Option<[u8; FILLER_HEADER_BYTES]> {
     let remaining = next_base - end;
     if remaining == 0 {

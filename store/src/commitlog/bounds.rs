@@ -1,4 +1,4 @@
-//! Moving the ends: truncation, purge, commit, and the restart behind a received checkpoint.
+//! Operations that move the bounds of the log: truncate, purge, commit, and reset to a received checkpoint.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -20,24 +20,24 @@ use crate::log_index::{SegmentIndex, sidecar_path};
 use crate::segment::Segment;
 use crate::{LogPoint, sync};
 
-/// What a truncation takes away of one segment.
+/// The part of one segment that a truncation removes.
 struct SegmentCut {
     segment: Arc<Segment>,
-    /// Where headers begin that must never be read again, oldest first.
+    /// The offsets of the headers to zero, oldest first.
     header_offsets: Vec<u64>,
 }
 
 impl CommitLog {
     pub(super) fn truncate(&mut self, last_kept: Option<u64>) -> io::Result<()> {
         let Some(first_dropped) = self.first_index_after(last_kept) else { return Ok(()) };
-        // Everybody who waits for a flush is told before the bytes go, and the flusher holds none of them.
+        // Drain the flusher first, so that all callbacks have run and it holds none of the removed data.
         let appended = self.appended();
         self.flusher.flush_and_wait(appended)?;
         let reader = self.reader();
         let position = reader.start_offset_of(first_dropped).map_err(io::Error::other)?;
         let end = position.expect("an entry behind the kept ones exists");
-        // The place of the first dropped entry may be the beginning of a segment; the log ends where the entry
-        // before it does, so that a filler between them goes too.
+        // If the first dropped entry starts a segment, the filler before it must go too, so the log ends
+        // where the previous entry does.
         let end = self.end_before(first_dropped).unwrap_or(end);
         {
             let state = sync::read(&self.shared.state);
@@ -52,12 +52,14 @@ impl CommitLog {
         self.truncate_at(first_dropped, end)
     }
 
-    /// A crash between any two steps leaves a shorter log, or the old one:
-    /// 1. The flushed end on disk goes back, and so does what is proved: what is above may be damaged from now on.
-    /// 2. Sidecars that describe dropped entries go.
-    /// 3. Headers are zeroed, the last one first, and synced: no later start can take a dropped entry up again
-    ///    behind new ones of the same size. All of a header: the first bytes of a new one that was torn, of the
-    ///    same size, would make up for those that are missing of an old one.
+    /// A crash between any two steps leaves either the old log or a shorter one:
+    ///
+    /// 1. Lower the durable end in `ends` and in the durable mark, since the data above it is about to
+    ///    change.
+    /// 2. Delete the sidecars that list dropped entries.
+    /// 3. Zero the headers, last one first, and sync. Otherwise recovery could resurrect a dropped entry
+    ///    after new ones of the same size. The whole header is zeroed, because a torn new header of the same
+    ///    size could complete a partly zeroed old one.
     fn truncate_at(&mut self, first_dropped: u64, end: u64) -> io::Result<()> {
         let committed = sync::read(&self.shared.state).committed;
         records::write(&mut self.ends_slot, &EndsRecord { committed, flushed: end }, true)?;
@@ -89,7 +91,7 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Takes the entries from `first_dropped` on out of readers' sight.
+    /// Hides the entries from `first_dropped` on from readers.
     fn truncate_state(&mut self, first_dropped: u64, end: u64) -> io::Result<(Vec<SegmentCut>, Vec<u64>)> {
         let mut state = sync::write(&self.shared.state);
         let tail_index = state.segments.iter().rposition(|part| part.segment.base() <= end).unwrap_or(0);
@@ -114,7 +116,7 @@ impl CommitLog {
         Ok((cuts, removed))
     }
 
-    /// The first entry behind `last_kept`; `None` if there is none.
+    /// The index of the first entry after `last_kept`, if any.
     fn first_index_after(&self, last_kept: Option<u64>) -> Option<u64> {
         let state = sync::read(&self.shared.state);
         let (first, last) = (state.first_index()?, state.last?);
@@ -122,7 +124,7 @@ impl CommitLog {
         (first_dropped <= last.log_index).then_some(first_dropped)
     }
 
-    /// Where the entry before `log_index` ends, if it is not purged.
+    /// The end offset of the entry before `log_index`, unless it is purged.
     fn end_before(&self, log_index: u64) -> Option<u64> {
         let position = self.reader().position(log_index.checked_sub(1)?).ok().flatten()?;
         Some(position.offset.0 + u64::from(position.entry_bytes))
@@ -136,7 +138,7 @@ impl CommitLog {
         let next = reader.start_offset_of(upto.log_index + 1).map_err(io::Error::other)?;
         let min = next.unwrap_or_else(|| self.appended());
         let record = PurgeRecord { purged: Some(upto), min, is_resetting: false };
-        // The helper syncs it before it removes anything.
+        // The maintenance worker syncs the record before it deletes anything.
         records::write_purge(&mut self.purge_slot, &record, false)?;
         let mut removed = Vec::new();
         {
@@ -155,7 +157,7 @@ impl CommitLog {
             {
                 removed.extend(state.segments.pop_front().map(|part| part.segment.base()));
             }
-            // An empty log goes on at any index.
+            // An empty log can resume at any index.
             if let Some(tail) = state.segments.back_mut()
                 && tail.index.last().is_some_and(|last| last.log_index <= upto.log_index)
             {
@@ -178,7 +180,7 @@ impl CommitLog {
         let (point, end) = match reader.position(log_index) {
             Ok(Some(position)) => (position.point, position.offset.0 + u64::from(position.entry_bytes)),
             Ok(None) => return Ok(()),
-            // A header on the way is damaged. What is committed may lag: until it is mended, or passed by.
+            // A header on the way is corrupt. The commit point may lag until it is repaired or passed.
             Err(_) => match sync::read(&self.shared.state).known_end_below(log_index) {
                 Some(known) => known,
                 None => return Ok(()),
@@ -220,7 +222,8 @@ impl CommitLog {
         self.restart_at(checkpoint)
     }
 
-    /// A crash between any two steps finds the first record, and does them again.
+    /// Restarts the log empty after `checkpoint`. The intent is persisted first, so recovery can finish after
+    /// a crash.
     fn restart_at(&mut self, checkpoint: &Checkpoint) -> io::Result<()> {
         let (purged, min) = (Some(checkpoint.last), checkpoint.next_offset.0);
         let mut record = PurgeRecord { purged, min, is_resetting: true };
@@ -246,12 +249,12 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Where the last entry ends.
+    /// The offset just past the last entry.
     pub(super) fn appended(&self) -> u64 {
         sync::read(&self.shared.state).appended
     }
 
-    /// Any error here leaves memory and disk at odds.
+    /// Stops the log on an error, since memory and disk may now disagree.
     pub(super) fn stop_on_error<T>(&self, result: io::Result<T>) -> io::Result<T> {
         result.inspect_err(|error| self.shared.fail(&error.to_string()))
     }
@@ -262,7 +265,7 @@ impl CommitLog {
 }
 
 impl LogState {
-    /// The newest entry below `log_index` whose end is known without reading, and that end.
+    /// Returns the newest entry before `log_index` whose end offset is known without I/O, and that offset.
     fn known_end_below(&self, log_index: u64) -> Option<(LogPoint, u64)> {
         let at = self.segment_of(log_index)?;
         let index = &self.segments[at].index;
@@ -275,7 +278,7 @@ impl LogState {
         Some((previous.last()?, previous.end()))
     }
 
-    /// A log whose next entry goes to `min`.
+    /// The state of an empty log whose next entry goes to `min`.
     pub(super) fn empty_at(segment: Arc<Segment>, purged: Option<LogPoint>, min: u64) -> Self {
         let index = SegmentIndex::new(min);
         Self {
@@ -289,7 +292,7 @@ impl LogState {
         }
     }
 
-    /// The entry before `log_index`, or what is purged.
+    /// The entry before `log_index`, or the last purged entry.
     fn point_before(&self, log_index: u64) -> Option<LogPoint> {
         let previous = self.segments.iter().rev().find_map(|part| part.index.last());
         match (previous, self.purged) {
@@ -306,7 +309,7 @@ impl LogState {
     }
 }
 
-/// Removes all segments and sidecars.
+/// Deletes all segments and sidecars.
 pub(super) fn remove_all_files(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     for path in disk.list(dir)? {
         disk.remove_file(&path)?;

@@ -1,6 +1,7 @@
-//! What lies behind the end of a log that is opened: nothing, a torn tail, or a hole in what was on disk.
+//! Tail classification during recovery: is the log followed by nothing, by a torn write, or by a hole?
 //!
-//! The one question is whether a write of ours can have left it, with nothing reported as durable in what is missing.
+//! The deciding question is whether one of our own interrupted writes could have left these bytes without
+//! losing anything that was reported durable.
 
 use std::path::PathBuf;
 
@@ -12,27 +13,30 @@ use super::scan::{BadEntry, Leftover, SCAN_PAST_END_BYTES, first_intact_entry, s
 use crate::segment::Segment;
 use crate::{CommitlogOffset, LogPoint};
 
-/// What lies behind the end of the log.
+/// The state of the log past its last valid entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tail {
-    /// Nothing.
+    /// Nothing follows.
     Clean,
-    /// What was never reported durable, damaged by a loss of power; up to this offset.
+    /// An interrupted write that was never reported durable. It extends to `until`.
     Torn { until: u64 },
-    /// What was on disk, and may have been acknowledged.
+    /// Durable data is missing, and may have been acknowledged.
     Hole,
 }
 
 impl LogMetadata {
-    /// Decides whether what is behind the end is a torn tail or a hole in what was on disk. In this order:
-    /// 1. The end lies below what the log's own records prove: `ends` and the proof in the segments are written after a
-    ///    sync of what they speak of, and taken back before `truncate_at` zeroes the first header. No crash: a hole.
-    /// 2. Zeros and nothing behind them: `write_batch` has written nothing there, or all of it was taken back.
-    /// 3. An intact later entry, and the page cache is as the last run left it: `write_batch` goes from front to back, and
-    ///    `truncate_at` zeroes from the last header to the first, so a kill never leaves an entry behind a missing one: a
-    ///    hole. After a loss of power a `write_batch` that was not synced may have left its later sectors alone.
-    /// 4. The end lies below a checkpoint of our own, which had its name only after the log below it was synced: a hole.
-    /// 5. All else is what a `write_batch` leaves that was cut short: a torn tail.
+    /// Classifies what follows the last valid entry. The first matching rule applies:
+    ///
+    /// 1. The log ends below the durable end. `ends` and the durable marks are written only after the sync
+    ///    they describe, and are lowered before `truncate_at` zeroes a header, so no crash can cause this: a
+    ///    hole.
+    /// 2. Only zeros follow. Nothing was written there, or all of it was truncated: clean.
+    /// 3. An intact later entry exists, and the machine has not rebooted. `write_batch` writes front to back
+    ///    and `truncate_at` zeroes back to front, so a kill never leaves an entry after a missing one: a
+    ///    hole. After a power loss this proves nothing, because any subset of unsynced sectors can survive.
+    /// 4. The log ends below a local checkpoint, which is published only after the log below it is synced: a
+    ///    hole.
+    /// 5. Anything else is an interrupted `write_batch`: a torn tail.
     pub(super) fn classify_tail(&self, scanned: &ScannedLog) -> Result<Tail, OpenError> {
         let ScannedLog { end, reason, .. } = scanned;
         let flushed = self.flushed(scanned.mark);
@@ -58,7 +62,8 @@ impl LogMetadata {
         Ok(Tail::Torn { until: leftover.end })
     }
 
-    /// What may have been acknowledged is missing: others have it, or nobody may go on.
+    /// Possibly acknowledged data is missing. With peers it can be fetched again; without them, recovery
+    /// fails.
     fn accept_hole(&self, scanned: &ScannedLog, error: OpenError) -> Result<Tail, OpenError> {
         if is_active("hole-is-torn") {
             let (leftover, _) = self.scan_past_end(scanned)?;
@@ -85,7 +90,7 @@ impl LogMetadata {
         }
     }
 
-    /// The file in which the log ends, and where in it.
+    /// Returns the file in which the log ends, and the position in that file.
     pub(super) fn end_location(&self, scanned: &ScannedLog) -> (PathBuf, u64) {
         let end = scanned.end;
         let path = scanned.segments.last().map_or_else(
@@ -95,7 +100,7 @@ impl LogMetadata {
         (path, end % self.segment_bytes)
     }
 
-    /// What lies behind the end, in its segment and in later ones.
+    /// Scans past the end of the log, in the last segment and in any later ones.
     fn scan_past_end(&self, scanned: &ScannedLog) -> Result<(Leftover, Option<LogPoint>), OpenError> {
         let bytes_max = if self.is_same_boot { SCAN_PAST_END_BYTES } else { u64::MAX };
         let leftover = match scanned.segments.last() {

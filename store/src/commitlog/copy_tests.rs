@@ -1,4 +1,4 @@
-//! Copies of entries in memory are what the log has, or had before a disk changed it.
+//! Tests of in-memory entry copies: they match what the log holds, or held before the disk corrupted it.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ fn append(log: &mut CommitLog, log_index: u64, term: u64, body_bytes: usize) {
     log.append(draft(units(log_index, term, vec![message])), ignore()).unwrap();
 }
 
-/// The indexes of the entries in memory from `first` on, each compared with the file.
+/// Returns the indexes of the cached entries from `first` on, after comparing each with the file.
 fn recent(log: &CommitLog, first: u64, bytes_max: u64) -> Vec<u64> {
     let entries = log.reader().recent_entries(first..u64::MAX, bytes_max);
     assert!(entries.iter().all(|entry| entry.bytes == stored(log, entry.header.log_index).1));

@@ -1,5 +1,5 @@
-//! The log loses power, or is killed, at every single write and sync, is opened again, and must agree with a
-//! naive model: a list of entries.
+//! Crash tests: the log loses power or is killed at every write and sync, and after recovery it must agree
+//! with a simple model, a list of entries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,18 +14,17 @@ use crate::checkpoint::{CheckpointKind, Checkpoints, SealState};
 use crate::sim::SimDisk;
 use crate::testing::{self, CallbackLog};
 
-/// What the log should hold.
+/// The expected contents of the log.
 #[derive(Clone, Default)]
 struct Model {
-    /// Index 1 is the first.
+    /// The first element has log index 1.
     entries: Vec<Entry>,
-    /// The first so many may not be lost.
+    /// Number of leading entries that must survive a crash.
     durable: usize,
     committed: usize,
     purged: usize,
     term: u64,
-    /// So many entries may be there, or gone, or anything between: a truncation was cut off. With the entries
-    /// that were being truncated.
+    /// The entries of an interrupted truncation. Any prefix of them may survive.
     truncating: Option<Vec<Entry>>,
 }
 
@@ -39,7 +38,7 @@ struct Entry {
 }
 
 impl Model {
-    /// The next queue offsets behind the first `count` entries.
+    /// The next queue offsets after the first `count` entries.
     fn ends(&self, count: usize) -> Vec<(String, u32, u64)> {
         let mut ends = BTreeMap::new();
         for (topic, queue_id, _) in self.entries[..count].iter().flat_map(|entry| &entry.units) {
@@ -63,7 +62,7 @@ impl Model {
                     (topic, rng.random_range(0..2), vec![rng.random(); rng.random_range(0..300)])
                 };
                 let units = (0..count).map(|_| unit(rng)).collect();
-                // Of units that stand alone, or change something besides.
+                // With or without an effect.
                 let effect = vec![7; rng.random_range(0..3) * 20];
                 Entry { point, kind: EntryKind::Units, units, payload: effect }
             }
@@ -96,7 +95,7 @@ impl Entry {
     }
 }
 
-/// One random life of a log, until the power goes off. `Err` says that it has.
+/// Runs random operations on the log. Returns `Err` when the power goes off.
 fn run_workload(
     log: &mut CommitLog,
     checkpoints: &mut Checkpoints,
@@ -142,7 +141,7 @@ fn run_workload(
                 model.term += 1;
             }
             17 if model.committed > model.purged => {
-                // A checkpoint of something committed, and sometimes a purge up to it.
+                // Checkpoint a committed entry, and sometimes purge up to it.
                 let at = rng.random_range(model.purged + 1..=model.committed);
                 checkpoint_at(log, checkpoints, model, at)?;
                 if rng.random() {
@@ -174,7 +173,7 @@ fn checkpoint_at(
     checkpoints.publish(written.map_err(drop)?, CheckpointKind::Newest).map(drop).map_err(drop)
 }
 
-/// Opens the log, compares it with the model, and makes the model agree with what may differ.
+/// Opens the log and compares it with the model, then updates the model where the outcome was open.
 fn check(disk: &SimDisk, flush: FlushMode, model: &mut Model) -> (CommitLog, Checkpoints) {
     let (platform, _) = testing::platform(Arc::new(disk.clone()));
     let (log, recovery, checkpoints) =
@@ -223,7 +222,7 @@ fn check(disk: &SimDisk, flush: FlushMode, model: &mut Model) -> (CommitLog, Che
     (log, checkpoints)
 }
 
-/// Lives, is cut at every step, recovers; then twice more.
+/// For every step of the workload: crashes there, recovers, and repeats with two random crashes.
 fn crash_at_every_step(seed: u64, flush: FlushMode, crash_kind: CrashKind) {
     let mut total = None;
     let mut cut = 1;
@@ -232,7 +231,7 @@ fn crash_at_every_step(seed: u64, flush: FlushMode, crash_kind: CrashKind) {
         let mut disk = SimDisk::new();
         let mut model = Model { term: 1, ..Model::default() };
         for round in 0..3 {
-            // A cut while the log is opened must not hurt either.
+            // A crash during recovery must be harmless too.
             if round > 0 {
                 let cut_rng = rng.random_range(0..30);
                 disk.cut_power_after(cut_rng);
@@ -259,7 +258,7 @@ fn crash_at_every_step(seed: u64, flush: FlushMode, crash_kind: CrashKind) {
     }
 }
 
-/// How lives end.
+/// How a run ends.
 #[derive(Clone, Copy)]
 enum CrashKind {
     PowerLoss,

@@ -1,9 +1,9 @@
-//! Damage that shows while the log is open: told, served around, and written over with the bytes of another node.
+//! Damage tracking for an open log: detection, reporting and scrubbing.
 //!
-//! A stretch is what is looked at and told of at once: one entry of the segment being written, or what lies between two
-//! anchors of a sealed one. Its ends and indexes come from the index, so a header that is damaged itself does not
-//! matter. What is fetched and rewritten is entries ([`super::mend`]): of the same index and term they are the same
-//! bytes on every node that has them, committed or not.
+//! Damage is tracked per [`LogRange`]: a single entry in the active segment, or the entries between two
+//! anchors of a sealed one. The bounds of a range come from the index, so they are known even if a header is
+//! corrupt. Repair works on individual entries ([`super::repair`]), because entries with the same index and
+//! term are byte-identical on every node, committed or not.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,20 +20,20 @@ use super::shared::{LogState, Shared};
 use crate::segment::Segment;
 use crate::{CommitlogOffset, sync};
 
-/// A damaged stretch.
+/// A damaged range of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// Which.
+    /// The affected range.
     pub range: LogRange,
-    /// How it showed first.
+    /// The error that first revealed the damage.
     pub reason: String,
-    /// No member of the group has what is missing: it is refused until one of them has it again.
+    /// No member of the group has the missing entries. Reads fail until one of them has them again.
     pub is_lost: bool,
 }
 
 impl Shared {
-    /// Takes in that something at `offset` cannot be read, or is not what was written: unless it is as it should be now,
-    /// for whoever read it may have met a truncation, or have looked in the wrong place.
+    /// Records that the data at `offset` is unreadable or corrupt. The range is verified again first, because
+    /// the reader may have raced with a truncation or used a wrong offset.
     pub(super) fn report_damage(&self, offset: u64, reason: &str) {
         let Some((segment, range)) = self.range_at(offset) else { return };
         if sync::lock(&self.damage).contains_key(&range) || self.read_range(&segment, &range).is_ok() {
@@ -49,12 +49,12 @@ impl Shared {
         }
     }
 
-    /// Whether the log still has this stretch.
+    /// Whether the log still contains exactly this range.
     pub(super) fn has_range(&self, range: &LogRange) -> bool {
         self.range_at(range.start.0).is_some_and(|(_, current)| current == *range)
     }
 
-    /// The stretch that `offset` lies in.
+    /// Returns the range that contains `offset`.
     pub(super) fn range_at(&self, offset: u64) -> Option<(Arc<Segment>, LogRange)> {
         sync::read(&self.state).range_at(offset)
     }
@@ -65,7 +65,7 @@ impl Shared {
         Some(part.index.term_of(log_index))
     }
 
-    /// Whether `bytes` are the entries of `stretch`, each intact.
+    /// Checks that `bytes` holds exactly the entries of `range`, all intact.
     pub(super) fn verify_range(&self, range: &LogRange, bytes: &[u8]) -> Result<(), LogRangeError> {
         let (found, expected) = (bytes.len() as u64, range.end.0 - range.start.0);
         if found != expected {
@@ -103,7 +103,7 @@ impl Shared {
         }
     }
 
-    /// The stretch as it is on this disk.
+    /// Reads the range from disk and verifies it.
     pub(super) fn read_range(&self, segment: &Segment, range: &LogRange) -> Result<Vec<u8>, ReadError> {
         let mut bytes = vec![0; (range.end.0 - range.start.0) as usize];
         let read = segment.read(range.start.0, &mut bytes);
@@ -114,7 +114,7 @@ impl Shared {
 }
 
 impl LogState {
-    /// The stretch that `offset` lies in.
+    /// Returns the range that contains `offset`.
     pub(super) fn range_at(&self, offset: u64) -> Option<(Arc<Segment>, LogRange)> {
         if offset < self.min || offset >= self.appended {
             return None;
@@ -133,7 +133,7 @@ impl LogState {
 }
 
 impl LogReader {
-    /// What is known to be damaged, oldest first.
+    /// Lists the known damage, oldest first.
     pub fn damage(&self) -> Vec<Damage> {
         let info: Vec<_> =
             sync::lock(&self.shared.damage).iter().map(|(range, info)| (*range, info.clone())).collect();
@@ -141,13 +141,13 @@ impl LogReader {
             info.into_iter().partition(|(range, _)| self.shared.has_range(range));
         let mut damage = sync::lock(&self.shared.damage);
         for (range, _) in gone {
-            damage.remove(&range); // purged, truncated, or cut at other anchors
+            damage.remove(&range); // purged, truncated, or its bounds changed
         }
         let damage = |(range, DamageInfo { reason, is_lost })| Damage { range, reason, is_lost };
         present.into_iter().map(damage).collect()
     }
 
-    /// The first entry from `log_index` on that lies in a damaged stretch.
+    /// Returns the first log index at or after `log_index` that is in a damaged range.
     pub fn first_damaged(&self, log_index: u64) -> Option<u64> {
         let damaged: Vec<_> = sync::lock(&self.shared.damage).keys().copied().collect();
         let mut later = damaged.iter().filter(|range| log_index < range.next_index);
@@ -155,7 +155,7 @@ impl LogReader {
         Some(first.first_index.max(log_index))
     }
 
-    /// Where an entry lies, or the stretch with it, if it is damaged on every node.
+    /// If the entry is damaged on every node, returns the start of its range.
     pub(crate) fn lost_at(&self, log_index: u64) -> Option<CommitlogOffset> {
         let damage = sync::lock(&self.shared.damage);
         let found = damage
@@ -164,17 +164,18 @@ impl LogReader {
         found.map(|(range, _)| range.start)
     }
 
-    /// Whether an entry lies in a stretch that is damaged on every node.
+    /// Whether the entry is in a range that is damaged on every node.
     pub fn is_lost(&self, log_index: u64) -> bool {
         self.lost_at(log_index).is_some()
     }
 
-    /// Counts what was found damaged, and what was mended: whoever waits for either looks again when it has changed.
+    /// A counter that advances whenever damage is found, repaired or declared lost. Waiters poll it for
+    /// changes.
     pub fn damage_generation(&self) -> u64 {
         self.shared.damage_generation.load(Ordering::Acquire)
     }
 
-    /// Takes in whether no member of the group has what is missing in a damaged stretch.
+    /// Records whether the entries missing from a damaged range are missing on every member of the group.
     pub fn set_lost(&self, range: &LogRange, is_lost: bool) {
         if let Some(info) = sync::lock(&self.shared.damage).get_mut(range)
             && info.is_lost != is_lost
@@ -184,14 +185,14 @@ impl LogReader {
         }
     }
 
-    /// Takes in that what lies at `offset` cannot be read, or is not what was written. Nothing if it is purged, or
-    /// intact after all.
+    /// Reports that the data at `offset` is unreadable or corrupt. Has no effect if it is purged or turns out
+    /// to be intact.
     pub fn report_damage(&self, offset: CommitlogOffset, reason: &str) {
         self.shared.report_damage(offset.0, reason);
     }
 
-    /// Reads what is committed and on disk from `from` on, until it was about `bytes_max` bytes, and takes in what is
-    /// damaged. Returns where to go on; `None` at the end.
+    /// Verifies about `bytes_max` bytes of the committed, flushed log starting at `from`, and records any
+    /// damage. Returns the offset to resume at, or `None` at the end.
     pub fn scrub(&self, from: CommitlogOffset, bytes_max: u64) -> Option<CommitlogOffset> {
         let ends = self.ends();
         let end = ends.committed.min(ends.flushed).0;
@@ -202,7 +203,7 @@ impl LogReader {
                 return None;
             }
             let Some((segment, range)) = self.shared.range_at(position) else {
-                // Behind the last entry of its segment.
+                // Past the last entry of this segment.
                 position = position - position % self.shared.segment_bytes + self.shared.segment_bytes;
                 continue;
             };
@@ -214,10 +215,11 @@ impl LogReader {
         Some(CommitlogOffset(position))
     }
 
-    /// Tests the checksums of all entries around `from..to`, which must be committed, and takes in what is damaged.
+    /// Verifies the checksums of all entries that overlap `from..to`, which must be committed, and records
+    /// any damage.
     ///
     /// # Errors
-    /// The first damage.
+    /// The first damage found.
     pub fn verify(&self, from: CommitlogOffset, to: CommitlogOffset) -> Result<(), ReadError> {
         let committed = self.ends().committed;
         let mut position = from;
@@ -228,7 +230,7 @@ impl LogReader {
                 position = range.end;
                 continue;
             }
-            // The rest of the last stretch may still change.
+            // The uncommitted rest of the last range may still change.
             let Some(entry) = self.entry_at_offset(position)? else { return Ok(()) };
             let log_index = entry.header.log_index;
             entry.verify().map_err(|source| {
@@ -240,9 +242,11 @@ impl LogReader {
         Ok(())
     }
 
-    /// A copy of the committed entries around `offset`, and where it begins. The checksums were tested on the copy, so it stays
-    /// right whatever the disk does. `None` if they have more than `bytes_max`, are damaged, or cannot be read: [`LogReader::verify`]
-    /// says why.
+    /// Copies the committed entries around `offset`, and returns the copy with its start offset. The
+    /// checksums are verified on the copy, so later disk corruption cannot affect it.
+    ///
+    /// Returns `None` if the entries exceed `bytes_max`, or are corrupt or unreadable; [`LogReader::verify`]
+    /// reports the cause.
     pub fn verified_copy(&self, offset: CommitlogOffset, bytes_max: u32) -> Option<(CommitlogOffset, Bytes)> {
         let (_, range) = self.shared.range_at(offset.0)?;
         let bytes = range.end.0.checked_sub(range.start.0).filter(|bytes| *bytes <= u64::from(bytes_max))?;
@@ -255,26 +259,26 @@ impl LogReader {
         copy.verify().ok().map(|()| (header.offset, copy.bytes))
     }
 
-    /// Below it entries may have come from the disk: they are older than this run of the log, or in a segment that is
-    /// no longer written. Above it they are as they were appended, unless somebody changed them in memory.
+    /// Entries below this offset may have been read from disk, because they predate this process or are in a
+    /// sealed segment. Entries above it are still as they were appended, barring memory corruption.
     pub fn cached_start(&self) -> CommitlogOffset {
         self.sealed_end().max(CommitlogOffset(self.shared.opened_at))
     }
 
-    /// How many stretches were mended since the log was opened.
+    /// Number of ranges repaired since the log was opened.
     pub fn repair_count(&self) -> u64 {
         self.shared.repair_count.load(Ordering::Relaxed)
     }
 
-    /// Where the segment being written begins: what lies below is sealed.
+    /// The base of the active segment. Everything below it is sealed.
     pub fn sealed_end(&self) -> CommitlogOffset {
         CommitlogOffset(sync::read(&self.shared.state).tail().segment.base())
     }
 
-    /// The bytes of a stretch, each entry intact.
+    /// Reads a range and verifies every entry.
     ///
     /// # Errors
-    /// If it is not: that is taken in too.
+    /// If the range is damaged, which is also recorded.
     pub(crate) fn read_verified(&self, read_verified: &LogRange) -> Result<Bytes, ReadError> {
         let bytes = read_verified
             .end

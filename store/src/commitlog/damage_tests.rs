@@ -1,5 +1,4 @@
-//! Stories of one log whose disk rots, fills up, or failed a sync: what it knows to have been durable, and what it does
-//! about the rest. The findings' rows are named where each story begins.
+//! Tests of a single log under corruption, a full disk and failed syncs.
 
 use std::io::IoSlice;
 use std::path::Path;
@@ -16,7 +15,7 @@ use crate::sim::SimDisk;
 use crate::sync;
 use crate::testing::{self, command, ignore, open, platform, unit, units};
 
-/// The older record spoke of segments that were gone, and the log could not be opened.
+/// An older purge record would refer to deleted segments, and the log would fail to open.
 #[test]
 fn log_start_survives_the_loss_of_either_purge_slot() {
     let disk = SimDisk::new();
@@ -37,16 +36,16 @@ fn log_start_survives_the_loss_of_either_purge_slot() {
     }
 }
 
-/// Below a checkpoint payloads are not read at the start. A term was believed there that a bit had changed: the log was cut
-/// behind it, and its last entry counted for more than all that the others had.
+/// Recovery skips payloads below a checkpoint. If it trusted a term with a flipped bit there, it would
+/// truncate the log after that entry, which would then outrank every other log in elections.
 #[test]
 fn corrupt_term_below_a_checkpoint_is_detected() {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, _, checkpoints) = open(&platform, SYNC).unwrap();
-    // Terms that one bit makes of each other.
+    // The two terms differ in one bit.
     for n in 1..=40 {
-        // Of the members the checkpoint knows, whatever becomes of these.
+        // The checkpoint covers these membership entries.
         let kind = if [1, 20, 21].contains(&n) { EntryKind::Membership } else { EntryKind::Command };
         let term = if n <= 20 { 1 } else { 0x41 };
         log.append(draft(DraftEntry { kind, ..command(n, term, b"a") }), ignore()).unwrap();
@@ -72,7 +71,7 @@ fn corrupt_term_below_a_checkpoint_is_detected() {
     }
 }
 
-/// S2: messages, then more commands than retention ever looked at, until the segment is sealed.
+/// The segment's messages are followed by more commands than one header batch covers.
 #[test]
 fn segment_age_comes_from_its_last_message() {
     let disk = SimDisk::new();
@@ -112,7 +111,7 @@ fn reopen_with_peers(disk: &SimDisk) -> Result<(CommitLog, Recovery), OpenError>
     )
 }
 
-/// S3: `ends` is written without a sync, so after a loss of power it may be as old as it likes.
+/// `ends` is written without a sync, so after a power loss it can be arbitrarily stale.
 #[test]
 fn bad_entry_below_the_durable_mark_is_a_hole() {
     let disk = SimDisk::new();
@@ -144,7 +143,7 @@ fn bad_entry_below_the_durable_mark_is_a_hole() {
             assert!(matches!(alone, OpenError::DamagedBelowFlushed { .. }), "{alone}");
             let repaired = disk.kill(0);
             let (mut log, recovery) = reopen_with_peers(&repaired).unwrap();
-            // Nothing behind it is cut, so nothing was forgotten.
+            // Nothing after the hole is truncated, so nothing was lost.
             let reader = log.reader();
             assert_eq!(recovery.last.map_or(0, |last| last.log_index), 100, "entry {n}, byte {at}");
             assert!(!recovery.may_have_lost_data && recovery.truncated_bytes == 0, "entry {n}, byte {at}");
@@ -157,7 +156,7 @@ fn bad_entry_below_the_durable_mark_is_a_hole() {
                     "entry {n}, byte {at}"
                 );
                 reader.entries(n as u64..n as u64 + 1, 1).unwrap()[0].verify().unwrap_err();
-                // It follows a leader meanwhile, and numbers messages itself once it is mended.
+                // The log can follow a leader, but assigns queue offsets only after the repair.
                 log.append(draft(command(101, 1, b"a")), ignore()).unwrap();
                 let messages = draft(units(102, 1, vec![unit("T", 0, b"b", "", 0)]));
                 let error = log.append(messages, ignore()).err().unwrap();
@@ -181,7 +180,7 @@ fn bad_entry_below_the_durable_mark_is_a_hole() {
             assert!(recovery.last.unwrap().log_index >= 100 && !recovery.may_have_lost_data);
         }
     }
-    // The last one is proved by nothing yet: it may have been torn.
+    // No durable mark covers the last entry yet, so it may have been torn.
     let disk = crashed();
     let offset = positions[99].0;
     disk.corrupt(&segment_path(offset / 4096 * 4096), (offset % 4096) as usize + 60);
@@ -189,7 +188,6 @@ fn bad_entry_below_the_durable_mark_is_a_hole() {
     assert_eq!((recovery.last.unwrap().log_index, recovery.may_have_lost_data), (99, false));
 }
 
-/// S3: what is proved follows a truncation, and is proved without another append once the log is idle.
 #[test]
 fn durable_mark_follows_truncation_and_advances_when_idle() {
     let disk = SimDisk::new();
@@ -218,7 +216,6 @@ fn durable_mark_follows_truncation_and_advances_when_idle() {
     }
 }
 
-/// S18: a damaged slot beside the log.
 #[test]
 fn a_damaged_slot_fences_and_the_fence_outlives_the_slot() {
     for name in ["ends", "purge", "run"] {
@@ -237,7 +234,7 @@ fn a_damaged_slot_fences_and_the_fence_outlives_the_slot() {
             assert!(original, "{name} as it was");
             match fenced(&damaged) {
                 Ok(is_fenced) => assert!(is_fenced, "{name}, slot at {slot}"),
-                // An old purge point names entries that are gone: refused, in words.
+                // A stale purge point refers to deleted entries, so opening fails.
                 Err(error) => assert!(name == "purge", "{name}: {error}"),
             }
             if let Ok(is_fenced) = fenced(&damaged.kill(0)) {
@@ -247,7 +244,7 @@ fn a_damaged_slot_fences_and_the_fence_outlives_the_slot() {
     }
 }
 
-/// S17: every byte of a sealed segment's entries, headers included, is mended with what another node has.
+/// Any byte of a sealed segment's entries can be repaired, including the headers.
 #[test]
 fn scrub_finds_damage_and_a_replica_repairs_it() {
     let make = || {
@@ -298,7 +295,7 @@ fn scrub_finds_damage_and_a_replica_repairs_it() {
         assert!(reader.repair(&range, &fetched).unwrap().is_empty());
         assert_eq!((scrub(), reader.digest(1, 60).unwrap()), (Vec::new(), original), "byte {at}");
     }
-    // Damaged on every copy: nobody gives it, and nothing is written over it.
+    // Without an intact copy, nothing overwrites the entry.
     disk.corrupt(&segment_path(0), offset as usize + 60);
     assert!(matches!(reader.digest(1, 60), Err(ReadError::Damaged { log_index: 5, .. })));
     assert_eq!(reader.damage().len(), 1, "a reader that tests a checksum tells of it as well");
@@ -309,7 +306,7 @@ fn scrub_finds_damage_and_a_replica_repairs_it() {
     assert!(reader.damage()[0].is_lost);
 }
 
-/// G15: many bad entries, single ones and neighbours, at the ends of segments and of terms: what is intact is kept.
+/// Corrupts single and adjacent entries, also at segment and term boundaries. Intact entries must be kept.
 #[test]
 fn random_holes_are_kept_and_repaired() {
     let mut rng = <rand::rngs::StdRng as rand::SeedableRng>::seed_from_u64(testing::seed(15));
@@ -334,7 +331,7 @@ fn random_holes_are_kept_and_repaired() {
         let (found, recovery) = reopen_with_peers(&damaged).unwrap();
         let found_reader = found.reader();
         if recovery.may_have_lost_data {
-            // Two neighbours where a term changes, or the like: cut, and fenced.
+            // For example, two adjacent entries at a term change: truncated and fenced.
             assert!(recovery.truncated_bytes > 0 || recovery.last.unwrap().log_index < 200, "round {round}");
             continue;
         }
@@ -355,7 +352,7 @@ fn random_holes_are_kept_and_repaired() {
     }
 }
 
-/// G15: zeros over several entries, as a disk that lost a page gives them: the log opens, whatever is behind them.
+/// A lost page reads as zeros across several entries.
 #[test]
 fn log_opens_despite_zeroed_ranges() {
     let mut rng = <rand::rngs::StdRng as rand::SeedableRng>::seed_from_u64(testing::seed(16));
@@ -377,7 +374,7 @@ fn log_opens_despite_zeroed_ranges() {
         let (found, recovery) =
             reopen_with_peers(&damaged).unwrap_or_else(|error| panic!("round {round}: {error}"));
         if recovery.may_have_lost_data {
-            continue; // cut, and fenced
+            continue; // truncated and fenced
         }
         for damage in found.reader().damage() {
             let fetched = reader.read_intact(damage.range.first_index, damage.range.next_index);
@@ -387,7 +384,6 @@ fn log_opens_despite_zeroed_ranges() {
     }
 }
 
-/// G15: of a stretch that is damaged on every node at another place, each gives what it has.
 #[test]
 fn replicas_with_different_damage_repair_each_other() {
     let make = || {
@@ -402,7 +398,7 @@ fn replicas_with_different_damage_repair_each_other() {
     };
     let logs = [make(), make(), make()];
     let original = logs[0].1.reader().digest(1, 60).unwrap();
-    // One stretch is a whole segment here; each node lacks another entry of it, and all lack number 7.
+    // One range is a whole segment here. Each node lacks different entries, and all of them lack entry 7.
     for ((disk, log), missing_indexes) in logs.iter().zip([&[2, 3, 7][..], &[5, 7], &[7, 8]]) {
         for n in missing_indexes {
             disk.corrupt(&segment_path(0), stored(log, *n).0 as usize + 1);
@@ -431,7 +427,7 @@ fn replicas_with_different_damage_repair_each_other() {
     }
 }
 
-/// A header that cannot be read where a commit, a purge or a truncation has to know a place does not stop the log.
+/// Commit, purge and truncation need entry positions, and must cope with an unreadable header.
 #[test]
 fn corrupt_header_does_not_stop_the_writer() {
     let disk = SimDisk::new();
@@ -441,7 +437,7 @@ fn corrupt_header_does_not_stop_the_writer() {
     let reader = log.reader();
     let sealed = reader.segments()[0];
     let at = |log: &CommitLog, n| (stored(log, n).0 % 4096) as usize;
-    // In the middle of a sealed segment, where entries are found by walking, and in the last one.
+    // Corrupt a sealed segment, where entries are found by scanning headers, and then the active one.
     let middle = sealed.last.log_index / 2;
     disk.corrupt(&segment_path(0), at(&log, middle) + 1);
     log.set_committed(middle + 1).unwrap();
@@ -471,7 +467,7 @@ fn corrupt_header_does_not_stop_the_writer() {
     assert_eq!(reader.first_damaged(0), Some(second));
 }
 
-/// S24: the next segment is made ahead, so a full disk is known while the log still takes what is on its way.
+/// The next segment is preallocated, so a full disk is detected while in-flight appends still fit.
 #[test]
 fn full_disk_is_detected_early_and_clears_when_space_returns() {
     let disk = SimDisk::new();
@@ -488,7 +484,7 @@ fn full_disk_is_detected_early_and_clears_when_space_returns() {
         }
     };
     wait("the next segment is there", &|| disk.exists(&segment_path(4096)));
-    disk.set_capacity(Some(46_000)); // what is there, and no further segment
+    disk.set_capacity(Some(46_000)); // enough for the existing files only
     let roll = |log: &mut CommitLog| {
         let sealed = reader.segments().len();
         while reader.segments().len() <= sealed {
@@ -513,7 +509,7 @@ fn full_disk_is_detected_early_and_clears_when_space_returns() {
     assert_eq!(reopen(&disk.kill(0), SYNC).unwrap().1.last, Some(last));
 }
 
-/// Issue 8, part 4: after a failed sync the page cache holds what the disk does not.
+/// After a failed sync, the page cache holds data that the disk does not.
 #[test]
 fn recovery_rewrites_pages_after_a_failed_sync() {
     let disk = SimDisk::new();

@@ -1,13 +1,16 @@
-//! What proves, after any crash, how far the log was on disk.
+//! Durable marks, which record how far the log was durable so that recovery can tell corruption from a torn
+//! write.
 //!
-//! Behind the last byte of each segment's file lie two sectors, written in turn. Before the flusher syncs a segment it
-//! writes there up to where the log *was* on disk already, so one sync makes both durable, and what was reported
-//! durable is proved by the sync that follows it. When no further batch comes, the flusher syncs once more for the
-//! proof alone. A start that finds a bad entry below the proved end knows that it was not torn: it is a hole.
-//! Above it nothing was reported for longer than it takes to be idle, and a bad entry is a torn tail.
+//! Each segment file ends in a trailer with two sectors that are written alternately. Before the flusher
+//! syncs a segment, it writes the end of the *previous* sync there. One sync thus makes both the new entries
+//! and the mark durable, and each acknowledged batch is covered by the next sync. If no further batch
+//! arrives, the flusher syncs once more for the mark alone. A bad entry below the mark cannot be a torn
+//! write, so recovery treats it as a hole. Above the mark there is at most the last batch, and a bad entry
+//! there is treated as a torn tail.
 //!
-//! The record is this node's own, so it cannot lie among the entries, which are the same bytes on every node. The newest
-//! one counts, by its sequence number, whichever segment it is in: a truncation takes the proved end back.
+//! Marks are local to a node, so they cannot be stored among the entries, which are identical on every node.
+//! The mark with the highest sequence number wins, in whichever segment it is, because a truncation moves the
+//! mark back.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -16,7 +19,7 @@ use crate::segment::Segment;
 use crate::sync;
 
 const MAGIC_AT: usize = 0;
-const CRC_AT: usize = MAGIC_AT + size_of::<u32>(); // crc32c of what is behind it
+const CRC_AT: usize = MAGIC_AT + size_of::<u32>(); // crc32c of the remaining fields
 const SEQUENCE_AT: usize = CRC_AT + size_of::<u32>();
 const FLUSHED_AT: usize = SEQUENCE_AT + size_of::<u64>();
 const MARK_BYTES: usize = FLUSHED_AT + size_of::<u64>();
@@ -24,29 +27,33 @@ const _: () = assert!(MARK_BYTES == 24);
 
 /// `TRIv`.
 const MAGIC: u32 = 0x5452_4976;
-/// The two records lie so far apart: in sectors of their own.
+/// Distance between the two marks, which puts each in its own sector.
 const SECTOR_BYTES: u64 = 512;
 
-/// One record.
+/// One mark in a segment trailer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct DurableMark {
     pub(super) sequence: u64,
-    /// Below it everything was on disk before this was written.
+    /// Everything below this offset was durable before the mark was written.
     pub(super) flushed: u64,
 }
 
-/// Gives records their numbers. Held while one is written, so that a later one never says what was true before.
+/// Assigns sequence numbers to marks. The lock is held during the write, so a newer mark never carries a
+/// stale value.
 #[derive(Debug, Default)]
 pub(super) struct DurableMarkWriter(Mutex<u64>);
 
 impl DurableMarkWriter {
-    /// Goes on behind the newest record that was found.
+    /// Continues the sequence after the newest mark found during recovery.
     pub(super) fn resume_after(newest: Option<DurableMark>) -> Self {
         Self(Mutex::new(newest.map_or(0, |newest| newest.sequence)))
     }
 
-    /// Writes a record to `segment`; on disk after the segment's next sync. A segment of an older build has no room.
-    /// `flushed` is read when the record has its number: a truncation lowers it first, and writes its own behind.
+    /// Writes a mark, which becomes durable with the segment's next sync. Does nothing for a segment from an
+    /// older build, which has no trailer.
+    ///
+    /// `flushed` is called after the sequence number is assigned. A truncation lowers the value first and
+    /// then writes its own mark, so the newest mark is always right.
     pub(super) fn write(&self, segment: &Segment, flushed: impl FnOnce() -> u64) -> io::Result<()> {
         let mut newest = sync::lock(&self.0);
         *newest += 1;
@@ -74,7 +81,7 @@ impl DurableMark {
         is_intact.then_some(Self { sequence: u64_at(SEQUENCE_AT)?, flushed: u64_at(FLUSHED_AT)? })
     }
 
-    /// The newer record of a segment; `None` if it has none, or both are damaged.
+    /// Reads the newer of a segment's two marks. Returns `None` if neither is intact.
     pub(super) fn read(segment: &Arc<Segment>) -> io::Result<Option<Self>> {
         let mut newest = None;
         for sector in 0..2 {

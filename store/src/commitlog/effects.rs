@@ -1,11 +1,12 @@
-//! What an entry changes besides its messages: a list of *effects* behind its units.
+//! Effects: state changes that are stored in the same entry as their messages, after the units.
 //!
 //! ```text
-//! units | effect … | bytes of all effects: u32
-//! effect: first unit: u32 | units: u32 | record bytes: u32 | record
+//! units | effect … | total length of the effects: u32
+//! effect: first unit: u32 | unit count: u32 | record length: u32 | record
 //! ```
-//! All big-endian. An effect belongs to `units` units of the entry from `first unit` on: all those that were proposed
-//! with it. What a record means is the application's matter. The list is there if the entry's flag says so.
+//!
+//! Integers are big-endian. Each effect names the range of units that were proposed with it. The record is
+//! opaque to this crate. An entry flag says whether the list is present.
 
 use bytes::{Bytes, BytesMut};
 
@@ -17,26 +18,26 @@ const RECORD_BYTES_AT: usize = UNITS_AT + size_of::<u32>();
 const RECORD_AT: usize = RECORD_BYTES_AT + size_of::<u32>();
 const TRAILER_BYTES: usize = size_of::<u32>();
 
-/// Bytes of an effect besides its record, and of the list besides its effects: no list takes more for one effect.
+/// Upper bound on the framing that one effect adds to an entry: its header plus the list trailer.
 pub const EFFECT_OVERHEAD_BYTES: usize = RECORD_AT + TRAILER_BYTES;
 
 /// One effect of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Effect {
-    /// The first unit that it belongs to, counted from 0 within the entry.
+    /// Index within the entry of the first associated unit.
     pub first_unit: u32,
-    /// How many units it belongs to, from that one on.
+    /// Number of associated units.
     pub unit_count: u32,
-    /// The application's bytes.
+    /// The encoded application record.
     pub record: Bytes,
 }
 
-/// The effects of a draft, gathered.
+/// Builds the effect list of a draft entry.
 #[derive(Clone, Debug, Default)]
 pub struct EffectList(BytesMut);
 
 impl EffectList {
-    /// Puts one effect behind the others.
+    /// Appends one effect.
     pub fn push(&mut self, first_unit: u32, unit_count: u32, record: &[u8]) {
         self.0.extend_from_slice(&first_unit.to_be_bytes());
         self.0.extend_from_slice(&unit_count.to_be_bytes());
@@ -44,17 +45,17 @@ impl EffectList {
         self.0.extend_from_slice(record);
     }
 
-    /// Whether there is none.
+    /// Whether the list has no effects.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Bytes of the whole list as it stands in an entry.
+    /// The encoded size of the list.
     pub fn bytes(&self) -> u64 {
         if self.is_empty() { 0 } else { (self.0.len() + TRAILER_BYTES) as u64 }
     }
 
-    /// As it stands behind the units; nothing if there is no effect.
+    /// Finishes the encoding. An empty list encodes to nothing.
     pub(crate) fn into_bytes(mut self) -> BytesMut {
         if !self.is_empty() {
             let bytes = self.0.len() as u32;
@@ -64,10 +65,10 @@ impl EffectList {
     }
 }
 
-/// The effects of a list without its length, for an entry of `unit_count` units.
+/// Decodes an effect list, without its trailer, for an entry of `unit_count` units.
 ///
 /// # Errors
-/// If the list is not whole, or names units that are not there.
+/// If the list is truncated, or refers to units that do not exist.
 pub(super) fn read_list(mut rest: Bytes, unit_count: u32) -> Result<Vec<Effect>, EntryError> {
     let mut effects = Vec::new();
     while !rest.is_empty() {
@@ -87,16 +88,16 @@ pub(super) fn read_list(mut rest: Bytes, unit_count: u32) -> Result<Vec<Effect>,
     Ok(effects)
 }
 
-/// Takes a payload with a list behind its units apart: units and list, the latter without its length.
+/// Splits a payload into its units and its effect list, dropping the trailer.
 ///
 /// # Errors
-/// If it ends with less than a list of effects.
+/// If the payload does not end in a valid list.
 pub(super) fn split_list(mut payload: Bytes) -> Result<(Bytes, Bytes), EntryError> {
     let short = |needed| EntryError::Effects { found: payload.len() as u64, needed };
     let effects_end = payload.len().checked_sub(TRAILER_BYTES);
     let effects_end = effects_end.ok_or_else(|| short(TRAILER_BYTES as u64))?;
     let bytes = u32_at(&payload, effects_end) as usize;
-    // Where there is no effect there is no flag either: an empty list is as wrong as one that is too long.
+    // The flag is only set when there are effects, so an empty list is invalid too.
     let effects_at = effects_end.checked_sub(bytes).filter(|_| bytes > 0);
     let effects_at = effects_at.ok_or_else(|| short((bytes.max(RECORD_AT) + TRAILER_BYTES) as u64))?;
     payload.truncate(effects_end);
@@ -104,7 +105,7 @@ pub(super) fn split_list(mut payload: Bytes) -> Result<(Bytes, Bytes), EntryErro
     Ok((payload, effects))
 }
 
-/// Takes the first `bytes` off the front of `rest`.
+/// Splits off the first `bytes` bytes of `rest`.
 fn split_prefix(rest: &mut Bytes, bytes: usize) -> Result<Bytes, EntryError> {
     if rest.len() < bytes {
         return Err(EntryError::Effects { found: rest.len() as u64, needed: bytes as u64 });
@@ -128,7 +129,6 @@ mod tests {
         DraftEntry { log_index, term: 1, kind: EntryKind::Units, unit_count, payload: units, effects }
     }
 
-    /// Written by one log, read by it, taken over by another one, and found after a restart.
     #[test]
     fn effects_survive_replication_and_restart() {
         let disk = crate::sim::SimDisk::new();

@@ -1,4 +1,4 @@
-//! Entries in memory: drafts on their way in, and entries as they are stored.
+//! In-memory entry types: drafts waiting to be appended, and entries in their stored form.
 
 use bytes::{Bytes, BytesMut};
 use platform::mutants::is_active;
@@ -10,46 +10,47 @@ use super::layout::{
 };
 use crate::codec::{EFFECTS_SINCE, feature_level};
 
-/// An entry that has no place yet. `append` seals it: gives its units their offsets and its bytes a checksum.
+/// An entry that has no position yet. `append` seals it, which assigns offsets to its units and computes its
+/// checksum.
 #[derive(Debug)]
 pub struct DraftEntry {
-    /// Index in the replicated log: one more than that of the entry before.
+    /// The log index, which must be one more than that of the previous entry.
     pub log_index: u64,
     /// Term of the leader that proposes it.
     pub term: u64,
-    /// What it is for.
+    /// The type of the entry.
     pub kind: EntryKind,
-    /// Message units in the payload; 0 unless `kind` is `Units`.
+    /// Number of message units in the payload; 0 unless `kind` is `Units`.
     pub unit_count: u32,
     /// The payload, as a scatter list. No unit straddles two parts.
     pub payload: Vec<BytesMut>,
-    /// What the entry changes besides: stands behind the units; empty unless `kind` is `Units`.
+    /// The effects, stored after the units. Empty unless `kind` is `Units`.
     pub effects: EffectList,
 }
 
-/// An entry with the exact bytes that are, or will be, in the log of every node.
+/// A sealed entry, with the exact bytes that every node stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredEntry {
-    /// The header, read.
+    /// The parsed header.
     pub header: EntryHeader,
-    /// Header, payload and pad.
+    /// The total size of header, payload and padding.
     pub bytes: Bytes,
 }
 
-/// What `append` takes.
+/// An entry to be appended.
 #[derive(Debug)]
 pub enum PendingEntry {
-    /// Ours to seal: this node leads.
+    /// Proposed by this node as leader, and still to be sealed.
     Draft(DraftEntry),
-    /// Sealed by a leader: verified, then written as it is.
+    /// Already sealed by a leader. It is verified and written verbatim.
     Sealed(StoredEntry),
 }
 
 impl StoredEntry {
-    /// Takes the first entry off the front of `bytes`, leaving what follows. The checksum is not tested.
+    /// Splits the first entry off `bytes`, without verifying its checksum.
     ///
     /// # Errors
-    /// If there is no whole entry; `bytes` is untouched then.
+    /// If there is no complete entry. `bytes` is left unchanged.
     pub fn split_first(bytes: &mut Bytes) -> Result<Self, EntryError> {
         let Some(header) = bytes.first_chunk::<ENTRY_HEADER_BYTES>() else {
             return Err(EntryError::Bytes { found: bytes.len() as u64, needed: ENTRY_HEADER_BYTES as u64 });
@@ -64,10 +65,10 @@ impl StoredEntry {
         Ok(Self { header, bytes: bytes.split_to(header.entry_bytes as usize) })
     }
 
-    /// Reads exactly one stored entry. The checksum is not tested: see [`StoredEntry::verify`].
+    /// Parses exactly one entry. Call [`StoredEntry::verify`] to verify its checksum.
     ///
     /// # Errors
-    /// If the bytes are not one whole entry.
+    /// If `bytes` is not exactly one entry.
     pub fn parse(mut bytes: Bytes) -> Result<Self, EntryError> {
         let found = bytes.len() as u64;
         let entry = Self::split_first(&mut bytes)?;
@@ -77,7 +78,7 @@ impl StoredEntry {
         Ok(entry)
     }
 
-    /// Tests the checksum, which covers index, term, offset and payload.
+    /// Verifies the checksum, which covers index, term, offset and payload.
     ///
     /// # Errors
     /// If it does not match.
@@ -85,23 +86,23 @@ impl StoredEntry {
         verify_crc(&self.bytes)
     }
 
-    /// The payload, without a copy.
+    /// Returns the payload without copying.
     pub fn payload(&self) -> Bytes {
         self.bytes.slice(PAYLOAD_AT..PAYLOAD_AT + self.header.payload_bytes as usize)
     }
 
-    /// The message units, without what stands behind them; none in an entry of another kind.
+    /// Returns the message units, without the effects. Empty for entries of other kinds.
     ///
     /// # Errors
-    /// If the payload ends with less than a list of effects, although there is one.
+    /// If the entry's effect list is malformed.
     pub fn units(&self) -> Result<Bytes, EntryError> {
         Ok(self.split_payload()?.0)
     }
 
-    /// What the entry changes, in order. A command is one effect without units.
+    /// Returns the entry's effects in order. A command entry counts as one effect with no units.
     ///
     /// # Errors
-    /// If the list is not whole, or names units that are not there.
+    /// If the list is truncated, or refers to units that do not exist.
     pub fn effects(&self) -> Result<Vec<Effect>, EntryError> {
         if self.header.kind == EntryKind::Command {
             return Ok(vec![Effect { first_unit: 0, unit_count: 0, record: self.payload() }]);
@@ -109,12 +110,13 @@ impl StoredEntry {
         effects::read_list(self.split_payload()?.1, self.header.unit_count)
     }
 
-    /// Units and effects, the latter without their length.
+    /// Splits the payload into units and effects.
     fn split_payload(&self) -> Result<(Bytes, Bytes), EntryError> {
         if self.header.kind != EntryKind::Units {
             return Ok((Bytes::new(), Bytes::new()));
         }
-        // A test's older build knows no flag, and takes all of the payload for units.
+        // Mixed-version tests emulate an older build, which ignores the flag and treats the whole payload as
+        // units.
         if self.header.flags & FLAG_EFFECTS == 0 || feature_level() < EFFECTS_SINCE {
             return Ok((self.payload(), Bytes::new()));
         }
@@ -122,7 +124,7 @@ impl StoredEntry {
     }
 }
 
-/// Tests the checksum of one whole stored entry.
+/// Verifies the checksum of one complete entry.
 ///
 /// # Errors
 /// If it does not match.

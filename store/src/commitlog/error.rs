@@ -1,4 +1,4 @@
-//! What can go wrong with the log from outside: a full disk, a damaged file, entries that do not fit.
+//! Commitlog errors: I/O failures, corruption, and entries that do not fit the log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,55 +12,55 @@ use crate::lock::LockError;
 use crate::slot::SlotError;
 use crate::{CommitlogOffset, LogPoint};
 
-/// Why a log did not open. Where it says *damaged*, the log is left as it is, for a person to look at.
+/// An error opening the log. If the log is damaged, it is left untouched for an operator to inspect.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The system refused.
+    /// An I/O error.
     #[error("{}: {source}", path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// Another process has the directory.
+    /// Another process holds the directory lock.
     #[error(transparent)]
     Lock(#[from] LockError),
-    /// A slot file.
+    /// A slot file could not be opened.
     #[error(transparent)]
     Slot(#[from] SlotError),
-    /// The checkpoints.
+    /// A checkpoint could not be read or removed.
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
-    /// A segment size that no log can have.
+    /// The configured segment size is invalid.
     #[error("segments of {bytes} bytes: it must be a multiple of {unit}, at most {limit}")]
     BadSegmentBytes {
-        /// What was asked for.
+        /// The configured size.
         bytes: u64,
         /// It must be a multiple of this.
         unit: u64,
         /// It must not exceed this.
         limit: u64,
     },
-    /// The log was written with another segment size.
+    /// The log was written with a different segment size.
     #[error("{}: the log has segments of {found} bytes, not of {configured}", path.display())]
     SegmentBytes {
         /// The directory, or the segment.
         path: PathBuf,
-        /// What the log has.
+        /// The size found on disk.
         found: u64,
-        /// What the options say.
+        /// The configured size.
         configured: u64,
     },
-    /// The first segment is gone, later ones are there.
+    /// The first segment is missing, but later ones exist.
     #[error("{}: damaged: the segment is missing, and one at {following} is there", path.display())]
     Missing {
         /// The missing segment.
         path: PathBuf,
-        /// Where the first one that is there begins.
+        /// The base of the first existing segment.
         following: u64,
     },
-    /// Something that was on disk is not what it was.
+    /// Data that was durable is corrupt.
     #[error(
         "{}: damaged at byte {at}: the log ends at {offset}, but was on disk up to {flushed}: {reason}",
         path.display()
@@ -68,16 +68,16 @@ pub enum OpenError {
     DamagedBelowFlushed {
         /// The segment.
         path: PathBuf,
-        /// Where in it.
+        /// The position in the file.
         at: u64,
-        /// The commitlog offset of that place.
+        /// The corresponding commitlog offset.
         offset: CommitlogOffset,
-        /// How far the log was on disk before.
+        /// The offset up to which the log was known to be durable.
         flushed: CommitlogOffset,
-        /// What is wrong there.
+        /// Why the entry there is invalid.
         reason: BadEntry,
     },
-    /// A bad entry before a good one, and no loss of power that could have done it.
+    /// A bad entry precedes an intact one, and no power loss can explain it.
     #[error(
         "{}: damaged at byte {at}: no entry at {offset} ({reason}), but entry {later} is intact behind it",
         path.display()
@@ -85,29 +85,29 @@ pub enum OpenError {
     DamagedBeforeLater {
         /// The segment.
         path: PathBuf,
-        /// Where in it.
+        /// The position in the file.
         at: u64,
-        /// The commitlog offset of that place.
+        /// The corresponding commitlog offset.
         offset: CommitlogOffset,
-        /// The first good entry behind it.
+        /// The first intact entry after it.
         later: LogPoint,
-        /// What is wrong there.
+        /// Why the entry there is invalid.
         reason: BadEntry,
     },
-    /// An entry below the log's end has another checksum than when the log was last opened.
+    /// An entry before the end of the log fails its checksum.
     #[error("damaged: entry {log_index}: {source}")]
     Entry {
         /// The entry.
         log_index: u64,
-        /// What is wrong with it.
+        /// The cause.
         source: EntryError,
     },
-    /// Message units of an entry do not follow those before it, counted from the newest checkpoint.
+    /// Replaying from the newest checkpoint found units that do not follow the preceding ones.
     #[error("damaged: entry {log_index}: {source}")]
     Units {
         /// The entry.
         log_index: u64,
-        /// What is wrong with it.
+        /// The cause.
         source: SealError,
     },
     /// The log cannot be read.
@@ -115,75 +115,75 @@ pub enum OpenError {
     Read(#[from] ReadError),
 }
 
-/// Why entries were not appended. All variants but `Stopped` leave the log as it was before the call.
+/// An error appending entries. Every variant except `Stopped` leaves the log unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
-    /// A write or sync has failed, now or earlier; nothing is appended until the log is opened again.
+    /// A write or sync failed, now or earlier. The log accepts no appends until it is reopened.
     #[error("the commitlog has stopped: {reason}")]
     Stopped {
-        /// What failed first.
+        /// The first failure.
         reason: String,
     },
-    /// Messages cannot be numbered: an entry before them is damaged, and other nodes have not filled that hole yet.
+    /// Queue offsets cannot be assigned until a damaged entry has been repaired from another node.
     #[error("queue offsets cannot be counted before entry {log_index}, which is damaged, is mended")]
     OffsetsUnknown {
         /// The entry.
         log_index: u64,
     },
-    /// An entry that fits no segment.
+    /// The entry is larger than a segment.
     #[error("entry of {bytes} bytes exceeds the limit of {limit} bytes")]
     TooLarge {
-        /// Header, payload and pad.
+        /// The total size of header, payload and padding.
         bytes: u64,
         /// The size of a segment.
         limit: u64,
     },
-    /// The next segment could not be made: the disk is full. May be tried again.
+    /// The next segment could not be created, usually because the disk is full. The append can be retried.
     #[error("cannot make the segment {}: {source}", path.display())]
     Segment {
         /// The segment.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A sealed entry is damaged.
+    /// A sealed entry is corrupt.
     #[error("entry {log_index}: {source}")]
     Entry {
         /// The entry.
         log_index: u64,
-        /// What is wrong with it.
+        /// The cause.
         source: EntryError,
     },
-    /// A sealed entry leaves a gap, repeats one, or has a lower term.
+    /// A sealed entry leaves a gap, is a duplicate, or has a lower term.
     #[error("entry {found} does not follow {last}")]
     Order {
         /// The entry.
         found: LogPoint,
-        /// The last one here.
+        /// The last entry of the local log.
         last: LogPoint,
     },
-    /// A sealed entry was sealed for another place.
+    /// A sealed entry belongs at a different commitlog offset.
     #[error("entry {log_index} is for commitlog offset {found}, its place here is {expected}")]
     Offset {
         /// The entry.
         log_index: u64,
-        /// Where it says it lies.
+        /// The offset in its header.
         found: CommitlogOffset,
-        /// Where it would lie.
+        /// The offset at which it would be written.
         expected: CommitlogOffset,
     },
-    /// The payload of a `Units` entry is not what it should be.
+    /// The payload of a `Units` entry is invalid.
     #[error("entry {log_index}: {source}")]
     Units {
         /// The entry.
         log_index: u64,
-        /// What is wrong with it.
+        /// The cause.
         source: SealError,
     },
 }
 
 impl ReadError {
-    /// Whether the disk is at fault: what was asked for should be there, and is not what was written.
+    /// Whether the error may indicate disk damage, as opposed to a request for data the log does not have.
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Io { .. }
@@ -200,47 +200,47 @@ impl ReadError {
     }
 }
 
-/// Why an entry or a slice was not read.
+/// An error reading from the log.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The system refused, or a header is damaged.
+    /// An I/O error, or a corrupt header.
     #[error("{}: {source}", path.display())]
     Io {
         /// The segment.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The offset is below what is left of the log.
+    /// The offset is below the start of the log.
     #[error("commitlog offset {offset} is purged, the log begins at {min}")]
     Purged {
-        /// What was asked for.
+        /// The requested offset.
         offset: CommitlogOffset,
-        /// Where the log begins.
+        /// The start of the log.
         min: CommitlogOffset,
     },
-    /// The entry is below what is left of the log.
+    /// The entry has been purged.
     #[error("entry {log_index} is purged, as all up to {purged}")]
     PurgedIndex {
-        /// What was asked for.
+        /// The requested log index.
         log_index: u64,
-        /// The last purged one.
+        /// The last purged index.
         purged: u64,
     },
-    /// Bytes that may still change.
+    /// The requested bytes are not committed, and may still change.
     #[error("up to commitlog offset {end} is not committed, only up to {committed}")]
     NotCommitted {
-        /// Where what was asked for ends.
+        /// The end of the requested range.
         end: CommitlogOffset,
         /// The committed end.
         committed: CommitlogOffset,
     },
-    /// What was asked for begins in one segment and ends in another: no message does.
+    /// The requested range spans two segments, which no message does.
     #[error("{offset}..{end} is not in one segment")]
     AcrossSegments {
-        /// Its first byte.
+        /// The start of the range.
         offset: CommitlogOffset,
-        /// Behind its last byte.
+        /// The end of the range, exclusive.
         end: CommitlogOffset,
     },
     /// The entry was truncated while it was being read.
@@ -255,18 +255,18 @@ pub enum ReadError {
         /// The entry.
         log_index: u64,
     },
-    /// What lies in an intact entry is not a message.
+    /// An intact entry contains an invalid message.
     #[error("no message in the entry at commitlog offset {offset}: {source}")]
     Unit {
-        /// Where the entry begins.
+        /// The entry's commitlog offset.
         offset: CommitlogOffset,
-        /// What is wrong with it.
+        /// The cause.
         source: protocol::message::UnitError,
     },
-    /// A stretch is not what the index says.
+    /// The contents of a range do not match the index.
     #[error("damaged: {source}")]
     Range {
-        /// What is wrong with it.
+        /// The cause.
         source: Box<LogRangeError>,
     },
     /// The entry's checksum does not match.
@@ -274,12 +274,12 @@ pub enum ReadError {
     Damaged {
         /// The entry.
         log_index: u64,
-        /// What is wrong with it.
+        /// The cause.
         source: EntryError,
     },
 }
 
-/// An error at this path.
+/// Returns a function that attaches `path` to an I/O error.
 pub(super) fn io_at(path: &Path) -> impl Fn(io::Error) -> OpenError {
     let path = path.to_path_buf();
     move |source| OpenError::Io { path: path.clone(), source }

@@ -1,8 +1,8 @@
-//! The flusher: takes appends in order, syncs each segment they touched once for all that are waiting, and then
-//! tells them, in order.
+//! The flusher, which implements group commit: it syncs each dirty segment once for all queued appends, and
+//! then invokes their callbacks in order.
 //!
-//! A failed sync is final. The pages it could not write may be gone from the cache, so a second try would prove
-//! nothing: the log stops, and everybody who waits is told.
+//! A failed sync is fatal. The kernel may have dropped the pages it could not write, so a successful retry
+//! would prove nothing. The log stops, and every waiting callback gets the error.
 
 use std::io;
 use std::path::Path;
@@ -19,34 +19,34 @@ use super::shared::Shared;
 use crate::log_index::sidecar_path;
 use crate::segment::Segment;
 
-/// Called once when the bytes it stands for are as durable as the flush mode promises.
+/// Completion callback, invoked once the append is durable under the configured flush mode.
 ///
-/// Runs on the flusher's thread (or inside `append`), so it must be quick and must not call the log.
+/// It runs on the flusher thread or inside `append`, so it must be quick and must not call into the log.
 pub type FlushCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// More appends than this may not wait for the flusher; the next one waits until it has taken some.
+/// Capacity of the flusher's queue. An append blocks while it is full.
 const JOBS_MAX: usize = 1024;
-/// With nothing more to sync for so long, the proof of the last sync is synced by itself.
+/// Idle time after which the durable mark for the last sync gets a sync of its own.
 const MARK_SYNC_DELAY: Duration = Duration::from_millis(50);
 
-/// What one append, or one barrier, asks for.
+/// The flush work for one append or barrier.
 pub(super) struct FlushJob {
-    /// Segments it wrote to.
+    /// The segments the append wrote to.
     pub(super) written: Vec<Arc<Segment>>,
-    /// When the append began, by the monotonic clock; `None` for a barrier.
+    /// Monotonic start time of the append; `None` for a barrier.
     pub(super) started: Option<Duration>,
-    /// Where the log ended then.
+    /// The log end at submission.
     pub(super) end: u64,
     /// Whether `done` waits for a sync.
     pub(super) needs_sync: bool,
     pub(super) done: Option<FlushCallback>,
-    /// Why it failed before it got here; only to be told in its turn.
+    /// An error from the append itself. It passes through the queue so that callbacks stay in order.
     pub(super) error: Option<io::Error>,
-    /// Sidecars to write once the segments, by base, are on disk.
+    /// Sidecars, keyed by segment base, to write once their segments are durable.
     pub(super) sidecars: Vec<(u64, Vec<u8>)>,
 }
 
-/// Hands jobs to whoever flushes.
+/// The submission side of the flusher.
 pub(super) enum Flusher {
     Worker { jobs: Option<JobSender<FlushJob>>, worker: Option<Worker> },
     Inline(FlushState),
@@ -73,7 +73,7 @@ impl Flusher {
             return Ok(Self::Inline(flush));
         }
         let interval = match mode {
-            FlushMode::Sync => Duration::MAX, // every append has a sync of its own
+            FlushMode::Sync => Duration::MAX, // every append requests a sync anyway
             FlushMode::Async { interval_ms } => Duration::from_millis(interval_ms),
         };
         let (jobs, worker) = tasks.start(
@@ -84,7 +84,7 @@ impl Flusher {
         Ok(Self::Worker { jobs: Some(jobs), worker: Some(worker) })
     }
 
-    /// Takes a job, after all earlier ones.
+    /// Queues a job. Jobs complete in submission order.
     pub(super) fn submit(&mut self, job: FlushJob) {
         match self {
             Self::Inline(flush) => {
@@ -98,11 +98,11 @@ impl Flusher {
         }
     }
 
-    /// Waits until everything up to `end` is on disk and everybody has been told.
+    /// Blocks until the log is durable up to `end` and all earlier callbacks have run.
     pub(super) fn flush_and_wait(&mut self, end: u64) -> io::Result<()> {
         let (sender, receiver) = sync_channel(1);
         let done: FlushCallback = Box::new(move |result| {
-            drop(sender.send(result)); // only fails if nobody waits any more
+            drop(sender.send(result)); // fails only if the caller stopped waiting
         });
         self.submit(FlushJob::barrier(end, done));
         if let Self::Worker { jobs: Some(jobs), .. } = self {
@@ -113,7 +113,7 @@ impl Flusher {
 }
 
 impl FlushJob {
-    /// Waits for everything before it.
+    /// A job that completes once all earlier appends are durable.
     pub(super) fn barrier(end: u64, done: FlushCallback) -> Self {
         Self {
             written: Vec::new(),
@@ -130,7 +130,7 @@ impl FlushJob {
 impl Drop for Flusher {
     fn drop(&mut self) {
         if let Self::Worker { jobs, worker } = self {
-            drop(jobs.take()); // the worker ends when it has done what it has
+            drop(jobs.take()); // the worker exits after draining its queue
             if let Some(worker) = worker.take()
                 && !worker.join()
             {
@@ -140,12 +140,12 @@ impl Drop for Flusher {
     }
 }
 
-/// The flusher's worker.
+/// The background worker that drives a [`FlushState`].
 struct FlushWorker {
     flush: FlushState,
-    /// Longest time between two syncs of what nobody waits for.
+    /// Maximum time that data stays unsynced in async mode.
     interval: Duration,
-    /// When the oldest unsynced append has waited for long enough, by the monotonic clock.
+    /// Monotonic time by which the oldest unsynced append must be synced.
     sync_deadline: Option<Duration>,
 }
 
@@ -191,16 +191,16 @@ impl Work<FlushJob> for FlushWorker {
     }
 }
 
-/// What is not on disk yet.
+/// The data that is written but not yet durable.
 pub(super) struct FlushState {
     shared: Arc<Shared>,
     clock: Arc<dyn Clock>,
     dirty: Vec<Arc<Segment>>,
     end: u64,
     sidecars: Vec<(u64, Vec<u8>)>,
-    /// The segment synced last, while no evidence on disk says so.
+    /// The segment synced last, until a durable mark covers that sync.
     unmarked: Option<Arc<Segment>>,
-    /// Jobs that are done and not told yet.
+    /// Finished jobs whose callbacks have not run yet.
     completed: Vec<FlushJob>,
 }
 
@@ -212,7 +212,7 @@ impl FlushState {
                     self.dirty.push(segment);
                 }
             }
-            self.end = job.end; // not the larger one: the log may have been cut in between
+            self.end = job.end; // not the maximum: the log may have been truncated in between
             self.sidecars.append(&mut job.sidecars);
         }
         let skips_sync = is_active("ack-before-sync") && !(self.end / 8).is_multiple_of(32);
@@ -222,7 +222,7 @@ impl FlushState {
         self.completed = jobs;
     }
 
-    /// Tells whoever waits for the jobs worked on last.
+    /// Invokes the callbacks of the last batch of jobs.
     fn notify(&mut self) {
         let now = self.clock.monotonic();
         for job in std::mem::take(&mut self.completed) {
@@ -257,7 +257,7 @@ impl FlushState {
         }
     }
 
-    /// Syncs the evidence of the last sync, for nothing else comes that would take it along.
+    /// Makes the mark for the last sync durable when no further append comes along to carry it.
     fn sync_mark(&mut self) {
         if let Some(segment) = self.unmarked.take() {
             self.write_mark(&segment);
@@ -265,7 +265,7 @@ impl FlushState {
         }
     }
 
-    /// Writes up to where the log is on disk, to be on disk with the next sync of `segment`.
+    /// Writes the current durable end to `segment`. It becomes durable with the segment's next sync.
     fn write_mark(&self, segment: &Segment) {
         if self.shared.failure().is_some() {
             return;
@@ -292,7 +292,7 @@ impl FlushState {
     }
 }
 
-/// Not synced: if it is lost or torn, the segment is read instead.
+/// Writes a sidecar without syncing it. If it is lost or torn, recovery scans the segment instead.
 pub(super) fn write_sidecar(shared: &Shared, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let file = shared.disk.open(path, OpenMode::Create)?;
     file.set_len(bytes.len() as u64)?;

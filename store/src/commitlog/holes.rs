@@ -1,15 +1,14 @@
-//! Holes in what was on disk, found when the log is opened: entries that cannot be read, with intact ones behind them.
+//! Hole analysis during recovery. A hole is a range of unreadable entries with intact entries after it.
 //!
-//! What is behind a hole was acknowledged as well, and other nodes may have a hole there: nothing is cut. The missing
-//! entries keep their place, as a damaged stretch that is fetched from another node once there is one. For that it has
-//! to be known how many they are and of which term, and neither is guessed: a hole of which that cannot be said is left
-//! to the caller, who cuts the log there and raises the fence. Most of what can be wrong with a header follows from where
-//! it lies, and is put right here if the checksum then agrees.
+//! The entries after a hole were acknowledged too, and other nodes may have holes of their own there, so the
+//! log is not truncated. The missing entries stay in the index as a damaged range and are later fetched from
+//! another node. That requires knowing how many they are and their term, and neither is ever guessed: if they
+//! cannot be determined, the caller truncates the log and fences the node. Most header fields can be derived
+//! from the entry's position, so a corrupt header is repaired here if the checksum then matches.
 //!
-//! No write of ours leaves a hole: `write_batch` of what was on disk is done, and a later one does not touch it. So each
-//! check here asks what the disk has changed, not what a crash has cut short. The one exception is named where it is made:
-//! above what is proved (`HoleAnalyzer::may_be_torn`) a loss of power may have torn a `write_batch`, and what looks like a hole
-//! there is left to `judge`.
+//! Our own writes never leave a hole, because durable bytes are not written again. Every check here therefore
+//! looks for corruption, not for a torn write. The exception is the region above the durable end after a
+//! power loss (`HoleAnalyzer::may_be_torn`), which is left to `classify_tail`.
 
 use std::io::{self, IoSlice};
 use std::ops::RangeInclusive;
@@ -25,12 +24,12 @@ use super::scan::{Predecessor, SCAN_PAST_END_BYTES, header_at, intact_entry, may
 use crate::LogPoint;
 use crate::segment::Segment;
 
-/// Terms that are tried for an entry whose own cannot be read.
+/// Maximum number of terms to try for an entry whose term is corrupt.
 const TERMS_MAX: u64 = 64;
-/// Bytes looked through at once.
+/// Bytes scanned per read.
 const WINDOW_BYTES: u64 = 1 << 20;
 
-/// Entries that cannot be read, and where the log goes on behind them.
+/// A range of unreadable entries, and the offset at which the log resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Hole {
     pub(super) first: LogPoint,
@@ -38,33 +37,33 @@ pub(super) struct Hole {
     pub(super) end: u64,
 }
 
-/// How the log goes on at a bad entry.
+/// How the scan resumes after a bad entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Resume {
-    /// Behind a hole.
+    /// After a hole.
     Hole(Hole),
-    /// With that entry: what was wrong with its header follows from its place, and its checksum agrees.
+    /// At the same entry, whose header was reconstructed and now matches the checksum.
     Repaired(LogPoint),
 }
 
-/// What is known around a hole.
+/// The context needed to analyze a bad entry.
 pub(super) struct HoleAnalyzer<'a> {
     pub(super) segment: &'a Arc<Segment>,
-    /// Where the first bad entry begins.
+    /// The offset of the first bad entry.
     pub(super) offset: u64,
     pub(super) predecessor: &'a Predecessor,
-    /// The first entry of the segment behind this one, if an intact one is there.
+    /// The first entry of the next segment, if it is intact.
     pub(super) next_segment: Option<LogPoint>,
-    /// Below it everything was on disk; the end of an entry.
+    /// The log is known to be durable below this entry boundary.
     pub(super) durable_end: u64,
-    /// What lies above that may have been torn, and does not prove anything.
+    /// Whether data above `durable_end` may be torn, and thus proves nothing.
     pub(super) may_be_torn: bool,
-    /// A checkpoint stands for all that the entries below it did, changes of the members too.
+    /// A checkpoint covers all entries below this offset, including membership changes.
     pub(super) checkpointed: u64,
 }
 
 impl HoleAnalyzer<'_> {
-    /// How the log goes on, if it is known how many entries are missing and of which term.
+    /// Determines how to resume. Returns `None` if the number or the term of the missing entries is unknown.
     pub(super) fn analyze(&self) -> io::Result<Option<Resume>> {
         if let Some(entry) = self.single_entry_with_valid_header()? {
             return self.analyze_single_entry(entry.0, entry.1, entry.2);
@@ -79,7 +78,7 @@ impl HoleAnalyzer<'_> {
                 _ => Ok(None),
             };
         };
-        // At the very beginning of a log nothing but the entry itself says that it is the only one.
+        // At the start of a log, only the entry's own length fields can show that a single entry is missing.
         let is_single_entry = self.header_ends_at(end)?;
         let first_index = first_index.or_else(|| next.log_index.checked_sub(1).filter(|_| is_single_entry));
         let Some(first_index) = first_index else { return Ok(None) };
@@ -94,8 +93,8 @@ impl HoleAnalyzer<'_> {
         }
     }
 
-    /// The header says where the entry ends, and what is there confirms it: only the rest is damaged. Index, end, and the
-    /// highest term it can have.
+    /// Handles a valid header with a corrupt body: the data at the declared end must confirm the header.
+    /// Returns the log index, the end offset and the highest possible term.
     fn single_entry_with_valid_header(&self) -> io::Result<Option<(u64, u64, u64)>> {
         let Ok(header) = header_at(self.segment, self.offset)? else { return Ok(None) };
         let (log_index, end) = (header.log_index, header.end().0);
@@ -103,7 +102,7 @@ impl HoleAnalyzer<'_> {
             return Ok(None);
         }
         let next = if end == self.segment.limit() || self.has_filler(end)? {
-            self.next_segment // the segment ends with it
+            self.next_segment // the entry is the last of its segment
         } else {
             header_at(self.segment, end)?.ok().map(|next| next.point())
         };
@@ -113,7 +112,7 @@ impl HoleAnalyzer<'_> {
         Ok((follows || is_last).then_some((log_index, end, term_max)))
     }
 
-    /// What is left of the header says that the entry ends there.
+    /// Whether either length field of the damaged header puts the entry's end at `end`.
     fn header_ends_at(&self, end: u64) -> io::Result<bool> {
         if end <= self.offset || end > self.segment.limit() {
             return Ok(false);
@@ -126,7 +125,7 @@ impl HoleAnalyzer<'_> {
         Ok(declared.contains(&bytes))
     }
 
-    /// One entry lies at `self.offset..end`, of no later term than `term_max`.
+    /// Handles a single entry at `self.offset..end` whose term is at most `term_max`.
     fn analyze_single_entry(&self, log_index: u64, end: u64, term_max: u64) -> io::Result<Option<Resume>> {
         let raw = self.raw_header()?;
         let stored_term = u64_at(&raw, TERM_AT);
@@ -134,19 +133,19 @@ impl HoleAnalyzer<'_> {
         if let Some(point) = self.repair_header(log_index, end, stored_term, &terms)? {
             return Ok(Some(Resume::Repaired(point)));
         }
-        // Whoever cannot read a change of the members does not know who may vote, unless a checkpoint says it.
+        // Without a membership entry the node cannot know the voters, unless a checkpoint covers it.
         if may_be_membership(raw[KIND_AT]) && end > self.checkpointed {
             return Ok(None);
         }
-        // The checksum does not say that it is the term that is wrong.
+        // The checksum does not show that the term is the corrupt field.
         let term = if terms.start() == terms.end() { term_max } else { stored_term };
         let first = LogPoint { term, log_index };
         Ok(terms.contains(&term).then_some(Resume::Hole(Hole { first, count: 1, end })))
     }
 
-    /// Puts right what the place of an entry says of its header, and one more field if need be, as long as the checksum
-    /// agrees; on disk on return. If this write is torn itself, the header lies in one or two sectors with the old fields or
-    /// the right ones, and the next start comes here again.
+    /// Rebuilds the header fields that follow from the entry's position, and tries values for one more field
+    /// until the checksum matches. The repair is durable on return. If this write is itself torn, each sector
+    /// holds either the old or the correct fields, and the next startup repeats the repair.
     fn repair_header(
         &self,
         log_index: u64,
@@ -195,7 +194,7 @@ impl HoleAnalyzer<'_> {
         Ok(raw)
     }
 
-    /// The first intact entry behind the hole, and where the hole ends.
+    /// Finds the first intact entry after the hole. Returns it with the end of the hole.
     fn next_intact(&self) -> io::Result<Option<(LogPoint, u64)>> {
         let limit = self.segment.limit();
         let until = match (self.may_be_torn, self.offset < self.durable_end) {
@@ -240,8 +239,8 @@ impl HoleAnalyzer<'_> {
     }
 }
 
-/// Whether an entry of which the kind may be damaged may be a membership or another change of the group: one bit makes
-/// these two of each other, and neither of them of messages or commands.
+/// Whether an entry with this possibly corrupt kind byte could be a `Membership` or `Group` entry. A single
+/// bit flip turns those two into each other, but never into a message or command entry.
 fn may_be_membership(kind: u8) -> bool {
     ![EntryKind::Blank as u8, EntryKind::Units as u8, EntryKind::Command as u8].contains(&kind)
 }

@@ -1,13 +1,13 @@
-//! Byte layout of one commitlog entry, big-endian, and the rule by which entries fill segments.
+//! The big-endian byte layout of a commitlog entry, and the rule that places entries in segments.
 //!
-//! Our own layout: the payload of a `Units` entry is message units as RocketMQ stores them, and the header
-//! before it carries what Raft and recovery need. A change here needs a new [`LAYOUT_VERSION`].
+//! The header is Trireme's own and carries what Raft and recovery need. The payload of a `Units` entry is a
+//! sequence of message units in RocketMQ's stored format. Any change here needs a new [`LAYOUT_VERSION`].
 
 use crate::{CommitlogOffset, LogPoint};
 
 pub(crate) const MAGIC_AT: usize = 0;
-pub(crate) const ENTRY_BYTES_AT: usize = MAGIC_AT + size_of::<u32>(); // header, payload and pad
-pub(crate) const CRC_AT: usize = ENTRY_BYTES_AT + size_of::<u32>(); // crc32c of all bytes behind it
+pub(crate) const ENTRY_BYTES_AT: usize = MAGIC_AT + size_of::<u32>(); // header, payload and padding
+pub(crate) const CRC_AT: usize = ENTRY_BYTES_AT + size_of::<u32>(); // crc32c of all following bytes
 pub(crate) const KIND_AT: usize = CRC_AT + size_of::<u32>();
 pub(crate) const FLAGS_AT: usize = KIND_AT + size_of::<u8>();
 pub(crate) const VERSION_AT: usize = FLAGS_AT + size_of::<u8>();
@@ -20,40 +20,41 @@ pub(crate) const PAYLOAD_AT: usize = PAYLOAD_BYTES_AT + size_of::<u32>();
 const _: () = assert!(PAYLOAD_AT == 48);
 const _: () = assert!(PAYLOAD_AT.is_multiple_of(ALIGN_BYTES as usize));
 
-/// Bytes of an entry before its payload; a unit's offset is its entry's plus this plus its place within.
+/// Size of an entry header. A unit's commitlog offset is its entry's offset, plus this, plus its position in
+/// the payload.
 pub const ENTRY_HEADER_BYTES: usize = PAYLOAD_AT;
 
-/// What the checksum covers begins here.
+/// Start of the checksummed bytes.
 pub(crate) const CHECKED_AT: usize = KIND_AT;
 
-/// First bytes of an entry: `TRIe`.
+/// The magic of an entry: `TRIe`.
 pub(crate) const ENTRY_MAGIC: u32 = 0x5452_4965;
-/// First bytes of the filler that takes the rest of a segment: `TRIf`. Its length follows, nothing else.
+/// The magic of the filler that covers the unused rest of a segment: `TRIf`. Only its length follows.
 pub(crate) const FILLER_MAGIC: u32 = 0x5452_4966;
-/// Magic and length of a filler. Every place is a multiple of this, so it fits wherever anything is left.
+/// Size of a filler's magic and length. It equals the entry alignment, so a filler always fits.
 pub(crate) const FILLER_HEADER_BYTES: usize = CRC_AT;
 const _: () = assert!(FILLER_HEADER_BYTES as u64 == ALIGN_BYTES);
 
-/// Every entry begins at, and is as long as, a multiple of this.
+/// Entry offsets and sizes are multiples of this.
 pub(crate) const ALIGN_BYTES: u64 = 8;
-/// In an entry's flags: a list of effects stands behind its units, see `effects.rs`. Since feature level 3.
+/// Entry flag: an effect list follows the units; see `effects.rs`. Used from feature level 3.
 pub(crate) const FLAG_EFFECTS: u8 = 1;
-/// Version of this layout, in every entry and in the handshake between nodes.
+/// The version of this layout. It is stored in every entry and exchanged in the peer handshake.
 pub const LAYOUT_VERSION: u16 = 1;
 
-/// What an entry is for.
+/// The type of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum EntryKind {
-    /// Nothing: the entry with which a leader begins its term.
+    /// The empty entry with which a leader starts its term.
     Blank = 1,
     /// Message units.
     Units = 2,
-    /// A command of the application.
+    /// An application command.
     Command = 3,
-    /// A membership of the Raft group.
+    /// A Raft membership configuration.
     Membership = 4,
-    /// A change of the Raft group's own state, such as its feature level.
+    /// A change to the Raft group's own state, such as its feature level.
     Group = 5,
 }
 
@@ -68,21 +69,21 @@ impl EntryKind {
 /// An entry's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryHeader {
-    /// What the entry is for.
+    /// The type of the entry.
     pub kind: EntryKind,
-    /// Bit 0: effects stand behind the units. No other bit has a meaning yet; written as 0, kept as read.
+    /// Bit 0: effects follow the units. The other bits are reserved: written as 0 and preserved when read.
     pub flags: u8,
     /// Index in the replicated log.
     pub log_index: u64,
     /// Term it was proposed in.
     pub term: u64,
-    /// Where the entry begins.
+    /// The entry's commitlog offset.
     pub offset: CommitlogOffset,
-    /// Message units in the payload; 0 unless the kind is `Units`.
+    /// Number of message units in the payload; 0 unless the kind is `Units`.
     pub unit_count: u32,
-    /// Payload without pad.
+    /// Payload size, without padding.
     pub payload_bytes: u32,
-    /// Header, payload and pad.
+    /// The total size of header, payload and padding.
     pub entry_bytes: u32,
 }
 
@@ -92,12 +93,12 @@ impl EntryHeader {
         LogPoint { term: self.term, log_index: self.log_index }
     }
 
-    /// The offset of the first byte behind the entry.
+    /// The offset just past the entry.
     pub fn end(&self) -> CommitlogOffset {
         self.offset.plus(u64::from(self.entry_bytes))
     }
 
-    /// The header's bytes, with a checksum of 0.
+    /// Encodes the header with a zero checksum.
     pub(crate) fn to_bytes(self) -> [u8; ENTRY_HEADER_BYTES] {
         let mut bytes = [0; ENTRY_HEADER_BYTES];
         let mut put = |at: usize, field: &[u8]| bytes[at..at + field.len()].copy_from_slice(field);
@@ -114,12 +115,13 @@ impl EntryHeader {
         bytes
     }
 
-    /// Reads a header; every relation between its own fields is checked here, and only here. A header may lie across two
-    /// sectors, so a `write_batch` that was torn may have left only one half of it: magic, version, kind and lengths can each
-    /// be wrong. That they agree proves nothing yet; the checksum does.
+    /// Parses a header and checks that its fields are consistent with each other.
+    ///
+    /// A header can span two sectors, so a torn write may leave only half of it, and any field can be wrong.
+    /// Consistent fields prove nothing; only the checksum does.
     ///
     /// # Errors
-    /// If these bytes cannot be the beginning of an entry.
+    /// If the bytes are not a valid header.
     pub(crate) fn parse(bytes: &[u8; ENTRY_HEADER_BYTES]) -> Result<Self, EntryError> {
         let magic = u32_at(bytes, MAGIC_AT);
         if magic != ENTRY_MAGIC {
@@ -148,76 +150,77 @@ impl EntryHeader {
     }
 }
 
-/// Why bytes are not an entry.
+/// An error parsing or verifying an entry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EntryError {
-    /// Another magic: a torn `write_batch`, or the payload of another entry.
+    /// Wrong magic: a torn write, or the payload of another entry.
     #[error("magic {found:#010x} is not that of an entry")]
     Magic {
         /// The first four bytes.
         found: u32,
     },
-    /// A layout that this program does not know.
+    /// An unsupported layout version.
     #[error("entry layout {found}, only {LAYOUT_VERSION} is known")]
     Version {
         /// The version in the header.
         found: u16,
     },
-    /// A kind that this program does not know.
+    /// An unknown entry kind.
     #[error("unknown entry kind {found}")]
     Kind {
         /// The kind in the header.
         found: u8,
     },
-    /// The two lengths do not belong together: a torn `write_batch`, for both stand in each header.
+    /// The two length fields disagree, as after a torn write.
     #[error("entry of {entry_bytes} bytes cannot hold a payload of {payload_bytes} bytes")]
     Length {
-        /// Header, payload and pad.
+        /// The total size of header, payload and padding.
         entry_bytes: u32,
-        /// Payload.
+        /// Payload size.
         payload_bytes: u32,
     },
-    /// Fewer or more bytes than the header announces.
+    /// The buffer is shorter or longer than the header declares.
     #[error("{found} bytes are there, the entry needs {needed}")]
     Bytes {
-        /// How many there are.
+        /// Bytes available.
         found: u64,
-        /// How many the header announces.
+        /// Bytes declared by the header.
         needed: u64,
     },
-    /// A flag announces effects, and they are not there whole.
+    /// The effects flag is set, but the list is truncated.
     #[error("effects: {found} bytes are there, {needed} are needed")]
     Effects {
-        /// How many there are.
+        /// Bytes available.
         found: u64,
-        /// How many the list, or the next effect in it, takes.
+        /// Bytes required by the list, or by its next effect.
         needed: u64,
     },
-    /// An effect belongs to units that the entry does not have.
+    /// An effect refers to units that the entry does not have.
     #[error("an effect belongs to units up to {end} (exclusive), the entry has {unit_count}")]
     EffectUnits {
-        /// The first unit behind its own.
+        /// The end of the effect's unit range, exclusive.
         end: u64,
-        /// In the header.
+        /// The unit count in the header.
         unit_count: u32,
     },
-    /// The checksum does not match: a torn `write_batch`, or bytes that the disk has changed since.
+    /// The checksum does not match: a torn write, or corruption.
     #[error("crc32c is {computed:#010x}, the header says {stored:#010x}")]
     Crc {
-        /// Over the bytes there.
+        /// The checksum of the bytes.
         computed: u32,
-        /// In the header.
+        /// The checksum in the header.
         stored: u32,
     },
 }
 
-/// Header, payload and pad of an entry with `payload_bytes` of payload.
+/// The total size of an entry with `payload_bytes` of payload, including header and padding.
 pub(crate) fn entry_bytes_for(payload_bytes: u64) -> u64 {
     (ENTRY_HEADER_BYTES as u64 + payload_bytes).next_multiple_of(ALIGN_BYTES)
 }
 
-/// Where an entry of `entry_bytes` goes when the log ends at `end`: there, or at the beginning of the next segment
-/// if it does not fit whole. Every node must compute the same, so the segment size is part of the handshake.
+/// Returns the offset of the next entry in a log that ends at `end`: `end` itself, or the start of the next
+/// segment if the entry does not fit. All nodes must compute the same offset, so the handshake compares
+/// segment sizes.
 pub(crate) fn entry_offset(end: u64, entry_bytes: u64, segment_bytes: u64) -> u64 {
     let remaining = segment_bytes - end % segment_bytes;
     if entry_bytes <= remaining { end } else { end + remaining }

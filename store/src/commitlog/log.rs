@@ -1,4 +1,4 @@
-//! The owner of the log's tail.
+//! [`CommitLog`], the write handle of the log.
 
 use std::io;
 use std::sync::Arc;
@@ -21,15 +21,16 @@ use crate::checkpoint::{Checkpoint, SealState};
 use crate::lock::DirLock;
 use crate::slot::SlotFile;
 
-/// The owner of the log's tail.
+/// The single writer of a commitlog. It appends, truncates, commits and purges; [`LogReader`]s read
+/// concurrently.
 pub struct CommitLog {
     pub(super) shared: Arc<Shared>,
     pub(super) options: LogOptions,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) sealer: Sealer,
-    /// Queue offsets are not counted yet, because of a hole: `sealer` is not to be used.
+    /// Set while a hole prevents rebuilding the queue offsets. `sealer` must not be used until then.
     pub(super) rebuild: Option<OffsetRebuild>,
-    // Before the helper, which may still drop segments' pages while the flusher syncs them.
+    // Dropped before `maintenance`, which may still evict pages of segments that the flusher is syncing.
     pub(super) flusher: Flusher,
     pub(super) maintenance: Maintenance,
     pub(super) ends_slot: SlotFile,
@@ -40,14 +41,16 @@ pub struct CommitLog {
 }
 
 impl CommitLog {
-    /// Appends entries in order with one write, and returns their headers. Readable on return; durable when
-    /// `done` is called, which happens exactly once and in the order of the appends, also if this fails.
+    /// Appends entries in order and returns their headers.
+    ///
+    /// The entries are readable on return, and durable when `done` is called. `done` is called exactly once
+    /// and in append order, even if the append fails.
     ///
     /// # Errors
     /// See [`AppendError`].
     ///
     /// # Panics
-    /// If a draft does not follow the last entry: indexes rise by one, terms do not fall.
+    /// If a draft does not follow the last entry: indexes must be consecutive, and terms must not decrease.
     pub fn append(
         &mut self,
         entries: Vec<PendingEntry>,
@@ -56,59 +59,59 @@ impl CommitLog {
         self.append_all(entries, done)
     }
 
-    /// Drops all entries behind `last_kept` (all there are, if `None`), because a newer leader overruled them,
-    /// and takes their queue offsets back. On disk on return. Nothing to drop is fine.
+    /// Removes all entries after `last_kept`, or all entries if it is `None`, and rolls back their queue
+    /// offsets. Used when a newer leader overwrites them. The truncation is durable on return.
     ///
     /// # Errors
-    /// If the disk fails; the log has stopped then.
+    /// If the disk fails, which stops the log.
     ///
     /// # Panics
-    /// If that would drop a committed entry.
+    /// If a committed entry would be removed.
     pub fn truncate_after(&mut self, last_kept: Option<u64>) -> io::Result<()> {
         self.shared.check()?;
         let result = self.truncate(last_kept);
         self.stop_on_error(result)
     }
 
-    /// Forgets all entries up to `upto`, inclusive; whole segments below it are removed once that is on disk.
-    /// May lie beyond the end: then the log is empty, and goes on at any later index.
+    /// Purges all entries up to and including `upto`. Fully purged segments are deleted once the purge is
+    /// durable. If `upto` is past the end, the log becomes empty and can resume at any later index.
     ///
     /// # Errors
-    /// If the disk fails; the log has stopped then.
+    /// If the disk fails, which stops the log.
     pub fn purge_to(&mut self, upto: LogPoint) -> io::Result<()> {
         self.shared.check()?;
         let result = self.purge(upto);
         self.stop_on_error(result)
     }
 
-    /// Takes in that everything up to `log_index` is committed; beyond the end means all there is. Never goes
-    /// back. Kept on disk without a sync: may lag behind after a loss of power.
+    /// Advances the commit point to `log_index`, capped at the last entry. It never moves back. It is
+    /// persisted without a sync, so it may lag after a power loss.
     ///
     /// # Errors
-    /// If the disk fails; the log has stopped then.
+    /// If the disk fails, which stops the log.
     pub fn set_committed(&mut self, log_index: u64) -> io::Result<()> {
         self.shared.check()?;
         let result = self.commit(log_index);
         self.stop_on_error(result)
     }
 
-    /// Makes the log agree with a checkpoint received from a leader, which must be on disk already
-    /// ([`Checkpoints::name`](crate::Checkpoints::name)). A log that holds `checkpoint.last` is purged up to it, any other one restarts
-    /// empty behind it.
+    /// Aligns the log with a checkpoint received from a leader, which must already be
+    /// [published](crate::Checkpoints::publish). If the log contains `checkpoint.last`, it is purged up to
+    /// that entry. Otherwise it restarts empty after it.
     ///
     /// # Errors
-    /// If the disk fails; the log has stopped then, and the next open finishes the work.
+    /// If the disk fails, which stops the log. The next open completes the reset.
     pub fn reset_to(&mut self, checkpoint: &Checkpoint) -> io::Result<()> {
         self.shared.check()?;
         let result = self.align_with(checkpoint);
         self.stop_on_error(result)
     }
 
-    /// Stops the log for `reason`; the next open finds it empty, and behind the fence: for one that needs an entry which is
-    /// damaged here and purged everywhere else.
+    /// Stops the log, and arranges for the next open to find it empty and fenced. Used when the node needs an
+    /// entry that is damaged here and purged everywhere else.
     ///
     /// # Errors
-    /// If the disk fails: then nothing has changed.
+    /// If the disk fails. Nothing has changed in that case.
     pub fn stop_and_reset(&mut self, reason: &str) -> io::Result<()> {
         self.shared.check()?;
         self.raise_fence()?;
@@ -118,13 +121,15 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Calls `done` when everything appended so far is on disk, in both flush modes, and in order with appends.
+    /// Calls `done` once everything appended so far is durable, in either flush mode and in order with
+    /// appends.
     pub fn flush_barrier(&mut self, done: FlushCallback) {
         let end = self.appended();
         self.flusher.submit(FlushJob::barrier(end, done));
     }
 
-    /// The node has caught up with a leader: what it may have forgotten it knows again.
+    /// Durably clears the fence, once the node has caught up with a leader and recovered whatever it may have
+    /// lost.
     ///
     /// # Errors
     /// If the disk fails.
@@ -138,7 +143,8 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Something beside the log was damaged, so that this node may have forgotten what it promised. On disk on return.
+    /// Durably fences the node. Called when a file outside the log was damaged, so the node may have lost a
+    /// vote or another promise.
     ///
     /// # Errors
     /// If the disk fails.
@@ -152,25 +158,25 @@ impl CommitLog {
         Ok(())
     }
 
-    /// The last committed entry known here.
+    /// The last entry known to be committed.
     pub fn committed(&self) -> Option<LogPoint> {
         self.make_reader().committed()
     }
 
-    /// A reader; all readers see the same log.
+    /// Returns a read handle. All readers see the same log.
     pub fn reader(&self) -> LogReader {
         self.make_reader()
     }
 
-    /// The next queue offset of each queue and the last store timestamp, at the end of the log.
+    /// The next offset of each queue and the last store timestamp, as of the end of the log.
     pub fn seal_state(&self) -> SealState {
         self.sealer.state()
     }
 
-    /// Flushes everything and leaves the mark of a clean shutdown.
+    /// Flushes everything and records a clean shutdown.
     ///
     /// # Errors
-    /// If the disk fails: then it is not a clean shutdown.
+    /// If the disk fails. The shutdown then counts as unclean.
     pub fn close(mut self) -> io::Result<()> {
         let end = self.appended();
         self.flusher.flush_and_wait(end)?;
@@ -180,11 +186,11 @@ impl CommitLog {
         records::write(&mut self.run_slot, &run, true)
     }
 
-    /// Counts the queue offsets that could not be counted when the log was opened, because of a damaged entry. Until then
-    /// the log takes a leader's entries and numbers none.
+    /// Rebuilds the queue offsets if a damaged entry prevented that during recovery. Until this succeeds, the
+    /// log accepts sealed entries from a leader but cannot seal messages itself.
     ///
     /// # Errors
-    /// The first entry that is damaged still.
+    /// The index of the first entry that is still damaged.
     pub fn rebuild_offsets(&mut self) -> Result<(), u64> {
         let Some(rebuild) = self.rebuild.take() else { return Ok(()) };
         match rebuild.run(&self.make_reader()) {

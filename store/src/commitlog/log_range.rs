@@ -1,67 +1,67 @@
-//! A stretch of the log: what is looked at, and told of, at once.
+//! [`LogRange`], the granularity at which the log is verified and damage is reported.
 
 use serde::{Deserialize, Serialize};
 
 use super::layout::EntryError;
 use crate::CommitlogOffset;
 
-/// A stretch of the log, within one segment.
+/// A range of consecutive entries within one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LogRange {
-    /// Where its first entry begins.
+    /// The offset of the first entry.
     pub start: CommitlogOffset,
-    /// Behind its last entry.
+    /// The offset just past the last entry.
     pub end: CommitlogOffset,
-    /// Index of its first entry.
+    /// The index of the first entry.
     pub first_index: u64,
-    /// Index of the entry behind its last one.
+    /// The index just past the last entry.
     pub next_index: u64,
 }
 
-/// What is known of a damaged stretch.
+/// The details recorded for a damaged range.
 #[derive(Clone, Debug)]
 pub(super) struct DamageInfo {
     pub(super) reason: String,
     pub(super) is_lost: bool,
 }
 
-/// Why bytes are not a stretch of this log.
+/// An error verifying a range.
 #[derive(Debug, thiserror::Error)]
 pub enum LogRangeError {
-    /// Too few or too many bytes.
+    /// The data has the wrong length.
     #[error("{found} bytes instead of {expected}")]
     Length {
-        /// How many there are.
+        /// The actual length.
         found: u64,
-        /// How many there should be.
+        /// The expected length.
         expected: u64,
     },
-    /// A damaged entry.
+    /// An entry is corrupt.
     #[error("entry {log_index} at commitlog offset {offset}: {source}")]
     Entry {
-        /// The entry that should be there.
+        /// The expected log index.
         log_index: u64,
-        /// Where.
+        /// The entry's offset.
         offset: CommitlogOffset,
-        /// What is wrong with it.
+        /// The cause.
         source: EntryError,
     },
-    /// An intact entry of another place, index or term.
+    /// An entry is intact, but has the wrong offset, index or term.
     #[error(
         "entry {found_index} of term {found_term} for {found_offset}, not entry {log_index} of term {term} at {offset}"
     )]
     Mismatch {
-        /// What is there.
+        /// The log index found.
         found_index: u64,
-        /// Its term.
+        /// The term found.
         found_term: u64,
-        /// Its place.
+        /// The offset in its header.
         found_offset: CommitlogOffset,
-        /// What should be there.
+        /// The expected log index.
         log_index: u64,
-        /// Its term.
+        /// The expected term.
         term: u64,
-        /// Its place.
+        /// The expected offset.
         offset: CommitlogOffset,
     },
 }

@@ -1,7 +1,8 @@
-//! Work that must not hold up an append: making the next segment, page-cache advice, removing files.
+//! Background maintenance that must not delay appends: preallocating the next segment, page cache hints, and
+//! deleting files.
 //!
-//! Write-behind is worth more than twice the throughput: a page that is written back and dropped soon after it
-//! was filled can be filled again, while a fresh one has to be found first.
+//! Write-behind more than doubles throughput. A page that is written back and dropped soon after it was
+//! filled can be reused at once, whereas the kernel has to find a fresh one first.
 
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -15,14 +16,15 @@ use crate::LogPoint;
 use crate::segment::{DirSyncError, REGION_BYTES, Segment};
 use crate::sync;
 
-/// How far behind the tail pages are dropped: consumers and followers mostly read nearer to it.
+/// Pages further than this behind the tail are dropped from the cache. Consumers and followers mostly read
+/// closer to the tail.
 const CACHED_TAIL_BYTES: u64 = 64 << 20;
-/// A region read since the log was this much shorter is in use, and not dropped.
+/// A region stays cached if it was read within the last this many bytes of log growth.
 const IN_USE_BYTES: u64 = CACHED_TAIL_BYTES / 2;
-/// Hints beyond it are dropped; a segment to be made waits.
+/// Capacity of the task queue. When it is full, hints are dropped and preallocation is postponed.
 const TASKS_MAX: usize = 256;
 
-/// A segment that could not be made is tried again after so long.
+/// Delay before retrying a failed preallocation.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 enum Task {
@@ -31,16 +33,16 @@ enum Task {
     Purged(PurgeTask),
 }
 
-/// The log was purged: that it was goes to the disk, and then the segments go.
+/// The background half of a purge: sync the purge record, then delete the segments.
 pub(super) struct PurgeTask {
     pub(super) upto: LogPoint,
-    /// The file that says so, written and not synced.
+    /// The purge slot file, written but not yet synced.
     pub(super) record: Arc<dyn DiskFile>,
-    /// Segments without an entry that is left.
+    /// Bases of the segments that have no entries left.
     pub(super) bases: Vec<u64>,
 }
 
-/// The helper, if there is one: see [`WorkerMode`].
+/// The handle to the maintenance worker. With [`WorkerMode::Inline`], the caller does the work itself.
 pub(super) struct Maintenance {
     shared: Arc<Shared>,
     next: Arc<NextSegment>,
@@ -48,7 +50,7 @@ pub(super) struct Maintenance {
     worker: Option<Worker>,
 }
 
-/// The segment made ahead.
+/// The preallocated next segment.
 struct NextSegment {
     slot: Mutex<Slot>,
     changed: Condvar,
@@ -56,10 +58,10 @@ struct NextSegment {
 
 enum Slot {
     Empty,
-    /// Being made by the helper.
+    /// The worker is creating the segment.
     Preparing,
     Ready(Arc<Segment>),
-    /// It could not be made; the helper tries again.
+    /// Creation failed, and the worker will retry.
     Failed,
 }
 
@@ -76,7 +78,8 @@ impl Maintenance {
         Ok(maintenance)
     }
 
-    /// Begins to make the segment at `base`, unless it is being made. Without a thread nothing is made ahead.
+    /// Starts preallocating the segment at `base`, unless that is already in progress. Does nothing without a
+    /// worker.
     pub(super) fn prepare(&self, base: u64) {
         let Some(tasks) = &self.tasks else { return };
         let mut slot = sync::lock(&self.next.slot);
@@ -90,10 +93,10 @@ impl Maintenance {
         }
     }
 
-    /// The segment at `base`, zeroed and on disk: the one made ahead, or one made now.
+    /// Returns a zeroed, durable segment at `base`: the preallocated one if possible, or else a new one.
     ///
     /// # Errors
-    /// A full disk. Nothing has changed then.
+    /// If the disk is full. Nothing has changed in that case.
     pub(super) fn take(&self, base: u64) -> io::Result<Arc<Segment>> {
         let mut slot = self.wait_for_slot();
         let before = std::mem::replace(&mut *slot, Slot::Empty);
@@ -107,7 +110,7 @@ impl Maintenance {
                 }
                 Err(error) => {
                     if had_failed {
-                        *slot = Slot::Failed; // the helper goes on trying
+                        *slot = Slot::Failed; // the worker keeps retrying
                     }
                     Err(error)
                 }
@@ -115,17 +118,17 @@ impl Maintenance {
         }
     }
 
-    /// A segment that was taken and not written to.
+    /// Returns a segment that was taken but never written to.
     pub(super) fn put_back(&self, segment: Arc<Segment>) {
         *sync::lock(&self.next.slot) = Slot::Ready(segment);
     }
 
-    /// Forgets the segment made ahead, for the log goes on elsewhere.
+    /// Discards the preallocated segment, because the log restarts at a different offset.
     pub(super) fn discard_next(&self) {
         *self.wait_for_slot() = Slot::Empty;
     }
 
-    /// The slot, once nobody is filling it.
+    /// Locks the slot once no preallocation is in progress.
     fn wait_for_slot(&self) -> MutexGuard<'_, Slot> {
         let slot = sync::lock(&self.next.slot);
         if !matches!(*slot, Slot::Preparing) {
@@ -142,20 +145,21 @@ impl Maintenance {
         slot
     }
 
-    /// The log has grown from `before` to `after` in `segment`: full regions are written back, old ones dropped.
+    /// Called when the log has grown from `before` to `after`. Starts write-back of full regions and evicts
+    /// old ones.
     pub(super) fn on_written(&self, segment: &Arc<Segment>, before: u64, after: u64) {
         let Some(tasks) = &self.tasks else { return };
         for region in before / REGION_BYTES..after / REGION_BYTES {
-            // A hint: if the helper is behind, the system's own write-back does it.
+            // Only a hint: if the queue is full, the kernel's own write-back takes over.
             tasks.try_send(Task::Written { segment: Arc::clone(segment), region: region * REGION_BYTES });
         }
     }
 
-    /// Makes a purge last, and removes the files that nobody needs after it.
+    /// Makes a purge durable, and then deletes the files it made obsolete.
     pub(super) fn on_purged(&self, on_purged: PurgeTask) {
         match &self.tasks {
             None => finish_purge(&self.shared, &on_purged),
-            // If the helper is gone, the next start does it.
+            // If the worker is gone, the next startup deletes the files.
             Some(tasks) => {
                 tasks.send(Task::Purged(on_purged));
             }
@@ -174,11 +178,11 @@ impl Drop for Maintenance {
     }
 }
 
-/// The helper's worker.
+/// The state of the background worker.
 struct MaintenanceWorker {
     shared: Arc<Shared>,
     next: Arc<NextSegment>,
-    /// The segment that could not be made.
+    /// The base of the segment that could not be created.
     failed_base: Option<u64>,
 }
 
@@ -213,7 +217,7 @@ fn finish_purge(shared: &Shared, purged: &PurgeTask) {
     }
 }
 
-/// Makes the segment at `base` and lays it ready. `Err` with the base if it could not be made.
+/// Creates the segment at `base` and puts it in the slot. On failure, returns the base.
 fn prepare(shared: &Shared, next: &NextSegment, base: u64) -> Result<(), u64> {
     let created = create_segment(shared, base);
     if let Err(error) = &created
@@ -242,7 +246,8 @@ fn create_segment(shared: &Shared, base: u64) -> io::Result<Arc<Segment>> {
     created.map(Arc::new)
 }
 
-/// Regions are of the commitlog, so a segment smaller than a region has none of its own, and needs none.
+/// Regions are aligned to commitlog offsets. Segments smaller than a region are skipped, as they need no
+/// write-behind.
 fn write_behind(shared: &Shared, segment: &Segment, region: u64) {
     if !segment.base().is_multiple_of(REGION_BYTES) || region + REGION_BYTES > segment.limit() {
         return;

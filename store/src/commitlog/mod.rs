@@ -1,7 +1,8 @@
-//! The commitlog: entries one after the other in segments, the same bytes at the same place on every node.
+//! The commitlog: a sequence of entries in fixed-size segments, with the same bytes at the same offsets on
+//! every node.
 //!
-//! [`CommitLog`] is the one owner of the tail: it appends, truncates, purges. [`LogReader`]s read beside it.
-//! Who leads, who votes and what a payload means is the business of others.
+//! [`CommitLog`] is the single writer, which appends, truncates and purges. Any number of [`LogReader`]s read
+//! concurrently. Leadership, voting and the meaning of payloads belong to higher layers.
 
 mod append;
 mod bounds;

@@ -1,50 +1,53 @@
-//! How a log is opened, and what was found when it was.
+//! Options for opening a log, and the result of recovery.
 
 use std::path::PathBuf;
 
 use crate::LogPoint;
 use crate::checkpoint::Checkpoint;
 
-/// When an append counts as done.
+/// When an append is reported as durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlushMode {
     /// After fdatasync.
     Sync,
-    /// At once, in the page cache; fdatasync follows in the background and before checkpoints.
+    /// As soon as it is in the page cache. The fdatasync follows in the background, and before each
+    /// checkpoint.
     Async {
-        /// Longest time between two background syncs while there is something to sync.
+        /// Maximum time between background syncs while there is unsynced data.
         interval_ms: u64,
     },
 }
 
-/// Who does the work that must not hold up the tail's owner.
+/// Where the log runs its background work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WorkerMode {
-    /// Workers of the log's own: a flusher, and one that prepares and drops segments. Threads, or tasks of a simulation
-    /// (`platform::Tasks`).
+    /// On two dedicated workers, the flusher and the maintenance worker. They are threads, or tasks in a
+    /// simulation (`platform::Tasks`).
     Threads,
-    /// The caller itself, at once: for tests that have no runtime, where every step must be repeatable.
+    /// Synchronously in the caller, for deterministic tests without a runtime.
     Inline,
 }
 
-/// How to open a commitlog.
+/// Options for [`CommitLog::open`](crate::CommitLog::open).
 #[derive(Clone, Debug)]
 pub struct LogOptions {
-    /// Directory of the log; made if missing, locked while open.
+    /// The log directory. It is created if missing, and locked while the log is open.
     pub dir: PathBuf,
-    /// Size of one segment: a multiple of 4096, at most 2 GiB. The same on all nodes, forever.
+    /// The segment size: a multiple of 4096, at most 2 GiB. It must be the same on all nodes and can never
+    /// change.
     pub segment_bytes: u64,
-    /// When an append counts as done.
+    /// When an append is reported as durable.
     pub flush: FlushMode,
-    /// Who flushes and prepares.
+    /// Where background work runs.
     pub worker_mode: WorkerMode,
-    /// Other nodes hold the same log. Then damage where the log is walked at start is cut off, to be fetched from
-    /// them again, and the node is fenced until it has been; alone, it refuses to open.
+    /// Whether other nodes replicate this log. If so, recovery tolerates damage, because the missing entries
+    /// can be fetched again; if it has to truncate, it fences the node. Without peers, a damaged log fails to
+    /// open.
     pub has_peers: bool,
 }
 
 impl LogOptions {
-    /// Segments of 1 GiB, every append synced, on threads of its own.
+    /// Defaults: 1 GiB segments, synchronous flushing, background threads and no peers.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self {
             dir: dir.into(),
@@ -56,23 +59,24 @@ impl LogOptions {
     }
 }
 
-/// What was found when the log was opened.
+/// The state of the log as found by recovery.
 #[derive(Clone, Debug)]
 pub struct Recovery {
-    /// The last entry, or the last purged one if none is left; `None` in a log never written.
+    /// The last entry, or the last purged entry if the log is empty; `None` for a new log.
     pub last: Option<LogPoint>,
-    /// Everything up to here was purged, and reads begin behind it.
+    /// The last purged entry.
     pub purged: Option<LogPoint>,
-    /// The last entry known to be committed. Never beyond `last`; may lag behind what was really committed.
+    /// The last entry known to be committed. It is never past `last`, and may lag the true commit point.
     pub committed: Option<LogPoint>,
-    /// The newest checkpoint that the log reaches: what the application restores, before entries behind it
-    /// are applied again.
+    /// The newest checkpoint that the log reaches. The application restores it and replays the later entries.
     pub checkpoint: Option<Checkpoint>,
-    /// Bytes of a torn tail, or behind a hole, that were cut off.
+    /// Bytes removed from a torn tail, or after a hole.
     pub truncated_bytes: u64,
-    /// Entries that this node has acknowledged may be gone (its machine lost power in `Async` mode, the log ends
-    /// before a checkpoint or before what is proved to have been on disk, or one of the small records beside it was
-    /// damaged): it must neither vote nor campaign until it has caught up with a leader.
-    /// Stays so over restarts until [`CommitLog::lift_fence`](crate::CommitLog::fence_lifted).
+    /// Entries that this node acknowledged may be gone, so it must neither vote nor campaign until it has
+    /// caught up with a leader. The flag survives restarts until
+    /// [`CommitLog::lift_fence`](crate::CommitLog::lift_fence).
+    ///
+    /// It is set after a power loss in `Async` mode, if the log ends before a checkpoint or the durable mark,
+    /// or if a metadata file was damaged.
     pub may_have_lost_data: bool,
 }

@@ -1,72 +1,72 @@
-//! What the log says of its places: how far it has come, where an entry or a segment lies, what is in a stretch of it.
+//! Value types that describe the log: its bounds, entry and segment positions, and digests.
 
 use bytes::Bytes;
 
 use crate::{CommitlogOffset, LogPoint};
 
-/// How far the log has come. Every end is exclusive: the offset of the next byte.
+/// The bounds of the log. Every end is exclusive.
 ///
-/// Invariants: `min <= committed <= appended`, `flushed <= appended`. Neither of `flushed` and `committed`
-/// bounds the other: a quorum of other nodes can commit what this node still buffers.
+/// Invariants: `min <= committed <= appended` and `flushed <= appended`. `flushed` and `committed` are not
+/// ordered, because a quorum of other nodes can commit entries that this node has not flushed yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogEnds {
-    /// Where the first entry that is not purged begins, or would begin.
+    /// The offset of the first retained entry, or of the next entry if there is none.
     pub min: CommitlogOffset,
-    /// Below it everything is on disk.
+    /// Everything below this offset is durable.
     pub flushed: CommitlogOffset,
-    /// Below it nothing ever changes again.
+    /// Everything below this offset is committed and never changes.
     pub committed: CommitlogOffset,
-    /// Where the next entry goes, or the segment that it no longer fits ends.
+    /// The end of the last entry. The next entry goes here if it fits in the segment.
     pub appended: CommitlogOffset,
 }
 
-/// Where one entry lies.
+/// The position of an entry in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryPosition {
     /// Term and index of the entry.
     pub point: LogPoint,
-    /// Where its header begins.
+    /// The offset of its header.
     pub offset: CommitlogOffset,
-    /// Header, payload and pad.
+    /// The total size of header, payload and padding.
     pub entry_bytes: u32,
 }
 
-/// One segment, as retention sees it.
+/// A summary of one segment, for retention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentInfo {
-    /// Where the segment begins.
+    /// The segment's start offset.
     pub base: CommitlogOffset,
-    /// Its first and last entry.
+    /// Its first entry.
     pub first: LogPoint,
-    /// Its last entry. A purge up to here frees the segment, unless it is the one being written.
+    /// Its last entry. Purging up to here frees the segment, unless it is the active one.
     pub last: LogPoint,
     /// Where its last entry ends.
     pub end: CommitlogOffset,
-    /// Whether later entries go elsewhere.
+    /// Whether the log has rolled past this segment.
     pub is_sealed: bool,
 }
 
-/// Stored entries one after the other, as they go over the wire.
+/// Consecutive entries in their stored form, ready to be replicated.
 #[derive(Clone, Debug)]
 pub struct EncodedEntries {
-    /// The entries' bytes without anything between them.
+    /// The concatenated entries.
     pub bytes: Bytes,
     /// The last entry in it.
     pub last: LogPoint,
-    /// How many entries it has; never 0.
+    /// The number of entries; never 0.
     pub entries: u32,
 }
 
-/// A fingerprint of a stretch of log, equal on all nodes that hold the same bytes.
+/// A checksum of a range of the log, for comparing replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Digest {
     /// The first entry's index.
     pub first_index: u64,
     /// The last entry's index.
     pub last_index: u64,
-    /// Where the first entry begins.
+    /// The offset of the first entry.
     pub first_offset: CommitlogOffset,
-    /// Where the last entry ends.
+    /// The offset just past the last entry.
     pub end_offset: CommitlogOffset,
     /// crc32c over all entries, headers included.
     pub crc32c: u32,

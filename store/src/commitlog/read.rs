@@ -1,4 +1,4 @@
-//! Reading the log beside its owner, without copying where the disk has real files.
+//! [`LogReader`], the read handle of the log. Large reads come from the segment mapping without a copy.
 
 use std::io;
 use std::ops::Range;
@@ -18,16 +18,16 @@ use crate::log_index::{EntryStart, read_header};
 use crate::segment::Segment;
 use crate::{CommitlogOffset, LogPoint, sync};
 
-/// Digests read the log in pieces of this size.
+/// Bytes read at a time for a digest.
 const DIGEST_BYTES: u64 = 8 << 20;
 
-/// Reads the log beside its owner. Cloning is cheap.
+/// Reads the log concurrently with its writer. Cloning is cheap.
 #[derive(Clone)]
 pub struct LogReader {
     pub(super) shared: Arc<Shared>,
 }
 
-/// A place in a segment from which headers are walked.
+/// Iterates over the entry headers of one segment.
 pub(super) struct HeaderCursor {
     shared: Arc<Shared>,
     segment: Arc<Segment>,
@@ -44,7 +44,7 @@ impl HeaderCursor {
         Self { shared: Arc::clone(shared), segment, position, end: part.index.end(), appended }
     }
 
-    /// The next header; `None` behind the last entry of the segment.
+    /// Returns the next header, or `None` after the last entry of the segment.
     pub(super) fn next(&mut self) -> Result<Option<EntryHeader>, ReadError> {
         if self.position.offset >= self.end {
             return Ok(None);
@@ -52,7 +52,7 @@ impl HeaderCursor {
         let header = read_header(&self.segment, self.position.offset)
             .map_err(|source| self.io_error(self.position.offset, source))?;
         if header.log_index != self.position.log_index || header.end().0 > self.end {
-            // It was truncated just now, or has rotted.
+            // The entry was just truncated, or is corrupt.
             self.shared
                 .report_damage(self.position.offset, "the header there is not the one that was written");
             return Err(ReadError::Truncated { log_index: self.position.log_index });
@@ -61,7 +61,8 @@ impl HeaderCursor {
         Ok(Some(header))
     }
 
-    /// Walks up to the entry `log_index`. A damaged header on the way is passed by if that entry itself is intact.
+    /// Advances to the entry `log_index`. A corrupt header on the way is skipped if the target itself is
+    /// intact.
     fn skip_to(&mut self, log_index: u64) -> Result<(), ReadError> {
         while self.position.log_index < log_index {
             match self.next() {
@@ -76,7 +77,7 @@ impl HeaderCursor {
         Ok(())
     }
 
-    /// The first intact entry at or behind this place, and in the same stretch, that is looked for.
+    /// Finds the first intact entry in the cursor's current range that satisfies `is_wanted`.
     fn find_intact(&self, is_wanted: impl Fn(&EntryHeader) -> bool) -> Option<EntryHeader> {
         let (segment, range) = self.shared.range_at(self.position.offset)?;
         let entries = self.shared.intact_entries(&segment, &range);
@@ -90,7 +91,7 @@ impl HeaderCursor {
 }
 
 impl LogReader {
-    /// How far the log has come.
+    /// The current bounds of the log.
     pub fn ends(&self) -> LogEnds {
         let state = sync::read(&self.shared.state);
         LogEnds {
@@ -101,42 +102,42 @@ impl LogReader {
         }
     }
 
-    /// How long the syncs of this log took, in microseconds, since it was opened.
+    /// Histogram of sync latencies since the log was opened, in microseconds.
     pub fn sync_times(&self) -> HistogramSnapshot {
         self.shared.sync_times.snapshot()
     }
 
-    /// How long appends took from their write until they counted as flushed, in microseconds, since it was opened.
+    /// Histogram of append latencies, from write to completion, since the log was opened, in microseconds.
     pub fn append_times(&self) -> HistogramSnapshot {
         self.shared.append_times.snapshot()
     }
 
-    /// The mean of the last few of [`LogReader::append_times`].
+    /// A moving average of recent append latencies.
     pub fn mean_append_time(&self) -> std::time::Duration {
         std::time::Duration::from_micros(self.shared.mean_append_us.load(Ordering::Relaxed))
     }
 
-    /// Everything up to here was purged.
+    /// The last purged entry.
     pub fn purged(&self) -> Option<LogPoint> {
         sync::read(&self.shared.state).purged
     }
 
-    /// Everything up to here was purged, and stays so whatever happens to the machine.
+    /// The last purged entry whose purge survives a crash.
     pub fn durably_purged(&self) -> Option<LogPoint> {
         *sync::lock(&self.shared.durably_purged)
     }
 
-    /// The last entry, or the last purged one if none is left.
+    /// The last entry, or the last purged entry if the log is empty.
     pub fn last(&self) -> Option<LogPoint> {
         sync::read(&self.shared.state).last
     }
 
-    /// The index of the first entry that can be read; `None` if there is none.
+    /// The index of the first readable entry, if any.
     pub fn first_index(&self) -> Option<u64> {
         sync::read(&self.shared.state).first_index()
     }
 
-    /// The last committed entry, as this node knows.
+    /// The last entry known to be committed.
     pub fn committed(&self) -> Option<LogPoint> {
         sync::read(&self.shared.state).committed
     }
@@ -151,8 +152,8 @@ impl LogReader {
         self.shared.segment_bytes
     }
 
-    /// How many more bytes of entries the log takes, if the next segment cannot be made: the disk is full, or there are
-    /// too many open files. `None` while it can.
+    /// If the next segment cannot be created (full disk, too many open files), returns how many bytes still
+    /// fit in the active one. Returns `None` otherwise.
     pub fn remaining_capacity(&self) -> Option<u64> {
         if !self.shared.is_out_of_space.load(Ordering::Acquire) {
             return None;
@@ -184,7 +185,7 @@ impl LogReader {
         let mut starts: Vec<LogPoint> = Vec::new();
         for start in state.segments.iter().flat_map(|part| part.index.terms()) {
             match starts.last_mut() {
-                // The term began before the first entry that is left, or in an earlier segment.
+                // The term started before the first retained entry, or in an earlier segment.
                 Some(last) if start.log_index <= first_index => {
                     *last = LogPoint { log_index: first_index, ..*start }
                 }
@@ -195,12 +196,12 @@ impl LogReader {
         starts
     }
 
-    /// Term and index of an entry, the last purged one included.
+    /// Returns the term and index of an entry. Also works for the last purged entry.
     pub fn point(&self, log_index: u64) -> Option<LogPoint> {
         sync::read(&self.shared.state).point(log_index)
     }
 
-    /// Where an entry lies; `None` if there is no such entry.
+    /// Returns the position of an entry, or `None` if there is no such entry.
     ///
     /// # Errors
     /// If a segment cannot be read.
@@ -224,7 +225,8 @@ impl LogReader {
         Ok(cursor.next()?.map(position))
     }
 
-    /// Where an entry begins; `None` if there is no such entry. Reads only what the index does not know.
+    /// Returns the start offset of an entry, if it exists. Reads the segment only if the index does not have
+    /// it.
     pub(super) fn start_offset_of(&self, log_index: u64) -> Result<Option<u64>, ReadError> {
         {
             let state = sync::read(&self.shared.state);
@@ -237,12 +239,13 @@ impl LogReader {
         Ok(self.position(log_index)?.map(|position| position.offset.0))
     }
 
-    /// The entries of `range` that exist, in order, without holes: until their bytes exceed `bytes_max`, but at
-    /// least one. Not copied; neighbours of one segment are contiguous in memory. What is not committed yet can
-    /// change under the reader when a new leader overrules it: who takes such bytes in must test their checksum.
+    /// Returns consecutive entries from the start of `range`, up to about `bytes_max` bytes but at least one.
+    ///
+    /// Entries of the same segment share one buffer. Uncommitted entries can change under the reader when a
+    /// new leader overwrites them, so the caller must verify their checksums.
     ///
     /// # Errors
-    /// If the first is purged, or a segment cannot be read.
+    /// If the first entry is purged, or a segment cannot be read.
     pub fn entries(&self, range: Range<u64>, bytes_max: u64) -> Result<Vec<StoredEntry>, ReadError> {
         self.check_not_purged(range.start)?;
         let mut entries = Vec::new();
@@ -265,14 +268,14 @@ impl LogReader {
         Ok(entries)
     }
 
-    /// The first entries of `range` that are still in memory, without holes and within `bytes_max`; perhaps none. They need no
-    /// test of their checksums.
+    /// Returns the consecutive entries at the start of `range` that are still cached, up to `bytes_max`
+    /// bytes. The result may be empty. Their checksums need no verification.
     pub fn recent_entries(&self, range: Range<u64>, bytes_max: u64) -> Vec<StoredEntry> {
         let (state, recent) = (sync::read(&self.shared.state), sync::lock(&self.shared.recent));
         let mut bytes = 0;
         let found = recent.iter_from(range.start).zip(range).take_while(|(entry, log_index)| {
             bytes += u64::from(entry.header.entry_bytes);
-            // One of the same index and term has the same bytes; any other was truncated.
+            // The same index and term imply the same bytes. A cached entry with another term was truncated.
             bytes <= bytes_max
                 && state.contains(*log_index)
                 && state.point(*log_index) == Some(entry.header.point())
@@ -280,11 +283,11 @@ impl LogReader {
         found.map(|(entry, _)| entry.clone()).collect()
     }
 
-    /// As [`LogReader::entries`], as one piece for the wire; ends with the segment, so ask again for the rest.
-    /// `None` if the first entry of `range` does not exist.
+    /// Like [`LogReader::entries`], but returns a single buffer for replication. It stops at the end of a
+    /// segment, so call again for the rest. Returns `None` if the first entry of `range` does not exist.
     ///
     /// # Errors
-    /// If the first is purged, or a segment cannot be read.
+    /// If the first entry is purged, or a segment cannot be read.
     pub fn encoded_entries(
         &self,
         range: Range<u64>,
@@ -296,10 +299,10 @@ impl LogReader {
         Ok(Some(EncodedEntries { bytes, last, entries: headers.len() as u32 }))
     }
 
-    /// `bytes` bytes from `offset` on, not copied.
+    /// Returns `bytes` committed bytes starting at `offset`.
     ///
     /// # Errors
-    /// If they are purged, not committed, not in one segment, or the segment cannot be read.
+    /// If the range is purged, uncommitted or spans two segments, or if the segment cannot be read.
     pub fn slice(&self, offset: CommitlogOffset, bytes: u32) -> Result<Bytes, ReadError> {
         let end = offset.plus(u64::from(bytes));
         let (segment, appended) = {
@@ -323,7 +326,7 @@ impl LogReader {
         })
     }
 
-    /// The committed entry whose bytes `offset` lies in; `None` if there is none.
+    /// Returns the committed entry that contains `offset`, if any.
     ///
     /// # Errors
     /// If it is purged, or the segment cannot be read.
@@ -356,10 +359,10 @@ impl LogReader {
                 return Ok(Some(StoredEntry { header, bytes }));
             }
         }
-        Ok(None) // between the last entry of a segment and its end
+        Ok(None) // the offset is in the segment's filler
     }
 
-    /// The index of the first entry that begins at or behind `offset`; `None` if there is none.
+    /// Returns the index of the first entry that starts at or after `offset`, if any.
     ///
     /// # Errors
     /// If the segment cannot be read.
@@ -380,10 +383,10 @@ impl LogReader {
         Ok(Some(cursor.position.log_index.max(first)))
     }
 
-    /// A fingerprint of the entries from `first_index` to `last_index`, both inclusive, all checksums tested.
+    /// Computes the digest of the entries `first_index..=last_index`, verifying each checksum.
     ///
     /// # Errors
-    /// If one is missing or damaged.
+    /// If an entry is missing or corrupt.
     pub fn digest(&self, first_index: u64, last_index: u64) -> Result<Digest, ReadError> {
         let mut digest: Option<Digest> = None;
         let mut next = first_index;
@@ -414,8 +417,8 @@ impl LogReader {
         digest.ok_or(ReadError::Missing { log_index: first_index })
     }
 
-    /// Headers and bytes of the entries of `range` that lie in one segment, until they exceed `bytes_max`; with
-    /// `at_least_one`, the first whatever its size. `None` if there are none.
+    /// Reads the leading entries of `range` that are in one segment, up to `bytes_max` bytes. With
+    /// `at_least_one`, the first entry is returned regardless of its size. Returns `None` if there are none.
     fn read_contiguous(
         &self,
         range: Range<u64>,
@@ -427,7 +430,7 @@ impl LogReader {
         let mut headers: Vec<EntryHeader> = Vec::new();
         while cursor.position.log_index < range.end {
             let header = match cursor.next() {
-                Err(_) if !headers.is_empty() => break, // those before it first
+                Err(_) if !headers.is_empty() => break, // return the intact prefix first
                 header => header?,
             };
             let Some(header) = header else { break };
@@ -447,7 +450,7 @@ impl LogReader {
         Ok(Some((headers, bytes)))
     }
 
-    /// Stands right before the entry `log_index`; `None` if there is no such entry.
+    /// Returns a cursor positioned at the entry `log_index`, if it exists.
     pub(super) fn cursor_at(&self, log_index: u64) -> Result<Option<HeaderCursor>, ReadError> {
         let mut cursor = {
             let state = sync::read(&self.shared.state);

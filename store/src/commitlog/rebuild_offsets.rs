@@ -1,7 +1,7 @@
-//! Counting queue offsets from a checkpoint to the end of the log.
+//! Rebuilds the next queue offsets by replaying the log from a checkpoint.
 //!
-//! Over a hole nobody can count: the next queue offset of each queue is not known before what is missing there was fetched
-//! from another node. A log with a hole follows a leader, whose entries are numbered, and numbers none itself.
+//! A hole makes that impossible until the missing entries have been fetched from another node. Until then the
+//! log can follow a leader, whose entries already carry queue offsets, but cannot assign any itself.
 
 use super::error::OpenError;
 use super::layout::{ENTRY_HEADER_BYTES, EntryError, EntryKind};
@@ -9,17 +9,17 @@ use super::read::LogReader;
 use super::seal::Sealer;
 use crate::checkpoint::{Checkpoint, SealState};
 
-/// Entries are read in pieces of this size.
+/// Bytes read at a time.
 const READ_BYTES: u64 = 4 << 20;
 
-/// From where there is to be counted.
+/// The starting point of a rebuild.
 pub(super) struct OffsetRebuild {
     base: SealState,
-    /// Index of the first entry that counts.
+    /// Index of the first entry to replay.
     first_index: u64,
 }
 
-/// Why there is no count.
+/// An error rebuilding the queue offsets.
 #[derive(Debug)]
 pub(super) enum RebuildError {
     /// This entry is damaged.
@@ -31,7 +31,7 @@ pub(super) enum RebuildError {
 }
 
 impl OffsetRebuild {
-    /// Behind a checkpoint, or from the beginning of the log.
+    /// Starts after a checkpoint, or at the start of the log if there is none.
     pub(super) fn after(reader: &LogReader, base: Option<&Checkpoint>) -> Self {
         let first = reader.first_index().unwrap_or(0);
         Self {
@@ -40,7 +40,7 @@ impl OffsetRebuild {
         }
     }
 
-    /// The count; if it is held up by a hole that other nodes can fill, what to count again.
+    /// Runs the rebuild. If it hits a hole that peers can fill, also returns `self` for a later retry.
     pub(super) fn run_or_defer(
         self,
         reader: &LogReader,
@@ -57,7 +57,7 @@ impl OffsetRebuild {
         }
     }
 
-    /// The count.
+    /// Replays the entries, and returns a sealer positioned at the end of the log.
     pub(super) fn run(&self, reader: &LogReader) -> Result<Sealer, RebuildError> {
         let mut sealer = Sealer::new(&self.base);
         let (Some(first), Some(last)) = (reader.first_index(), reader.last()) else { return Ok(sealer) };
@@ -65,7 +65,7 @@ impl OffsetRebuild {
         while next <= last.log_index {
             let entries = match reader.entries(next..last.log_index + 1, READ_BYTES) {
                 Ok(entries) => entries,
-                // The damage may lie behind intact entries, which are read with it.
+                // The damage may come after intact entries of the same read.
                 Err(error) if error.is_damage() => {
                     let log_index = reader.first_damaged(next).unwrap_or(next);
                     tracing::debug!(log_index, %error, "queue offsets are not counted");
@@ -90,7 +90,7 @@ impl OffsetRebuild {
                     let result = sealer.verify_sealed(log_index, &units, offset, entry.header.unit_count);
                     match (result, damage) {
                         (Ok(()), None) => {}
-                        // No node has it intact, but where its messages belong is clear.
+                        // No node has an intact copy, but the queue positions of its messages are consistent.
                         (Ok(()), Some(_)) => {
                             tracing::warn!(log_index, "counted, though damaged on every node");
                         }
@@ -110,7 +110,7 @@ impl OffsetRebuild {
         Ok(sealer)
     }
 
-    /// The entry at which counting stopped.
+    /// The index of the entry at which the rebuild failed.
     pub(super) fn failed_index(&self, error: &RebuildError) -> u64 {
         match error {
             RebuildError::Damaged { log_index, .. }

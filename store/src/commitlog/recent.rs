@@ -1,18 +1,20 @@
-//! The newest large entries, kept in memory: raft reads each entry back for every follower, and once more to apply it.
+//! A cache of the newest large entries. Raft reads each entry back once per follower, and once more to apply
+//! it.
 //!
-//! Their checksums were made or tested when they were appended, and no disk can change these copies.
+//! Their checksums were computed or verified on append, and disk corruption cannot reach these copies.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::entry::StoredEntry;
 
-/// Bytes that are kept: some milliseconds of a busy log.
+/// Cache capacity: a few milliseconds of a busy log.
 const BYTES_MAX: usize = 2 << 20;
-/// Sizes of the entries that are kept. A smaller one is read with one cheap call, a larger one would push out all others.
+/// The entry sizes worth caching. A smaller entry costs one cheap read, and a larger one would evict all
+/// others.
 pub(super) const ENTRY_BYTES: Range<u32> = 4 << 10..1 << 20;
 
-/// In the order of their indexes, with gaps.
+/// Cached entries in index order, possibly with gaps.
 #[derive(Default)]
 pub(super) struct RecentEntries {
     entries: VecDeque<StoredEntry>,
@@ -20,7 +22,7 @@ pub(super) struct RecentEntries {
 }
 
 impl RecentEntries {
-    /// Those from `log_index` on. The log may have dropped them since.
+    /// Iterates from `log_index` on. The entries may have been truncated or purged since they were cached.
     pub(super) fn iter_from(&self, log_index: u64) -> impl Iterator<Item = &StoredEntry> {
         self.entries.range(self.entries.partition_point(|entry| entry.header.log_index < log_index)..)
     }

@@ -1,4 +1,4 @@
-//! The small facts the log keeps in slot files beside its segments.
+//! The metadata records that the log keeps in slot files next to its segments.
 
 use std::io;
 
@@ -9,11 +9,13 @@ use crate::LogPoint;
 use crate::codec::{self, Record};
 use crate::slot::{ATOMIC_BYTES_MAX, SlotFile};
 
-/// How far the log had come. Written at each commit without a sync, so it may lag, but never leads.
+/// The commit point and the durable end. It is written on each commit without a sync, so it may lag, but
+/// never leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct EndsRecord {
     pub(super) committed: Option<LogPoint>,
-    /// Below it everything was on disk before this was written. A damaged byte below it is not a torn tail.
+    /// Everything below this offset was durable before the record was written, so a bad byte there is not a
+    /// torn tail.
     pub(super) flushed: u64,
 }
 
@@ -23,14 +25,14 @@ impl Record for EndsRecord {
     const BYTES_MAX: usize = ATOMIC_BYTES_MAX;
 }
 
-/// Where the log begins. Always synced.
+/// The start of the log. It is synced before any segment is deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PurgeRecord {
     pub(super) purged: Option<LogPoint>,
-    /// Where the first entry that is not purged begins, or would begin.
+    /// The offset of the first retained entry, or of the next entry if there is none.
     pub(super) min: u64,
-    /// All segments are to be removed, for the log restarts empty at `min`: it was being done when this was
-    /// written, and is to be done again if it is found.
+    /// A reset is in progress: all segments are to be deleted, and the log restarts empty at `min`. Recovery
+    /// repeats the reset if it finds this flag.
     pub(super) is_resetting: bool,
 }
 
@@ -40,16 +42,16 @@ impl Record for PurgeRecord {
     const BYTES_MAX: usize = ATOMIC_BYTES_MAX;
 }
 
-/// How the last run ended. Always synced.
+/// How the last process ran and ended. Always synced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RunRecord {
     pub(super) boot_id: String,
-    /// All was flushed, and nothing was appended since.
+    /// The log was flushed and closed cleanly.
     pub(super) is_clean: bool,
     pub(super) is_async: bool,
     /// Acknowledged entries may be missing, and the node has not caught up with a leader since.
     pub(super) may_have_lost_data: bool,
-    /// So that a start with another segment size is refused.
+    /// Recorded so that opening with a different segment size fails.
     pub(super) segment_bytes: u64,
 }
 
@@ -71,7 +73,7 @@ impl RunRecord {
     }
 }
 
-/// Reads the record of a slot file; `None` if none was ever written.
+/// Reads the record in a slot file. Returns `None` if none was ever written.
 pub(super) fn read<R: Record>(slot: &SlotFile) -> io::Result<Option<R>> {
     if slot.value().is_empty() {
         return Ok(None);
@@ -79,12 +81,12 @@ pub(super) fn read<R: Record>(slot: &SlotFile) -> io::Result<Option<R>> {
     Ok(Some(codec::decode(slot.value())?))
 }
 
-/// Replaces the record of where the log begins: in both slots, since what an older one speaks of is gone.
+/// Writes the purge record to both slots, because an older record would refer to deleted segments.
 pub(super) fn write_purge(slot: &mut SlotFile, record: &PurgeRecord, sync: bool) -> io::Result<()> {
     slot.write_both(&codec::encode(record)?, sync)
 }
 
-/// Replaces the record of a slot file.
+/// Replaces the record in a slot file.
 pub(super) fn write<R: Record>(slot: &mut SlotFile, record: &R, sync: bool) -> io::Result<()> {
     slot.write(&codec::encode(record)?, sync)
 }

@@ -1,20 +1,20 @@
-//! Opening: finding the end of the log, and refusing to guess where something may have been committed.
+//! Recovery: finds the end of the log at startup, and never guesses about data that may have been committed.
 //!
-//! What lies behind the first bad entry is cut without a word only if it is a torn tail: bytes that were never
-//! reported as durable, damaged by a loss of power. Anything else is a hole in what was on disk. In a log that other
-//! nodes hold too it is kept as one, with all that is intact behind it ([`super::bridge`]), or, if it is not known what
-//! is missing, the log is cut there and fenced, so that it is fetched again before it counts for anything. A log that
-//! stands alone is refused, for a person to look at.
+//! Data after the first bad entry is dropped without further ado only if it is a torn tail, that is, an
+//! interrupted write that was never reported durable. Anything else is a hole. A replicated log keeps the
+//! hole and all intact entries after it ([`super::holes`]). If the missing entries cannot be identified, the
+//! log is truncated there and the node is fenced until it has fetched them again. A log without peers fails
+//! to open, so that an operator can inspect it.
 //!
-//! Each stage is a type that is made from the one before, and in no other way; each check in it names the write that could
-//! have torn what it looks at, or says that none could:
+//! Recovery is a chain of types, each of which can only be built from the previous one. Every check names the
+//! write that could have torn the data it inspects, or states that none could.
 //!
-//! | stage | made by | trusted from there on |
+//! | stage | built by | trusted from then on |
 //! |---|---|---|
-//! | [`LogMetadata`] | `LogMetadata::read` | the records beside the log; none of its segments |
-//! | [`ScannedLog`](scanned::Scanned) | `LogMetadata::scan` | the entries that are listed; not why they end there |
-//! | [`TrimmedLog`](settled::Settled) | `ScannedLog::trim` | the end, and that nothing lies behind it; not that all of it is on disk |
-//! | [`State`](super::shared::State) | `TrimmedLog::into_state` | everything: entries may be read and appended |
+//! | [`LogMetadata`] | `LogMetadata::read` | the metadata files, but no segment |
+//! | [`ScannedLog`] | `LogMetadata::scan` | the indexed entries, but not why they end |
+//! | [`TrimmedLog`](trimmed::TrimmedLog) | `ScannedLog::trim` | the end, and that nothing follows it |
+//! | [`LogState`](super::shared::LogState) | `TrimmedLog::into_state` | everything is durable and usable |
 
 mod metadata;
 mod scanned;
@@ -46,11 +46,11 @@ const SEGMENT_BYTES_UNIT: u64 = 4096;
 const SEGMENT_BYTES_MAX: u64 = 2 << 30;
 
 impl CommitLog {
-    /// Opens the log in `options.dir`, and brings it and `checkpoints` into agreement: a torn tail is cut,
-    /// checkpoints that the log does not reach are dropped, a half-done [`CommitLog::reset_to`] is finished.
+    /// Opens the log in `options.dir` and reconciles it with `checkpoints`. Recovery truncates a torn tail,
+    /// drops checkpoints that the log does not reach, and completes an interrupted [`CommitLog::reset_to`].
     ///
     /// # Errors
-    /// If something that may have been committed is damaged: the log is left as it is, for a person to look at.
+    /// If possibly committed data is damaged and cannot be fetched from a peer. The log is left untouched.
     pub fn open(
         platform: &Platform,
         options: LogOptions,
@@ -88,7 +88,7 @@ fn open(
         run.as_ref().is_some_and(|run| run.is_async && !run.is_clean && run.boot_id != boot_id);
     let mut may_have_lost_data =
         has_lost_power || has_damaged_slot || run.as_ref().is_some_and(|run| run.may_have_lost_data);
-    // Before anything is written that would hide why: another crash must not take the fence along.
+    // Persist the fence before any write hides its cause, or a second crash could lose it.
     if may_have_lost_data {
         raise_fence(&mut run_slot, run.as_ref(), &options)?;
     }
@@ -109,8 +109,8 @@ fn open(
     }
     let (base, ahead, has_shrunk) = choose_checkpoint(&reader, checkpoints)?;
     let (sealer, offset_rebuild) = match &ahead {
-        Some(ahead) => (Sealer::new(&ahead.seal), None), // the log restarts behind it
-        // What was purged is in no checkpoint: a node refuses such a log, and says why.
+        Some(ahead) => (Sealer::new(&ahead.seal), None), // the log will restart after it
+        // No checkpoint covers the purged entries. The node rejects such a log later, with a better message.
         None if options.has_peers && base.is_none() && reader.purged().is_some() => {
             (Sealer::new(&SealState::default()), None)
         }
@@ -141,7 +141,7 @@ fn open(
         _lock: lock,
     };
     if let Some(base) = &base {
-        log.commit(base.last.log_index).map_err(io_at(&log.options.dir))?; // only what is committed is in one
+        log.commit(base.last.log_index).map_err(io_at(&log.options.dir))?; // checkpoints cover committed entries only
     }
     let mut checkpoint = base;
     if let Some(ahead) = ahead {
@@ -180,7 +180,8 @@ fn check_segment_bytes(dir: &Path, run: Option<&RunRecord>, configured: u64) -> 
     }
 }
 
-/// The ends on disk are a help, not a need: if both slots are damaged, recovery goes on without, and behind a fence.
+/// Opens the `ends` file. It is optional: if both slots are damaged, recovery fences the node and recreates
+/// it.
 fn open_ends(
     disk: &dyn Disk,
     dir: &Path,
@@ -198,7 +199,8 @@ fn open_ends(
     }
 }
 
-/// Makes the fence durable, and nothing else: what the last run said of boot and mode is still needed.
+/// Makes the fence durable. The boot id and flush mode of the last run are preserved, as recovery still needs
+/// them.
 fn raise_fence(
     run_slot: &mut SlotFile,
     run: Option<&RunRecord>,
@@ -212,8 +214,8 @@ fn raise_fence(
     records::write(run_slot, &raised, true).map_err(io_at(run_slot.path()))
 }
 
-/// The checkpoint to go on from; one received from a leader that the log has yet to follow; and whether the log
-/// ends before one of our own, which means that it has lost entries.
+/// Returns the checkpoint to resume from, an installed checkpoint that the log has yet to be reset to, and
+/// whether the log ends before a local checkpoint, which means that it has lost entries.
 fn choose_checkpoint(
     reader: &LogReader,
     checkpoints: &mut Checkpoints,
@@ -242,7 +244,7 @@ fn choose_checkpoint(
     Ok((None, None, has_shrunk))
 }
 
-/// Whether the log may restart behind `last`: nothing committed here contradicts it.
+/// Whether the log can restart after `last` without discarding a conflicting committed entry.
 fn is_purgeable(reader: &LogReader, last: LogPoint) -> bool {
     reader.committed().is_none_or(|committed| committed.log_index < last.log_index)
 }

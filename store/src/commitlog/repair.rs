@@ -1,8 +1,7 @@
-//! Mending: intact entries, wherever they are left, for a node that misses them; and what other nodes have, written over
-//! what is damaged here.
+//! Repair: serving intact entries to other nodes, and overwriting local damage with their copies.
 //!
-//! An entry tells by itself whether it is intact, which one it is and where it belongs, so of a damaged stretch each
-//! node gives what it has, and the first intact copy of each entry is taken.
+//! An entry carries its own checksum, index, term and offset, so it can be validated in isolation. Each node
+//! therefore supplies whatever it has of a damaged range, and the first intact copy of each entry wins.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -20,36 +19,36 @@ use super::shared::Shared;
 use crate::segment::Segment;
 use crate::sync;
 
-/// Entries given to another node at once; the rest is asked for again.
+/// Size limit of one repair response. The requester asks again for the rest.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
-/// Why a stretch was not mended.
+/// An error repairing a range.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
-    /// The stretch is purged, or the log was cut.
+    /// The range has been purged or truncated.
     #[error("the log has no stretch {}..{} any more", stretch.start, stretch.end)]
     Gone {
-        /// Which.
+        /// The range.
         stretch: LogRange,
     },
-    /// The disk refused, or does not give back what was written.
+    /// The write failed, or the data did not read back correctly.
     #[error("{}..{} cannot be written: {source}", stretch.start, stretch.end)]
     Io {
-        /// Which.
+        /// The range.
         stretch: LogRange,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
 impl Shared {
-    /// The entries of a stretch that are intact on this disk, in order. Behind what cannot be read, every place is looked
-    /// at where an entry may begin.
+    /// Returns the locally intact entries of a range, in order. After a bad entry, it probes every aligned
+    /// offset for the next one.
     pub(super) fn intact_entries(&self, segment: &Segment, stretch: &LogRange) -> Vec<(EntryHeader, Bytes)> {
         let mut bytes = vec![0; (stretch.end.0 - stretch.start.0) as usize];
         let step = ALIGN_BYTES as usize;
         if segment.read(stretch.start.0, &mut bytes).is_err() {
-            // Somewhere in it the disk gives nothing: what it gives is taken piece by piece, and the rest is zeros.
+            // Part of the range is unreadable. Read it sector by sector, with zeros for the bad ones.
             for (at, sector) in bytes.chunks_mut(SECTOR_BYTES).enumerate() {
                 let offset = stretch.start.0 + (at * SECTOR_BYTES) as u64;
                 if segment.read(offset, sector).is_err() {
@@ -73,7 +72,7 @@ impl Shared {
         found
     }
 
-    /// The entry of `stretch` that begins `at` bytes from its begin, if an intact one does.
+    /// Returns the header of the entry at position `at` of the range, if there is an intact one.
     fn intact_at(&self, stretch: &LogRange, bytes: &Bytes, at: usize) -> Option<EntryHeader> {
         let header = EntryHeader::parse(bytes.get(at..)?.first_chunk()?).ok()?;
         let entry = bytes.get(at..at + header.entry_bytes as usize)?;
@@ -82,7 +81,7 @@ impl Shared {
         (is_expected && verify_crc(entry).is_ok()).then_some(header)
     }
 
-    /// Whether an entry is one of `stretch`, in the term that this log has for it.
+    /// Whether the entry belongs to the range, with the term that this log has for its index.
     fn is_in_range(&self, stretch: &LogRange, header: &EntryHeader) -> bool {
         (stretch.first_index..stretch.next_index).contains(&header.log_index)
             && stretch.start <= header.offset
@@ -91,12 +90,12 @@ impl Shared {
     }
 }
 
-/// What the disk gives is asked for in pieces of this size if it does not give all.
+/// Read size for salvaging a range that cannot be read as a whole.
 const SECTOR_BYTES: usize = 512;
 
 impl LogReader {
-    /// The entries from `first_index` up to but without `next_index` that are intact on this disk, as they are stored:
-    /// for a node whose own are damaged. Not necessarily all of them, and damage that is met is taken in.
+    /// Returns the stored bytes of the locally intact entries in `first_index..next_index`, for repairing
+    /// another node. The result may be incomplete. Any damage found on the way is recorded.
     pub fn read_intact(&self, first_index: u64, next_index: u64) -> Vec<Bytes> {
         let (mut entries_found, mut bytes) = (Vec::new(), 0);
         let mut next = first_index;
@@ -117,7 +116,7 @@ impl LogReader {
         entries_found
     }
 
-    /// The stretch with an entry.
+    /// Returns the range that contains an entry.
     fn range_of(&self, log_index: u64) -> Option<(Arc<Segment>, LogRange)> {
         let start = {
             let state = sync::read(&self.shared.state);
@@ -127,7 +126,7 @@ impl LogReader {
         self.shared.range_at(start)
     }
 
-    /// The entries of a stretch that are not intact here: ranges of log indexes, the second exclusive.
+    /// Returns the half-open log index ranges within a range that are not intact on this node.
     pub fn missing_entries(&self, stretch: &LogRange) -> Vec<(u64, u64)> {
         let Some((segment, _)) = self.shared.range_at(stretch.start.0) else { return Vec::new() };
         let mut missing = Vec::new();
@@ -144,12 +143,14 @@ impl LogReader {
         missing
     }
 
-    /// Writes `entries`, which other nodes have, over what is damaged in a stretch; those that do not belong there, or
-    /// are not intact themselves, are passed over. On disk on return, and read back. Returns which entries are still
-    /// missing; if none is, the stretch is no longer damaged.
+    /// Overwrites the damaged entries of a range with copies from other nodes, then syncs and reads them
+    /// back. Copies that are corrupt or do not belong there are ignored.
+    ///
+    /// Returns the entries that are still missing. If there are none, the range is no longer listed as
+    /// damaged.
     ///
     /// # Errors
-    /// As [`RepairError`] says; the damage stays known. After a sync that failed the log has stopped.
+    /// See [`RepairError`]. The range stays listed as damaged. A failed sync stops the log.
     pub fn repair(&self, stretch: &LogRange, entries: &[Bytes]) -> Result<Vec<(u64, u64)>, RepairError> {
         let stretch = *stretch;
         let missing = self.missing_entries(&stretch);
@@ -162,7 +163,7 @@ impl LogReader {
         };
         let mut missing = missing;
         if !replacements.is_empty() {
-            // The pages of whatever else is not synced yet went with it.
+            // A failed sync may also have dropped other unsynced pages of the segment.
             segment.sync().inspect_err(|error| self.shared.fail(&error.to_string())).map_err(io)?;
             missing = self.missing_entries(&stretch);
             if let Some(log_index) =
@@ -179,7 +180,7 @@ impl LogReader {
         Ok(missing)
     }
 
-    /// Those of `entries` that are intact, and missing here.
+    /// Selects the copies that are intact and missing here.
     fn replacements<'a>(
         &self,
         stretch: &LogRange,
@@ -197,8 +198,8 @@ impl LogReader {
         entries.iter().filter_map(select).collect()
     }
 
-    /// Writes entries where they belong, unless the log has no such stretch any more: `None`. What is not committed may
-    /// be truncated by the log's owner and written anew, who waits meanwhile.
+    /// Writes entries at their offsets. Returns `None` if the log no longer contains the range. The state
+    /// lock keeps the writer from truncating and rewriting uncommitted entries in the meantime.
     fn overwrite(
         &self,
         stretch: &LogRange,
@@ -213,7 +214,7 @@ impl LogReader {
         Ok(Some(segment))
     }
 
-    /// The stretch is whole again.
+    /// Verifies the repaired range, updates the index, and clears the damage record.
     fn finish_repair(
         &self,
         segment: &Segment,

@@ -1,9 +1,9 @@
-//! Reading segments from the disk as they were left: entry after entry, each distrusted.
+//! Scans a segment after a restart, validating one entry at a time.
 //!
-//! Entries, and the filler that ends a segment, come from one vectored write a segment (`write_batch`). Until the flusher
-//! has synced it, a loss of power leaves any of its sectors and no others, and a kill leaves a prefix of it. `truncate_at`
-//! and the cut at a start zero headers, and sync. No other write touches a place where entries lie, but the mending of one
-//! (`repair.rs`, `holes.rs`), whose bytes are proved by their checksum.
+//! Entries and the closing filler are written with one vectored write per segment (`write_batch`). Until the
+//! flusher has synced that write, a power loss can keep any subset of its sectors, and a kill can keep any
+//! prefix. `truncate_at` and recovery zero headers and then sync. The only other writes to entries are
+//! repairs (`repair.rs`, `holes.rs`), whose bytes are confirmed by their checksum.
 
 use std::io;
 use std::sync::Arc;
@@ -17,64 +17,64 @@ use crate::log_index::SegmentIndex;
 use crate::segment::Segment;
 use crate::{CommitlogOffset, LogPoint};
 
-/// After a kill the page cache is whole, so a lost entry can only be followed by its own batch.
+/// How far to scan past the end after a kill. The page cache is intact, so only the rest of the same batch
+/// can follow a missing entry.
 pub(super) const SCAN_PAST_END_BYTES: u64 = 64 << 20;
 
-/// Bytes looked through at once for what lies behind the end.
+/// Bytes scanned per read.
 const WINDOW_BYTES: u64 = 1 << 20;
 
-/// Why the log does not go on at some place. Each variant names the write that can have left it in a log that is not
-/// damaged.
+/// The reason a scan stopped. Each variant names the write that can cause it in an undamaged log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadEntry {
-    /// Nothing was ever written here, or it was taken back: a segment is made of zeros, and `truncate_at` and the cut at a
-    /// start zero headers. Or the first sector of a torn `write_batch` is missing.
+    /// Zeros. Segments start out zeroed, `truncate_at` and recovery zero headers, and a torn `write_batch`
+    /// can lack its first sector.
     #[error("nothing is written there")]
     Blank,
-    /// Not an entry: a `write_batch` of which some sectors are missing. A version or kind that is not known, with a checksum
-    /// that agrees, comes from a newer build and from no crash.
+    /// An invalid entry, left by a `write_batch` that lacks some sectors. An unknown version or kind with a
+    /// valid checksum comes from a newer build, not from a crash.
     #[error("{0}")]
     Entry(#[from] EntryError),
-    /// An entry of another place. No write of ours leaves it: an entry's header is written where it says.
+    /// The header names a different offset. No write of ours causes this.
     #[error("the entry there is for commitlog offset {found}")]
     Offset {
-        /// Where the entry says it lies.
+        /// The offset in the header.
         found: CommitlogOffset,
     },
-    /// An entry that does not follow: left from before a truncation. `truncate_at` zeroes the last header first, so a crash
-    /// in it leaves no such entry by itself, but a torn `write_batch` over what was truncated does.
+    /// A stale entry from before a truncation. `truncate_at` zeroes headers back to front, so a crash during
+    /// it cannot cause this, but a torn `write_batch` over the truncated range can.
     #[error("entry {found} does not follow {last}")]
     Order {
         /// The entry.
         found: LogPoint,
-        /// The one before it.
+        /// Its predecessor.
         last: LogPoint,
     },
-    /// A filler that does not end with the segment. No write of ours leaves it whole; its 8 bytes lie in one sector, so they
-    /// are not torn either.
+    /// A filler of the wrong length. No write of ours causes this, and its 8 bytes are in one sector, so it
+    /// cannot be torn.
     #[error("a filler of {found} bytes where {expected} are left")]
     Filler {
-        /// What it says.
+        /// The length in the filler.
         found: u32,
-        /// What is left of the segment.
+        /// The bytes remaining in the segment.
         expected: u64,
     },
 }
 
-/// How a segment ends.
+/// The outcome of scanning a segment.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum SegmentEnd {
-    /// The log goes on in the next one.
+    /// The log continues in the next segment.
     Full,
-    /// The log does not go on at this place.
+    /// There is no valid entry at `offset`.
     Bad { offset: u64, reason: BadEntry },
 }
 
-/// The entry before the one that is looked for.
+/// The entry that the next one must follow.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Predecessor {
     pub(super) last: Option<LogPoint>,
-    /// `last` is purged: any later index follows.
+    /// `last` is purged, so any later index may follow.
     pub(super) is_purged: bool,
 }
 
@@ -87,7 +87,8 @@ impl Predecessor {
     }
 }
 
-/// Takes entries from `index.end()` on into `index`. Payloads below `trusted` are on disk for sure and not read.
+/// Adds entries to `index`, starting at its end. Payloads below `trusted` are known to be durable and are
+/// skipped.
 pub(super) fn scan_segment(
     segment: &Arc<Segment>,
     index: &mut SegmentIndex,
@@ -114,15 +115,16 @@ enum ScanResult {
     Bad(BadEntry),
 }
 
-/// What lies at `offset`. In this order, each check may rely on those before it:
-/// 1. All zeros: see [`BadEntry::Blank`].
-/// 2. A filler is as long as what is left: see [`BadEntry::Filler`].
-/// 3. The fields of the header agree with each other, and with the place: a torn `write_batch` fails here if it lacks the
-///    sector of the header.
-/// 4. The entry follows the one before: rubbish of an old entry, whole in itself, fails here.
-/// 5. The checksum, over all but the first twelve bytes: a torn `write_batch` that lacks any other sector fails here. Below
-///    `trusted` a sync and a checkpoint have proved that none is lacking, and the checksum is only held against an entry whose
-///    term its neighbours do not confirm: a bit that the disk has changed there would count in elections.
+/// Validates the data at `offset`. Each check relies on the earlier ones:
+///
+/// 1. It is not all zeros; see [`BadEntry::Blank`].
+/// 2. A filler covers exactly the rest of the segment; see [`BadEntry::Filler`].
+/// 3. The header's fields agree with each other and with `offset`. A torn write that lacks the header's
+///    sector fails here.
+/// 4. The entry follows its predecessor. A stale but intact entry fails here.
+/// 5. The checksum matches. A torn write that lacks any other sector fails here. Below `trusted` no sector
+///    can be missing, so the checksum is only verified if the entry's neighbors do not confirm its term: a
+///    flipped bit there would affect elections.
 fn entry_at(
     segment: &Arc<Segment>,
     offset: u64,
@@ -161,7 +163,7 @@ fn entry_at(
     Ok(ScanResult::Entry(header))
 }
 
-/// Whether the entries before and behind are there and of the same term.
+/// Whether the previous and the next entry both exist and have the same term as this one.
 fn is_inside_term(segment: &Segment, header: &EntryHeader, predecessor: &Predecessor) -> io::Result<bool> {
     if predecessor.last.is_none_or(|last| last.term != header.term) {
         return Ok(false);
@@ -170,7 +172,7 @@ fn is_inside_term(segment: &Segment, header: &EntryHeader, predecessor: &Predece
     Ok(next_header.is_ok_and(|next| next.term == header.term && next.log_index == header.log_index + 1))
 }
 
-/// The header at `offset`, if it is one of this place and its entry ends within the segment.
+/// Reads the header at `offset`, and checks that it names that offset and that the entry fits in the segment.
 pub(super) fn header_at(segment: &Segment, offset: u64) -> io::Result<Result<EntryHeader, BadEntry>> {
     let remaining = segment.limit() - offset;
     let too_short = |needed: u64| Ok(Err(BadEntry::Entry(EntryError::Bytes { found: remaining, needed })));
@@ -192,18 +194,18 @@ pub(super) fn header_at(segment: &Segment, offset: u64) -> io::Result<Result<Ent
     Ok(Ok(header))
 }
 
-/// What lies behind the end of the log.
+/// The data found past the end of the log.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Leftover {
-    /// Behind the last byte that is not zero; the place looked from, if all are.
+    /// The offset just past the last nonzero byte, or the scan's start if there is none.
     pub(super) end: u64,
-    /// The first intact entry that could follow the log's last one, were something between them.
+    /// The first intact entry that could be a later part of the same log.
     pub(super) later: Option<LogPoint>,
-    /// Intact entries of any kind.
+    /// The number of intact entries, stale ones included.
     pub(super) intact_count: u32,
 }
 
-/// Looks through up to `bytes_max` bytes from `from` on.
+/// Scans up to `bytes_max` bytes starting at `from`.
 pub(super) fn scan_past_end(
     segment: &Arc<Segment>,
     from: u64,
@@ -213,7 +215,7 @@ pub(super) fn scan_past_end(
     let until = segment.limit().min(from.saturating_add(bytes_max));
     let mut leftover = Leftover { end: from, ..Leftover::default() };
     let mut window = from;
-    let mut skip_to = from; // behind the entry found last
+    let mut skip_to = from; // the end of the last entry found
     while window < until {
         let bytes = segment.slice(window, WINDOW_BYTES.min(until - window) as usize)?;
         for (at, word) in bytes.chunks(ALIGN_BYTES as usize).enumerate() {
@@ -237,7 +239,7 @@ pub(super) fn scan_past_end(
     Ok(leftover)
 }
 
-/// Whether an intact entry at the beginning of a segment says that the log once went on there.
+/// Returns the segment's first entry if it is intact and could come after `last`.
 pub(super) fn first_intact_entry(
     segment: &Arc<Segment>,
     last: Option<LogPoint>,

@@ -1,7 +1,8 @@
-//! Sealing: the numbers that a message unit gets from its place in the log.
+//! Sealing: assigning each message unit its commitlog offset, queue offset and store timestamp.
 //!
-//! The next queue offset of each queue is a function of the log up to its end, uncommitted entries included. A
-//! leader's appends read and advance it, a follower's check it and advance it, a truncation takes it back.
+//! The next offset of each queue is a function of the whole log, uncommitted entries included. A leader's
+//! append assigns and advances it, a follower's append validates and advances it, and a truncation rolls it
+//! back.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -9,94 +10,94 @@ use protocol::message::{self, MessageView, UnitError, sys_flag};
 
 use crate::checkpoint::SealState;
 
-/// Why a unit of an entry is not what its place demands.
+/// An error sealing or validating the units of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
-    /// The payload is not units end to end.
+    /// The payload is not a sequence of valid units.
     #[error("message unit {unit}: {source}")]
     Unit {
-        /// Which unit of the entry, from 0.
+        /// The index of the unit within the entry.
         unit: u32,
-        /// What is wrong with it.
+        /// The cause.
         source: UnitError,
     },
-    /// The header and the payload disagree.
+    /// The unit count in the header does not match the payload.
     #[error("the payload has {found} message units, the header says {stated}")]
     Count {
-        /// In the payload.
+        /// The count in the payload.
         found: u32,
-        /// In the header.
+        /// The count in the header.
         stated: u32,
     },
     /// A negative queue id.
     #[error("message unit {unit}: queue id {queue_id} is negative")]
     QueueId {
-        /// Which unit of the entry, from 0.
+        /// The index of the unit within the entry.
         unit: u32,
-        /// In the unit.
+        /// The value in the unit.
         queue_id: i32,
     },
-    /// A gap or a repeat in a queue.
+    /// A gap or a duplicate in a queue.
     #[error("message unit {unit}: queue offset {found} of {topic}-{queue_id}, the next is {expected}")]
     QueueOffset {
-        /// Which unit of the entry, from 0.
+        /// The index of the unit within the entry.
         unit: u32,
         /// The topic.
         topic: String,
         /// The queue.
         queue_id: u32,
-        /// In the unit.
+        /// The value in the unit.
         found: i64,
-        /// What follows the log so far.
+        /// The queue's next offset.
         expected: u64,
     },
-    /// The unit was sealed for another place.
+    /// The unit was sealed for a different commitlog offset.
     #[error("message unit {unit}: commitlog offset {found}, it lies at {expected}")]
     Offset {
-        /// Which unit of the entry, from 0.
+        /// The index of the unit within the entry.
         unit: u32,
-        /// In the unit.
+        /// The value in the unit.
         found: i64,
-        /// Where it lies.
+        /// The unit's actual offset.
         expected: u64,
     },
-    /// Time went back.
+    /// The store timestamp decreased.
     #[error("message unit {unit}: store timestamp {found} is before the last one, {last}")]
     Timestamp {
-        /// Which unit of the entry, from 0.
+        /// The index of the unit within the entry.
         unit: u32,
-        /// In the unit.
+        /// The value in the unit.
         found: i64,
-        /// Of the unit before.
+        /// The timestamp of the previous unit.
         last: u64,
     },
 }
 
-/// Whether a unit has a place in its queue: half messages and roll-backs have none.
+/// Whether a unit gets a queue offset. Half messages and rollbacks do not.
 pub(crate) fn is_queued(sys_flag: i32) -> bool {
     matches!(sys_flag::transaction(sys_flag), sys_flag::TRANSACTION_NONE | sys_flag::TRANSACTION_COMMIT)
 }
 
-/// Counts queue offsets and store time along the log.
+/// Tracks the next queue offsets and the latest store timestamp at the end of the log.
 pub(crate) struct Sealer {
-    /// Which place in `next` a queue has.
+    /// Maps topic and queue id to an index into `next`.
     slots: HashMap<String, BTreeMap<u32, usize>>,
-    /// The next queue offset, by place.
+    /// The next offset of each queue.
     next: Vec<u64>,
     last_store_timestamp_ms: u64,
-    /// How to take back each entry that may yet be truncated, oldest first.
+    /// Undo records for the entries that may still be truncated, oldest first.
     undo: VecDeque<Undo>,
 }
 
 struct Undo {
     log_index: u64,
     last_store_timestamp_ms: u64,
-    /// Place and value before, in the order of change.
+    /// The slot and previous value of each change, in order.
     changed: Vec<(usize, u64)>,
 }
 
 impl Sealer {
-    /// Goes on from `state`.
+    /// Resumes from `state`.
     pub(crate) fn new(state: &SealState) -> Self {
         let mut sealer = Self {
             slots: HashMap::new(),
@@ -124,10 +125,11 @@ impl Sealer {
         SealState { queue_ends, last_store_timestamp_ms: self.last_store_timestamp_ms }
     }
 
-    /// Seals the units of `parts`, whose first byte lies at commitlog offset `offset`, as those of entry `log_index`.
+    /// Seals the units of the entry `log_index`, whose payload `parts` starts at commitlog offset `offset`.
     ///
     /// # Errors
-    /// If they are not `unit_count` units. What was counted so far is taken back by [`Sealer::undo_from`].
+    /// If the payload is not `unit_count` valid units. Call [`Sealer::undo_from`] to roll back the partial
+    /// update.
     pub(crate) fn seal(
         &mut self,
         log_index: u64,
@@ -162,11 +164,11 @@ impl Sealer {
         check_count(count, unit_count)
     }
 
-    /// Checks the sealed units of `payload`, which lies at commitlog offset `offset`, and counts them.
+    /// Validates the sealed units of `payload`, which starts at commitlog offset `offset`, and advances past
+    /// them.
     ///
     /// # Errors
-    /// If they are not what this place in the log demands. What was counted so far is taken back by
-    /// [`Sealer::undo_from`].
+    /// If they do not continue the log. Call [`Sealer::undo_from`] to roll back the partial update.
     pub(crate) fn verify_sealed(
         &mut self,
         log_index: u64,
@@ -206,7 +208,7 @@ impl Sealer {
         check_count(count, unit_count)
     }
 
-    /// Takes back all entries from `log_index` on.
+    /// Rolls back all entries from `log_index` on.
     pub(crate) fn undo_from(&mut self, log_index: u64) {
         while self.undo.back().is_some_and(|undo| undo.log_index >= log_index) {
             let undo = self.undo.pop_back().expect("it has just been seen");
@@ -217,7 +219,7 @@ impl Sealer {
         }
     }
 
-    /// Entries up to `log_index` will never be taken back.
+    /// Discards the undo records up to `log_index`, which can no longer be truncated.
     pub(crate) fn commit(&mut self, log_index: u64) {
         while self.undo.front().is_some_and(|undo| undo.log_index <= log_index) {
             self.undo.pop_front();

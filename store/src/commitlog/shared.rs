@@ -1,4 +1,4 @@
-//! What the log's owner, its readers and its helpers see in common.
+//! The state shared by the log's writer, its readers and its background workers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -17,66 +17,67 @@ use crate::log_index::SegmentIndex;
 use crate::segment::Segment;
 use crate::sync;
 
-/// Bounds of the times of syncs and appends, microseconds: a fast disk takes some hundred of them, a slow one some hundred
-/// thousand, and beyond lies a disk that hangs.
+/// Histogram buckets for sync and append latency, in microseconds. A fast disk takes a few hundred and a slow
+/// one a few hundred thousand; anything beyond that is a stall.
 const LATENCY_BUCKETS_US: [u64; 12] =
     [200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 500_000, 1_000_000, 5_000_000];
 
-/// The log as readers see it.
+/// The shared state of an open log.
 pub(super) struct Shared {
     pub(super) disk: Arc<dyn Disk>,
-    /// Where the segments are.
+    /// The segment directory.
     pub(super) dir: PathBuf,
     pub(super) segment_bytes: u64,
     pub(super) state: RwLock<LogState>,
-    /// What is purged for good: that it is purged is on disk, and no crash brings it back.
+    /// The last purged entry whose purge survives a crash.
     pub(super) durably_purged: Mutex<Option<LogPoint>>,
-    /// Below it everything is on disk. Moved forward by the flusher; back by a truncation, when the flusher rests.
+    /// Everything below this offset is durable. The flusher advances it, and a truncation lowers it while the
+    /// flusher is idle.
     pub(super) flushed: AtomicU64,
     pub(super) mark_writer: DurableMarkWriter,
-    /// Taken after `state`.
+    /// Lock order: after `state`.
     pub(super) recent: Mutex<RecentEntries>,
-    /// Where the log ended when it was opened: what lies below came from the disk.
+    /// The log end at startup. Everything below it came from disk.
     pub(super) opened_at: u64,
     failure: OnceLock<String>,
     has_failed: AtomicBool,
-    /// The next segment could not be made: what is left of the last one is all the room there is.
+    /// The next segment could not be created, so only the rest of the active one is available.
     pub(super) is_out_of_space: AtomicBool,
-    /// Held while segments' files come and go, so that no two hands do it at once.
+    /// Serializes the creation and deletion of segment files.
     pub(super) files: Mutex<()>,
-    /// When the last message of a sealed segment was stored, by base; `None` if it has none.
+    /// Caches the store time of each sealed segment's last message, by base. `None` means it has no messages.
     pub(super) last_stored_ms: Mutex<BTreeMap<u64, Option<u64>>>,
-    /// Stretches that are damaged, and how it showed.
+    /// The ranges known to be damaged.
     pub(super) damage: Mutex<BTreeMap<LogRange, DamageInfo>>,
-    /// Counts what changes in it.
+    /// Advances on every change to `damage`.
     pub(super) damage_generation: AtomicU64,
-    /// Stretches mended so far.
+    /// Number of ranges repaired so far.
     pub(super) repair_count: AtomicU64,
-    /// How long each sync of a segment took, microseconds.
+    /// Segment sync latencies, in microseconds.
     pub(super) sync_times: Histogram,
-    /// The mean of the last few appends, from the write until they counted as flushed, in microseconds.
+    /// Moving average of the append latency, from write to completion, in microseconds.
     pub(super) mean_append_us: AtomicU64,
-    /// How long each append took until it counted as flushed, microseconds.
+    /// Append latencies, in microseconds.
     pub(super) append_times: Histogram,
 }
 
-/// Changed by the log's owner only.
+/// The segments and bounds of the log. Only the writer changes the bounds.
 pub(super) struct LogState {
-    /// Oldest first, without gaps; never empty. The last one is being written.
+    /// Contiguous, oldest first, and never empty. The last one is the active segment.
     pub(super) segments: VecDeque<IndexedSegment>,
     pub(super) purged: Option<LogPoint>,
-    /// Where the first entry that is not purged begins, or would begin.
+    /// The offset of the first retained entry, or of the next entry if there is none.
     pub(super) min: u64,
     pub(super) committed: Option<LogPoint>,
     /// Where the last committed entry ends.
     pub(super) committed_end: u64,
-    /// Where the last entry ends.
+    /// The offset just past the last entry.
     pub(super) appended: u64,
-    /// The last entry, or the last purged one.
+    /// The last entry, or the last purged entry.
     pub(super) last: Option<LogPoint>,
 }
 
-/// A segment and where its entries lie.
+/// A segment with the index of its entries.
 pub(super) struct IndexedSegment {
     pub(super) segment: Arc<Segment>,
     pub(super) index: SegmentIndex,
@@ -119,7 +120,7 @@ impl Shared {
         self.flushed.load(Ordering::Acquire)
     }
 
-    /// Stops the log for good: what the page cache holds can no longer be trusted.
+    /// Stops the log permanently, because the page cache can no longer be trusted.
     pub(super) fn fail(&self, reason: &str) {
         if self.failure.set(reason.to_owned()).is_ok() {
             tracing::error!(dir = %self.dir.display(), reason, "the commitlog has stopped");
@@ -127,15 +128,15 @@ impl Shared {
         self.has_failed.store(true, Ordering::Release);
     }
 
-    /// Takes in how long an append took until it counted as flushed.
+    /// Records the latency of one append.
     pub(super) fn record_append_time(&self, elapsed: Duration) {
-        // Only the flusher writes it.
+        // There is only one writer, so a load and a store suffice.
         let mean = self.mean_append_us.load(Ordering::Relaxed);
         self.mean_append_us.store(mean - mean / 8 + elapsed.as_micros() as u64 / 8, Ordering::Relaxed);
         self.append_times.record(elapsed.as_micros() as u64);
     }
 
-    /// Takes in whether the next segment could be made; returns whether that is news.
+    /// Records whether the next segment could be created. Returns whether that changed.
     pub(super) fn set_has_space(&self, has_space: bool) -> bool {
         self.is_out_of_space.swap(!has_space, Ordering::AcqRel) == has_space
     }
@@ -148,13 +149,12 @@ impl Shared {
         self.failure.get().map(String::as_str)
     }
 
-    /// The failure as an error of the system.
+    /// Returns an error if the log has stopped.
     pub(super) fn check(&self) -> io::Result<()> {
         self.failure().map_or(Ok(()), |reason| Err(io::Error::other(reason.to_owned())))
     }
 
-    /// Removes the files of segments that nobody is to find again. An error only leaves a file behind, which
-    /// the next start removes.
+    /// Deletes segment files and their sidecars. A file that cannot be deleted is left for the next startup.
     pub(super) fn remove_segments(&self, bases: &[u64]) {
         let _files = sync::lock(&self.files);
         for base in bases {
@@ -174,7 +174,7 @@ impl Shared {
 }
 
 impl LogState {
-    /// The segment that holds an entry, by its place in `segments`.
+    /// Returns the position in `segments` of the segment that holds an entry.
     pub(super) fn segment_of(&self, log_index: u64) -> Option<usize> {
         let after = self
             .segments
@@ -183,13 +183,13 @@ impl LogState {
         Some(index)
     }
 
-    /// Whether the entry is there and not purged.
+    /// Whether the entry exists and is not purged.
     pub(super) fn contains(&self, log_index: u64) -> bool {
         self.first_index().is_some_and(|first| first <= log_index)
             && self.last.is_some_and(|last| log_index <= last.log_index)
     }
 
-    /// The first entry that can be read.
+    /// The index of the first readable entry.
     pub(super) fn first_index(&self) -> Option<u64> {
         let last = self.last_retained()?;
         let first = self.segments.iter().find_map(|part| part.index.first())?.log_index;
@@ -203,7 +203,7 @@ impl LogState {
         (self.purged.is_none_or(|purged| purged.log_index < last.log_index)).then_some(last)
     }
 
-    /// Term and index of an entry, the last purged one included.
+    /// Returns the term and index of an entry. Also works for the last purged entry.
     pub(super) fn point(&self, log_index: u64) -> Option<LogPoint> {
         if let Some(purged) = self.purged.filter(|purged| purged.log_index == log_index) {
             return Some(purged);
@@ -215,7 +215,7 @@ impl LogState {
         Some(LogPoint { term: part.index.term_of(log_index), log_index })
     }
 
-    /// The part that the log's end lies in.
+    /// The active segment.
     pub(super) fn tail(&self) -> &IndexedSegment {
         self.segments.back().expect("a log always has a segment")
     }

@@ -1,6 +1,7 @@
-//! When messages of the log were stored: what retention and tools ask.
+//! Store timestamps of the messages in the log, for retention and admin tools.
 //!
-//! What cannot be read, or does not pass its checksum, has no time: retention must not take it for old.
+//! Unreadable or corrupt data yields an error rather than a time, so that retention never mistakes it for old
+//! data.
 
 use std::ops::Range;
 
@@ -14,15 +15,15 @@ use super::read::LogReader;
 use crate::segment::Segment;
 use crate::{CommitlogOffset, sync};
 
-/// Headers are looked through in stretches of so many entries.
+/// Number of entry headers read at a time.
 const HEADER_BATCH: u64 = 1024;
 
 impl LogReader {
-    /// When the last message of a sealed segment was stored; `None` if the segment holds no message. Found once,
-    /// then remembered: the bytes do not change any more.
+    /// Returns the store time of a segment's last message, or `None` if it has no messages. The result is
+    /// cached for sealed segments, which never change.
     ///
     /// # Errors
-    /// If the segment cannot be read, or the message is damaged.
+    /// If the segment cannot be read, or the message is corrupt.
     pub fn last_stored_ms(&self, segment: &SegmentInfo) -> Result<Option<u64>, ReadError> {
         let base = segment.base.0;
         if let Some(cached) = sync::lock(&self.shared.last_stored_ms).get(&base) {
@@ -38,8 +39,8 @@ impl LogReader {
         Ok(found)
     }
 
-    /// When a segment's file was last written, by the clock of this node; `None` if that is unknown. Store times are of the
-    /// clock of whoever led.
+    /// Returns the modification time of a segment's file, if known. It comes from this node's clock, whereas
+    /// store times come from the leader's.
     pub fn modified_ms(&self, segment: &SegmentInfo) -> Option<u64> {
         self.shared.disk.modified_ms(&Segment::path_in(&self.shared.dir, segment.base.0))
     }
@@ -58,10 +59,10 @@ impl LogReader {
         Ok(None)
     }
 
-    /// When the first message among the first `entries_max` entries of the log was stored; `None` if there is none.
+    /// Returns the store time of the first message within the first `entries_max` entries, if there is one.
     ///
     /// # Errors
-    /// If the log cannot be read, or the message is damaged.
+    /// If the log cannot be read, or the message is corrupt.
     pub fn first_stored_ms(&self, entries_max: u64) -> Result<Option<u64>, ReadError> {
         let (Some(first), Some(committed)) = (self.first_index(), self.committed()) else { return Ok(None) };
         let end = (committed.log_index + 1).min(first.saturating_add(entries_max));
@@ -76,7 +77,7 @@ impl LogReader {
         Ok(None)
     }
 
-    /// The headers of `range` that exist, across segments.
+    /// Reads the existing headers in `range`, across segments.
     fn headers(&self, range: Range<u64>) -> Result<Vec<EntryHeader>, ReadError> {
         let mut headers = Vec::new();
         let mut next = range.start;
@@ -92,7 +93,7 @@ impl LogReader {
         Ok(headers)
     }
 
-    /// When the last or the first message of an entry was stored.
+    /// Returns the store time of an entry's last or first message.
     fn stored_ms(&self, header: &EntryHeader, last: bool) -> Result<Option<u64>, ReadError> {
         let log_index = header.log_index;
         let entries = self.entries(log_index..log_index + 1, 1)?;

@@ -1,4 +1,4 @@
-//! Stories of one log: what it takes, what it refuses, and what it finds after each kind of damage.
+//! Tests of a single log: appends, rejected entries, truncation and recovery.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ pub(super) fn draft(draft: DraftEntry) -> Vec<PendingEntry> {
     vec![PendingEntry::Draft(draft)]
 }
 
-/// Appends `count` commands of the same size, one call each, to the end of the log.
+/// Appends `count` commands of equal size, one per call.
 pub(super) fn fill(log: &mut CommitLog, term: u64, count: u64) {
     for _ in 0..count {
         let next = log.reader().last().map_or(1, |last| last.log_index + 1);
@@ -29,7 +29,7 @@ pub(super) fn fill(log: &mut CommitLog, term: u64, count: u64) {
     }
 }
 
-/// A log of `count` entries on a disk of its own, in the care of nobody.
+/// Returns a disk that holds a log of `count` entries, dropped without a clean shutdown.
 pub(super) fn written(flush: FlushMode, count: u64) -> SimDisk {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
@@ -56,7 +56,7 @@ pub(super) fn overwrite(disk: &SimDisk, base: u64, at: u64, bytes: &[u8]) {
     file.sync_data().unwrap();
 }
 
-/// Where an entry lies, and its bytes.
+/// Returns the offset and the bytes of an entry.
 pub(super) fn stored(log: &CommitLog, log_index: u64) -> (u64, Bytes) {
     let entry = log.reader().entries(log_index..log_index + 1, 1).unwrap().remove(0);
     (entry.header.offset.0, entry.bytes)
@@ -126,7 +126,6 @@ fn invalid_sealed_entry_is_rejected_without_side_effects() {
     ];
     for (name, bad) in cases {
         let (done, results) = testing::done();
-        // A good one before it goes with it.
         let error = log.append(vec![PendingEntry::Sealed(bad)], done).unwrap_err();
         assert!(!matches!(error, AppendError::Stopped { .. }), "{name}: {error}");
         results.recv().unwrap().unwrap_err();
@@ -172,7 +171,7 @@ fn torn_last_entry_is_truncated() {
         for disk in [disk.kill(0), disk.crash(0)] {
             let (mut log, recovery, _) =
                 reopen(&disk, SYNC).unwrap_or_else(|error| panic!("{kept}: {error}"));
-            // Zeroes at the end of an entry may be what stood there anyway.
+            // The zeroed suffix may have been zeros to begin with.
             let is_intact = entry.1[kept..].iter().all(|byte| *byte == 0);
             assert_eq!(recovery.last.unwrap().log_index, if is_intact { 3 } else { 2 }, "kept {kept}");
             assert_eq!(recovery.truncated_bytes > 0, kept > 0 && !is_intact, "kept {kept}");
@@ -199,7 +198,7 @@ fn truncated_entries_are_not_resurrected() {
     let (log, recovery, _) = reopen(&disk.kill(0), SYNC).unwrap();
     assert_eq!(recovery.last, Some(LogPoint { term: 2, log_index: 3 }));
     drop(log);
-    // ... and would be refused for their term if they came back.
+    // ... and would be rejected for their term if they reappeared.
     overwrite(&disk, 0, old.0, &old.1);
     for disk in [disk.kill(0), disk.crash(0)] {
         let (_, recovery, _) = reopen(&disk, SYNC).unwrap();
@@ -223,7 +222,7 @@ fn entry_after_a_torn_one_is_not_resurrected() {
     let disk = disk.crash(0);
     let (mut log, recovery, _) = reopen(&disk, ASYNC).unwrap();
     assert_eq!(recovery.last, Some(LogPoint { term: 1, log_index: 1 }));
-    // A leader of term 6 whose second entry is of term 4: of the same size, and of a lower term than what lay there.
+    // A new leader writes an entry of the same size with a lower term than the one it replaces.
     fill(&mut log, 4, 1);
     drop(log);
     let (_, recovery, _) = reopen(&disk.kill(0), ASYNC).unwrap();
@@ -265,7 +264,7 @@ fn a_bad_entry_before_a_good_one_is_refused_unless_the_power_went_off() {
         matches!(error, OpenError::DamagedBeforeLater { later: LogPoint { log_index: 4, .. }, .. }),
         "{error}"
     );
-    // A loss of power writes pages in any order, and nobody was told that these were on disk.
+    // A power loss keeps pages in any order, and these were never reported durable.
     let last_after = |seed| reopen(&disk.crash(seed), ASYNC).unwrap().1.last.map_or(0, |last| last.log_index);
     let lasts: std::collections::BTreeSet<_> = (0..200).map(last_after).collect();
     assert!(lasts.len() > 3, "{lasts:?}");
@@ -359,7 +358,7 @@ fn failed_sync_stops_the_log_and_fails_all_callbacks() {
     log.close().unwrap_err();
 }
 
-/// The name of the next segment may not be on disk, whatever a second sync says.
+/// The new segment's directory entry may not be durable, even if a second sync succeeds.
 #[test]
 fn failed_directory_sync_stops_the_log() {
     let disk = SimDisk::new();
@@ -380,7 +379,7 @@ fn failed_directory_sync_stops_the_log() {
     assert_eq!(reopen(&disk.crash(3), SYNC).unwrap().1.last, last);
 }
 
-/// Receives a checkpoint as from another node.
+/// Installs a checkpoint as if another node had sent it.
 fn install(
     checkpoints: &mut Checkpoints,
     log_index: u64,
@@ -601,10 +600,10 @@ fn real_files_and_threads_give_the_same_log_with_callbacks_in_order() {
         let reader = log.reader();
         log.close().unwrap();
         assert_eq!(reader.durably_purged(), reader.purged(), "the helper makes it last before it ends");
-        entries[0].verify().unwrap(); // its segment is gone from the directory, not from memory
+        entries[0].verify().unwrap(); // the deleted segment is still mapped
         drop(reader);
         let (log, recovery) = match CommitLog::open(&platform, options.clone(), &mut checkpoints) {
-            Err(OpenError::Units { log_index: 1501, .. }) => continue, // purged, and no checkpoint says where queues are
+            Err(OpenError::Units { log_index: 1501, .. }) => continue, // purged, with no checkpoint of the queue offsets
             other => other.unwrap(),
         };
         panic!("{:?} opened without a checkpoint: {recovery:?}, {digest:?}", log.reader().ends());

@@ -1,4 +1,4 @@
-//! A few files kept open for all queues together, the longest unused ones closed first.
+//! An LRU cache of open files, shared by all queues.
 
 use std::collections::HashMap;
 use std::io;
@@ -9,7 +9,7 @@ use platform::{Disk, DiskFile, OpenMode};
 
 use crate::sync;
 
-/// Opens files, and keeps up to so many open.
+/// Opens files, and keeps up to `limit` of them open.
 pub(super) struct FileCache {
     disk: Arc<dyn Disk>,
     limit: usize,
@@ -18,10 +18,10 @@ pub(super) struct FileCache {
 
 #[derive(Default)]
 struct Cache {
-    /// With the time of last use.
+    /// Each file with the tick of its last use.
     files: HashMap<PathBuf, (Arc<dyn DiskFile>, u64)>,
     uses: u64,
-    /// Counts removals: a file that was being opened meanwhile may be the one that was removed.
+    /// Counts removals, to detect one that races with an open.
     removals: u64,
 }
 
@@ -42,13 +42,13 @@ impl FileCache {
             }
             cache.removals
         };
-        // Readers get a file that can be written to as well: they and the writer share it. A disk that hangs holds up who
-        // opens this file, and nobody who has another.
+        // Always open for writing, since readers share the handle with the writer. The lock is not held here,
+        // so a stalled disk only blocks callers that need this file.
         let mode = if mode == OpenMode::Read { OpenMode::ReadWrite } else { mode };
         let file = self.disk.open(path, mode)?;
         let mut cache = sync::lock(&self.cache);
         if cache.removals != removals {
-            return Ok(file); // kept, it would hide a new file of this name
+            return Ok(file); // caching it could hide a new file with the same name
         }
         cache.uses += 1;
         let now = cache.uses;
@@ -59,17 +59,17 @@ impl FileCache {
         Ok(file)
     }
 
-    /// Removes a file; who has it open keeps it.
+    /// Deletes a file. Existing handles stay valid.
     pub(super) fn remove(&self, path: &Path) -> io::Result<()> {
         let removed = self.disk.remove_file(path);
-        // Afterwards, for somebody may just have opened it again.
+        // Evict after the deletion, since another thread may have just reopened the file.
         let mut cache = sync::lock(&self.cache);
         cache.removals += 1;
         cache.files.remove(path);
         removed
     }
 
-    /// Closes all; to be called once files were removed by other means.
+    /// Closes all files. Call this after deleting files by other means.
     pub(super) fn clear(&self) {
         let mut cache = sync::lock(&self.cache);
         cache.removals += 1;
@@ -78,7 +78,7 @@ impl FileCache {
 }
 
 impl Cache {
-    /// Closes so many files that were not used for the longest time: many at once, for each time all are looked at.
+    /// Closes the `count` least recently used files. Eviction scans the whole cache, so it is done in bulk.
     fn close_oldest(&mut self, count: usize) {
         let mut uses: Vec<u64> = self.files.values().map(|(_, used)| *used).collect();
         let (_, last, _) = uses.select_nth_unstable(count.min(self.files.len()) - 1);
@@ -108,7 +108,7 @@ mod tests {
         open("c");
         open("d");
         assert!(Arc::ptr_eq(&a, &open("a")));
-        open("e"); // too many: the oldest go
+        open("e"); // over the limit: evicts the oldest
         assert!(Arc::ptr_eq(&a, &open("a")) && !Arc::ptr_eq(&b, &open("b")));
     }
 }

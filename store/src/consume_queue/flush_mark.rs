@@ -1,7 +1,7 @@
-//! What is known of the files after a crash: how far they were on disk, and whether the machine lost power since.
+//! Marker files that tell recovery how far the consume queues can be trusted.
 //!
-//! Units are written without a sync, so after a loss of power any page of the newest files may be missing. The
-//! mark says up to where everything was synced; the boot id says whether the mark is needed.
+//! Units are written without a sync, so a power loss can drop any page of the newest files. The flush mark
+//! records how far everything was synced, and the boot mark shows whether the machine has rebooted since.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -13,16 +13,16 @@ use crate::CommitlogOffset;
 use crate::checkpoint::SealState;
 use crate::codec::{self, Record};
 
-/// No topic's directory has a name with a dot.
+/// Cannot collide with a topic, because topic directories never contain a dot.
 const MARK: &str = "flushed.mark";
 const BOOT: &str = "boot.mark";
 
-/// Everything up to here was on disk.
+/// The extent of the last completed flush.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FlushMark {
-    /// All units of entries below it.
+    /// The units of all entries below this offset are durable.
     pub(super) covered: CommitlogOffset,
-    /// How long each queue was.
+    /// The end of each queue.
     pub(super) seal: SealState,
 }
 
@@ -32,7 +32,7 @@ impl Record for FlushMark {
     const BYTES_MAX: usize = 1 << 30;
 }
 
-/// The boot of the machine in which the files were last written.
+/// The machine boot during which the files were last written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct BootMark {
     id: String,
@@ -44,18 +44,18 @@ impl Record for BootMark {
     const BYTES_MAX: usize = 4096;
 }
 
-/// On disk on return.
+/// Durably replaces the flush mark.
 pub(super) fn write(disk: &dyn Disk, dir: &Path, mark: &FlushMark) -> io::Result<()> {
     replace(disk, dir, MARK, &codec::encode(mark)?)
 }
 
-/// `None` if there is none, or a damaged one.
+/// Reads the flush mark. Returns `None` if it is missing or corrupt.
 pub(super) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<FlushMark>> {
     let Some(bytes) = read_file(disk, &dir.join(MARK))? else { return Ok(None) };
     Ok(codec::decode(&bytes).ok())
 }
 
-/// The machine has not lost power since [`write_boot_mark`].
+/// Whether the machine has stayed up since [`write_boot_mark`].
 pub(super) fn is_same_boot(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     let found = read_file(disk, &dir.join(BOOT))?;
     Ok(found
@@ -63,12 +63,12 @@ pub(super) fn is_same_boot(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
         .is_some_and(|boot| boot.id == disk.boot_id()))
 }
 
-/// From now on, until the machine loses power, files hold what was written to them.
+/// Records that the files can be trusted until the next reboot.
 pub(super) fn write_boot_mark(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     replace(disk, dir, BOOT, &codec::encode(&BootMark { id: disk.boot_id() })?)
 }
 
-/// Nothing of what is there is to be trusted: on disk on return, so that whatever follows may be cut short.
+/// Durably removes both marks, so that the files count as untrusted if the next step is interrupted.
 pub(super) fn remove_marks(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     for mark in [BOOT, MARK].map(|name| dir.join(name)) {
         if disk.exists(&mark) {

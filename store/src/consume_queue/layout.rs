@@ -1,4 +1,5 @@
-//! Bytes of a consume-queue unit, and names of files and directories. Source: Java's `ConsumeQueue`.
+//! The on-disk layout of consume queues: unit encoding, and file and directory names. Follows RocketMQ's
+//! `ConsumeQueue`.
 
 use std::path::{Path, PathBuf};
 
@@ -12,11 +13,11 @@ pub(super) const TAG_HASH_AT: usize = SIZE_AT + size_of::<u32>();
 pub const UNIT_BYTES: usize = TAG_HASH_AT + size_of::<i64>();
 const _: () = assert!(UNIT_BYTES == 20);
 
-/// Longest piece of a topic in one directory name; the rest goes into a directory within.
+/// Maximum length of a topic's directory name. Longer names continue in a subdirectory.
 const NAME_BYTES_MAX: usize = 200;
-/// At the end of a directory name: the topic goes on in the next one.
+/// Suffix of a directory name whose topic continues in a subdirectory.
 const CONTINUED: char = '+';
-/// Before the two hexadecimal digits of a byte that is not used in names.
+/// Prefix of the two hex digits that encode an unsafe byte.
 const ESCAPE: char = '=';
 const HEX: &[u8; 16] = b"0123456789abcdef";
 
@@ -29,7 +30,7 @@ impl QueueUnit {
         bytes
     }
 
-    /// `None` for a place that was never written: no message has size 0.
+    /// Returns `None` for a slot that was never written, since no message has size 0.
     pub(super) fn from_bytes(bytes: &[u8; UNIT_BYTES]) -> Option<Self> {
         let field = |at: usize| bytes[at..].first_chunk().copied();
         let unit = Self {
@@ -46,7 +47,7 @@ pub(super) fn file_path(queue_dir: &Path, base: u64) -> PathBuf {
     queue_dir.join(format!("{:020}", base * UNIT_BYTES as u64))
 }
 
-/// The queue offset of a file's first unit; `None` if it is not a file of ours.
+/// Parses the queue offset of a file's first unit from its name. Returns `None` for other files.
 pub(super) fn file_base(path: &Path, units_per_file: u64) -> Option<u64> {
     let name = path.file_name()?.to_str().filter(|name| name.len() == 20)?;
     let base = name.parse::<u64>().ok()? / UNIT_BYTES as u64;
@@ -54,8 +55,8 @@ pub(super) fn file_base(path: &Path, units_per_file: u64) -> Option<u64> {
         .then_some(base)
 }
 
-/// The directory of a topic. Letters, digits and `%|_-` stand for themselves; every other byte is escaped, so no
-/// topic leaves the directory or meets another one, whatever a client calls it.
+/// The directory of a topic. Letters, digits and `%|_-` are kept and all other bytes are escaped, so no topic
+/// name can escape `root` or collide with another.
 pub(super) fn topic_dir(root: &Path, topic: &str) -> PathBuf {
     let mut dir = root.to_path_buf();
     let mut name = String::new();
@@ -77,15 +78,15 @@ pub(super) fn topic_dir(root: &Path, topic: &str) -> PathBuf {
     dir.join(name)
 }
 
-/// What a directory name says of a topic.
+/// The part of a topic name that one directory encodes.
 pub(super) enum TopicName {
-    /// The end of a topic: queues are within.
+    /// The last part. The directory contains the queues.
     Last(Vec<u8>),
-    /// The beginning of one: directories with the rest are within.
+    /// A prefix. The subdirectories encode the rest.
     Continued(Vec<u8>),
 }
 
-/// Reads one directory name; `None` if it is not one of ours.
+/// Decodes one directory name. Returns `None` if it does not encode a topic.
 pub(super) fn read_topic_name(path: &Path) -> Option<TopicName> {
     let name = path.file_name()?.to_str().filter(|name| !name.contains('.'))?;
     if name == "=" {

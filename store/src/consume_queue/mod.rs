@@ -1,8 +1,8 @@
-//! Consume queues: for each queue of a topic, where its messages lie in the commitlog.
+//! Consume queues, which map each queue offset of a topic's queue to a message in the commitlog.
 //!
-//! Built from committed entries only, so nothing here is ever taken back; all of it can be deleted and built
-//! again from the log. Units are appended to memory and written out in batches; readers see them at once. An
-//! idle queue costs a few hundred bytes of memory, and neither a thread nor an open file.
+//! They are built from committed entries only, so they are never rolled back, and they can be deleted and
+//! rebuilt from the log. Units are appended in memory, where readers see them at once, and written out in
+//! batches. An idle queue costs a few hundred bytes of memory, and no thread or open file.
 
 mod files;
 mod flush_mark;

@@ -1,20 +1,20 @@
-//! Where the newest messages of a queue lie in the log, roughly, known without a look at a file.
+//! Approximate commitlog offsets of a queue's newest messages, available without file I/O.
 
 use std::collections::VecDeque;
 
 use crate::{CommitlogOffset, QueueOffset};
 
-/// One place is noted for so many bytes of the log.
+/// Minimum distance between two samples, in bytes of log.
 const STEP_BYTES: u64 = 1 << 20;
-/// So many are kept: with their steps they reach further back than what anybody takes for fresh.
+/// Number of samples kept. Together they cover more of the log than any caller considers recent.
 const HINTS_MAX: usize = 80;
 
-/// Queue offsets and the places of their messages, both rising.
+/// Sampled (queue offset, commitlog offset) pairs, both ascending.
 #[derive(Default)]
 pub(super) struct OffsetHints(VecDeque<(u64, CommitlogOffset)>);
 
 impl OffsetHints {
-    /// Takes note of the message at `at`, if the last one noted lies far enough before it.
+    /// Samples the message at `at`, unless it is too close to the previous sample.
     pub(super) fn record(&mut self, at: u64, offset: CommitlogOffset) {
         if self.0.back().is_some_and(|(_, last)| last.0.saturating_add(STEP_BYTES) > offset.0) {
             return;
@@ -25,7 +25,8 @@ impl OffsetHints {
         self.0.push_back((at, offset));
     }
 
-    /// Where the message at `at` does not lie before; `None` if only a file could tell.
+    /// Returns a lower bound on the commitlog offset of the message at `at`, or `None` if it predates the
+    /// samples.
     pub(super) fn lower_bound(&self, at: QueueOffset) -> Option<CommitlogOffset> {
         let count = self.0.partition_point(|(sampled, _)| *sampled <= at.0);
         count.checked_sub(1).map(|last| self.0[last].1)

@@ -1,4 +1,4 @@
-//! One consume queue: files of units, and the newest units still in memory.
+//! A single consume queue: files of fixed-size units, plus a buffer of the newest ones.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, IoSlice};
@@ -14,20 +14,20 @@ use super::offset_hints::OffsetHints;
 use super::unit::QueueUnit;
 use crate::{CommitlogOffset, QueueOffset, sync};
 
-/// The ends of one queue.
+/// The offset range of one queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueInfo {
     /// The topic.
     pub topic: String,
-    /// The queue's number within it.
+    /// The queue id.
     pub queue_id: u32,
     /// The first queue offset that can be read.
     pub min: QueueOffset,
-    /// The next queue offset that will be given.
+    /// The queue offset of the next message.
     pub max: QueueOffset,
 }
 
-/// So much is copied and written at once.
+/// Number of units copied and written at a time.
 const WRITE_BATCH_UNITS: usize = (64 << 10) / UNIT_BYTES;
 const UNIT: u64 = UNIT_BYTES as u64;
 
@@ -38,50 +38,51 @@ pub struct ConsumeQueue {
     dir: PathBuf,
     units_per_file: u64,
     files: Arc<FileCache>,
-    /// Bytes of all queues that are in no file.
+    /// Buffered bytes, summed over all queues.
     buffered_bytes: Arc<AtomicU64>,
-    /// Held by who writes or removes files, and taken before `state`, which nobody holds while it waits for a disk once the
-    /// node runs.
+    /// Held while files are written or removed. Lock order: before `state`, which is never held across disk
+    /// I/O after startup.
     file_lock: Mutex<()>,
     state: Mutex<State>,
     repair_count: AtomicU64,
 }
 
-/// Invariant: `min <= max`, and the units `[max - buffer, max)` are in the buffer, those before in files.
+/// Invariant: `min <= max`. The last `buffer.len()` units before `max` are in the buffer, and the earlier
+/// ones in files.
 #[derive(Default)]
 struct State {
     min: u64,
     max: u64,
     buffer: VecDeque<[u8; UNIT_BYTES]>,
-    /// Where the newest messages lie; of units appended since the start.
+    /// Offset hints for the units appended since startup.
     hints: OffsetHints,
     /// Queue offset of the first unit of each file.
     bases: BTreeSet<u64>,
     /// Files written to since the last sync.
     unsynced: BTreeSet<u64>,
-    /// Files were made or removed since the last sync.
+    /// Files were created or removed since the last sync.
     is_dir_dirty: bool,
-    /// Units were appended since the end was told last.
+    /// Units were appended since the last `report_end`.
     is_end_dirty: bool,
 }
 
-/// What an append was the first of.
+/// Tells [`Queues`](super::Queues) which of its work lists the queue must join after an append.
 pub(super) struct AppendOutcome {
-    /// Of the units that wait for a file.
+    /// The buffer was empty before.
     pub(super) is_first_buffered: bool,
-    /// Since the end was told, see [`ConsumeQueue::report_end`].
+    /// This is the first append since [`ConsumeQueue::report_end`].
     pub(super) is_first_since_report: bool,
 }
 
 impl State {
-    /// Units in files end here.
+    /// The queue offset at which the files end and the buffer starts.
     fn written(&self) -> u64 {
         self.max - self.buffer.len() as u64
     }
 }
 
 impl ConsumeQueue {
-    /// A queue without units, or files.
+    /// Creates an empty queue without touching the disk.
     pub(super) fn new(
         topic: &str,
         queue_id: u32,
@@ -103,7 +104,7 @@ impl ConsumeQueue {
         }
     }
 
-    /// Takes in what is in the queue's directory. A last unit that was not written whole does not count.
+    /// Loads the queue's bounds from its directory, ignoring a partially written last unit.
     pub(super) fn load(&self) -> io::Result<()> {
         let mut state = State::default();
         for path in self.files.disk().list(&self.dir)? {
@@ -113,14 +114,14 @@ impl ConsumeQueue {
             let file = self.files.disk().open(&file_path(&self.dir, *last), OpenMode::Read)?;
             state.max = last + (file.len()? / UNIT).min(self.units_per_file);
         }
-        // The process that wrote them may have been killed before it synced them.
+        // The previous process may have been killed before it synced them.
         state.unsynced.clone_from(&state.bases);
         state.is_dir_dirty = !state.bases.is_empty();
         *sync::lock(&self.state) = state;
         self.find_min()
     }
 
-    /// All units below `end` are on disk.
+    /// Records that all units below `end` are durable.
     pub(super) fn mark_synced(&self, end: u64) {
         sync::lock(&self.state).unsynced.retain(|base| base + self.units_per_file > end);
     }
@@ -130,7 +131,7 @@ impl ConsumeQueue {
         &self.topic
     }
 
-    /// Its number within the topic.
+    /// Its queue id.
     pub fn queue_id(&self) -> u32 {
         self.queue_id
     }
@@ -140,7 +141,7 @@ impl ConsumeQueue {
         QueueOffset(sync::lock(&self.state).min)
     }
 
-    /// The next queue offset that will be given.
+    /// The queue offset of the next message.
     pub fn max(&self) -> QueueOffset {
         QueueOffset(sync::lock(&self.state).max)
     }
@@ -155,7 +156,7 @@ impl ConsumeQueue {
         }
     }
 
-    /// Up to `count` units from `from` on; fewer at the end, none outside `[min, max)`.
+    /// Reads up to `count` units starting at `from`. Returns none if `from` is outside `[min, max)`.
     ///
     /// # Errors
     /// If a file cannot be read.
@@ -200,14 +201,14 @@ impl ConsumeQueue {
         Ok(self.read(at, 1)?.first().copied())
     }
 
-    /// Where in the log the message at `at` does not lie before, told without a look at a file; `None` if only a file
-    /// could tell. Known for the newest messages since the start.
+    /// Returns a lower bound on the commitlog offset of the message at `at`, without file I/O. It is only
+    /// known for recent messages that were appended since startup.
     pub fn offset_lower_bound(&self, at: QueueOffset) -> Option<CommitlogOffset> {
         sync::lock(&self.state).hints.lower_bound(at)
     }
 
-    /// Makes what a file holds at `at` say `unit`. Returns whether it said something else. What is only in memory yet, or
-    /// not in the queue, stays as it is.
+    /// Overwrites the unit at `at` if its file holds anything else, and returns whether it did. Does nothing
+    /// if `at` is still buffered or out of range.
     ///
     /// # Errors
     /// If the file cannot be read or written.
@@ -235,7 +236,7 @@ impl ConsumeQueue {
         Ok(true)
     }
 
-    /// How many units were mended since the start: who keeps in mind what they said reads them again when there are more.
+    /// Number of units repaired since startup. Callers that cache units must reload them when it changes.
     pub fn repair_count(&self) -> u64 {
         self.repair_count.load(Ordering::Acquire)
     }
@@ -245,7 +246,7 @@ impl ConsumeQueue {
         io::Error::new(io::ErrorKind::InvalidData, message)
     }
 
-    /// Takes in one unit, in memory.
+    /// Appends one unit to the buffer.
     ///
     /// # Panics
     /// If `at` is not the next offset.
@@ -262,33 +263,32 @@ impl ConsumeQueue {
         AppendOutcome { is_first_buffered: state.buffer.len() == 1, is_first_since_report }
     }
 
-    /// The next queue offset, for who keeps the ends of all queues: the next append says that it has moved.
+    /// Returns the next queue offset and clears the dirty flag, so that the next append reports a change.
     pub(super) fn report_end(&self) -> u64 {
         let mut state = sync::lock(&self.state);
         state.is_end_dirty = false;
         state.max
     }
 
-    /// Never below 0: all queues may have been forgotten while one was written.
+    /// Saturates at 0, because `Queues::clear` may reset the counter during a write.
     fn release_buffered(&self, bytes: usize) {
         let less = |buffered_bytes: u64| Some(buffered_bytes.saturating_sub(bytes as u64));
         let _ = self.buffered_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 
-    /// The queue begins at `at`, or at its end if that is before: what lies before is not read any more. In memory: its
-    /// files go when they are trimmed.
+    /// Advances `min` to `at`, capped at `max`. This only changes memory; the next trim deletes the files.
     pub(super) fn advance_min(&self, at: u64) {
         let mut state = sync::lock(&self.state);
         state.min = state.min.max(at.min(state.max));
     }
 
-    /// Writes to files what is in memory. Readers and who appends do not wait for it.
+    /// Writes the buffer to files, without blocking readers or appends.
     pub(super) fn write_out(&self) -> io::Result<()> {
         let _file_lock = sync::lock(&self.file_lock);
         self.write_out_locked()
     }
 
-    /// To be called by who holds `file_lock`.
+    /// The caller must hold `file_lock`.
     fn write_out_locked(&self) -> io::Result<()> {
         loop {
             let (from, batch, is_first) = {
@@ -312,14 +312,14 @@ impl ConsumeQueue {
             state.unsynced.insert(base);
             state.buffer.drain(..batch.len());
             if state.buffer.is_empty() {
-                state.buffer = VecDeque::new(); // an idle queue keeps no memory
+                state.buffer = VecDeque::new(); // an idle queue holds no memory
             }
             self.release_buffered(batch.len() * UNIT_BYTES);
         }
     }
 
-    /// Writes out and starts the way to the disk, so that many queues can be synced at little more than the
-    /// price of one. Returns whether there is something to sync.
+    /// Writes the buffer and starts write-back, so that syncing many queues costs little more than syncing
+    /// one. Returns whether there is anything to sync.
     pub(super) fn start_flush(&self) -> io::Result<bool> {
         let _file_lock = sync::lock(&self.file_lock);
         self.write_out_locked()?;
@@ -334,7 +334,8 @@ impl ConsumeQueue {
         Ok(!unsynced.is_empty() || is_dir_dirty)
     }
 
-    /// Syncs what was written. Returns whether names have changed, whose directories are to be synced as well.
+    /// Syncs the written files. Returns whether the directory changed, in which case its parents need a sync
+    /// too.
     pub(super) fn sync(&self) -> io::Result<bool> {
         let (unsynced, is_dir_dirty) = {
             let mut state = sync::lock(&self.state);
@@ -353,7 +354,7 @@ impl ConsumeQueue {
         Ok(is_dir_dirty)
     }
 
-    /// Drops units from `next` on. Returns whether all units from the first to `next` are there.
+    /// Drops the units from `next` on. Returns whether the queue is complete up to `next`.
     pub(super) fn truncate(&self, next: u64) -> io::Result<bool> {
         let _file_lock = sync::lock(&self.file_lock);
         self.write_out_locked()?;
@@ -375,7 +376,7 @@ impl ConsumeQueue {
                 if *base > next || !state.bases.is_empty() {
                     self.files.remove(&file_path(&self.dir, *base))?;
                 } else {
-                    state.bases.insert(*base); // keeps the queue's place when all its units go
+                    state.bases.insert(*base); // an empty file preserves the queue's offset
                 }
             }
             let Some(last) = state.bases.last().copied() else { return Ok(false) };
@@ -394,11 +395,11 @@ impl ConsumeQueue {
         let state = sync::lock(&self.state);
         let (min, max) = (state.min, state.max);
         drop(state);
-        // The newest unit is the one that would be missing.
+        // If any unit is missing, it is the newest.
         Ok(min == max || self.unit(QueueOffset(max - 1)).is_ok())
     }
 
-    /// Empties the queue, and lets it go on at `next`. A file stays that says where.
+    /// Empties the queue and restarts it at `next`, leaving a file that records that offset.
     pub(super) fn reset(&self, next: u64) -> io::Result<()> {
         let _file_lock = sync::lock(&self.file_lock);
         let mut state = sync::lock(&self.state);
@@ -424,7 +425,7 @@ impl ConsumeQueue {
         Ok(())
     }
 
-    /// Sets `min` to the first unit that is there: a queue that began elsewhere than at 0 has a hole before it.
+    /// Sets `min` to the first existing unit. A queue that did not start at 0 has zeros before it.
     fn find_min(&self) -> io::Result<()> {
         let (first, max) = {
             let mut state = sync::lock(&self.state);
@@ -436,7 +437,7 @@ impl ConsumeQueue {
             (first, state.max)
         };
         let file = self.files.open(&file_path(&self.dir, first), OpenMode::Read)?;
-        // After a loss of power a file may be shorter than the ones behind it say.
+        // After a power loss, a file may be shorter than the later files imply.
         let file_end = first + (file.len()? / UNIT).min(self.units_per_file);
         let min = partition_point(first, max.min(file_end), |at| {
             let mut bytes = [0; UNIT_BYTES];
@@ -447,7 +448,8 @@ impl ConsumeQueue {
         Ok(())
     }
 
-    /// Moves `min` to the first unit at or above `log_min`, and removes files wholly below, but for the last one.
+    /// Advances `min` to the first unit at or above `log_min`, and deletes the files below it, except the
+    /// last one.
     ///
     /// # Errors
     /// If the disk fails.
@@ -467,7 +469,8 @@ impl ConsumeQueue {
         self.remove_expired_files()
     }
 
-    /// Files wholly below the first unit go, but for the last one. To be called by who holds `file_lock`.
+    /// Deletes the files that are entirely below `min`, except the last one. The caller must hold
+    /// `file_lock`.
     fn remove_expired_files(&self) -> io::Result<()> {
         loop {
             let expired = {
@@ -485,14 +488,14 @@ impl ConsumeQueue {
     }
 }
 
-/// The first of `lo..hi` of which `is_before` is false; `hi` if it is true of all.
+/// Returns the first value in `lo..hi` for which `is_before` is false, or `hi` if there is none.
 pub(crate) fn partition_point<E>(
     mut lo: u64,
     mut hi: u64,
     mut is_before: impl FnMut(u64) -> Result<bool, E>,
 ) -> Result<u64, E> {
     if lo < hi && !is_before(lo)? {
-        return Ok(lo); // mostly so
+        return Ok(lo); // the common case
     }
     while lo < hi {
         let middle = lo + (hi - lo) / 2;

@@ -1,4 +1,4 @@
-//! All consume queues together: opened, restored, written out, forgotten.
+//! [`Queues`], the set of all consume queues: loading, recovery, write-out and trimming.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -17,14 +17,15 @@ use super::unit::QueueUnit;
 use crate::checkpoint::SealState;
 use crate::{Backlog, CommitlogOffset, QueueOffset, sync};
 
-/// How consume queues are kept.
+/// Storage options for consume queues.
 #[derive(Clone, Copy, Debug)]
 pub struct QueueOptions {
-    /// Units in one file. RocketMQ: 300,000.
+    /// Units per file. RocketMQ uses 300,000.
     pub units_per_file: u64,
-    /// Files kept open, for all queues together.
+    /// Maximum number of open files, across all queues.
     pub open_files_max: usize,
-    /// More bytes than this wait for a file only if the disk does not take them: see [`Queues::is_backlog_full`].
+    /// Backlog limit in bytes. It is only reached if the disk cannot keep up; see
+    /// [`Queues::is_backlog_full`].
     pub buffered_bytes_max: u64,
 }
 
@@ -34,28 +35,28 @@ impl Default for QueueOptions {
     }
 }
 
-/// Whether the files held what a checkpoint promised.
+/// Whether the files contained everything up to a checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub(crate) enum Restored {
-    /// Every queue goes up to its end.
+    /// Every queue reaches its end.
     Complete,
-    /// Units are missing below the checkpoint: they are in the log, see [`crate::restore`].
+    /// Some units are missing and must be rebuilt from the log; see [`crate::restore`].
     Incomplete,
 }
 
-/// What a crash left of the units below a checkpoint.
+/// Which units below a checkpoint survived a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Recovered {
-    /// All.
+    /// All of them.
     Complete,
-    /// Those of entries below; some behind it may be there as well.
+    /// Those of the entries below this offset, and possibly some later ones.
     From(CommitlogOffset),
-    /// Who knows.
+    /// Nothing can be trusted.
     Nothing,
 }
 
-/// For each queue, the lower of two ends; queues that only one state knows end at 0.
+/// Takes the lower end of each queue. A queue that is missing from either state ends at 0.
 fn min_ends(a: &SealState, b: &SealState) -> SealState {
     let ends: HashMap<_, _> = a.queue_ends.iter().map(|(topic, id, next)| ((topic, id), *next)).collect();
     let both = b.queue_ends.iter().filter_map(|(topic, id, next)| {
@@ -71,15 +72,15 @@ fn min_ends(a: &SealState, b: &SealState) -> SealState {
 /// The next offset of each queue, by topic and queue id.
 type EndsTable = OrdMap<(String, u32), u64>;
 
-/// The ends as they were told last, and the queues that have moved since.
+/// The last snapshot of the queue ends, and the queues that have grown since.
 #[derive(Default)]
 struct EndsCache {
-    /// `None` before they are told, and after queues were changed other than by an append.
+    /// `None` before the first snapshot, and after any change other than an append.
     table: Option<EndsTable>,
     moved: Vec<Arc<ConsumeQueue>>,
 }
 
-/// The ends of all queues at one moment. Taken in a time that does not grow with the number of queues.
+/// A snapshot of all queue ends. Its cost does not depend on the total number of queues.
 #[derive(Clone, Debug)]
 pub struct QueueEnds {
     table: EndsTable,
@@ -87,38 +88,38 @@ pub struct QueueEnds {
 }
 
 impl QueueEnds {
-    /// As a checkpoint has them.
+    /// Converts it to the form stored in a checkpoint.
     pub fn to_seal_state(&self) -> SealState {
         let ends = self.table.iter().map(|((topic, queue_id), next)| (topic.clone(), *queue_id, *next));
         SealState { queue_ends: ends.collect(), last_store_timestamp_ms: self.last_store_timestamp_ms }
     }
 }
 
-/// All consume queues. Shared by threads; every queue has a lock of its own.
+/// All consume queues of a node. Thread-safe, with one lock per queue.
 pub struct Queues {
     dir: PathBuf,
     options: QueueOptions,
     files: Arc<FileCache>,
     topics: RwLock<HashMap<String, BTreeMap<u32, Arc<ConsumeQueue>>>>,
-    /// Queues with units in memory.
+    /// The queues that have buffered units.
     buffered: Mutex<Vec<Arc<ConsumeQueue>>>,
     last_store_timestamp_ms: AtomicU64,
-    /// All units of entries below it were appended.
+    /// The units of all entries below this offset have been appended.
     covered: AtomicU64,
-    /// Bytes of units that are in no file.
+    /// Bytes of units not yet written to a file.
     buffered_bytes: Arc<AtomicU64>,
-    /// Why the last write-out failed, while it is so.
+    /// The error of the last write-out, if it failed.
     error: Mutex<Option<String>>,
-    /// Held by who writes out, and by who forgets all queues.
+    /// Held during a write-out, and by `clear`.
     write_lock: Mutex<()>,
     ends: Mutex<EndsCache>,
-    /// Held by who flushes, and taken before `write_lock`; whether a sync has failed, after which nothing is promised to be
-    /// on disk any more.
+    /// Held during a flush; lock order: before `write_lock`. The flag is set once a sync has failed, after
+    /// which nothing counts as durable.
     flushing: Mutex<bool>,
 }
 
 impl Queues {
-    /// Opens the queues in `dir`, which is made if missing.
+    /// Opens the queues in `dir`, creating it if needed.
     ///
     /// # Errors
     /// If the disk fails.
@@ -144,7 +145,7 @@ impl Queues {
         Ok(queues)
     }
 
-    /// Loads the topics whose names begin with `prefix`, and whose rest is in names below `dir`.
+    /// Loads the topics below `dir`, whose parent directories encode the name prefix `prefix`.
     fn load_below(&self, dir: &Path, prefix: &mut Vec<u8>) -> io::Result<()> {
         for path in self.files.disk().list(dir)? {
             let prefix_len = prefix.len();
@@ -176,15 +177,15 @@ impl Queues {
         Ok(())
     }
 
-    /// The queue offset that the next unit of a queue has; 0 for one that is not there yet.
+    /// The next offset of a queue; 0 if it does not exist yet.
     pub fn next_offset(&self, topic: &str, queue_id: u32) -> QueueOffset {
         self.get(topic, queue_id).map_or(QueueOffset(0), |queue| queue.max())
     }
 
-    /// Appends one unit, in memory; readable on return. Waits for no disk: [`Queues::write_out`] does.
+    /// Appends one unit in memory, where it is readable at once. [`Queues::write_out`] does the disk I/O.
     ///
     /// # Panics
-    /// If `at` is not the queue's next offset, or its first is not 0: a gap or a repeat.
+    /// If `at` is not the queue's next offset.
     pub fn append(&self, topic: &str, queue_id: u32, at: QueueOffset, unit: QueueUnit) {
         self.append_to(
             self.get(topic, queue_id).unwrap_or_else(|| self.get_or_create(topic, queue_id)),
@@ -193,7 +194,7 @@ impl Queues {
         );
     }
 
-    /// As [`Queues::append`], to a queue that is at hand.
+    /// Like [`Queues::append`], for a queue that the caller has already looked up.
     pub(crate) fn append_to(&self, queue: Arc<ConsumeQueue>, at: QueueOffset, unit: QueueUnit) {
         let appended = queue.append(at, unit);
         if appended.is_first_since_report {
@@ -204,23 +205,24 @@ impl Queues {
         }
     }
 
-    /// What waits in memory for a file, and why the last write-out failed, if it did.
+    /// The number of buffered bytes, and the error of the last write-out.
     pub fn backlog(&self) -> Backlog {
         Backlog { bytes: self.buffered_bytes.load(Ordering::Relaxed), error: sync::lock(&self.error).clone() }
     }
 
-    /// Whether [`Queues::write_out`] is worth its price now: it would write to at most `files_max` files, or much memory waits for it.
+    /// Whether to call [`Queues::write_out`] now: it would touch at most `files_max` files, or the backlog is
+    /// large.
     pub fn is_write_out_due(&self, files_max: usize) -> bool {
         sync::lock(&self.buffered).len() <= files_max
             || self.buffered_bytes.load(Ordering::Relaxed) > self.options.buffered_bytes_max / 8
     }
 
-    /// So much waits for a file that no more should be made before it could be written.
+    /// Whether the backlog is over its limit, so that no new messages should be accepted.
     pub fn is_backlog_full(&self) -> bool {
         self.buffered_bytes.load(Ordering::Relaxed) > self.options.buffered_bytes_max
     }
 
-    /// One queue; `None` if nothing was ever appended to it.
+    /// Returns a queue, or `None` if nothing was ever appended to it.
     pub fn get(&self, topic: &str, queue_id: u32) -> Option<Arc<ConsumeQueue>> {
         sync::read(&self.topics).get(topic)?.get(&queue_id).cloned()
     }
@@ -232,8 +234,8 @@ impl Queues {
         list
     }
 
-    /// The next offset of every queue, and the newest store timestamp told to [`Queues::record_store_timestamp`]:
-    /// what a checkpoint needs. A dropped topic stays in it, so that no queue offset is ever given twice.
+    /// The next offset of every queue and the newest store timestamp, as a checkpoint needs them. Dropped
+    /// topics are included, so that no queue offset is ever reused.
     pub fn seal_state(&self) -> SealState {
         let ends = self.list().into_iter().filter(|info| info.max.0 > 0);
         SealState {
@@ -242,7 +244,7 @@ impl Queues {
         }
     }
 
-    /// The same as [`Queues::seal_state`], in a time that grows only with the queues that have moved since the last call.
+    /// Like [`Queues::seal_state`], but the cost depends only on the queues that changed since the last call.
     pub fn ends(&self) -> QueueEnds {
         let mut ends = sync::lock(&self.ends);
         let moved = std::mem::take(&mut ends.moved);
@@ -258,7 +260,7 @@ impl Queues {
         QueueEnds { table, last_store_timestamp_ms: self.last_store_timestamp_ms.load(Ordering::Relaxed) }
     }
 
-    /// Queues were changed other than by an append.
+    /// Called when queues change by anything other than an append.
     fn invalidate_ends(&self) {
         *sync::lock(&self.ends) = EndsCache::default();
     }
@@ -270,17 +272,17 @@ impl Queues {
         queues.map(|(queue_id, queue)| (*queue_id, queue.max().0)).filter(|(_, next)| *next > 0).collect()
     }
 
-    /// Takes in the store timestamp of a unit, queued or not.
+    /// Records the store timestamp of a unit, whether or not it has a queue offset.
     pub fn record_store_timestamp(&self, store_timestamp_ms: u64) {
         self.last_store_timestamp_ms.fetch_max(store_timestamp_ms, Ordering::Relaxed);
     }
 
-    /// All units of entries below `end` were appended.
+    /// Records that the units of all entries below `end` have been appended.
     pub fn advance_covered(&self, end: CommitlogOffset) {
         self.covered.fetch_max(end.0, Ordering::AcqRel);
     }
 
-    /// Empties one queue, and lets it go on at `next`.
+    /// Empties one queue and restarts it at `next`.
     ///
     /// # Errors
     /// If the disk fails.
@@ -289,9 +291,8 @@ impl Queues {
         self.get(topic, queue_id).unwrap_or_else(|| self.get_or_create(topic, queue_id)).reset(next.0)
     }
 
-    /// Brings all queues to the state of a checkpoint: drops units behind it, and makes queues it knows and the
-    /// directory does not. With [`Restored::Incomplete`] every queue ends where the checkpoint says, but some
-    /// begin there too.
+    /// Rolls all queues back to a checkpoint: drops later units and creates missing queues. After
+    /// [`Restored::Incomplete`], every queue ends at the right offset, but some are empty.
     ///
     /// # Errors
     /// If the disk fails.
@@ -309,7 +310,7 @@ impl Queues {
                 continue;
             }
             if restored == Restored::Complete {
-                // A queue without its units looks whole. Whoever starts next must not take it for that.
+                // A reset queue looks complete, so remove the marks in case we crash before rebuilding it.
                 flush_mark::remove_marks(&**self.files.disk(), &self.dir)?;
                 restored = Restored::Incomplete;
             }
@@ -322,8 +323,9 @@ impl Queues {
         Ok(restored)
     }
 
-    /// Empties all queues of a topic, in memory: their files go when they are trimmed. They keep their next offset: if the
-    /// topic comes back, they go on there. After a restart [`Queues::advance_min`] has to say so again.
+    /// Empties all queues of a topic in memory; the next trim deletes their files. They keep their next
+    /// offset, so a recreated topic continues there. After a restart, the caller must repeat this with
+    /// [`Queues::advance_min`].
     pub fn drop_topic(&self, topic: &str) {
         let topics = sync::read(&self.topics);
         for queue in topics.get(topic).into_iter().flat_map(BTreeMap::values) {
@@ -331,14 +333,15 @@ impl Queues {
         }
     }
 
-    /// A queue begins at `at`, or at its end if that is before: a topic was deleted when it ended there.
+    /// Advances a queue's `min` to `at`, capped at its end. `at` is where the queue ended when its topic was
+    /// deleted.
     pub fn advance_min(&self, topic: &str, queue_id: u32, at: QueueOffset) {
         if let Some(queue) = self.get(topic, queue_id) {
             queue.advance_min(at.0);
         }
     }
 
-    /// Drops units of messages below `min`: moves each queue's min offset, and removes files wholly below.
+    /// Drops the units of messages below `min`, and deletes the files that become empty.
     ///
     /// # Errors
     /// If the disk fails.
@@ -349,13 +352,13 @@ impl Queues {
     /// Writes buffered units to their files, without a sync.
     ///
     /// # Errors
-    /// If the disk fails; units not written stay buffered.
+    /// If the disk fails. Unwritten units stay buffered.
     pub fn write_out(&self) -> io::Result<()> {
         let _write_lock = sync::lock(&self.write_lock);
         let queues = std::mem::take(&mut *sync::lock(&self.buffered));
         let mut result = Ok(());
         for queue in queues {
-            // One that cannot be written keeps no other in memory.
+            // One failing queue must not hold up the others.
             if let Err(error) = queue.write_out() {
                 sync::lock(&self.buffered).push(queue);
                 result = result.and(Err(error));
@@ -365,20 +368,20 @@ impl Queues {
         result
     }
 
-    /// Writes out and syncs all that changed, and notes how far that was. Best done now and then, by any thread: a
-    /// restart after a loss of power reads the log from there on.
+    /// Writes and syncs all changes, and records the flush mark. Call it periodically from any thread:
+    /// recovery after a power loss replays the log from the mark.
     ///
     /// # Errors
-    /// If the disk fails. After a failed sync that is final: a later flush fails too.
+    /// If the disk fails. After a failed sync, every later flush fails too.
     pub fn flush(&self) -> io::Result<()> {
         let mut has_failed = sync::lock(&self.flushing);
         if *has_failed {
             return Err(io::Error::other("an earlier sync of consume queues has failed"));
         }
-        // Units that are appended meanwhile may be in the state and not below `covered`: a restart skips them.
+        // Concurrent appends may be in the state without being below `covered`. Recovery skips them.
         let covered = CommitlogOffset(self.covered.load(Ordering::Acquire));
         let mark = FlushMark { covered, seal: self.seal_state() };
-        // A full disk fails here, and is got over: what is not written stays in memory.
+        // A full disk fails here, which is recoverable: unwritten units stay buffered.
         self.write_out()?;
         let mut dirty = Vec::new();
         for queue in self.all() {
@@ -388,7 +391,8 @@ impl Queues {
         }
         if let Err(error) = self.sync_all(&dirty) {
             *has_failed = true;
-            // The page cache may hold what no later sync writes: the next start must not trust it, whatever it syncs.
+            // The page cache may now hold data that no later sync will write, so the next startup must not
+            // trust it.
             return flush_mark::remove_marks(&**self.files.disk(), &self.dir).and(Err(error));
         }
         flush_mark::write(&**self.files.disk(), &self.dir, &mark)
@@ -407,7 +411,7 @@ impl Queues {
         dirs.iter().rev().try_for_each(|dir| self.files.disk().sync_dir(dir))
     }
 
-    /// Brings all queues to the state of a checkpoint as far as what a crash left can be trusted.
+    /// Rolls all queues back to a checkpoint, or further if a crash may have lost units.
     pub(crate) fn recover(&self, seal: &SealState, end: CommitlogOffset) -> io::Result<Recovered> {
         let disk = &**self.files.disk();
         let to_recovered =
@@ -421,7 +425,7 @@ impl Queues {
             }
         }
         if is_same_boot {
-            return self.truncate_all(seal).map(to_recovered); // what was written out is there
+            return self.truncate_all(seal).map(to_recovered); // the page cache has lost nothing
         }
         match mark {
             Some(mark) if mark.covered >= end => self.truncate_all(seal).map(to_recovered),
@@ -438,9 +442,9 @@ impl Queues {
         }
     }
 
-    /// Takes a mark back to where the queues are about to be truncated: what is written behind that again is not on disk.
+    /// Lowers the flush mark to the truncation point, because units rewritten after it are not durable.
     fn lower_mark(&self, mark: FlushMark, seal: &SealState, end: CommitlogOffset) -> io::Result<FlushMark> {
-        // Its queues may be longer than what it covers.
+        // The mark's queue ends may be ahead of `covered`.
         let both = min_ends(&mark.seal, seal);
         if mark.covered <= end && both.queue_ends == mark.seal.queue_ends {
             return Ok(mark);
@@ -448,24 +452,24 @@ impl Queues {
         let disk = &**self.files.disk();
         let mark = FlushMark { covered: mark.covered.min(end), seal: both };
         if let Err(error) = flush_mark::write(disk, &self.dir, &mark) {
-            // On a full disk nodes start all the same.
+            // A node must be able to start on a full disk.
             tracing::warn!(%error, "cannot note how much of the consume queues is on disk");
             flush_mark::remove_marks(disk, &self.dir)?;
         }
         Ok(mark)
     }
 
-    /// What is in the files now may be trusted until the machine loses power.
+    /// Records that the files can be trusted until the next reboot.
     pub(crate) fn mark_trusted(&self) {
         let result =
             self.write_out().and_then(|()| flush_mark::write_boot_mark(&**self.files.disk(), &self.dir));
         if let Err(error) = result {
-            // On a full disk nodes start all the same, and make room.
+            // A node must be able to start on a full disk, so that it can free space.
             tracing::warn!(%error, "cannot note that consume queues may be trusted: the next start may build them anew");
         }
     }
 
-    /// Removes all queues, and forgets them.
+    /// Deletes all queues.
     ///
     /// # Errors
     /// If the disk fails.
@@ -477,7 +481,7 @@ impl Queues {
         let mut topics = sync::write(&self.topics);
         topics.clear();
         self.buffered_bytes.store(0, Ordering::Relaxed);
-        // First, for a queue that lost its older files looks whole.
+        // Remove the marks first, because a queue that has lost its older files looks complete.
         flush_mark::remove_marks(&**self.files.disk(), &self.dir)?;
         self.files.disk().empty_dir(&self.dir)?;
         self.files.clear();
@@ -499,7 +503,7 @@ impl Queues {
         Ok(())
     }
 
-    /// In the order of their names, so that what is done to all of them is done alike in equal runs.
+    /// Returns all queues sorted by name, which keeps simulations deterministic.
     fn all(&self) -> Vec<Arc<ConsumeQueue>> {
         let topics = sync::read(&self.topics);
         let mut queues: Vec<_> = topics.iter().collect();
@@ -507,7 +511,7 @@ impl Queues {
         queues.into_iter().flat_map(|(_, queues)| queues.values()).cloned().collect()
     }
 
-    /// The queue, made if missing.
+    /// Returns the queue, creating it if needed.
     fn get_or_create(&self, topic: &str, queue_id: u32) -> Arc<ConsumeQueue> {
         let mut topics = sync::write(&self.topics);
         let queues = topics.entry(topic.to_owned()).or_default();

@@ -1,4 +1,4 @@
-//! A disk that hangs: what is built from the log is built and read in memory meanwhile.
+//! Tests with a stalled disk: the queues and the key index keep working from memory.
 
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -12,10 +12,10 @@ use super::*;
 use crate::sim::SimDisk;
 use crate::{CommitlogOffset, KeyIndex, QueueOffset};
 
-/// Long enough for a loaded machine; a test that works never waits for it.
+/// Generous enough for a loaded machine. A passing test never waits this long.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Who opens, writes, syncs or removes a file waits here while it is shut, and says so.
+/// Blocks file operations while it is closed, and reports each blocked caller.
 struct Gate {
     is_closed: Mutex<bool>,
     opened: Condvar,
@@ -31,7 +31,7 @@ impl Gate {
     fn pass(&self) {
         let mut is_closed = self.is_closed.lock().unwrap();
         if *is_closed {
-            let _ = self.waits.lock().unwrap().send(()); // the test may have heard enough
+            let _ = self.waits.lock().unwrap().send(()); // the test may have stopped listening
         }
         while *is_closed {
             is_closed = self.opened.wait(is_closed).unwrap();
@@ -142,7 +142,7 @@ fn unit(n: u64) -> QueueUnit {
     QueueUnit { offset: CommitlogOffset(n * 100), size: 100, tag_hash: 0 }
 }
 
-/// Does `work` on a thread of its own while the disk hangs under it.
+/// Runs `work` on a new thread, and returns once it is blocked on the disk.
 fn spawn_stalled(
     gate: &Gate,
     waits: &mpsc::Receiver<()>,
@@ -154,7 +154,7 @@ fn spawn_stalled(
     thread
 }
 
-/// What the thread that applies does, and what a reader of new messages does, ends while somebody else waits for the disk.
+/// Applying entries and reading new messages must not wait for a thread that is blocked on the disk.
 #[test]
 fn appends_and_reads_continue_while_the_disk_stalls() {
     let (waits, waiting) = mpsc::channel();
@@ -175,7 +175,7 @@ fn appends_and_reads_continue_while_the_disk_stalls() {
         let read = queues.get("T", 0).unwrap().read(QueueOffset(next), 10).unwrap();
         assert_eq!(read.len() as u64, count.min(10));
         let newest = end.get() - 1;
-        // From its time on: older runs are files.
+        // Limit the time range, since older runs are on disk.
         let found = index.query("T", &format!("k{newest}"), 9, newest, u64::MAX).unwrap();
         assert_eq!(found, [CommitlogOffset(newest * 100)]);
     };
@@ -210,7 +210,7 @@ fn appends_and_reads_continue_while_the_disk_stalls() {
     queues.flush().unwrap();
     index.flush().unwrap();
     let reopened = Queues::open(Arc::new(disk.0.clone()), "/q", QueueOptions::default()).unwrap();
-    // A long buffer was once written in pieces that ended within a unit.
+    // A large buffer is written in chunks, which must end on unit boundaries.
     let read = reopened.get("T", 0).unwrap().read(QueueOffset(0), usize::MAX).unwrap();
     assert!(read.into_iter().eq((0..end.get()).map(unit)));
     let reopened = KeyIndex::open(Arc::new(disk.0), "/i").unwrap();

@@ -1,4 +1,4 @@
-//! Tests of consume queues: what they keep, what they forget, and whether Java would have written the same.
+//! Tests of the consume queues: reads, recovery, trimming, and byte compatibility with RocketMQ.
 
 use std::collections::BTreeMap;
 use std::io::IoSlice;
@@ -48,7 +48,7 @@ fn state(ends: &[(&str, u32, u64)]) -> SealState {
     SealState { queue_ends, last_store_timestamp_ms: 7 }
 }
 
-/// Files and their bytes, but for the marks: how far files can be trusted is another matter than what is in them.
+/// Returns all files below `dir` with their contents, except the marker files.
 fn bytes_below(disk: &dyn Disk, dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     let is_mark = |path: &PathBuf| path.extension().is_some_and(|name| name == "mark");
@@ -128,8 +128,7 @@ fn missing_units_are_noticed() {
     assert_eq!(open(&disk).truncate_all(&state(&[("T", 0, 25)])).unwrap(), Restored::Incomplete);
 }
 
-/// The next process knew nothing of what the one before had written and not synced, and said after its own syncs that all was
-/// on disk.
+/// Otherwise its flush mark would cover files that nobody ever synced.
 #[test]
 fn next_process_syncs_the_writes_of_a_killed_one() {
     for seed in 0..20 {
@@ -151,7 +150,7 @@ fn next_process_syncs_the_writes_of_a_killed_one() {
     }
 }
 
-/// A sync that fails leaves pages in the cache that no later one writes.
+/// A failed sync leaves pages in the cache that no later sync writes.
 #[test]
 fn after_a_failed_sync_the_next_start_trusts_nothing() {
     let disk = SimDisk::new();
@@ -164,10 +163,10 @@ fn after_a_failed_sync_the_next_start_trusts_nothing() {
     assert!(matches!(open(&disk.kill(0)).recover(&seal, end).unwrap(), Recovered::Nothing));
 }
 
-/// A start goes back to its checkpoint, and what is written behind that again was taken for synced, since it had been once.
+/// Recovery truncates to the checkpoint. Units rewritten after that are not durable, although they once were.
 #[test]
 fn rewritten_units_do_not_count_as_synced() {
-    // What was flushed is longer than what is said to be covered: units are appended meanwhile.
+    // The flushed queues can be longer than `covered`, because appends run concurrently.
     for (seed, covered) in (0..20).flat_map(|seed| [(seed, 9000), (seed, 4000)]) {
         let disk = SimDisk::new();
         let queues = open(&disk);
@@ -186,7 +185,7 @@ fn rewritten_units_do_not_count_as_synced() {
         let queues = open(&disk.crash(seed));
         let recovered = queues.recover(&newer, CommitlogOffset(9000)).unwrap();
         assert!(!matches!(recovered, Recovered::Complete), "seed {seed}");
-        // Units below what it goes on from are there.
+        // The units below the replay point must exist.
         let kept = queues.get("T", 0).map_or(QueueOffset(0), |queue| queue.max());
         if matches!(recovered, Recovered::From(_)) {
             assert!(kept.0 <= 15, "seed {seed}: units up to {kept} are taken for whole");
@@ -207,7 +206,7 @@ fn interrupted_restore_does_not_count_as_complete() {
     disk.remove_dir_all(Path::new("/q/U")).unwrap();
     let mut disk = disk;
     for _ in 0..3 {
-        // Killed before anything was built anew.
+        // Killed before anything was rebuilt.
         disk = disk.kill(0);
         assert!(matches!(open(&disk).recover(&seal, end).unwrap(), Recovered::Nothing));
     }
@@ -243,7 +242,7 @@ fn reset_queues_and_dropped_topics_keep_their_offsets() {
     assert_eq!(files.len(), 1, "the files that are passed go: {files:?}");
     let reopened = open(&disk.crash(0));
     assert_eq!(reopened.truncate_all(&state(&[("T", 0, 47)])).unwrap(), Restored::Complete);
-    reopened.advance_min("T", 0, QueueOffset(47)); // the tables know
+    reopened.advance_min("T", 0, QueueOffset(47)); // the broker's tables supply this
     assert_eq!(reopened.get("T", 0).unwrap().min(), QueueOffset(47));
     reopened.advance_min("T", 0, QueueOffset(99));
     reopened.advance_min("U", 0, QueueOffset(99));
@@ -331,11 +330,11 @@ fn the_units_are_those_that_java_writes_for_the_same_messages() {
         let mut skipped = std::collections::BTreeSet::new();
         for (offset, unit) in java_units(&dir, is_dledger) {
             let Ok(view) = message::parse(&unit) else {
-                continue; // two records that Java damaged when it wrote them
+                continue; // Java wrote two corrupt records
             };
             let queue = (view.topic.to_owned(), view.queue_id as u32);
             let max = queues.get(&queue.0, queue.1).map_or(0, |queue| queue.max().0);
-            // Behind a damaged record, and in queues of inner batches, queue offsets are not dense.
+            // Queue offsets have gaps after a corrupt record, and in queues of inner batches.
             if crate::commitlog::is_queued(view.sys_flag) && view.queue_offset as u64 != max {
                 skipped.insert(queue);
                 continue;
@@ -353,8 +352,8 @@ fn the_units_are_those_that_java_writes_for_the_same_messages() {
         for line in String::from_utf8(text).unwrap().lines() {
             let fields: Vec<_> = line.split('\t').collect();
             let (topic, queue_id) = (fields[0], fields[1].parse().unwrap());
-            // Delayed messages have the time of delivery in place of the tag; that is for those who deliver them. So have ours
-            // in the timer topic, where Java keeps the tag and has files of another kind for the time.
+            // Delayed messages store their delivery time instead of the tag hash. Our timer topic does too,
+            // whereas Java keeps the tag there and has separate timer files.
             let has_times = ["SCHEDULE_TOPIC_XXXX", "rmq_sys_wheel_timer"].contains(&topic);
             if has_times || skipped.contains(&(topic.to_owned(), queue_id)) {
                 continue;
@@ -371,7 +370,7 @@ fn the_units_are_those_that_java_writes_for_the_same_messages() {
     assert!(compared > 300, "compared {compared} units");
 }
 
-/// A log of messages of several queues, all committed, at one millisecond each three.
+/// A committed log with three messages per entry over two queues, and one entry every 10 ms.
 fn log_of(disk: &SimDisk, entries: u64) -> crate::CommitLog {
     let (platform, clock) = testing::platform(Arc::new(disk.clone()));
     let (mut log, ..) = testing::open(&platform, FlushMode::Sync).unwrap();
@@ -446,7 +445,7 @@ fn search_by_time_matches_rocketmq() {
     }
 }
 
-/// A checkpoint behind the log's last entry.
+/// A checkpoint at the log's last entry.
 fn checkpoint_at_end(log: &crate::CommitLog) -> Checkpoint {
     let entries = log.reader().entries(1..u64::MAX, u64::MAX).unwrap();
     let header = &entries.last().unwrap().header;
@@ -458,7 +457,7 @@ fn checkpoint_at_end(log: &crate::CommitLog) -> Checkpoint {
     }
 }
 
-/// A life of queues and index beside a log of 60 entries, some of it flushed, and a checkpoint on the way.
+/// Dispatches 60 entries with random flushes, and returns a checkpoint taken along the way.
 fn run_workload(rng: &mut StdRng, disk: &SimDisk, log: &crate::CommitLog) -> Checkpoint {
     let (queues, index) = (open(disk), KeyIndex::open(Arc::new(disk.clone()), "/i").unwrap());
     let at = rng.random_range(20..60);
@@ -486,7 +485,7 @@ fn run_workload(rng: &mut StdRng, disk: &SimDisk, log: &crate::CommitLog) -> Che
     checkpoint.unwrap()
 }
 
-/// All messages up to the checkpoint are in queues and index, once, and no others.
+/// Asserts that the queues and the index hold exactly the messages up to the checkpoint.
 fn check_restored(log: &LogReader, first: u64, checkpoint: &Checkpoint, queues: &Queues, index: &KeyIndex) {
     assert_eq!(queues.seal_state(), checkpoint.seal);
     for entry in log.entries(first..61, u64::MAX).unwrap() {
@@ -520,7 +519,7 @@ fn restore_reaches_the_checkpoint_after_any_crash() {
         if purged > 0 {
             log.purge_to(log.reader().point(purged).unwrap()).unwrap();
         }
-        // The disk of the log goes on: only what is beside it is hit.
+        // Only the queues and the index crash. The log keeps its disk.
         let mut hit = if rng.random() { disk.crash(seed) } else { disk.kill(seed) };
         for round in 0..3 {
             if round == 2 && rng.random() {
@@ -534,7 +533,7 @@ fn restore_reaches_the_checkpoint_after_any_crash() {
     }
 }
 
-/// S11: a purge that no trim followed, because it came late or the process died between the two.
+/// The process died between a purge and the trim that follows it.
 #[test]
 fn restart_trims_queues_to_the_log_start() {
     let disk = SimDisk::new();
@@ -558,7 +557,7 @@ fn restart_trims_queues_to_the_log_start() {
     log.reader().slice(first.offset, first.size).unwrap();
 }
 
-/// Nothing that a log can hold makes taking it in panic.
+/// No log contents may cause a panic during dispatch.
 #[test]
 fn a_message_that_is_not_the_next_of_its_queue_is_an_error() {
     let disk = SimDisk::new();
@@ -573,7 +572,7 @@ fn a_message_that_is_not_the_next_of_its_queue_is_an_error() {
     assert!(twice.contains("message 0 of queue") && twice.contains("next is "), "{twice}");
 }
 
-/// S17: the file of a queue has no checksum, but every unit can be computed again.
+/// Queue files have no checksum, but every unit can be recomputed.
 #[test]
 fn corrupt_units_are_repaired_from_the_log() {
     let seed = testing::seed(7);
@@ -614,7 +613,7 @@ fn corrupt_units_are_repaired_from_the_log() {
             repair_around(&queue, &reader, QueueOffset(at))
         };
         let repaired = repaired.unwrap();
-        // What is damaged behind an intact neighbour is seen by the scrub alone.
+        // Only the scrub finds damage beyond an intact neighbor.
         if read() != expected {
             assert_eq!(round % 4 / 2, 1, "seed {seed}, round {round}, mended {repaired}");
             assert!(check_queues(&queues, &reader, reader.ends().min, reader.ends().committed).unwrap() > 0);
@@ -625,7 +624,7 @@ fn corrupt_units_are_repaired_from_the_log() {
     assert_eq!(open(&disk.crash(seed)).get("T", 0).unwrap().max(), queue.max());
 }
 
-/// S24: a queue that cannot be written out hides no message and ends no node.
+/// A queue that cannot be written out must neither hide messages nor stop the node.
 #[test]
 fn on_a_full_disk_units_stay_in_memory_until_they_can_be_written() {
     let disk = SimDisk::new();
@@ -633,7 +632,7 @@ fn on_a_full_disk_units_stay_in_memory_until_they_can_be_written() {
     let log = log_of(&SimDisk::new(), 20);
     let checkpoint = checkpoint_at_end(&log);
     disk.set_capacity(Some(0));
-    // A node starts all the same, to make room.
+    // The node must start anyway, so that it can free space.
     restore(&log.reader(), &checkpoint, &queues, &index).unwrap();
     let at = |n: u64| QueueUnit { offset: CommitlogOffset(n * 100), size: 100, tag_hash: 0 };
     for n in 0..20_000 {

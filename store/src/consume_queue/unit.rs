@@ -1,21 +1,21 @@
-//! One unit of a consume queue.
+//! The entry type of a consume queue.
 
 use crate::CommitlogOffset;
 
-/// Where one message lies.
+/// A consume queue's pointer to one message in the commitlog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueUnit {
-    /// Where the message unit begins.
+    /// The commitlog offset of the message.
     pub offset: CommitlogOffset,
     /// Its size in bytes, never 0.
     pub size: u32,
-    /// Hash of its tag as Java computes it, sign-extended; 0 without a tag. Of a message with a time of delivery it is that:
-    /// see `protocol::message::Timing`.
+    /// The sign-extended Java hash of its tag, or 0 without a tag. For a scheduled message this holds the
+    /// delivery time instead; see `protocol::message::Timing`.
     pub tag_hash: i64,
 }
 
 impl QueueUnit {
-    /// Of a message that no node has any more: it cannot be read, and is in nobody's way.
+    /// A placeholder for a message that no node has any more. It cannot be read, but keeps the queue dense.
     pub(crate) fn lost(offset: CommitlogOffset) -> Self {
         Self { offset, size: LOST_BYTES, tag_hash: 0 }
     }
@@ -26,5 +26,5 @@ impl QueueUnit {
     }
 }
 
-/// No message is that short.
+/// The size that marks a lost message. No real message is this small.
 const LOST_BYTES: u32 = 1;

@@ -1,9 +1,9 @@
-//! The key index: which messages of a topic have a key, newest first.
+//! The key index, which finds a topic's messages by key, newest first.
 //!
-//! Built from committed entries only; can be deleted and built again from the log. RocketMQ keeps hash tables of
-//! 400 MB written at random places; we keep the newest keys in memory, and write them out as runs sorted by
-//! hash. A query reads one piece of 5 KiB of each run whose time fits. What is found is the same: by the same
-//! hash of `topic#key`, newest first, at most this many, within a range of store time.
+//! It is built from committed entries only, and can be deleted and rebuilt from the log. RocketMQ uses 400 MB
+//! hash tables with random writes. This index instead buffers the newest keys in memory and writes them out
+//! as runs sorted by hash, and a query reads one 5 KiB block from each run in its time range. The results are
+//! the same: matched by the hash of `topic#key`, newest first, and limited by count and store time.
 
 mod run;
 #[cfg(test)]
@@ -21,35 +21,36 @@ use protocol::message::hash::index_key_hash;
 use crate::{Backlog, CommitlogOffset, sync};
 use run::{ENTRY_BYTES, Entry, PART, Run};
 
-/// Entries of a full run.
+/// Number of entries in a full run.
 const RUN_ENTRIES: usize = 64 << 10;
 
-/// What was last put into a key index.
+/// The most recently indexed message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LastUpdate {
     /// Store timestamp of the message.
     pub store_timestamp_ms: u64,
-    /// Where it lies.
+    /// Its commitlog offset.
     pub offset: CommitlogOffset,
 }
 
-/// More bytes than this wait for a file only if the disk does not take them.
+/// Backlog limit in bytes. It is only reached if the disk cannot keep up.
 const BUFFERED_BYTES_MAX: u64 = 32 << 20;
 
-/// The key index. Shared by threads.
+/// The key index. Thread-safe.
 pub struct KeyIndex {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// Entries of a full run.
+    /// Number of entries in a full run.
     run_entries: usize,
-    /// Held by who writes files, and taken before `state`, which nobody holds while it waits for a disk.
+    /// Held while files are written. Lock order: before `state`, which is not held across disk I/O.
     file_lock: Mutex<()>,
-    /// Bytes of full runs that are in no file. Every send asks, and waits for no query.
+    /// Bytes of full runs that are not yet written. Atomic because every send checks it and must not wait for
+    /// a query.
     buffered_bytes: AtomicU64,
     state: Mutex<State>,
 }
 
-/// A run that is in no file yet.
+/// A full run that has not been written yet.
 struct FullRun {
     entries: Vec<Entry>,
     covered: CommitlogOffset,
@@ -63,33 +64,33 @@ impl FullRun {
 
 #[derive(Default)]
 struct State {
-    /// Full ones, oldest first.
+    /// The full runs in files, oldest first.
     runs: Vec<Arc<Run>>,
-    /// How many of them, the newest ones, may not be on disk.
+    /// How many of the newest runs have not been synced.
     unsynced_runs: usize,
-    /// Full runs behind those that are in files, oldest first.
+    /// The full runs still in memory, oldest first. They follow `runs`.
     full: VecDeque<Arc<FullRun>>,
-    /// Keys of messages behind those of all runs, in the order of the log.
+    /// The keys that are not part of a full run yet, in log order.
     newest: Vec<Entry>,
-    /// A file with the first of what is in no run.
+    /// The file that holds a flushed prefix of the next run.
     part: Option<Run>,
-    /// Files that go when the runs that replace them are on disk.
+    /// Files to delete once the runs that replace them are durable.
     replaced: Vec<PathBuf>,
-    /// All keys of entries below it were put.
+    /// The keys of all entries below this offset have been added.
     covered: CommitlogOffset,
-    /// A sync has failed: nothing is promised to be on disk any more.
+    /// A sync has failed, so nothing counts as durable any more.
     has_failed: bool,
-    /// Entries of `newest` that are in no file.
+    /// Number of entries in `newest` that are not in a file.
     unwritten: usize,
-    /// Why the last write-out failed, while it is so.
+    /// The error of the last write-out, if it failed.
     error: Option<String>,
     is_dir_dirty: bool,
     last: LastUpdate,
 }
 
 impl KeyIndex {
-    /// Opens the index in `dir`, which is made if missing. From the first damaged or missing file on all is
-    /// dropped; [`crate::restore`] puts it again.
+    /// Opens the index in `dir`, creating it if needed. Everything from the first corrupt or missing file on
+    /// is dropped; [`crate::restore`] rebuilds it.
     ///
     /// # Errors
     /// If the disk fails.
@@ -104,7 +105,8 @@ impl KeyIndex {
             let is_part = path.extension().is_some_and(|extension| extension == PART);
             let is_run = path.extension().is_none();
             let run = if is_part || is_run { Run::open(&*disk, &path)? } else { None };
-            // A part sorts behind the run that replaces it, and is of use only if that one is not there.
+            // A partial run sorts after the full run that replaces it, and is only used if that one is
+            // missing.
             let is_known = |run: &Run| {
                 state.runs.last().is_some_and(|last| last.header.first_offset >= run.header.first_offset)
             };
@@ -135,12 +137,13 @@ impl KeyIndex {
         })
     }
 
-    /// Takes in one key of one message, in memory; found on return. Offsets never fall from call to call. Waits for no
-    /// disk: [`KeyIndex::write_out`] does.
+    /// Adds one key of a message in memory, where queries see it at once. Offsets must not decrease between
+    /// calls. [`KeyIndex::write_out`] does the disk I/O.
     pub fn put(&self, topic: &str, key: &str, offset: CommitlogOffset, store_timestamp_ms: u64) {
         let entry = Entry { hash: hash(topic, key), offset, store_timestamp_ms };
         let mut state = sync::lock(&self.state);
-        // A run ends with a message, so that where one begins is a name of its own, and a cut parts no message.
+        // Runs end on message boundaries, so each has a unique first offset and truncation never splits a
+        // message.
         if state.newest.len() >= self.run_entries && state.last.offset < offset {
             let full = FullRun { entries: std::mem::take(&mut state.newest), covered: state.covered };
             self.buffered_bytes.fetch_add(full.bytes(), Ordering::Relaxed);
@@ -152,10 +155,11 @@ impl KeyIndex {
         state.last = LastUpdate { store_timestamp_ms, offset };
     }
 
-    /// Writes full runs to their files, without a sync. Best done every second, by any thread but the one that puts.
+    /// Writes full runs to their files, without a sync. Call it about once per second, and not from the
+    /// thread that calls `put`.
     ///
     /// # Errors
-    /// If the disk fails; what is not written stays in memory, and is found there.
+    /// If the disk fails. Unwritten runs stay in memory and remain searchable.
     pub fn write_out(&self) -> io::Result<()> {
         let _file_lock = sync::lock(&self.file_lock);
         self.write_full()
@@ -186,7 +190,7 @@ impl KeyIndex {
         }
     }
 
-    /// What waits in memory for a file, and why the last write-out failed, if it did.
+    /// The number of buffered bytes, and the error of the last write-out.
     pub fn backlog(&self) -> Backlog {
         Backlog {
             bytes: self.buffered_bytes.load(Ordering::Relaxed),
@@ -194,13 +198,13 @@ impl KeyIndex {
         }
     }
 
-    /// So much waits for a file that no more should be made before it could be written.
+    /// Whether the backlog is over its limit, so that no new messages should be accepted.
     pub fn is_backlog_full(&self) -> bool {
         self.buffered_bytes.load(Ordering::Relaxed) > BUFFERED_BYTES_MAX
     }
 
-    /// Up to `max` messages of `topic` that probably have `key`, newest first, with a store timestamp in
-    /// `begin_ms..=end_ms`. Keys are kept as hashes, so the caller must look at the messages themselves.
+    /// Returns up to `max` candidate messages of `topic` for `key`, newest first, that were stored within
+    /// `start_ms..=end_ms`. Keys are stored as hashes, so the caller must check the messages themselves.
     ///
     /// # Errors
     /// If a file cannot be read.
@@ -223,7 +227,7 @@ impl KeyIndex {
         found.sort_unstable_by_key(|offset| std::cmp::Reverse(*offset));
         for run in runs.iter().rev() {
             if found.len() >= max || run.header.last_ms < start_ms {
-                break; // all others are older
+                break; // the remaining runs are older
             }
             if run.header.first_ms > end_ms {
                 continue;
@@ -239,7 +243,7 @@ impl KeyIndex {
         Ok(found)
     }
 
-    /// Drops what lies at or behind `end`, to be put again.
+    /// Drops the keys at or after `end`, so that they can be replayed.
     ///
     /// # Errors
     /// If the disk fails.
@@ -255,7 +259,7 @@ impl KeyIndex {
                 state.newest.sort_by_key(|entry| entry.offset);
                 state.replaced.push(run.path().to_path_buf());
             }
-            // What is left of `newest` gets a file of its own before the ones it came from go.
+            // The surviving keys are written to a new file before their old files are deleted.
             state.unsynced_runs = state.unsynced_runs.min(state.runs.len());
             if let Some(part) = state.part.take() {
                 state.replaced.push(part.path().to_path_buf());
@@ -267,7 +271,7 @@ impl KeyIndex {
         self.flush_locked()
     }
 
-    /// Drops messages below `min`, by whole files.
+    /// Drops the runs that are entirely below `min`.
     ///
     /// # Errors
     /// If the disk fails.
@@ -284,7 +288,7 @@ impl KeyIndex {
             {
                 state.full.pop_front();
                 self.buffered_bytes.fetch_sub(full.bytes(), Ordering::Relaxed);
-                // A part is one of the oldest run that is in no file.
+                // A partial run always belongs to the oldest unwritten run.
                 let part = state.part.take().map(|part| part.path().to_path_buf());
                 state.replaced.extend(part);
             }
@@ -293,17 +297,17 @@ impl KeyIndex {
         old.iter().try_for_each(|run| self.disk.remove_file(run.path()))
     }
 
-    /// On disk on return. Best done now and then: a restart reads the log from there on.
+    /// Makes the index durable. Call it periodically: recovery replays the log from the last flush.
     ///
     /// # Errors
-    /// If the disk fails. Final if what was written could not be synced: a later flush fails too.
+    /// If the disk fails. After a failed sync, every later flush fails too.
     pub fn flush(&self) -> io::Result<()> {
         let _file_lock = sync::lock(&self.file_lock);
         self.write_full()?;
         self.flush_locked()
     }
 
-    /// To be called by who holds `file_lock`.
+    /// The caller must hold `file_lock`.
     fn flush_locked(&self) -> io::Result<()> {
         if sync::lock(&self.state).has_failed {
             return Err(io::Error::other("an earlier sync of the key index has failed"));
@@ -314,7 +318,7 @@ impl KeyIndex {
         result
     }
 
-    /// What could not be written is written another time; what could not be synced is never trusted again.
+    /// A failed write can be retried, but a failed sync is fatal. `is_fatal` reports which one occurred.
     fn try_flush(&self, is_fatal: &mut bool) -> io::Result<()> {
         let unsynced: Vec<_> = {
             let state = sync::lock(&self.state);
@@ -326,7 +330,7 @@ impl KeyIndex {
         let newest = {
             let mut state = sync::lock(&self.state);
             state.unsynced_runs = state.unsynced_runs.saturating_sub(unsynced.len());
-            // A run that got full meanwhile has its turn first.
+            // A run that filled up in the meantime must be written first.
             let is_next = state.unwritten > 0 && state.full.is_empty();
             is_next.then(|| (state.newest.clone(), state.last_written_offset(), state.covered))
         };
@@ -368,38 +372,39 @@ impl KeyIndex {
         self.disk.create_dir_all(&self.dir)
     }
 
-    /// All keys of entries below `end` were put.
+    /// Records that the keys of all entries below `end` have been added.
     pub fn advance_covered(&self, end: CommitlogOffset) {
         let mut state = sync::lock(&self.state);
         state.covered = state.covered.max(end);
     }
 
-    /// Up to where all keys were put. After a crash that is less than before it, and what is missing is to be put
-    /// again: see [`crate::restore`].
+    /// The offset below which all keys are indexed. A crash can lower it; [`crate::restore`] replays the
+    /// rest.
     pub fn covered(&self) -> CommitlogOffset {
         sync::lock(&self.state).covered
     }
 
-    /// Whether nothing is missing in front, for a log that begins at `log_min`.
+    /// Whether the index covers the start of a log that begins at `log_min`.
     pub(crate) fn reaches_back_to(&self, log_min: CommitlogOffset) -> bool {
         let state = sync::lock(&self.state);
         let first = state.runs.first().map(|run| run.header).or(state.part.as_ref().map(|part| part.header));
         first.is_none_or(|header| header.after < log_min || header.after == CommitlogOffset(0))
     }
 
-    /// What was put last; all zero if nothing ever was.
+    /// The most recently indexed message; all zeros if there is none.
     pub fn last_update(&self) -> LastUpdate {
         sync::lock(&self.state).last
     }
 }
 
 impl State {
-    /// The last message of what is in full runs' files; 0 if there are none.
+    /// The offset of the last message in the written full runs, or 0 if there are none.
     fn last_written_offset(&self) -> CommitlogOffset {
         self.runs.last().map_or(CommitlogOffset(0), |run| run.header.last_offset)
     }
 
-    /// Whether a run follows those that are there. The first may follow any: those before it are trimmed.
+    /// Whether `run` directly follows the loaded runs. Any run can be first, since earlier ones may have been
+    /// trimmed.
     fn is_next(&self, run: &Run) -> bool {
         self.part.is_none() && self.runs.last().is_none_or(|last| last.header.last_offset == run.header.after)
     }

@@ -1,4 +1,4 @@
-//! One file of the key index: entries sorted by hash, with every 256th hash in memory.
+//! One run of the key index: a file of entries sorted by hash, with every 256th hash kept in memory.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -15,14 +15,14 @@ const TIME_AT: usize = OFFSET_AT + size_of::<u64>(); // its store timestamp, ms
 pub(super) const ENTRY_BYTES: usize = TIME_AT + size_of::<u64>();
 const _: () = assert!(ENTRY_BYTES == 20);
 
-/// Room for the head in front of the entries.
+/// Space reserved for the header, before the entries.
 const HEADER_BYTES: usize = 80;
-/// Extension of a file with the beginning of a run.
+/// File extension of a partial run.
 pub(super) const PART: &str = "part";
-/// One hash in memory stands for so many entries.
+/// Number of entries per in-memory hash sample.
 const SAMPLE_STRIDE: usize = 256;
 
-/// One key of one message. Ordered by hash, then by place in the log.
+/// One key of one message. Ordered by hash, then by commitlog offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Entry {
     pub(super) hash: u32,
@@ -49,7 +49,7 @@ impl Entry {
     }
 }
 
-/// What a file says of itself.
+/// The header of a run file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RunHeader {
     pub(super) entries: u32,
@@ -57,11 +57,11 @@ pub(super) struct RunHeader {
     pub(super) last_offset: CommitlogOffset,
     pub(super) first_ms: u64,
     pub(super) last_ms: u64,
-    /// The last message of the run before, 0 for the first: a run that is missing in between is noticed.
+    /// The last message of the previous run, or 0 for the first. It reveals a missing run.
     pub(super) after: CommitlogOffset,
-    /// All keys of entries below it are in this run and those before.
+    /// This run and the earlier ones hold the keys of all entries below this offset.
     pub(super) covered: CommitlogOffset,
-    /// Of all entries.
+    /// The checksum of all entries.
     crc32c: u32,
 }
 
@@ -71,7 +71,7 @@ impl Record for RunHeader {
     const BYTES_MAX: usize = HEADER_BYTES;
 }
 
-/// One file of the key index, which never changes but by being replaced whole.
+/// An immutable run file. It is only ever replaced as a whole.
 pub(super) struct Run {
     pub(super) header: RunHeader,
     path: PathBuf,
@@ -80,12 +80,14 @@ pub(super) struct Run {
 }
 
 impl Run {
-    /// Writes entries, sorted here, to the file of their first message. `after` is the last message of the run before them,
-    /// and all keys below `covered` are in them and those before. In the page cache on return. A part of
-    /// a run has a name of its own, so that it outlives a full run that is not on disk yet.
+    /// Sorts the entries and writes them to a file named after their first message. See [`RunHeader`] for
+    /// `after` and `covered`.
+    ///
+    /// A full run is not synced here. A partial run has a separate name, so that it survives until the full
+    /// run is durable.
     ///
     /// # Panics
-    /// If there are none.
+    /// If `entries` is empty.
     pub(super) fn write(
         disk: &dyn Disk,
         dir: &Path,
@@ -119,7 +121,7 @@ impl Run {
         file.set_len((HEADER_BYTES + body.len()) as u64)?;
         file.write_all_at(&[IoSlice::new(&bytes), IoSlice::new(&body)], 0)?;
         if !is_full {
-            file.sync_data()?; // it replaces one that may be on disk already
+            file.sync_data()?; // it may replace a durable file
         }
         disk.rename(&temporary, &path)?;
         Ok(Self {
@@ -129,14 +131,14 @@ impl Run {
         })
     }
 
-    /// Opens a file; `None` if it is damaged.
+    /// Opens and verifies a run file. Returns `None` if it is corrupt.
     pub(super) fn open(disk: &dyn Disk, path: &Path) -> io::Result<Option<Self>> {
         let file = disk.open(path, OpenMode::Read)?;
         let file_bytes = file.len()?;
         let mut bytes = vec![0; file_bytes as usize];
         file.read_exact_at(&mut bytes, 0)?;
         let Some((mut header, body)) = bytes.split_at_checked(HEADER_BYTES) else { return Ok(None) };
-        // It is shorter than its room.
+        // The header is shorter than its reserved space.
         let Ok(header) = codec::decode_prefix::<RunHeader>(&mut header) else { return Ok(None) };
         if body.len() != header.entries as usize * ENTRY_BYTES || crc32c::crc32c(body) != header.crc32c {
             return Ok(None);
@@ -155,7 +157,7 @@ impl Run {
         &self.path
     }
 
-    /// On disk on return, its name once the directory is synced.
+    /// Syncs the file. Its name is durable only after a directory sync.
     pub(super) fn sync(&self, disk: &dyn Disk) -> io::Result<()> {
         disk.open(&self.path, OpenMode::ReadWrite)?.sync_data()
     }
@@ -167,7 +169,7 @@ impl Run {
 
     /// The entries with this hash, oldest first.
     pub(super) fn find(&self, disk: &dyn Disk, hash: u32) -> io::Result<Vec<Entry>> {
-        // The first one may lie before the first sparse hash that is equal.
+        // The first match may precede the first equal sample.
         let from = self.hashes.partition_point(|sparse| *sparse < hash).saturating_sub(1) * SAMPLE_STRIDE;
         let upto = self.hashes.partition_point(|sparse| *sparse <= hash) * SAMPLE_STRIDE;
         let upto = upto.min(self.header.entries as usize);

@@ -1,4 +1,4 @@
-//! Tests of the key index, most of them against a list.
+//! Tests of the key index, mostly against a list as the model.
 
 use std::sync::Arc;
 
@@ -61,7 +61,7 @@ fn index_matches_the_model_across_restarts_and_truncations() {
             index.flush().unwrap();
         }
         if round % 3 == 2 {
-            // As at a restart from a checkpoint: what is behind it is put again. It was flushed before.
+            // Like a restart from a checkpoint: flush, then drop the later keys.
             index.flush().unwrap();
             let cut = model[rng.random_range(model.len() / 10 * 9..model.len())].1;
             disk = disk.crash(round);

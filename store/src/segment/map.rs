@@ -1,9 +1,13 @@
-//! The one place with `unsafe`: a segment's file as read-only memory.
+//! A read-only memory mapping of a segment file. This is the only `unsafe` code in the project.
 //!
-//! What makes it sound are our own facts. The directory lock keeps other processes off the file. It is as long
-//! as the map when mapped, its blocks are allocated, and we never cut it afterwards: it is removed as a whole,
-//! and the map keeps its bytes alive. What a disk cannot give is asked for first, and is an error then. Bytes below the committed end never change; above it only the log's owner
-//! writes, and who reads there takes bytes for what they are and tests their checksum.
+//! It is sound because of invariants that this crate maintains:
+//!
+//! - The directory lock keeps other processes away from the file.
+//! - The file is at least as long as the mapping, its blocks are allocated, and it is never shortened. It is
+//!   only deleted as a whole, and the mapping keeps its data alive.
+//! - Pages are populated before use, so an unreadable sector is an error rather than a signal.
+//! - Committed bytes never change. Only the log's writer modifies later bytes, and their readers verify
+//!   checksums.
 #![expect(unsafe_code, reason = "mapping a file cannot be done without; see above")]
 
 use std::fs::File;
@@ -19,10 +23,10 @@ pub(crate) struct SegmentMap {
 impl SegmentMap {
     /// Maps the first `bytes` bytes of `file`, which must be at least as long.
     pub(crate) fn new(file: &File, bytes: usize) -> io::Result<Self> {
-        // SAFETY: the file is a segment's, locked against other processes, at least `bytes` long (the caller has
-        // asked the system), and never cut while this map lives.
+        // SAFETY: the file is a segment, locked against other processes, at least `bytes` long (the caller
+        // has checked), and never shortened while this mapping exists.
         let mmap = unsafe { MmapOptions::new().len(bytes).map(file)? };
-        // Entries are read in order, but by many readers at many places: the kernel's own read-ahead is right.
+        // Many readers scan sequentially at different offsets, which suits the kernel's default read-ahead.
         mmap.advise(Advice::Normal)?;
         Ok(Self { mmap })
     }
@@ -32,17 +36,16 @@ impl SegmentMap {
         &self.mmap
     }
 
-    /// Brings the pages of a range in, so that they can be touched. `false` if one cannot be read (touching it would
-    /// end the process), or the system cannot be asked: before Linux 5.14.
+    /// Faults in the pages of a range. Returns `false` if a page is unreadable, in which case touching it
+    /// would kill the process, or if the kernel is older than Linux 5.14.
     pub(crate) fn populate(&self, offset: usize, bytes: usize) -> bool {
         self.mmap.advise_range(Advice::PopulateRead, offset, bytes).is_ok()
     }
 
-    /// Takes a range out of this process's page table, so that the system may drop it from its cache.
+    /// Unmaps a range from this process's page table, so that the kernel can evict it from the page cache.
     pub(crate) fn release(&self, offset: usize, bytes: usize) {
-        // SAFETY: the map is shared and backed by the file, so the pages come back with the same bytes when they
-        // are touched again; nothing that only memory knows is lost.
+        // SAFETY: the mapping is shared and file-backed, so the pages fault back in with the same contents.
         let result = unsafe { self.mmap.unchecked_advise_range(UncheckedAdvice::DontNeed, offset, bytes) };
-        drop(result); // a hint: pages that stay only cost memory
+        drop(result); // only a hint: on failure the pages stay in memory
     }
 }

@@ -1,6 +1,7 @@
-//! One file of the log: a fixed stretch of commitlog offsets, written at its tail, read through a map.
+//! Segment files. Each covers a fixed range of commitlog offsets, is written at its tail, and is read through
+//! a memory mapping.
 //!
-//! A segment knows bytes and places; entries are the commitlog's business.
+//! A segment deals in bytes and offsets, and knows nothing about entries.
 
 mod map;
 
@@ -15,16 +16,16 @@ use platform::{Disk, DiskFile, OpenMode};
 
 use map::SegmentMap;
 
-/// Page-cache advice is given in stretches of this size.
+/// The granularity of page cache hints.
 pub(crate) const REGION_BYTES: u64 = 8 << 20;
 
-/// Up to this size a read copies: a call that copies costs less than one that brings pages in and faults on them.
+/// Reads up to this size are copied, which is cheaper than populating the pages and faulting on them.
 const COPY_BYTES_MAX: usize = 4096;
 
-/// Room behind the last byte of the log in each file, for what this node alone has to say.
+/// Space after the log data in each file, for node-local metadata.
 pub(crate) const TRAILER_BYTES: u64 = 4096;
 
-/// The directory of the segments could not be synced.
+/// The segment directory could not be synced.
 #[derive(Debug, thiserror::Error)]
 #[error("sync of {dir}: {source}")]
 pub(crate) struct DirSyncError {
@@ -43,29 +44,30 @@ pub(crate) struct Segment {
     /// Commitlog offset of the first byte; a multiple of the size.
     base: u64,
     bytes: u64,
-    /// Segments of an older build end without one.
+    /// Segments written by older builds have no trailer.
     has_trailer: bool,
     file: Arc<dyn DiskFile>,
-    /// `None` on a disk without system files: reads copy there.
+    /// `None` on a simulated disk, where all reads copy.
     map: Option<SegmentMap>,
-    /// For each region, where the log ended when it was last read, so that it is not dropped under a reader.
+    /// For each region, the log end at the time of its last read. It keeps regions in use from being evicted.
     last_read_at: Box<[AtomicU64]>,
 }
 
 impl Segment {
-    /// The file for offsets from `base` on.
+    /// The path of the segment that starts at `base`.
     pub(crate) fn path_in(dir: &Path, base: u64) -> PathBuf {
         dir.join(format!("{base:020}"))
     }
 
-    /// Makes a segment of zeros with blocks of its own. It and its name are on disk on return.
+    /// Creates a zeroed, fully allocated segment. The file and its name are durable on return.
     ///
     /// # Errors
-    /// A full disk, with nothing left behind. After [`DirSyncError`] nobody knows which names are on disk: the log must stop.
+    /// If the disk is full; the file is removed. After a [`DirSyncError`] the state of the directory is
+    /// unknown, and the log must stop.
     pub(crate) fn create(disk: &dyn Disk, dir: &Path, base: u64, bytes: u64) -> io::Result<Self> {
         let path = Self::path_in(dir, base);
         if disk.exists(&path) {
-            disk.remove_file(&path)?; // left by a crash while it was made, or by one after a truncation
+            disk.remove_file(&path)?; // left by a crash during creation or truncation
         }
         let file = disk.open(&path, OpenMode::CreateNew)?;
         let created = file
@@ -80,7 +82,7 @@ impl Segment {
         Self::from_file(path, file, base, bytes)
     }
 
-    /// Opens a segment that exists, and is at least `bytes` long.
+    /// Opens an existing segment, which must be at least `bytes` long.
     pub(crate) fn open(disk: &dyn Disk, dir: &Path, base: u64, bytes: u64) -> io::Result<Self> {
         let path = Self::path_in(dir, base);
         let file = disk.open(&path, OpenMode::ReadWrite)?;
@@ -110,22 +112,23 @@ impl Segment {
         self.base
     }
 
-    /// Commitlog offset behind the last byte.
+    /// The commitlog offset just past the segment.
     pub(crate) fn limit(&self) -> u64 {
         self.base + self.bytes
     }
 
-    /// Fills `buf` from commitlog offset `offset` on. Not through the map: what cannot be read is an error.
+    /// Reads at commitlog offset `offset` with a system call, so an unreadable sector is an ordinary error.
     pub(crate) fn read(&self, offset: u64, buf: &mut [u8]) -> io::Result<()> {
         let at = self.file_position(offset, buf.len() as u64);
         self.file.read_exact_at(buf, at)
     }
 
-    /// The bytes from commitlog offset `offset` on: a view of the map that keeps it alive, or a copy.
+    /// Returns the bytes at commitlog offset `offset`, either as a copy or as a slice that keeps the mapping
+    /// alive.
     ///
-    /// Touching a mapped page that the disk cannot give is a signal that ends the process, so the pages are brought in
-    /// by a call that says so instead, and then read once more, for the system's own words. Pages that go again before
-    /// they are touched, and cannot be read a second time, are left to chance.
+    /// Touching an unreadable mapped page raises SIGBUS, so the pages are populated first. If that fails, a
+    /// regular read obtains the actual error. The remaining risk is a page that is evicted before it is
+    /// touched and then cannot be read again.
     pub(crate) fn slice(self: &Arc<Self>, offset: u64, bytes: usize) -> io::Result<Bytes> {
         let at = self.file_position(offset, bytes as u64) as usize;
         if bytes > COPY_BYTES_MAX
@@ -139,13 +142,13 @@ impl Segment {
         Ok(buf.into())
     }
 
-    /// Writes `parts` one after the other from commitlog offset `offset` on.
+    /// Writes `parts` consecutively at commitlog offset `offset`.
     pub(crate) fn write(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
         self.file.write_all_at(parts, self.file_position(offset, bytes))
     }
 
-    /// Writes to the trailer, from `at` on within it; nothing if there is none.
+    /// Writes at position `at` of the trailer. Does nothing if there is no trailer.
     pub(crate) fn write_trailer(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
         if !self.has_trailer {
             return Ok(());
@@ -165,27 +168,27 @@ impl Segment {
         self.file.sync_data()
     }
 
-    /// Notes that a reader is at `offset` while the log ends at `log_end`.
+    /// Records a read at `offset` while the log ends at `log_end`.
     pub(crate) fn record_read(&self, offset: u64, log_end: u64) {
         let region = (offset - self.base) / REGION_BYTES;
         self.last_read_at[region as usize].store(log_end, Ordering::Relaxed);
     }
 
-    /// Where the log ended when the region with `offset` was last read; 0 if it never was.
+    /// The log end when the region containing `offset` was last read, or 0 if it never was.
     pub(crate) fn last_read_at(&self, offset: u64) -> u64 {
         self.last_read_at[((offset - self.base) / REGION_BYTES) as usize].load(Ordering::Relaxed)
     }
 
-    /// Starts writing a range back to the disk.
+    /// Starts write-back of a range.
     pub(crate) fn start_write_back(&self, offset: u64, bytes: u64) {
         self.file.start_write_back(self.file_position(offset, bytes), bytes);
     }
 
-    /// Lets the system drop a range from its cache.
+    /// Lets the kernel evict a range from the page cache.
     pub(crate) fn drop_cache(&self, offset: u64, bytes: u64) {
         let at = self.file_position(offset, bytes);
         if let Some(map) = &self.map {
-            map.release(at as usize, bytes as usize); // mapped pages are not dropped
+            map.release(at as usize, bytes as usize); // mapped pages cannot be evicted
         }
         self.file.drop_cache(at, bytes);
     }
@@ -201,7 +204,7 @@ impl Segment {
     }
 }
 
-/// Keeps a segment mapped for as long as somebody reads this part of it.
+/// A slice of the mapping that keeps its segment alive.
 struct MappedSlice {
     segment: Arc<Segment>,
     at: usize,
@@ -233,7 +236,7 @@ mod tests {
         assert_eq!(mapped[8..22], copied[..]);
     }
 
-    /// S22: a bad sector gives the same signal as a file that was cut.
+    /// A truncated file raises the same signal as a bad sector.
     #[test]
     fn a_page_that_cannot_be_read_is_an_error_and_no_signal() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! One simulated file: what is on the platter, and what is on its way there.
+//! A simulated file: its durable contents, and the writes that have not been synced.
 
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -10,14 +10,14 @@ use rand::seq::IteratorRandom;
 
 use super::{SECTOR_BYTES, SimDisk, State, power_is_off};
 
-/// A file's bytes.
+/// The contents of a file.
 #[derive(Clone, Default)]
 pub(super) struct Inode {
-    /// As readers see them.
+    /// The contents that readers see.
     current: Vec<u8>,
-    /// As they were at the last sync.
+    /// The contents as of the last sync.
     synced: Vec<u8>,
-    /// Changes since, oldest first.
+    /// Unsynced changes, oldest first.
     pending: Vec<Change>,
 }
 
@@ -40,7 +40,7 @@ impl Change {
         }
     }
 
-    /// What of this change reaches the platter when the power goes off.
+    /// Picks the parts of this change that survive a power loss.
     fn torn(&self, rng: &mut StdRng) -> Vec<Self> {
         match self {
             Self::Length(_) => {
@@ -55,7 +55,7 @@ impl Change {
                 let mut kept = Vec::new();
                 let mut from = 0;
                 while from < bytes.len() {
-                    // Up to the end of the sector that the byte lies in.
+                    // Up to the next sector boundary.
                     let to = bytes.len().min(from + SECTOR_BYTES - (at + from) % SECTOR_BYTES);
                     if is_complete || rng.random() {
                         kept.push(Self::Write { at: at + from, bytes: bytes[from..to].to_vec() });
@@ -73,7 +73,7 @@ impl Inode {
         self.current.len()
     }
 
-    /// The place of a byte: seven times of eight of one that is not zero.
+    /// Picks a random byte position. Seven times out of eight, only nonzero bytes are candidates.
     pub(super) fn random_position(&self, rng: &mut StdRng) -> Option<usize> {
         let is_any = rng.random_ratio(1, 8);
         (0..self.current.len()).filter(|at| is_any || self.current[*at] != 0).choose(rng)
@@ -97,13 +97,13 @@ impl Inode {
         }
     }
 
-    /// Pages that could not be written are dropped, and the file looks as if all were well.
+    /// Models a failed sync: the dirty pages are marked clean, but readers still see them.
     fn lose_pending(&mut self) {
         self.pending.clear();
     }
 
-    /// The last change was being made when the process was killed: some prefix of it was. The system looks for a
-    /// kill between pages only; here it comes between sectors.
+    /// Keeps only a prefix of the last write, as if the process was killed during it. A real kill happens at
+    /// a page boundary; this one happens at a sector boundary.
     pub(super) fn tear_last_write(&mut self, rng: &mut StdRng) {
         let Some(Change::Write { at, bytes }) = self.pending.last_mut() else { return };
         let kept = rng.random_range(0..=bytes.len());

@@ -1,8 +1,8 @@
-//! A disk that can lose power, fill up and fail, for tests.
+//! A simulated disk for tests, which can lose power, fill up and fail.
 //!
-//! Every file has the bytes that are on the platter and the writes that are still on their way. A crash keeps
-//! some of the latter, chosen by a seed, each torn at sector boundaries; names that were not synced with their
-//! directory are kept up to some point in their order. Directories themselves are kept at once.
+//! Each file has durable contents and a list of unsynced writes. A crash keeps a seeded random subset of
+//! those writes, torn at sector boundaries, and a random prefix of the unsynced directory changes. Creating a
+//! directory is durable at once.
 
 mod file;
 #[cfg(test)]
@@ -31,7 +31,7 @@ pub struct SimDisk {
 #[derive(Default)]
 struct State {
     names: BTreeMap<PathBuf, u64>,
-    /// What a crash would leave of the names, were none of `name_changes` kept.
+    /// The durable directory entries, without `name_changes`.
     synced_names: BTreeMap<PathBuf, u64>,
     name_changes: Vec<NameChange>,
     dirs: BTreeSet<PathBuf>,
@@ -39,26 +39,26 @@ struct State {
     next_inode: u64,
     locks: HashSet<PathBuf>,
     capacity_bytes: Option<u64>,
-    /// Writes and syncs so far.
+    /// Number of mutating operations so far.
     steps: u64,
     /// The power goes off at this step.
     power_off_at: Option<u64>,
-    /// This many further syncs succeed, then one fails.
+    /// Number of further file syncs that succeed before one fails.
     syncs_until_error: Option<u64>,
     /// The same for syncs of directories.
     dir_syncs_until_error: Option<u64>,
     failed_dirs: BTreeSet<PathBuf>,
     boots: u64,
-    /// Syncs of files in here say that all is well, and do nothing.
+    /// File syncs in this directory report success but do nothing.
     ignore_syncs_in: Option<PathBuf>,
     /// The file that was being written when the power went off.
     in_flight: Option<u64>,
-    /// Files of which a sync has failed.
+    /// Files that have had a failed sync.
     failed: BTreeSet<u64>,
     retried_syncs: Vec<PathBuf>,
 }
 
-/// A change of one directory that is not on disk yet: `path` now names `inode`, or nothing.
+/// An unsynced directory change: `path` now refers to `inode`, or to nothing.
 #[derive(Clone)]
 struct NameChange {
     path: PathBuf,
@@ -77,13 +77,13 @@ impl SimDisk {
         Self { state: Arc::default() }
     }
 
-    /// Files together may not become longer than this.
+    /// Limits the total size of all files.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.lock_state().capacity_bytes = bytes;
     }
 
-    /// After `more` steps (a step is one write, sync, allocation or change of a name) everything fails, as if the
-    /// power had gone off in the middle of the last one.
+    /// Cuts the power during the `more`th step from now; every later operation fails. A step is a write,
+    /// sync, allocation or directory change.
     pub fn cut_power_after(&self, more: u64) {
         let mut state = self.lock_state();
         state.power_off_at = Some(state.steps + more);
@@ -95,40 +95,41 @@ impl SimDisk {
         state.power_off_at.is_some_and(|at| state.steps >= at)
     }
 
-    /// Steps so far.
+    /// Number of steps so far.
     pub fn steps(&self) -> u64 {
         self.lock_state().steps
     }
 
-    /// Lets `more` syncs of files succeed, and the one behind them fail: its pages are dropped then.
+    /// Lets `more` file syncs succeed and fails the next one, dropping its dirty pages.
     pub fn fail_sync_after(&self, more: u64) {
         self.lock_state().syncs_until_error = Some(more);
     }
 
-    /// Lets `more` syncs of directories succeed, and the one behind them fail, as all later ones of that directory: what had changed
-    /// in it never reaches the disk.
+    /// Lets `more` directory syncs succeed and fails the next one. All later syncs of that directory fail
+    /// too, and its pending changes are lost.
     pub fn fail_dir_sync_after(&self, more: u64) {
         self.lock_state().dir_syncs_until_error = Some(more);
     }
 
-    /// Files that were synced once more after a sync of them had failed, which proves nothing: their pages were dropped.
+    /// Lists the files that were synced again after a failed sync. Such a retry proves nothing, since the
+    /// pages were dropped.
     pub fn retried_syncs(&self) -> Vec<PathBuf> {
         self.lock_state().retried_syncs.clone()
     }
 
-    /// Makes it a disk that says its syncs of files in `dir` are done, and does none of them: what such a disk costs must
-    /// be found.
+    /// Makes file syncs in `dir` report success without doing anything, to test that the resulting data loss
+    /// is detected.
     pub fn ignore_syncs_in(&self, dir: &Path) {
         self.lock_state().ignore_syncs_in = Some(dir.to_path_buf());
     }
 
-    /// Bytes of all files together.
+    /// The total size of all files.
     pub fn used_bytes(&self) -> u64 {
         self.lock_state().used_bytes()
     }
 
-    /// The disk after the power came back: a new one, this one is of no further use. What was synced is there;
-    /// of the rest, `seed` decides.
+    /// Returns the disk as it is after a power loss. Synced data survives, and `seed` decides about the rest.
+    /// Use the returned disk from then on.
     #[must_use]
     pub fn crash(&self, seed: u64) -> Self {
         use rand::{Rng, SeedableRng};
@@ -149,11 +150,11 @@ impl SimDisk {
         Self::restarted(&old, names, inodes)
     }
 
-    /// The disk after the process was killed and the machine went on: nothing is lost, but of the last write, if
-    /// that was where [`SimDisk::cut_power_after`] struck, only a prefix may be there.
+    /// Returns the disk as it is after the process was killed. Nothing is lost, except that a write
+    /// interrupted by [`SimDisk::cut_power_after`] may leave only a prefix.
     ///
     /// # Panics
-    /// Never: an open file has bytes.
+    /// Never in practice: every open file has an inode.
     #[must_use]
     pub fn kill(&self, seed: u64) -> Self {
         use rand::SeedableRng;
@@ -171,7 +172,7 @@ impl SimDisk {
         restarted
     }
 
-    /// Changes a byte on the platter, as decay would.
+    /// Flips a bit of the byte at `at`, also in the durable contents.
     ///
     /// # Panics
     /// If there is no such file or byte.
@@ -181,8 +182,9 @@ impl SimDisk {
         state.inodes.get_mut(&id).expect("a name has an inode").corrupt(at);
     }
 
-    /// Changes a byte of some file below `dir` that is not `spared`, and says where: mostly one that was written, since
-    /// nobody ever looks at the zeros that fill most of a file. `None` if there is none.
+    /// Corrupts a random byte of a file below `dir` that is not in `spared`, and returns its location. It
+    /// prefers nonzero bytes, since the zeros that fill most files are never read. Returns `None` if there is
+    /// no candidate.
     pub fn corrupt_random(
         &self,
         dir: &Path,
@@ -229,10 +231,10 @@ impl NameChange {
 }
 
 impl State {
-    /// Counts a step.
+    /// Counts a step. Returns `true` for the step during which the power goes off.
     ///
     /// # Errors
-    /// If the power is off. At the very step where it goes off, `Ok(true)`: the step begins, and does not end.
+    /// If the power is already off.
     fn step(&mut self) -> io::Result<bool> {
         match self.power_off_at {
             Some(at) if self.steps >= at => Err(power_is_off()),
@@ -342,7 +344,7 @@ impl Disk for SimDisk {
         let mut state = self.lock_state();
         let inode = state.inode_of(from)?;
         let cut = state.step()?;
-        // One step of a journal: both or none. The new name comes first, so that no cut loses the file.
+        // A rename is one step. The new name is added first, so that no crash loses the file.
         state.change_name(to, Some(inode));
         state.change_name(from, None);
         if cut { Err(power_is_off()) } else { Ok(()) }

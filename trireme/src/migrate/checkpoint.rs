@@ -1,4 +1,4 @@
-//! A checkpoint of format version 1 as one of version 2.
+//! Conversion of a checkpoint from format version 1 to version 2.
 
 use anyhow::{Result, ensure};
 
@@ -7,7 +7,7 @@ use super::shape::{ByteOrder, Shape, put_text, take, take_text, transcode};
 
 /// `TRIc`.
 const MAGIC: u32 = 0x5452_4963;
-/// Bytes of a piece of a section.
+/// Maximum size of one chunk of a section.
 const CHUNK_BYTES: usize = 1 << 20;
 
 const U64: Shape = Shape::Number(8);
@@ -19,7 +19,7 @@ const TEXTS: Shape = Shape::List(&[TEXT, TEXT]);
 const OFFSETS: Shape = Shape::List(&[TEXT, Shape::List(&[TEXT, Shape::List(&[I32, I64])])]);
 const SEAL: &[Shape] = &[Shape::List(&[TEXT, Shape::Number(4), U64]), U64];
 
-/// The tables of version 1 in their order: name, kind, and parts, a data version behind some.
+/// The tables of version 1, in stored order: name, record kind and fields. Some end with a data version.
 const TABLES: [(&str, u16, &[Shape]); 9] = [
     ("topics", 0x0303, &[Shape::List(&[TEXT, TEXT, I32, I32, I32, I32, I32, BOOL, TEXTS]), U64, U64]),
     (
@@ -42,10 +42,10 @@ const TABLES: [(&str, u16, &[Shape]); 9] = [
     ("properties", 0x030e, &[TEXTS]),
 ];
 
-/// The same state in the new form.
+/// Re-encodes a version 1 checkpoint as version 2.
 ///
 /// # Errors
-/// If it is damaged, or no checkpoint.
+/// If `old` is corrupt or is not a checkpoint.
 pub fn convert_checkpoint(old: &[u8]) -> Result<Vec<u8>> {
     let mut from = old;
     let header = take(&mut from, 8)?;
@@ -53,7 +53,7 @@ pub fn convert_checkpoint(old: &[u8]) -> Result<Vec<u8>> {
         header[..4] == MAGIC.to_be_bytes() && header[4..] == crc32c::crc32c(from).to_be_bytes(),
         "it is damaged"
     );
-    take(&mut from, 8)?; // its own version, and that of the tables
+    take(&mut from, 8)?; // checkpoint version and table version
     let mut position = Vec::new();
     for shape in POINT.iter().chain(&[U64]) {
         transcode(shape, ByteOrder::Big, &mut from, &mut position)?;

@@ -1,7 +1,7 @@
-//! `trireme migrate`: carries the store of a node over from format version 1.
+//! `trireme migrate`: converts a node's store from format version 1.
 //!
-//! The log's segments stay as they are. Checkpoints and the small files beside the log are written anew, and consume queues and the
-//! key index are built again from the log. The old store is not touched.
+//! Log segments are copied unchanged. Checkpoints and the small metadata files are re-encoded, and the node
+//! rebuilds the consume queues and the key index from the log. The old store is never modified.
 
 mod checkpoint;
 mod record;
@@ -20,13 +20,13 @@ use crate::cli::MigrateArgs;
 use record::{POINT, convert_record, record};
 use shape::{ByteOrder, Shape, put_text, take, take_text, transcode};
 
-/// What is built again from the log.
+/// Directories that the node rebuilds from the log.
 const DERIVED_DIRS: [&str; 2] = ["consumequeue", "index"];
 
-/// Carries one store over.
+/// Converts one store.
 ///
 /// # Errors
-/// If the old store is none of version 1, or was not closed in order, or the new one is there already.
+/// If the old store is not version 1 or was not shut down cleanly, or if the new directory already exists.
 pub fn run(args: &MigrateArgs) -> Result<ExitCode> {
     let (old, new) = (&args.old, &args.new);
     if !OsDisk.exists(&old.join("commitlog/raft/identity")) {
@@ -75,7 +75,7 @@ fn is_inside(new: &Path, old: &Path) -> Result<bool> {
     Ok(existing.is_some_and(|path| path.starts_with(old)))
 }
 
-/// Whether the store can be carried over.
+/// Checks that the store is version 1 and was shut down cleanly.
 fn check_convertible(old: &Path) -> Result<()> {
     let slots = read(&old.join("commitlog/commitlog/run"))?;
     let value = newest_slot(&slots).context("commitlog/commitlog/run is damaged")?;
@@ -91,7 +91,7 @@ fn check_convertible(old: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The value of the newer slot of a slot file, which is not opened, since that writes.
+/// The value in the newer slot of a slot file. Parsed here because `SlotFile::open` writes to the file.
 fn newest_slot(slots: &[u8]) -> Option<&[u8]> {
     const SLOT_BYTES: usize = 4096;
     const VALUE_OFFSET: usize = 20;
@@ -105,7 +105,7 @@ fn newest_slot(slots: &[u8]) -> Option<&[u8]> {
     slot.get(VALUE_OFFSET..end)
 }
 
-/// Replaces the value of a slot file, in both slots. An empty one, which says that there is none, stays.
+/// Replaces the value in both slots of a slot file. An empty value means "none" and stays empty.
 fn rewrite(path: &Path, convert_value: &dyn Fn(&[u8]) -> Result<Vec<u8>>) -> Result<()> {
     let mut slot = SlotFile::open(&OsDisk, path)?;
     let value = if slot.value().is_empty() { Vec::new() } else { convert_value(slot.value())? };
@@ -113,19 +113,19 @@ fn rewrite(path: &Path, convert_value: &dyn Fn(&[u8]) -> Result<Vec<u8>>) -> Res
     Ok(())
 }
 
-/// Version 1 knew no ids of groups. All nodes of a group get the same one, made of its name.
+/// Version 1 had no group ids. The id is derived from the group's name, so every node gets the same one.
 fn convert_identity(old: &[u8]) -> Result<Vec<u8>> {
     let mut from = record::body(old)?;
     let group = take_text(ByteOrder::Little, &mut from)?;
     let mut to = Vec::new();
     put_text(group, &mut to);
-    transcode(&Shape::Number(8), ByteOrder::Little, &mut from, &mut to)?; // the node's number
+    transcode(&Shape::Number(8), ByteOrder::Little, &mut from, &mut to)?; // the node id
     ensure!(take(&mut from, 1)? == [0], "the node never heard of its group: give it an empty directory");
     to.push(1);
     for part in 0..4_u8 {
         to.extend_from_slice(&crc32c::crc32c_append(crc32c::crc32c(&[part]), group).to_be_bytes());
     }
-    // The first start of a directory that holds all it ever acknowledged.
+    // Record a first start, on a directory that has lost nothing it acknowledged.
     to.extend_from_slice(&1_u64.to_be_bytes());
     to.extend_from_slice(&(1_u64 << 32).to_be_bytes());
     to.extend_from_slice(&OsRng.rng("directory").random::<u128>().to_be_bytes());
@@ -134,7 +134,7 @@ fn convert_identity(old: &[u8]) -> Result<Vec<u8>> {
     Ok(record(0x0201, &to))
 }
 
-/// Copies all but what is built again.
+/// Copies everything except the files that the node rebuilds.
 fn copy(from: &Path, to: &Path) -> Result<()> {
     OsDisk.create_dir_all(to)?;
     for entry in std::fs::read_dir(from).with_context(|| from.display().to_string())? {

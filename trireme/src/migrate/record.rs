@@ -1,4 +1,4 @@
-//! Records of both format versions.
+//! Record framing in format versions 1 and 2.
 
 use anyhow::{Context, Result};
 use store::codec::format_v1;
@@ -7,19 +7,19 @@ use super::shape::{ByteOrder, Shape, transcode};
 
 /// Term and log index.
 pub const POINT: &[Shape] = &[Shape::Number(8), Shape::Number(8)];
-/// Its configurations, and all nodes.
+/// The voter sets, followed by all nodes.
 pub const MEMBERSHIP: &[Shape] =
     &[Shape::List(&[Shape::List(&[Shape::Number(8)])]), Shape::List(&[Shape::Number(8)])];
 
-/// The body of a record of version 1.
+/// Returns the body of a version 1 record.
 ///
 /// # Errors
-/// If it is none.
+/// If `record` is not a version 1 record.
 pub fn body(record: &[u8]) -> Result<&[u8]> {
     format_v1::body(record).context("it is not a record of format version 1")
 }
 
-/// A record of version 2: kind, version 1 of that kind, length, checksum, body.
+/// Frames a version 2 record: kind, kind version (1), length, checksum, body.
 pub fn record(kind: u16, body: &[u8]) -> Vec<u8> {
     let mut record = [kind.to_be_bytes(), 1_u16.to_be_bytes()].concat();
     record.extend_from_slice(&(body.len() as u32).to_be_bytes());
@@ -29,10 +29,10 @@ pub fn record(kind: u16, body: &[u8]) -> Vec<u8> {
     record
 }
 
-/// A record of version 1 as one of version 2.
+/// Re-encodes a version 1 record as version 2.
 ///
 /// # Errors
-/// If it does not have these parts.
+/// If its body does not match `shapes`.
 pub fn convert_record(kind: u16, shapes: &[Shape], old: &[u8]) -> Result<Vec<u8>> {
     let (mut from, mut to) = (body(old)?, Vec::new());
     for shape in shapes {

@@ -1,15 +1,15 @@
-//! What bincode wrote with one byte order, written with the other.
+//! Byte-order conversion of bincode data, driven by a description of its layout.
 
 use anyhow::{Context, Result};
 
-/// What stands in a record. Numbers are the number of their bytes.
+/// The layout of one field. `Number` holds its width in bytes.
 pub enum Shape {
     Number(usize),
-    /// Or bytes.
+    /// A length-prefixed string or byte array.
     Text,
-    /// These parts, or nothing.
+    /// An optional group of fields.
     Option(&'static [Self]),
-    /// Of items that have these parts each.
+    /// A list whose items each have these fields.
     List(&'static [Self]),
 }
 
@@ -20,10 +20,10 @@ pub enum ByteOrder {
     Big,
 }
 
-/// Takes a part off the front of `from`, and puts it behind `to` in big-endian order.
+/// Reads one field from the front of `from`, and appends it to `to` in big-endian order.
 ///
 /// # Errors
-/// If `from` has no such part.
+/// If `from` is too short.
 pub fn transcode(shape: &Shape, order: ByteOrder, from: &mut &[u8], to: &mut Vec<u8>) -> Result<()> {
     match shape {
         Shape::Number(bytes) => {
@@ -59,16 +59,16 @@ pub fn transcode(shape: &Shape, order: ByteOrder, from: &mut &[u8], to: &mut Vec
     Ok(())
 }
 
-/// Takes a text, or bytes, off the front of `from`.
+/// Reads a string or byte array from the front of `from`.
 ///
 /// # Errors
-/// If there is none.
+/// If `from` is too short.
 pub fn take_text<'a>(order: ByteOrder, from: &mut &'a [u8]) -> Result<&'a [u8]> {
     let bytes = take_u64(order, from)?;
     take(from, usize::try_from(bytes)?)
 }
 
-/// Puts a text, or bytes, behind `to` in big-endian order.
+/// Appends a string or byte array to `to`, with a big-endian length.
 pub fn put_text(text: &[u8], to: &mut Vec<u8>) {
     to.extend_from_slice(&(text.len() as u64).to_be_bytes());
     to.extend_from_slice(text);
@@ -82,10 +82,10 @@ fn take_u64(order: ByteOrder, from: &mut &[u8]) -> Result<u64> {
     Ok(u64::from_be_bytes(bytes))
 }
 
-/// Takes bytes off the front of `from`.
+/// Reads `bytes` bytes from the front of `from`.
 ///
 /// # Errors
-/// If there are fewer.
+/// If `from` is too short.
 pub fn take<'a>(from: &mut &'a [u8], bytes: usize) -> Result<&'a [u8]> {
     let (taken, rest) = from.split_at_checked(bytes).context("a record is cut short")?;
     *from = rest;

@@ -1,4 +1,4 @@
-//! One child process: started, watched, stopped, and started again with growing pauses if it keeps dying.
+//! A supervised child process, restarted with exponential backoff if it keeps dying.
 
 use std::fs::OpenOptions;
 use std::io;
@@ -11,54 +11,54 @@ use tokio::process::{ChildStdin, Command};
 use super::plan::Process;
 use crate::parent_watch;
 
-/// A child that lived this long did not die of its own start.
+/// A child that ran for this long did not fail at startup.
 const STABLE_UPTIME: Duration = Duration::from_secs(5);
-/// Before a node is started again the others elect, and whoever killed it sees who leads instead.
+/// Long enough for the other nodes to elect a leader, so that whoever killed the node can watch the failover.
 const NODE_RESTART_DELAY: Duration = Duration::from_secs(3);
-/// The pause before the second quick restart in a row; it doubles from there to the longest.
+/// The delay after the second quick exit in a row. It doubles with each further one, up to the maximum.
 const BACKOFF_MIN: Duration = Duration::from_millis(250);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
-/// A child that runs.
+/// A running child process.
 #[derive(Debug)]
 struct RunningProcess {
     pid: u32,
     started_at: Duration,
-    /// The child ends when this does; see `parent_watch`.
+    /// The child exits when this pipe closes; see `parent_watch`.
     _stdin: ChildStdin,
 }
 
-/// One child, alive or not.
+/// A child process, running or not.
 #[derive(Debug)]
 pub(crate) struct Child {
     process: Process,
-    /// At least this long it stays dead.
+    /// The minimum delay before a restart.
     restart_delay_min: Duration,
     running: Option<RunningProcess>,
-    /// Deaths in a row, each soon after its start.
+    /// Consecutive exits that each came soon after a start.
     quick_exits: u32,
-    /// When it is to be started again; monotonic.
+    /// When to restart it, on the monotonic clock.
     pub restart_at: Option<Duration>,
 }
 
-/// How a child ended.
+/// The outcome of a child's exit.
 #[derive(Debug)]
 pub(crate) struct ChildExit {
-    /// How long it had lived.
+    /// How long it ran.
     pub uptime: Duration,
-    /// When it should be started again; monotonic.
+    /// When to restart it, on the monotonic clock.
     pub restart_at: Duration,
-    /// It died soon after its start, and not for the first time.
+    /// Whether it has now exited soon after starting more than once in a row.
     pub is_repeated: bool,
 }
 
 impl Child {
-    /// The name server and the proxy come back at once: nobody takes over from them.
+    /// The name server or the proxy. These restart immediately, since nothing takes over from them.
     pub(crate) fn singleton(process: Process) -> Self {
         Self::new(process, Duration::ZERO)
     }
 
-    /// A node comes back after a few seconds.
+    /// A broker node, which restarts after a few seconds.
     pub(crate) fn node(process: Process) -> Self {
         Self::new(process, NODE_RESTART_DELAY)
     }
@@ -75,19 +75,19 @@ impl Child {
         self.running.as_ref().map(|running| running.pid)
     }
 
-    /// Starts it, its output appended to its log. The future waits for its end.
+    /// Starts the process, with its output appended to its log. The returned future resolves when it exits.
     ///
-    /// It is in a process group of its own, so that Ctrl-C on the terminal reaches the parent only, which then
-    /// stops its children in order.
+    /// The child gets its own process group, so that Ctrl-C reaches only the parent, which then stops the
+    /// children in the right order.
     ///
     /// # Errors
-    /// As the system says, about the log or the program.
+    /// If the log cannot be opened or the process cannot be spawned.
     pub(crate) fn start(
         &mut self,
         now: Duration,
     ) -> io::Result<impl Future<Output = io::Result<ExitStatus>> + Send + 'static> {
         assert!(self.running.is_none(), "{} runs already", self.process.name);
-        // The child writes there, not we, and it must append; so this file is not one of the disk's.
+        // Not opened through `Disk`: the child needs a real file descriptor in append mode.
         let log = OpenOptions::new().create(true).append(true).open(&self.process.log)?;
         let mut child = Command::new(&self.process.command[0])
             .args(&self.process.command[1..])
@@ -105,7 +105,7 @@ impl Child {
         Ok(async move { child.wait().await })
     }
 
-    /// Takes note that it ended.
+    /// Records that the process has exited.
     pub(crate) fn on_exit(&mut self, now: Duration) -> ChildExit {
         let running = self.running.take().expect("only a running child dies");
         let uptime = now.saturating_sub(running.started_at);
@@ -117,26 +117,26 @@ impl Child {
         }
     }
 
-    /// Asks it to stop; also one that is paused.
+    /// Asks the process to shut down, resuming it if it is paused.
     pub(crate) fn terminate(&self) {
         self.signal(Signal::TERM);
         self.signal(Signal::CONT);
     }
 
-    /// Ends it at once.
+    /// Kills the process immediately.
     pub(crate) fn kill(&self) {
         self.signal(Signal::KILL);
     }
 
     fn signal(&self, signal: Signal) {
         if let Some(pid) = self.pid().and_then(|pid| Pid::from_raw(pid as i32)) {
-            // It may just have ended by itself, which is as good.
+            // The process may have just exited, which is fine.
             let _ = kill_process(pid, signal);
         }
     }
 }
 
-/// The first quick death costs nothing, those that follow more and more.
+/// No delay after the first quick exit, and exponential backoff after that.
 fn backoff(quick_exits: u32) -> Duration {
     match quick_exits {
         0 | 1 => Duration::ZERO,
@@ -175,12 +175,12 @@ mod tests {
         let status = exited.await.unwrap();
         assert!(!status.success());
         let exit = child.on_exit(Duration::from_secs(9));
-        // S30: not at once, or the same node would mostly lead again.
+        // Not immediately, or the same node would usually be elected again.
         assert_eq!((exit.uptime, exit.restart_at), (Duration::from_secs(9), Duration::from_secs(12)));
         assert_eq!(child.pid(), None);
 
         let exited = child.start(Duration::from_secs(10)).unwrap();
-        drop(child); // and with it the pipe, which `cat` reads to its end
+        drop(child); // closes the pipe that `cat` is reading
         assert!(exited.await.unwrap().success());
         let text = std::fs::read_to_string(&log).unwrap();
         assert!(text.ends_with(&format!("tied to {}\n", std::process::id())), "{text}");

@@ -9,7 +9,7 @@ use tls::{ClientAuth, ClientSettings, Identity, Mode, ServerSettings};
 /// Smaller than RocketMQ's 1 GiB: each node allocates two of them in full, and this is often a laptop.
 const SEGMENT_BYTES: u64 = 256 << 20;
 
-/// How the property files that `up` writes begin.
+/// The start of every property file that `up` writes. It is how `up` recognizes its own files.
 pub(crate) const HEADER: &str = "# Written by trireme up at each start";
 
 /// The name server's file.
@@ -90,8 +90,8 @@ pub(crate) fn proxy(
     )
 }
 
-/// The proxy's TLS settings. It terminates TLS for the nodes, so it must demand of clients exactly what they do (`server`).
-/// `upstream` is how it connects to nodes that refuse plain text.
+/// The proxy's TLS settings. It terminates TLS for the nodes, so it must require of clients exactly what they
+/// do (`server`). `upstream` is how it connects to nodes that reject plain text.
 pub(crate) fn proxy_tls(server: &ServerSettings, upstream: Option<&ClientSettings>) -> String {
     let path_line = |name: &str, path: &Path| format!("{name} = {}\n", escape(&path.display().to_string()));
     let identity_lines = |side: &str, identity: &Identity| {
@@ -134,7 +134,7 @@ pub(crate) fn with_set(mut conf: String, set: &[String]) -> String {
     conf
 }
 
-/// As a property file must have it, so that it stays one line and reads back the same.
+/// Escapes a value so that it stays on one line of a property file and parses back unchanged.
 fn escape(value: &str) -> String {
     value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r")
 }

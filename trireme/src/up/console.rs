@@ -1,4 +1,4 @@
-//! What `trireme up` says on the terminal.
+//! Terminal output of `trireme up`.
 
 use std::path::Path;
 use std::process::ExitStatus;
@@ -9,7 +9,7 @@ use platform::Sink;
 use super::leader_watch::Leader;
 use super::plan::Plan;
 
-/// Prints a line. A terminal that is gone, or that stands still, is not a reason to end a group or to leave it alone.
+/// Prints a line. A closed or stalled terminal neither stops the cluster nor blocks the supervisor.
 pub(crate) fn line(text: &str) {
     Sink::stdout().line(text);
 }
@@ -19,7 +19,7 @@ pub(crate) fn event(since_start: Duration, text: &str) {
     line(&format!("[{:>8.2} s] {text}", since_start.as_secs_f64()));
 }
 
-/// `killed by signal 9`, `ended with status 1`.
+/// Describes an exit status: `killed by signal 9`, `exited with status 1`.
 pub(crate) fn describe_exit(status: &std::io::Result<ExitStatus>) -> String {
     use std::os::unix::process::ExitStatusExt;
     match status {
@@ -32,7 +32,7 @@ pub(crate) fn describe_exit(status: &std::io::Result<ExitStatus>) -> String {
     }
 }
 
-/// Everything there is to know, once somebody leads; in 80 columns, where no path is longer.
+/// The banner that is printed once there is a leader. It fits 80 columns unless a path is long.
 pub(crate) fn welcome(
     plan: &Plan,
     pids: &[Option<u32>],
@@ -106,7 +106,6 @@ mod tests {
     use super::*;
     use clap::Parser;
 
-    /// S30: what a person sees first was wider than a terminal.
     #[test]
     fn the_welcome_fits_a_terminal() {
         let crate::cli::Command::Up(args) = crate::cli::Cli::parse_from(["trireme", "up"]).command else {

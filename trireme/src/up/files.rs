@@ -1,14 +1,14 @@
-//! The few small files of `trireme up`, written whole or not at all.
+//! File helpers for `trireme up`: atomic replacement, and the tail of a log.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
 
 use platform::{Disk, OpenMode};
 
-/// Replaces the file in one step: a reader sees the old text or the new, never a part, not even after a crash.
+/// Replaces the file atomically. A reader sees either the old or the new contents, even after a crash.
 ///
 /// # Errors
-/// As the disk says; the old file is untouched then.
+/// On an I/O error, which leaves the old file intact.
 pub(crate) fn replace(disk: &dyn Disk, path: &Path, text: &str) -> io::Result<()> {
     let temp = path.with_extension("tmp");
     let file = disk.open(&temp, OpenMode::Create)?;
@@ -19,7 +19,7 @@ pub(crate) fn replace(disk: &dyn Disk, path: &Path, text: &str) -> io::Result<()
     path.parent().map_or(Ok(()), |dir| disk.sync_dir(dir))
 }
 
-/// The last `lines` lines of a file that are not blank; none if it cannot be read.
+/// The last `lines` non-blank lines of a file. Empty if the file cannot be read.
 pub(crate) fn last_lines(disk: &dyn Disk, path: &Path, lines: usize) -> Vec<String> {
     const TAIL_BYTES: u64 = 8 * 1024;
     let read = || -> io::Result<Vec<u8>> {

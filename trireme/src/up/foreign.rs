@@ -12,7 +12,7 @@ use super::plan::PROXY_CONF;
 /// Checks `dir` and the stores in it. Writes nothing.
 ///
 /// # Errors
-/// If it is a RocketMQ store, holds one, or has files under the names that `up` writes.
+/// If it is or contains a RocketMQ store, or has foreign files under the names that `up` writes.
 pub(crate) fn check(disk: &dyn Disk, dir: &Path) -> anyhow::Result<()> {
     let dir = &broker::resolve_dir(disk, dir);
     let nodes = || (0..members::NODES).map(|k| format!("n{k}"));
@@ -42,7 +42,8 @@ pub(crate) fn check(disk: &dyn Disk, dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks the proxy's property file. Earlier releases did not write it, so even a directory of ours may hold the user's own.
+/// Checks the proxy's property file. Earlier releases did not write it, so even a directory of ours may hold
+/// the user's own.
 ///
 /// # Errors
 /// If the file exists and `up` did not write it.

@@ -1,4 +1,4 @@
-//! Who leads, asked of every node again and again.
+//! Tracks the group's leader by polling every node.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,25 +10,26 @@ use web::views::{self, Consistency, RoutedLeader};
 
 use super::plan::Plan;
 
-/// How often the nodes are asked while there is no leader, and while there is.
+/// The polling interval while there is no leader.
 const LEADERLESS_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// This many looks the first leader waits for all members to have a vote, and for the feature level to rise: about five seconds.
+/// How many polls (about five seconds) to wait at startup for every member to become a voter and for the
+/// feature level to rise.
 const STARTUP_POLLS_MAX: u32 = 100;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A node that needs longer is stopped or drowned; it is not asked twice at once.
+/// A node that takes longer is paused or overloaded. Each node has at most one request in flight.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// A node that leads, and may serve.
+/// A leader that is ready to serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Leader {
-    /// Its place among the nodes.
+    /// Its index among the nodes.
     pub node: usize,
-    /// The term it leads in.
+    /// Its term.
     pub term: u64,
 }
 
-/// Keeps `leader` up to date until nobody listens to it any more. The first one counts only once the name server
-/// sends clients to it and the proxy is ready; after that, whoever leads.
+/// Keeps `leader` up to date until all receivers are dropped. The first leader is reported only once the name
+/// server routes clients to it and the proxy is ready. Later leaders are reported immediately.
 pub(crate) async fn follow(net: Arc<dyn Net>, plan: Plan, leader: watch::Sender<Option<Leader>>) {
     let nodes: Vec<_> = plan.nodes.iter().map(|node| (node.process.name.clone(), node.http)).collect();
     let mut is_routed = false;
@@ -56,7 +57,7 @@ pub(crate) async fn follow(net: Arc<dyn Net>, plan: Plan, leader: watch::Sender<
         if let Some(leader) = found
             && !is_routed
         {
-            // A group whose other members have no vote yet would not survive the kill that comes next.
+            // Until every member can vote, the group would not survive the kill that the banner suggests.
             let all_vote =
                 views.len() == nodes.len() && views.iter().all(|(_, view)| view.fenced != Some(true));
             let should_wait = polls < STARTUP_POLLS_MAX;
@@ -71,14 +72,15 @@ pub(crate) async fn follow(net: Arc<dyn Net>, plan: Plan, leader: watch::Sender<
     }
 }
 
-/// Whether the name server knows `leader` as such.
+/// Whether the name server lists `leader` as the group's leader.
 async fn routes_to(net: &dyn Net, plan: &Plan, leader: Leader) -> bool {
     let addr = plan.nodes[leader.node].remoting.to_string();
     let routed = RoutedLeader::fetch(net, &plan.namesrv_http.to_string(), &plan.group, REQUEST_TIMEOUT).await;
     routed.is_ok_and(|routed| routed.leader == Some(addr))
 }
 
-/// Warns if routes show another address than the planned one: a live value survives restarts. Returns whether the name server answered.
+/// Warns if routes show a different address than planned, which happens because a value set at runtime
+/// survives restarts. Returns whether the name server responded.
 async fn check_group_address(net: &dyn Net, plan: &Plan) -> bool {
     let Ok(routed) =
         RoutedLeader::fetch(net, &plan.namesrv_http.to_string(), &plan.group, REQUEST_TIMEOUT).await
@@ -98,7 +100,8 @@ async fn check_group_address(net: &dyn Net, plan: &Plan) -> bool {
     true
 }
 
-/// Whether the group has raised its feature level to that of this build. A new group starts too low for proxy sessions.
+/// Whether the group has raised its feature level to that of this build. A new group starts too low for proxy
+/// sessions.
 async fn has_newest_level(net: &dyn Net, plan: &Plan, leader: Leader) -> bool {
     let status = views::Status::fetch(net, &plan.nodes[leader.node].http.to_string(), REQUEST_TIMEOUT).await;
     status.is_ok_and(|status| status.feature_level.group >= status.feature_level.build)
@@ -111,8 +114,8 @@ async fn is_proxy_ready(net: &dyn Net, plan: &Plan) -> bool {
     response.is_ok_and(|response| response.is_ok())
 }
 
-/// The node that takes itself for the leader in the highest term that anybody knows of. A deposed leader that has
-/// not heard of it yet is in a lower one.
+/// The node that claims leadership in the highest term that any node reports. A deposed leader that has not
+/// noticed yet has a lower term.
 fn find_leader(nodes: &[(String, SocketAddr)], views: &[(usize, views::Leader)]) -> Option<Leader> {
     let newest = views.iter().map(|(_, view)| view.term).max()?;
     views

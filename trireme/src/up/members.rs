@@ -1,8 +1,9 @@
-//! Who belongs to the group of a directory: kept in a file of its own, and never counted from what else is there.
+//! The member list of a `trireme up` directory.
 //!
-//! Directories can be deleted one by one, and a group that took the rest for its whole would agree on a past without
-//! what it had acknowledged. A node whose directory is gone begins again, empty and under its name, in the group as it
-//! was; nodes that are the majority cannot.
+//! The list has its own file and is never inferred from the node directories. Those can be deleted one at a
+//! time, and if the remaining nodes believed that they were the whole group, they could agree on a history
+//! that lacks acknowledged messages. A node whose directory is gone rejoins the same group empty, under its
+//! old name. That is not safe for a majority, so `up` refuses it.
 
 use std::path::{Path, PathBuf};
 
@@ -11,19 +12,19 @@ use platform::{Disk, OpenMode};
 
 use super::files;
 
-/// Names of the members, one a line.
+/// The file of member names, one per line.
 pub(crate) const FILE: &str = "up-members";
-/// Nodes of a new group unless said otherwise, and the most there are.
+/// The default and maximum number of nodes.
 pub(crate) const NODES: u16 = 3;
-/// The file is some ten bytes long.
+/// The file is about ten bytes long.
 const FILE_BYTES_MAX: u64 = 4_096;
 
-/// How many nodes the group of `dir` has: as its file says or, for a directory from before there was one, as its
-/// property files say; as many as asked for where nothing began yet.
+/// Returns the size of the group in `dir`. It comes from the member file or, if the directory predates that
+/// file, from the property files. A new directory gets the requested size.
 ///
 /// # Errors
-/// A number asked for that differs from the group's, a file that cannot be read, and a group most of whose data is
-/// gone: a sentence that tells what to do.
+/// If the requested size differs from the group's, the member file is unreadable, or a majority has lost its
+/// data.
 pub(crate) fn count(disk: &dyn Disk, dir: &Path, requested: Option<&str>) -> anyhow::Result<u16> {
     let requested = requested.map(str::parse::<u16>).transpose()?;
     let present: Vec<u16> = (0..NODES).filter(|index| disk.exists(&store_dir(dir, *index))).collect();
@@ -58,17 +59,17 @@ pub(crate) fn count(disk: &dyn Disk, dir: &Path, requested: Option<&str>) -> any
     Ok(members)
 }
 
-/// The members whose data is gone while others have theirs: each begins again as an empty node.
+/// The members whose data is missing although others have theirs. Each rejoins as an empty node.
 pub(crate) fn missing(disk: &dyn Disk, dir: &Path, members: u16) -> Vec<String> {
     let (present, missing): (Vec<u16>, Vec<u16>) =
         (0..members).partition(|index| disk.exists(&store_dir(dir, *index)));
     if present.is_empty() { Vec::new() } else { missing.iter().map(|index| format!("n{index}")).collect() }
 }
 
-/// Notes the members; before the first of them has data.
+/// Writes the member file. Must be called before any node has data.
 ///
 /// # Errors
-/// As the disk says.
+/// On an I/O error.
 pub(crate) fn record(disk: &dyn Disk, dir: &Path, members: u16) -> anyhow::Result<()> {
     if read_recorded(disk, dir)? == Some(members) {
         return Ok(());
@@ -97,7 +98,7 @@ fn read_recorded(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Option<u16>> {
     Ok(Some(count))
 }
 
-/// From the property files that an `up` without members' file has left.
+/// Infers the size from the property files of an older `up`, which wrote no member file.
 fn count_from_conf(disk: &dyn Disk, dir: &Path) -> Option<u16> {
     let conf =
         (0..NODES).find_map(|index| read(disk, &dir.join(format!("conf/broker-n{index}.conf"))).ok())?;
@@ -106,7 +107,7 @@ fn count_from_conf(disk: &dyn Disk, dir: &Path) -> Option<u16> {
     [1, NODES].contains(&count).then_some(count)
 }
 
-/// The start of a small text file.
+/// Reads a small text file, up to `FILE_BYTES_MAX`.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> std::io::Result<String> {
     let file = disk.open(path, OpenMode::Read)?;
     let mut text = vec![0; file.len()?.min(FILE_BYTES_MAX) as usize];
@@ -152,7 +153,7 @@ mod tests {
         }
     }
 
-    /// S7: two directories of three were a group of two, which agreed on a past without what it had acknowledged.
+    /// Otherwise two of three directories could form a group of two, and lose acknowledged messages.
     #[test]
     fn a_deleted_directory_does_not_make_the_group_smaller() {
         let dir = Dir::with_nodes(&[]);

@@ -1,8 +1,8 @@
 //! `trireme up`: a name server, a broker group and a proxy as child processes under one directory.
 //!
-//! What runs is planned first ([`plan`]), then checked ([`ports`]), then started, watched and restarted by one
-//! [`Supervisor`], the only owner of the children. All of it runs on the main thread: the kernel's tie between
-//! parent and child is one to the thread that started it.
+//! It builds a [`plan`], checks the [`ports`], and hands over to a [`Supervisor`], which owns the children
+//! and restarts them. Everything runs on the main thread, because the parent-death signal fires when the
+//! *thread* that spawned the child exits.
 
 mod child;
 mod conf;
@@ -28,7 +28,7 @@ use crate::cli::UpArgs;
 use plan::Plan;
 use supervisor::Supervisor;
 
-/// Runs until told to stop.
+/// Runs the cluster until a signal stops it.
 pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
     let platform = Platform::os();
     let exe = std::env::current_exe().context("cannot find the file of this program")?;
@@ -59,7 +59,7 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// One `up` a directory. The lock goes with the process, however that ends.
+/// Allows one `up` per directory. The lock is released however the process exits.
 fn lock(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Box<dyn DiskLock>> {
     let path = dir.join("up.lock");
     let context = || format!("cannot lock {}", path.display());
@@ -77,9 +77,9 @@ fn lock(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Box<dyn DiskLock>> {
     Ok(lock)
 }
 
-/// Makes the directories and property files, if there is room for the data.
+/// Creates the directories and property files, after checking that there is enough disk space.
 fn prepare(disk: &dyn Disk, plan: &Plan) -> anyhow::Result<()> {
-    /// A node allocates the segment it writes and the one after.
+    /// A node preallocates the current segment and the next one.
     const SEGMENTS: u64 = 2;
     let new_nodes = plan.nodes.iter().filter(|node| !disk.exists(&node.store)).count() as u64;
     let needed = new_nodes * SEGMENTS * plan.segment_bytes;
@@ -129,7 +129,7 @@ mod tests {
         let cli = crate::cli::Cli::parse_from(["trireme", "up"]);
         let crate::cli::Command::Up(args) = cli.command else { panic!() };
         let (mut plan, _) = Plan::new(&args, dir.path(), Path::new("/bin/trireme"), 3).unwrap();
-        plan.segment_bytes = 1 << 40; // twice, three times: more than any disk of a test
+        plan.segment_bytes = 1 << 40; // six of these exceed any test machine's disk
         let error = prepare(&OsDisk, &plan).unwrap_err().to_string();
         assert!(error.contains("3 new nodes need 6291456 MiB"), "{error}");
         assert!(!dir.path().join("n0").exists());

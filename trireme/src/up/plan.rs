@@ -1,4 +1,4 @@
-//! What `trireme up` starts, decided before anything is: addresses, files, property files, command lines.
+//! The launch plan of `trireme up`: addresses, files and command lines, all computed before anything starts.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -12,18 +12,18 @@ use super::conf;
 use crate::cli::UpArgs;
 use crate::{java_options, machine};
 
-/// Ports before `--port-offset`; those of clients are RocketMQ's fast-try. All lie below 32768, where the ports of
-/// outgoing connections begin, any of which could be taken at any moment.
+/// Ports before `--port-offset`. The client ports match RocketMQ's fast-try. All are below 32768, where the
+/// ephemeral range starts, so an outgoing connection cannot take one.
 const NAMESRV_PORT: u16 = 9876;
 const NAMESRV_HTTP_PORT: u16 = 9879;
 const PROXY_PORT: u16 = 30901;
 const CLIENT_PORT: u16 = 30911;
 const NODE_PORT_STRIDE: u16 = 10;
-/// Above the port for clients; 2 below it is the port for old clients.
+/// Relative to the client port. The VIP port, which old clients use, is the same distance below it.
 const HTTP_PORT_OFFSET: u16 = 2;
 const PEER_PORT_OFFSET: u16 = 4;
 
-/// The proxy's property file, below the directory.
+/// The proxy's property file, relative to the directory.
 pub(crate) const PROXY_CONF: &str = "conf/proxy.conf";
 
 /// A process to be started.
@@ -31,77 +31,77 @@ pub(crate) const PROXY_CONF: &str = "conf/proxy.conf";
 pub(crate) struct Process {
     /// `namesrv`, `proxy` or the node's id.
     pub name: String,
-    /// The command line that starts it, alone as well.
+    /// Its command line, which also works when run by hand.
     pub command: Vec<String>,
     /// Its property file.
     pub conf: PathBuf,
-    /// What is in it.
+    /// The contents of the property file.
     pub conf_text: String,
-    /// Where its output goes.
+    /// Its log file.
     pub log: PathBuf,
-    /// Every address it will listen on, with what for.
+    /// Every address that it listens on, with its purpose.
     pub listeners: Vec<(&'static str, SocketAddr)>,
 }
 
 /// One broker node.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
-    /// How to start it; its name is the node's id.
+    /// The process, named after the node's id.
     pub process: Process,
-    /// Where clients come in.
+    /// The client address.
     pub remoting: SocketAddr,
-    /// Where its peers do.
+    /// The peer address.
     pub raft: SocketAddr,
-    /// Where its status is.
+    /// The HTTP address.
     pub http: SocketAddr,
-    /// Its data.
+    /// The store directory.
     pub store: PathBuf,
 }
 
 /// The proxy in front of the nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct Proxy {
-    /// How to start it.
+    /// The process.
     pub process: Process,
     /// The group's address in topic routes.
     pub remoting: SocketAddr,
-    /// Its readiness and metrics.
+    /// The HTTP address, for readiness and metrics.
     pub http: SocketAddr,
 }
 
 /// Everything that will run.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// Absolute.
+    /// The absolute path of the directory.
     pub dir: PathBuf,
     /// The name server's process.
     pub namesrv: Process,
-    /// Where brokers and clients find it.
+    /// The name server's address for brokers and clients.
     pub namesrv_addr: SocketAddr,
-    /// Its status.
+    /// The name server's HTTP address.
     pub namesrv_http: SocketAddr,
-    /// `brokerClusterName` in force.
+    /// The effective `brokerClusterName`.
     pub cluster: String,
-    /// `brokerName` in force.
+    /// The effective `brokerName`.
     pub group: String,
     /// `groupAddress` in the nodes' files.
     pub group_address: Option<String>,
-    /// Bytes of one segment in force.
+    /// The effective segment size.
     pub segment_bytes: u64,
-    /// How to ask the nodes, if they take TLS only.
+    /// TLS settings for connecting to the nodes, if they require TLS.
     pub tls: Option<tls::ClientSettings>,
-    /// In the order of their ids.
+    /// Ordered by id.
     pub nodes: Vec<Node>,
     /// `None` if clients connect to the nodes directly.
     pub proxy: Option<Proxy>,
 }
 
 impl Plan {
-    /// Plans `node_count` nodes below `dir`, which is absolute, with `exe` as the program. The second part is what
-    /// the operator should know.
+    /// Plans `node_count` nodes under the absolute path `dir`, run by the binary `exe`. Also returns notices
+    /// for the operator.
     ///
     /// # Errors
-    /// A `--set` that is not understood, is refused by a broker, or would move what this plan decides.
+    /// If a `--set` is malformed, is invalid for a broker, or overrides something that the plan decides.
     pub(crate) fn new(
         args: &UpArgs,
         dir: &Path,
@@ -109,7 +109,7 @@ impl Plan {
         node_count: u16,
     ) -> anyhow::Result<(Self, Vec<Notice>)> {
         let advertised = advertised_host(args.host, || machine::detect().local_ip)?;
-        // Where everything is on one machine and listens everywhere, peers need not.
+        // All peers are on this machine, so the peer ports stay on loopback even with a wildcard host.
         let peer_host = if args.host.is_unspecified() { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { args.host };
         let address = |port: u16| SocketAddr::new(advertised, port + args.port_offset);
         let bound = |addr: SocketAddr| SocketAddr::new(args.host, addr.port());
@@ -233,7 +233,7 @@ fn direct_mode_reason(config: &BrokerConfig, set: &[String]) -> Option<&'static 
     .find_map(|(reason, applies)| applies.then_some(reason))
 }
 
-/// Nodes that distrust the proxy would take every client for a local one, also in their address rules.
+/// Nodes that do not trust the proxy would see every client as local, which would defeat their address rules.
 fn check_proxy_is_trusted(config: &BrokerConfig, proxy_source: IpAddr) -> anyhow::Result<()> {
     if !config.network.trusted_proxies.contains(proxy_source) {
         bail!(
@@ -244,14 +244,15 @@ fn check_proxy_is_trusted(config: &BrokerConfig, proxy_source: IpAddr) -> anyhow
     Ok(())
 }
 
-/// How the supervisor and the proxy connect to nodes that refuse plain text. These connections stay on this machine.
+/// How the supervisor and the proxy connect to nodes that refuse plain text. These connections stay on this
+/// machine.
 fn client_tls(config: &BrokerConfig) -> Option<tls::ClientSettings> {
     let own = config.tls_client.as_ref().and_then(|client| client.identity.clone());
     (config.tls.mode == tls::Mode::Enforcing)
         .then(|| tls::ClientSettings { trust: None, identity: own.or_else(|| config.tls.identity.clone()) })
 }
 
-/// What clients are told to connect to: the address to listen on or, where that is every one, one of this machine.
+/// The address to advertise to clients: `host` itself, or the machine's own address if `host` is a wildcard.
 fn advertised_host(host: IpAddr, local: impl FnOnce() -> IpAddr) -> anyhow::Result<IpAddr> {
     if !host.is_unspecified() {
         return Ok(host);
@@ -270,7 +271,8 @@ fn command(exe: &Path, role: &str, conf: &Path) -> Vec<String> {
     vec![exe.display().to_string(), role.to_owned(), "-c".to_owned(), conf.display().to_string()]
 }
 
-/// What a broker would make of `base_conf` and `--set`, with the places in messages that the user knows.
+/// Parses `base_conf` and the `--set` overrides as a broker would, so that errors point at the user's command
+/// line.
 fn parse_config(base_conf: &str, set: &[String], host: IpAddr) -> anyhow::Result<BrokerConfig> {
     let mut properties = Properties::parse(base_conf.as_bytes(), "trireme up")?;
     for pair in set {
@@ -377,7 +379,6 @@ mod tests {
         }
     }
 
-    /// S26: clients were told to connect to 0.0.0.0.
     #[test]
     fn a_wildcard_address_is_never_advertised() {
         let advertised = |host: &str, local: &str| {

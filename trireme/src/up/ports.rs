@@ -1,4 +1,4 @@
-//! Whether the addresses of a plan are free, asked before anything starts.
+//! A preflight check that the plan's ports are free.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,14 +8,14 @@ use platform::Net;
 
 use super::plan::Plan;
 
-/// The last processes of an `up` that was just killed may need this long to be gone.
+/// How long the children of a just-killed `up` may take to release their ports.
 const PORT_RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Checks every address that the plan listens on.
 ///
 /// # Errors
-/// A sentence that names the first address which is not free, and what to do.
+/// Names the first address that is unavailable, and suggests a fix.
 pub(crate) async fn check(net: &dyn Net, plan: &Plan) -> anyhow::Result<()> {
     let deadline = tokio::time::Instant::now() + PORT_RELEASE_TIMEOUT;
     for process in plan.processes() {
@@ -61,7 +61,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_port_in_use_is_reported_with_its_purpose() {
-        // Of all offsets, one whose first ports are free: other tests run on this machine too.
+        // Find an offset whose ports are free: other tests run on this machine too.
         for offset in (11_000..24_000).step_by(97) {
             let plan = plan(&["--port-offset", &offset.to_string()]);
             if check(&TokioNet, &plan).await.is_err() {

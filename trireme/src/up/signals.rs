@@ -1,25 +1,25 @@
-//! What ends a group: Ctrl-C, SIGTERM, and a terminal that goes away.
+//! The signals that stop `trireme up`: SIGINT, SIGTERM and SIGHUP.
 
 use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// `SIGHUP`, the same number on every Unix.
+/// The same number on every Unix.
 const SIGHUP: u32 = 1;
 
 /// The signals that stop a group.
 pub(crate) struct StopSignals {
     interrupt: Signal,
     terminate: Signal,
-    /// `None` where whoever started us chose to ignore it, as `nohup` does.
+    /// `None` if the process was started with SIGHUP ignored, as `nohup` does.
     hangup: Option<Signal>,
 }
 
 impl StopSignals {
-    /// Listens from now on.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// As the system says.
+    /// If a handler cannot be installed.
     pub(crate) fn new() -> io::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
@@ -32,7 +32,7 @@ impl StopSignals {
         })
     }
 
-    /// Waits for the next of them.
+    /// Waits for the next signal.
     pub(crate) async fn recv(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
@@ -51,7 +51,7 @@ impl StopSignals {
     }
 }
 
-/// What Linux says of this process; empty elsewhere, and then nothing counts as ignored.
+/// The contents of `/proc/self/status`. Empty outside Linux, where no signal then counts as ignored.
 fn proc_status() -> String {
     std::fs::read_to_string("/proc/self/status").unwrap_or_default()
 }

@@ -1,4 +1,5 @@
-//! `up.json`: what runs where, for scripts and tests. Rewritten at each change, and true at any moment.
+//! `up.json`, which lists the processes and their addresses for scripts and tests. It is replaced atomically
+//! on every change.
 
 use std::path::Path;
 
@@ -27,7 +28,7 @@ struct UpProxy<'a> {
     remoting: String,
     http: String,
     log: &'a Path,
-    /// Starts the proxy alone.
+    /// The command line that starts the proxy.
     command: &'a [String],
 }
 
@@ -41,14 +42,14 @@ struct UpNode<'a> {
     http: String,
     store: &'a Path,
     log: &'a Path,
-    /// Starts this node alone.
+    /// The command line that starts this node.
     command: &'a [String],
 }
 
-/// Writes `up.json` with `pids` in the order of the plan's nodes.
+/// Writes `up.json`. `pids` is in the order of the plan's nodes.
 ///
 /// # Errors
-/// As the disk says; the old file stands then.
+/// On an I/O error, which leaves the old file intact.
 pub(crate) fn write(
     disk: &dyn Disk,
     plan: &Plan,

@@ -1,4 +1,4 @@
-//! Starts the children, keeps them running, tells who leads, and stops them in order.
+//! The supervisor, which starts and restarts the children, reports leader changes, and shuts everything down.
 
 use std::io;
 use std::ops::Range;
@@ -16,23 +16,23 @@ use super::plan::Plan;
 use super::signals::StopSignals;
 use super::{console, files, state};
 
-/// The name server is up in milliseconds; brokers that register with it must not come first.
+/// Brokers register with the name server, so it must be up first. That normally takes milliseconds.
 const NAMESRV_START_TIMEOUT: Duration = Duration::from_secs(10);
-/// A child that was asked to stop and has not by then is killed.
+/// A child that has not exited this long after SIGTERM is killed.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
-/// Without a leader for this long, something is wrong, and said so again after as long.
+/// How often to warn while the group has no leader.
 const NO_LEADER_WARNING_INTERVAL: Duration = Duration::from_secs(5);
-/// A child whose program or log cannot be opened is tried again after this long.
+/// The delay before retrying a child that could not be spawned.
 const SPAWN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Lines of a dead child's log that are shown.
+/// How many lines of a dead child's log to show.
 const LOG_LINES: usize = 5;
 
-/// The place of the name server among the children; node `k` stands at `k + 1`, and the proxy last.
+/// The name server's index among the children. Node `k` is at `k + 1`, and the proxy is last.
 const NAMESRV: usize = 0;
 
 type Exited = (usize, io::Result<ExitStatus>);
 
-/// Owner of all children.
+/// Owns all child processes.
 pub(crate) struct Supervisor {
     platform: Platform,
     plan: Plan,
@@ -40,17 +40,17 @@ pub(crate) struct Supervisor {
     /// The name server, then the nodes, then the proxy.
     children: Vec<Child>,
     exits: JoinSet<Exited>,
-    /// The last leader there was.
+    /// The most recent leader.
     leader: Option<Leader>,
-    /// Since when there is none; monotonic.
+    /// Since when there has been no leader, on the monotonic clock.
     leaderless_since: Option<Duration>,
-    /// When that was last said.
+    /// When that was last reported.
     last_warning_at: Duration,
     started: Duration,
 }
 
 impl Supervisor {
-    /// Nothing runs yet.
+    /// Creates the supervisor without starting anything.
     pub(crate) fn new(platform: Platform, plan: Plan, should_restart: bool) -> Self {
         let nodes = plan.nodes.iter().map(|node| Child::node(node.process.clone()));
         let proxy = plan.proxy.iter().map(|proxy| Child::singleton(proxy.process.clone()));
@@ -70,10 +70,11 @@ impl Supervisor {
         }
     }
 
-    /// Runs the group until a signal ends it.
+    /// Runs the cluster until a signal stops it.
     ///
     /// # Errors
-    /// A child that cannot be started, or ends by itself before the group ever had a leader: then all are stopped.
+    /// If a child cannot be spawned, or exits before the group has had a leader. All children are stopped
+    /// first.
     pub(crate) async fn run(mut self) -> anyhow::Result<ExitCode> {
         let mut stop = StopSignals::new()?;
         self.write_state()?;
@@ -84,7 +85,7 @@ impl Supervisor {
         result.map(|()| ExitCode::SUCCESS)
     }
 
-    /// Everything between the start and the wish to stop.
+    /// Starts the children and supervises them until a stop signal arrives.
     async fn supervise(&mut self, stop: &mut StopSignals) -> anyhow::Result<()> {
         let count = self.plan.nodes.len();
         let nodes = if count == 1 { "one node".to_owned() } else { format!("{count} nodes") };
@@ -162,7 +163,7 @@ impl Supervisor {
         result.with_context(|| format!("cannot write {}", self.plan.dir.join("up.json").display()))
     }
 
-    /// As [`Self::write_state`]; a disk that is full just now does not end a group that runs.
+    /// Like [`Self::write_state`], but only reports a failure: a full disk must not stop a running group.
     fn try_write_state(&self) {
         if let Err(error) = self.write_state() {
             self.report(&format!("{error:#}"));
@@ -225,7 +226,7 @@ impl Supervisor {
             self.leader.is_some_and(|leader| leader.node + 1 == index) && self.leaderless_since.is_none();
         let subject = format!("{}{}", self.name(index), if was_leader { ", the leader," } else { "" });
         let uptime = exit.uptime.as_secs_f64();
-        // Whoever killed it knows why; its log would only be in the way.
+        // If it was killed from outside, its log explains nothing.
         let log = if exited_itself || exit.is_repeated { self.last_lines(index) } else { String::new() };
         if self.should_restart {
             self.children[index].restart_at = Some(exit.restart_at);
@@ -244,7 +245,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Starts a dead child again, or says why not and tries later.
+    /// Restarts a dead child. On failure, reports why and schedules a retry.
     fn restart(&mut self, index: usize) {
         match self.start(index) {
             Ok(()) => {
@@ -289,7 +290,7 @@ impl Supervisor {
         }
     }
 
-    /// How long until something is due by itself.
+    /// The time until the next restart or warning is due.
     fn next_wake(&self) -> Duration {
         let now = self.now();
         let restarts = self.children.iter().filter_map(|child| child.restart_at);
@@ -322,8 +323,8 @@ impl Supervisor {
         }
     }
 
-    /// The proxy first, while the group can still answer its open requests. Followers before the leader, so that nobody stands for
-    /// election on the way down. The name server last.
+    /// Stops the proxy first, while the group can still answer its open requests. Then the followers, so that
+    /// none starts an election, then the leader, and finally the name server.
     async fn stop_all(&mut self, stop: &mut StopSignals) {
         let leader = self.leader.map(|leader| leader.node + 1);
         let followers: Vec<_> = self.nodes().filter(|index| Some(*index) != leader).collect();
@@ -362,7 +363,7 @@ impl Supervisor {
         self.wait_for_exit(&alive).await;
     }
 
-    /// Waits until none of `group` runs.
+    /// Waits until every child in `group` has exited.
     async fn wait_for_exit(&mut self, group: &[usize]) {
         while group.iter().any(|index| self.children[*index].pid().is_some()) {
             let Some(exited) = self.exits.join_next().await else { return };
@@ -373,7 +374,7 @@ impl Supervisor {
     }
 }
 
-/// Ends a task with its owner.
+/// Aborts a task when dropped.
 struct AbortOnDrop(tokio::task::JoinHandle<()>);
 
 impl Drop for AbortOnDrop {

@@ -1,4 +1,4 @@
-//! Every verb of `trireme admin` against one group: what programs get as JSON, and what is refused.
+//! Runs every `trireme admin` command against one group, checking its JSON output and its errors.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,10 +17,10 @@ const CLUSTER: &str = "RaftCluster";
 const BROKER: &str = "RaftNode00";
 const TOPIC: &str = "AdminTest";
 const GROUP: &str = "admin_test_consumers";
-/// How often a figure is looked at that comes true by itself, and the pause between.
+/// How many times to poll for a condition.
 const POLLS_MAX: usize = 100;
 
-/// The command line, pointed at a group.
+/// Runs `trireme admin` against a group.
 struct Admin<'a> {
     namesrv: &'a str,
 }
@@ -32,7 +32,7 @@ impl Admin<'_> {
         command.output().unwrap()
     }
 
-    /// The lines of JSON that a verb prints.
+    /// The JSON lines that a command prints.
     fn lines(&self, args: &[&str]) -> Vec<Value> {
         let output = self.run(&[args, &["--json"]].concat());
         let (stdout, stderr) =
@@ -41,21 +41,21 @@ impl Admin<'_> {
         stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
-    /// The one line of JSON that a verb prints. The same is asked for as text, which must not be empty.
+    /// The single JSON line that a command prints.
     fn json(&self, args: &[&str]) -> Value {
         let mut lines = self.lines(args);
         assert_eq!(lines.len(), 1, "{args:?} says {lines:?}");
         lines.remove(0)
     }
 
-    /// The same as text for people.
+    /// The text that a command prints.
     fn text(&self, args: &[&str]) -> String {
         let output = self.run(args);
         assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// A verb that is refused with this exit status and these words.
+    /// Asserts that a command fails with this exit status and message.
     fn assert_fails(&self, args: &[&str], code: i32, expected: &str) {
         let output = self.run(args);
         let stderr = String::from_utf8_lossy(&output.stderr);
@@ -63,8 +63,8 @@ impl Admin<'_> {
         assert!(stderr.contains(expected), "{args:?} says {stderr}, not {expected}");
     }
 
-    /// Asks until there is an answer and it is as wanted: the name server hears of a new topic a moment after the
-    /// broker has made it.
+    /// Polls until the command succeeds with the expected output. The name server learns of a new topic
+    /// shortly after the broker creates it.
     fn poll_until(&self, args: &[&str], expected: impl Fn(&Value) -> bool) -> Value {
         let mut last = String::new();
         for _ in 0..POLLS_MAX {
@@ -137,7 +137,7 @@ fn nodes(admin: &Admin<'_>) -> String {
     leader
 }
 
-/// Makes a topic with five messages and returns the unique key and the offset message id of the first.
+/// Creates a topic with five messages, and returns the unique key and the offset message id of the first.
 fn topics_and_messages(admin: &Admin<'_>, leader: &str, proxy: &Value) -> (String, String) {
     admin.text(&["updateTopic", "-c", CLUSTER, "-t", TOPIC, "-r", "4", "-w", "4"]);
     let mut first = None;
@@ -265,7 +265,7 @@ fn with_a_member_online(admin: &Admin<'_>, leader: &str, (unique, offset_id): &(
     });
     assert_eq!(status[client]["properties"]["PROP_CONSUME_TYPE"], "CONSUME_PASSIVELY");
     assert!(admin.text(&["consumerStatus", "-g", GROUP, "-i", client]).contains("All members"));
-    // RocketMQ's own tool has them in files, and prints where.
+    // RocketMQ's tool writes these to files and prints their paths.
     let text =
         format!("mqadmin consumerStatus -g {GROUP} | awk '$1 == 1 {{print $2; system(\"head -1 \" $4)}}'");
     assert_eq!(script(admin, &text), format!("{client}\n#Consumer Properties#"));
@@ -290,7 +290,7 @@ fn with_a_member_online(admin: &Admin<'_>, leader: &str, (unique, offset_id): &(
     assert_eq!(admin.json(&["producer", "-b", leader]), json!([]));
 }
 
-/// What a group has done with a message: nobody consumed one that a filter dropped, or that an operator skipped.
+/// A message that was filtered out, or skipped by an operator, must not be reported as consumed.
 fn message_tracking(admin: &Admin<'_>, offset_id: &str) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let start = |group, tags| async move {
@@ -317,7 +317,7 @@ fn message_tracking(admin: &Admin<'_>, offset_id: &str) {
     runtime.block_on(skipped.shutdown());
 }
 
-/// What a script prints that calls the tool by the name of RocketMQ's own.
+/// The output of a shell script that invokes the tool as `mqadmin`.
 fn script(admin: &Admin<'_>, script: &str) -> String {
     let dir = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(TRIREME, dir.path().join("mqadmin")).unwrap();
@@ -327,7 +327,7 @@ fn script(admin: &Admin<'_>, script: &str) -> String {
     String::from_utf8(shell.output().unwrap().stdout).unwrap().trim().to_owned()
 }
 
-/// Called by the name of RocketMQ's own tool, it prints what scripts look for there.
+/// Invoked as `mqadmin`, the tool prints what existing scripts parse.
 fn as_mqadmin(admin: &Admin<'_>, leader: &str) {
     let topics = format!(r#"[{{"topicName":"{TOPIC}","readQueueNums":4,"writeQueueNums":4}}]"#);
     for (text, expected) in [
@@ -380,7 +380,7 @@ fn lists_and_exports(admin: &Admin<'_>, leader: &str) {
     assert!(topics["dataVersion"].is_object());
     let groups = exported(&["exportMetadata", "-b", leader, "-g"], "subscriptionGroup.json");
     assert!(groups["subscriptionGroupTable"]["listed_group"].is_object());
-    // What was exported can be read in again.
+    // An export can be imported again.
     admin.text(&["updateTopicList", "-c", CLUSTER, "-f", &path("metadata.json")]);
     admin.text(&["updateSubGroupList", "-c", CLUSTER, "-f", &path("metadata.json")]);
     let configs = exported(&["exportConfigs", "-c", CLUSTER], "configs.json");
@@ -447,7 +447,7 @@ fn errors(admin: &Admin<'_>) {
     assert!(!Admin { namesrv: &namesrv }.text(&["topicList"]).is_empty(), "one of two is enough");
 }
 
-/// At last what takes things away: the lead, a group, a topic.
+/// Run last: these transfer leadership and delete the group and the topic.
 fn destructive_commands(admin: &Admin<'_>) {
     let http = admin.json(&["status"])[0]["http"].as_str().map(str::to_owned).unwrap();
     admin.assert_fails(&["bootstrap", "-a", &http], 1, "waits until it has heard every member once");

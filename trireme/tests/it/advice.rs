@@ -137,7 +137,8 @@ fn the_examples_for_admin_and_bench_run_against_a_group() {
     let (dir, group) = (tempfile::tempdir().unwrap(), Group::start());
     let dir = dir.path();
     let offset = group.namesrv.rsplit_once(':').unwrap().1.parse::<u16>().unwrap() - 9_876;
-    // Every address, also the one inside a message id, and every absolute path is replaced by one of this test.
+    // Every address, also the one inside a message id, and every absolute path is replaced by one of this
+    // test.
     let localize = |example: &str| {
         let mut line = example.replace("10.0.0.1:10911", "127.0.0.1:30911").replace("00002A9F", "000078BF");
         for port in [9_876, 30_911, 30_913, 30_923] {

@@ -30,7 +30,7 @@ fn every_kind_of_load_is_counted() {
         assert!(messages(&report["sends"]) > 0, "{words}: {report}");
         assert_eq!(report["sends"]["errors"], serde_json::json!({}), "{words}");
     }
-    // As many as were due, and those that had to wait in the warm-up.
+    // The scheduled sends, plus any left over from the warm-up.
     let report = bench("bench -d 1 -c 4 --rate 200 --readers 1", &group.namesrv);
     assert!((1..=240).contains(&messages(&report["sends"])), "{report}");
     assert!(messages(&report["reads"]) > 0, "{report}");

@@ -1,4 +1,4 @@
-//! The examples of the `client` crate, run as their first lines say, against `trireme up`.
+//! Runs the examples of the `client` crate against `trireme up`.
 
 use std::io::{BufRead, BufReader, Read};
 use std::ops::Range;
@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use crate::TRIREME;
 
-/// Until the group is up, or an example has ended.
+/// How long to wait for the group to start or an example to exit.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What is added to the ports of a group; n2's last one is 30935.
+/// The port offsets to try. The highest base port is n2's 30935.
 const PORT_OFFSETS: Range<u16> = 1_040..1_820;
-/// Between two of a group's own ports there are up to 36.
+/// A group's ports span 36 numbers.
 const PORT_OFFSET_STEP: u16 = 40;
 
-/// Name, what follows the address of the name server, and what it says when all went well.
+/// Name, arguments after the name server address, and expected output.
 const EXAMPLES: &[(&str, &[&str], &str)] = &[
     ("producer", &["TopicTest", "50"], "\n50 messages stored\n"),
     ("consumer", &["TopicTest", "*", "8"], "\n50 messages received\n"),
@@ -31,7 +31,7 @@ const EXAMPLES: &[(&str, &[&str], &str)] = &[
     ("throughput", &["1", "16"], ", 0 failed;"),
 ];
 
-/// `trireme up` in a directory of its own; ended when dropped.
+/// `trireme up` in a temporary directory, stopped on drop.
 pub(crate) struct Group {
     up: Child,
     pub(crate) namesrv: String,
@@ -42,13 +42,13 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// With the defaults.
+    /// Starts a group with the default options.
     pub(crate) fn start() -> Self {
         Self::start_with(Path::new(TRIREME), &Arc::new(tempfile::tempdir().unwrap()), &[])
     }
 
-    /// Tries other ports where some are taken, and no ports twice: a group that is about to start on the same ones
-    /// would be taken for this one. They lie below what outgoing connections are given.
+    /// Tries the next offset if a port is taken. No offset is used twice, since a group that is starting on
+    /// the same ports could be mistaken for this one. All ports are below the ephemeral range.
     pub(crate) fn start_with(program: &Path, dir: &Arc<tempfile::TempDir>, args: &[&str]) -> Self {
         static NEXT: AtomicU16 = AtomicU16::new(PORT_OFFSETS.start);
         let offsets = std::iter::repeat_with(|| NEXT.fetch_add(PORT_OFFSET_STEP, Ordering::Relaxed));
@@ -75,7 +75,7 @@ impl Group {
         lines
     }
 
-    /// `None` if it did not come up, because a port is taken.
+    /// Returns `None` if the group failed to start because a port is taken.
     pub(crate) fn start_at(
         program: &Path,
         dir: &Arc<tempfile::TempDir>,
@@ -93,7 +93,7 @@ impl Group {
             .unwrap();
         let stdout = BufReader::new(up.stdout.take().unwrap());
         let (sender, lines) = mpsc::channel();
-        // It reads to the end, so that `up` can always write.
+        // Read to the end, so that `up` can always write.
         std::thread::spawn(move || {
             for line in stdout.lines().map_while(Result::ok) {
                 let _ = sender.send(line); // nobody waits any more once it is up
@@ -127,7 +127,7 @@ impl Drop for Group {
     }
 }
 
-/// Asks a process to end.
+/// Sends SIGTERM.
 fn stop(child: &Child) {
     let pid = rustix::process::Pid::from_child(child);
     let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM); // it has ended by itself then
@@ -145,7 +145,7 @@ fn build() -> PathBuf {
     target.join("examples")
 }
 
-/// What an example says; fails if it does not end well.
+/// Runs an example and returns its output. Panics if it fails.
 fn run(program: &Path, args: &[&str]) -> String {
     let mut child =
         Command::new(program).args(args).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
@@ -168,7 +168,7 @@ fn run(program: &Path, args: &[&str]) -> String {
 fn every_example_runs_as_written_and_ends_by_itself() {
     let examples = build();
     let group = Group::start();
-    // Side by side: they have topics and groups of their own, but for the first two.
+    // Run in parallel: apart from the first two, each has its own topic and group.
     std::thread::scope(|scope| {
         for (name, args, expected) in EXAMPLES {
             let (program, namesrv) = (examples.join(name), group.namesrv.as_str());

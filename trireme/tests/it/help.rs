@@ -18,7 +18,8 @@ fn help(command: &[String], columns: u32) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// The subcommands that a help text lists. Only they are indented by two spaces and followed by a description.
+/// The subcommands that a help text lists. Only they are indented by two spaces and followed by a
+/// description.
 fn subcommands(help: &str) -> Vec<String> {
     let rows = help.lines().take_while(|line| *line != "Options:").filter_map(|line| line.strip_prefix("  "));
     let names = rows.filter_map(|row| row.split_once("  ")).map(|(name, _)| name);

@@ -1,4 +1,4 @@
-//! The binary from outside: exit codes, sentences, and the names it answers to.
+//! Black-box tests of the binary: exit codes, messages and RocketMQ's command names.
 
 #![expect(
     clippy::unwrap_used,
@@ -124,7 +124,7 @@ fn startup_errors_are_explained_and_exit_with_1() {
     for line in &lines {
         check(&["broker", "-c", conf], 1, "", line);
     }
-    // S26: each of these started a node by itself, without a copy of anything.
+    // Any of these would otherwise start a standalone node, without replication.
     let wrong_file = dir.path().join("strange.conf");
     for (text, expected) in [
         ("", "is not a broker's configuration: it sets nothing"),
@@ -172,7 +172,7 @@ fn every_sample_is_accepted() {
         let (stdout, stderr) =
             (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         assert!(output.status.success() && stdout.contains(line), "{name}: {stdout}{stderr}");
-        // Ours say nothing but what a secret in a sample could not mend.
+        // Our own samples warn only about `peerSecret`, which a sample cannot supply.
         let is_ours = !name.starts_with("dledger");
         let has_other_warnings = stderr.lines().any(|line| !line.contains("peerSecret"));
         assert!(has_other_warnings != is_ours, "{name}: {stderr}");
@@ -197,7 +197,7 @@ fn runs_under_rocketmq_command_names() {
 fn up_names_the_port_that_is_taken_and_starts_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    // Any offset whose ports are free, but for that of the third node's peers: other groups have or had some.
+    // Find an offset where only n2's peer port is taken. Other tests may be using some of the ports.
     let reported = (100..1_000).step_by(37).find_map(|offset| {
         let _taken = TcpListener::bind(("127.0.0.1", 30935 + offset)).ok()?;
         let args = ["up", "--dir", data.to_str().unwrap(), "--port-offset", &offset.to_string()];
@@ -210,13 +210,14 @@ fn up_names_the_port_that_is_taken_and_starts_nothing() {
     assert!(!data.join("up.json").exists() && !data.join("n0").exists());
 }
 
-/// A port that is free, as is the one for old clients two below.
+/// A free port whose VIP port, two below, is also free.
 fn free_port() -> u16 {
     let port = || TcpListener::bind(("127.0.0.1", 0)).unwrap().local_addr().unwrap().port();
     std::iter::repeat_with(port).find(|port| TcpListener::bind(("127.0.0.1", port - 2)).is_ok()).unwrap()
 }
 
-/// What starts one node after the other waits until the first is ready, and a group is founded by all of them.
+/// An orchestrator that starts nodes one at a time waits for the first to be ready, yet a new group needs all
+/// of them.
 #[test]
 fn a_node_is_ready_when_only_the_others_are_missing() {
     let dir = tempfile::tempdir().unwrap();
@@ -245,7 +246,7 @@ fn a_node_is_ready_when_only_the_others_are_missing() {
         assert!(Instant::now() < deadline, "/readyz says {response}");
         let mut connection = TcpStream::connect(("127.0.0.1", http)).unwrap();
         connection.write_all(b"GET /readyz HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n").unwrap();
-        // The connection stays open, so that this is also the time between two questions.
+        // The connection stays open, so this is also the polling interval.
         connection.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
         let mut bytes = Vec::new();
         let _ = connection.read_to_end(&mut bytes);

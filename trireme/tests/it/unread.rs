@@ -1,4 +1,4 @@
-//! S23: a node whose output nobody reads, full or closed, serves all the same, and stops when told to.
+//! A node whose output pipe is full or closed keeps serving, and still shuts down on request.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -9,11 +9,11 @@ use platform::PortBlock;
 
 use crate::TRIREME;
 
-/// How often is looked until something is so, and the pause between.
+/// How many times to poll for a condition.
 const POLLS_MAX: usize = 600;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// One node by itself that logs more in a second than a pipe holds; killed when dropped.
+/// A standalone node that logs more per second than a pipe holds. Killed on drop.
 struct Node {
     child: Child,
     http: String,
@@ -40,7 +40,7 @@ impl Node {
         Self { child, http, _ports: ports, _dir: dir }
     }
 
-    /// The answer to `GET path`, if it came within five seconds.
+    /// The response to `GET path`, if it arrives within five seconds.
     fn get(&self, path: &str) -> Option<String> {
         let mut socket = TcpStream::connect(&self.http).ok()?;
         socket.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
@@ -56,7 +56,8 @@ impl Node {
         line.rsplit(' ').next()?.parse().ok()
     }
 
-    /// Waits until lines were lost, which shows that the pipe takes no more; then asks for an answer.
+    /// Waits until log lines are dropped, which shows that the pipe is blocked, then checks that the node
+    /// responds.
     fn assert_serves_while_dropping_logs(&self) {
         eventually("lost lines", || self.lost_lines().filter(|lost| *lost > 100.0));
         assert!(self.get("/leader").expect("an answer of the leader").contains("\"linearizable\":true"));
@@ -72,7 +73,7 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        let _ = self.child.kill(); // it has ended by itself, mostly
+        let _ = self.child.kill(); // it has usually exited already
         let _ = self.child.wait();
     }
 }

@@ -47,7 +47,7 @@ async fn route(producer: &Producer) -> Value {
     json!(producer.leaders(TOPIC).await.unwrap())
 }
 
-/// The entry of `up.json` for the node that leads.
+/// The leader's entry in `up.json`.
 async fn leader(group: &Group) -> Value {
     let id = admin(group, "leader").await[0]["leader"].clone();
     group.state()["nodes"].as_array().unwrap().iter().find(|node| node["id"] == id).unwrap().clone()

@@ -1,4 +1,4 @@
-//! Who may do what: `/access`, and who may have something changed over HTTP.
+//! The `/access` endpoints, and authorization for endpoints that change state.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::config::{AccessMode, HttpAccess};
 use crate::node::Node;
 use crate::state::{Action, ResourceKind};
 
-/// How far apart the clocks of a node and of a signing caller may be.
+/// Maximum clock skew between the node and a caller that signs its request.
 const CLOCK_SKEW_MS_MAX: u64 = 300_000;
 
 pub async fn access(State(node): State<Arc<Node>>) -> Response {
@@ -33,7 +33,7 @@ pub async fn clear(State(node): State<Arc<Node>>) -> Response {
     web::json(StatusCode::OK, &json!({"node": raft::node_name(node.group.node_id())}))
 }
 
-/// Lets a change pass as `httpAccess` says, and logs who asked for it.
+/// Middleware that authorizes a state change according to `httpAccess`, and writes it to the audit log.
 pub async fn require_permission(
     State(node): State<Arc<Node>>,
     ConnectInfo(web::Caller { addr: from, is_encrypted }): ConnectInfo<web::Caller>,
@@ -42,7 +42,8 @@ pub async fn require_permission(
 ) -> Response {
     let is_loopback = from.ip().to_canonical().is_loopback();
     let mode = mode_for(node.config.access.http, node.live().access.mode, is_loopback);
-    // The group may have begun to enforce, or disabled this user. A group whose peer port is open cannot enforce.
+    // A lagging node may have missed a switch to enforcement, or a user being disabled. The exception is a
+    // group with an unauthenticated peer port, which cannot enforce.
     if !is_loopback
         && (mode == AccessMode::Enforce || !node.config.quorum.is_open)
         && let Some(reason) = node.group.why_behind()
@@ -54,7 +55,7 @@ pub async fn require_permission(
     }
     let (method, path, now_ms) = (request.method().as_str(), request.uri().to_string(), node.now_ms());
     let header = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-    // A password is checked by signing with it, which takes the same time wherever it is wrong.
+    // Verify a password by signing the request with it, so that the comparison takes constant time.
     let basic =
         header.and_then(Credentials::from_basic).map(|user| HttpProof::new(&user, method, &path, now_ms));
     let is_cleartext = basic.is_some() && !is_loopback && !is_encrypted;
@@ -90,7 +91,7 @@ pub async fn require_permission(
     next.run(request).await
 }
 
-/// How strictly a caller is asked for a user. `is_loopback`: it is on the node's machine.
+/// The access mode that applies to an HTTP caller.
 fn mode_for(http: HttpAccess, group_mode: AccessMode, is_loopback: bool) -> AccessMode {
     match http {
         HttpAccess::Auto | HttpAccess::Loopback if is_loopback => AccessMode::Off,

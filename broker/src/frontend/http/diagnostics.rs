@@ -1,4 +1,4 @@
-//! What happened and what was counted: `/events`, `/metrics`, `/debug/digest`.
+//! Diagnostic endpoints: `/events`, `/metrics` and `/debug/digest`.
 
 use std::sync::Arc;
 
@@ -16,19 +16,20 @@ use crate::node::Node;
 
 #[derive(Deserialize)]
 pub struct EventsQuery {
-    /// Number of the first event that is wanted.
+    /// Sequence number of the first event to return.
     #[serde(default)]
     since: u64,
     limit: Option<usize>,
 }
 
-/// What happened to this node, oldest first; also before its last start, as far as its file tells.
+/// Returns this node's events, oldest first. Events from before the last restart are included if the event
+/// file still has them.
 pub async fn events(State(node): State<Arc<Node>>, Query(query): Query<EventsQuery>) -> Response {
     let events = node.events.since(query.since, query.limit.unwrap_or(usize::MAX));
     web::json(StatusCode::OK, &json!({"node": node_name(node.group.node_id()), "events": events}))
 }
 
-/// Off the runtime: the age of messages is read from the log.
+/// Renders the metrics on a blocking thread, because message ages are read from the log.
 pub async fn metrics(State(node): State<Arc<Node>>, headers: HeaderMap) -> Response {
     let format = Format::negotiate(&headers);
     match tokio::task::spawn_blocking(move || metrics::render(&node, format)).await {

@@ -1,4 +1,4 @@
-//! Whether the node is fit: `/healthz`, `/readyz`, `/is-leader`.
+//! Health checks: `/healthz`, `/readyz` and `/is-leader`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::events::observer;
 use crate::node::Node;
 use crate::node::leader::role_name;
 
-/// The process runs and its disk works: nothing that a restart would mend.
+/// Liveness check. Fails only after a fatal error, such as a failed disk, that requires a restart.
 pub async fn healthz(State(node): State<Arc<Node>>) -> Response {
     match node.group.raft.view().fatal {
         None => web::json(StatusCode::OK, &json!({"ok": true})),
@@ -21,18 +21,20 @@ pub async fn healthz(State(node): State<Arc<Node>>) -> Response {
     }
 }
 
-/// For load balancers. Answered from the leader's lease, without a round trip to the peers.
+/// Leader check for load balancers. It relies on the leader's lease and makes no round trip to the peers.
 pub async fn is_leader(State(node): State<Arc<Node>>) -> Response {
     let is_leader = node.group.is_ready();
     let code = if is_leader { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     web::json(code, &json!({"isLeader": is_leader}))
 }
 
-/// A node of a group that exists has heard its leader after this time, if there is one.
+/// A node in an existing group hears from its leader within this time.
 const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether the group is still to be founded, and this node has done its part: an orchestrator that starts one node after the other
-/// must go on, or nobody ever leads.
+/// Whether the group has yet to be bootstrapped and this node is only waiting for the other members.
+///
+/// Such a node must report ready. Otherwise an orchestrator that starts nodes one at a time would never start
+/// the second one.
 fn is_waiting_for_members(node: &Node, view: &View) -> bool {
     view.group_id.is_none()
         && view.leader.is_none()

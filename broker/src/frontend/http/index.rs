@@ -1,4 +1,4 @@
-//! What a person sees who opens the address of a node: where to look next.
+//! The index page, which lists the endpoints.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Who leads, and who should: `/leader`, `/leader/transfer`, `/drain`, `/group/found`.
+//! Leadership endpoints: `/leader`, `/leader/transfer`, `/drain` and `/group/found`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::housekeeping::drain;
 use crate::node::Node;
 use crate::node::confirm::{confirm_local, confirm_remote};
 
-/// How long a planned change of leader may take.
+/// Time limit for a leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize)]
@@ -110,7 +110,7 @@ pub struct DrainQuery {
     force: bool,
 }
 
-/// Prepares this node for its stop, or takes that back.
+/// Drains this node before a shutdown, or cancels the drain.
 pub async fn drain(State(node): State<Arc<Node>>, Query(query): Query<DrainQuery>) -> Response {
     if !query.off
         && !query.force
@@ -136,7 +136,7 @@ pub struct BootstrapQuery {
     force: bool,
 }
 
-/// Lets this node found its group, or come back to it, without the members that are missing.
+/// Lets this node bootstrap or rejoin its group without waiting for the missing members.
 pub async fn bootstrap(State(node): State<Arc<Node>>, Query(query): Query<BootstrapQuery>) -> Response {
     if !query.force {
         let error = "a node waits until it has heard every member once; force=true says that the missing ones hold \

@@ -1,8 +1,8 @@
-//! The node's HTTP views for people, load balancers and scripts: who leads, how the node stands, is it fit.
+//! The node's HTTP API, for operators, load balancers and scripts.
 //!
-//! `GET /leader` is linearizable: the node confirms with a majority after the request arrived. Everything else
-//! tells what this node knows by itself. Names are the field's own, the same as in the logs. A new view: a function in one of
-//! the files here, or a file of its own, and a route below.
+//! `GET /leader` is linearizable: the node confirms leadership with a quorum after the request arrives. Every
+//! other endpoint reports the node's local state. To add an endpoint, write its handler in one of these
+//! modules and register it in [`serve`].
 
 mod access;
 mod diagnostics;
@@ -21,10 +21,10 @@ use platform::watch;
 
 use crate::node::Node;
 
-/// Serves the views on `listener` until `shutdown` says true.
+/// Serves the API on `listener` until `shutdown` becomes true.
 ///
 /// # Errors
-/// If the socket fails for good.
+/// Returns an error if the listener fails permanently.
 pub async fn serve(
     listener: Box<dyn platform::Listener>,
     node: Arc<Node>,

@@ -1,4 +1,4 @@
-//! How the node stands: `/status`.
+//! The `/status` endpoint.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub async fn status(State(node): State<Arc<Node>>) -> Response {
     web::json(StatusCode::OK, &build_status(&node))
 }
 
-/// Everything a person at three in the morning asks first.
+/// Collects what an operator needs first when diagnosing a node.
 fn build_status(node: &Node) -> Status {
     let view = node.group.raft.view();
     let tables = node.group.tables().sizes();
@@ -80,7 +80,7 @@ fn build_status(node: &Node) -> Status {
     }
 }
 
-/// How many wait for their end, and when the oldest was stored.
+/// Returns the number of open half messages and the store time of the oldest.
 fn half_messages(node: &Node) -> (u64, Option<u64>) {
     let tables = node.group.tables();
     let halves = tables.half_messages();
@@ -113,7 +113,7 @@ fn flush_name(node: &Node) -> &'static str {
     }
 }
 
-/// Room on the disk of the log; `None` where the system does not say.
+/// Space on the commitlog's disk, or `None` if the OS cannot report it.
 fn disk(node: &Node) -> Option<DiskSpace> {
     let space = node.platform.disk.space(&node.config.storage.root).ok()?;
     Some(DiskSpace {
@@ -142,7 +142,7 @@ fn damage(damage: store::Damage) -> Damage {
 fn peer(node: &Node, view: &View, peer: &PeerView) -> Peer {
     let peer_info: Option<PeerInfo> = codec::decode(&peer.metadata).ok();
     let (remoting, http) = peer_info.map(|peer_info| (peer_info.remoting, peer_info.http)).unzip();
-    // The group's log tells of a new address at once; this node may have met the peer long ago.
+    // Prefer the addresses in the log, which are current. The handshake with this peer may be old.
     let member = membership(peer.id, view.members.get(&peer.id).unwrap_or(&raft::Member::default()));
     Peer {
         id: node_name(peer.id),
@@ -150,14 +150,14 @@ fn peer(node: &Node, view: &View, peer: &PeerView) -> Peer {
         remoting: member.remoting.or(remoting),
         http: member.http.or(http),
         matched_index: peer.matched_index,
-        // What it had once is not what it has: a dead peer's lag is unknown, and not 0.
+        // The lag of an unreachable peer is unknown rather than 0, however recently it was caught up.
         lag_entries: lag_entries(&node.events.peers, view, peer),
         last_contact_ms: peer.last_contact_ms,
         error: node.events.peers.get(peer.id).map(|problem| problem.cause),
     }
 }
 
-/// A member as the group's log has it; what the log does not know yet is `None`.
+/// Converts a member's record in the log. Addresses that the log does not have yet are `None`.
 fn membership(id: raft::NodeId, member: &raft::Member) -> Membership {
     let non_empty = |text: &String| (!text.is_empty()).then(|| text.clone());
     Membership {

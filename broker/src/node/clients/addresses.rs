@@ -1,4 +1,4 @@
-//! By which connections a client can be reached that is known by its id only: whoever waits for a reply.
+//! An index from client ids to local connections, used to route replies to their requesters.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::sync::Arc;
 use super::ConnectionId;
 use crate::state::User;
 
-/// A client id that a message names is remembered up to this length; heartbeats have no bound of their own.
+/// Maximum length of a client id taken from a message. Ids from heartbeats are not limited here.
 const CLIENT_ID_BYTES_MAX: usize = 1_024;
 
-/// Client ids and their connections to this node. Each connection has one id at most, so that clients cannot make it grow.
+/// Maps client ids to their connections. A connection has at most one id, which bounds the size.
 #[derive(Debug, Default)]
 pub struct Addresses {
     by_client: HashMap<String, BTreeSet<ConnectionId>>,
@@ -19,7 +19,7 @@ pub struct Addresses {
 #[derive(Debug)]
 struct ConnectionEntry {
     client_id: String,
-    /// By a heartbeat; else it is gathered from a message that asks for a reply.
+    /// Whether the id came from a heartbeat, rather than being inferred from a request message.
     is_confirmed: bool,
     requester: Requester,
 }
@@ -27,30 +27,32 @@ struct ConnectionEntry {
 /// The facts that decide whether a connection may receive replies.
 #[derive(Clone, Debug, Default)]
 pub struct Requester {
-    /// The user that signed its last heartbeat or request message, as that user was then.
+    /// The user that signed its last heartbeat or request message, as of that time.
     pub signer: Option<Arc<User>>,
     /// The topic of its last request message.
     pub topic: Option<String>,
 }
 
-/// Where a client is.
+/// The local connections of one client.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ClientLocation {
-    /// Mostly one, or none.
+    /// Usually one, or none.
     pub connections: Vec<ConnectionId>,
-    /// Whether the client has said on one of them, by a heartbeat, that it is there.
+    /// Whether a heartbeat has confirmed any of them.
     pub is_confirmed: bool,
 }
 
 impl Addresses {
-    /// A heartbeat says who is at the other end.
+    /// Records the client id from a heartbeat.
     pub fn record_heartbeat(&mut self, connection: ConnectionId, client_id: &str) {
         self.put(connection, client_id, true);
     }
 
-    /// A message on `connection` wants its reply sent to `client_id`, so that is probably who sent it. After a change of the
-    /// leader this is known half a minute before the first heartbeat. What a heartbeat said counts more: an application may
-    /// hand on a message with all of its properties.
+    /// Records that a request message on `connection` wants its reply sent to `client_id`, which is probably
+    /// the sender.
+    ///
+    /// After a leader change, this locates the client up to 30 s before its first heartbeat. A heartbeat
+    /// takes precedence, because an application may forward a message with all of its properties.
     pub fn record_requester(&mut self, connection: ConnectionId, client_id: &str) {
         let is_confirmed = self.by_connection.get(&connection).is_some_and(|entry| entry.is_confirmed);
         if !is_confirmed && client_id.len() <= CLIENT_ID_BYTES_MAX {
@@ -95,7 +97,7 @@ impl Addresses {
         self.by_connection.get(&connection).map(|entry| entry.requester.clone()).unwrap_or_default()
     }
 
-    /// A connection is gone.
+    /// Forgets a closed connection.
     pub fn remove(&mut self, connection: ConnectionId) {
         let Some(entry) = self.by_connection.remove(&connection) else { return };
         if let Some(connections) = self.by_client.get_mut(&entry.client_id) {
@@ -106,17 +108,17 @@ impl Addresses {
         }
     }
 
-    /// Who is at the other end, as far as that is known.
+    /// The id of the client on `connection`, if known.
     pub fn client_of(&self, connection: ConnectionId) -> Option<&str> {
         self.by_connection.get(&connection).map(|entry| entry.client_id.as_str())
     }
 
-    /// All clients.
+    /// All known client ids.
     pub fn ids(&self) -> impl Iterator<Item = &str> {
         self.by_client.keys().map(String::as_str)
     }
 
-    /// Where that client is.
+    /// Finds the connections of a client.
     pub fn find(&self, client_id: &str) -> ClientLocation {
         let connections: Vec<_> = self.by_client.get(client_id).into_iter().flatten().copied().collect();
         let is_confirmed = connections.iter().any(|connection| self.by_connection[connection].is_confirmed);

@@ -1,7 +1,7 @@
-//! Consumer groups: members, and the subscriptions that the group holds in common.
+//! Consumer groups: their members and their shared subscriptions.
 //!
-//! A member whose last connection was displaced becomes an *orphan*. It stays in the member list for a grace period, so that
-//! nobody rebalances if it comes back in time.
+//! A member whose last connection was displaced becomes an *orphan*. It stays in the member list for a grace
+//! period, so that the group does not rebalance if it reconnects in time.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::IpAddr;
@@ -11,40 +11,42 @@ use protocol::subscription::SubscriptionData;
 
 use super::{ClientInfo, ConnectionId, Departure, Endpoint, Member};
 
-/// How long an orphan stays a member. An idle Java client reconnects with its next offset commit, which it sends every 5 s.
+/// How long an orphan stays a member. An idle Java client reconnects with its next offset commit, which it
+/// sends every 5 s.
 pub(super) const GRACE_MS: u64 = 8_000;
-/// How long it stays while an unidentified connection from its address uses the group. Heartbeats are 30 s apart.
+/// How long it stays while an unidentified connection from its address uses the group. Heartbeats are 30 s
+/// apart.
 pub(super) const EXTENDED_GRACE_MS: u64 = 40_000;
-/// A client that left over one connection gets no grace if another one is displaced within this time: the node that held the
-/// other one had already gone silent.
+/// If a client leaves on one connection and another of its connections is displaced within this time, it gets
+/// no grace period. The node that held the other connection had already gone silent.
 const DEPARTURE_MEMORY_MS: u64 = 2_000;
 
-/// What one heartbeat says of one group.
+/// The part of a heartbeat that describes one consumer group.
 #[derive(Clone, Debug)]
 pub struct ConsumerHeartbeat<'a> {
     pub group: &'a str,
-    /// Pull, push or pop; `None` if the client named none.
+    /// Pull, push or pop. `None` if the client did not specify it.
     pub consume_type: Option<ConsumeType>,
     /// Clustering or broadcasting.
     pub message_model: Option<MessageModel>,
-    /// Where a new group begins; the broker only hands it on to tools.
+    /// Where a new group starts consuming. The broker only reports this to admin tools.
     pub consume_from_where: Option<ConsumeFromWhere>,
-    /// What the group subscribes to; `None` for a heartbeat that leaves it out on purpose.
+    /// The group's subscriptions. `None` for a short heartbeat, which omits them.
     pub subscriptions: Option<&'a [SubscriptionData]>,
 }
 
 /// A group as admin tools see it.
 #[derive(Clone, Debug)]
 pub struct GroupView {
-    /// As the last heartbeat said.
+    /// From the latest heartbeat.
     pub consume_type: Option<ConsumeType>,
-    /// As the last heartbeat said.
+    /// From the latest heartbeat.
     pub message_model: Option<MessageModel>,
-    /// As the last heartbeat said.
+    /// From the latest heartbeat.
     pub consume_from_where: Option<ConsumeFromWhere>,
     /// By topic.
     pub subscriptions: BTreeMap<String, SubscriptionData>,
-    /// Each once, in no particular order.
+    /// One entry per client, in no particular order.
     pub clients: Vec<ClientInfo>,
 }
 
@@ -63,7 +65,7 @@ pub struct GroupChange {
 }
 
 impl GroupChange {
-    /// Whether the members have to divide the queues again.
+    /// Whether the members must rebalance their queues.
     pub fn needs_rebalance(self) -> bool {
         self.has_joined || self.has_new_topics
     }
@@ -74,7 +76,7 @@ impl GroupChange {
     }
 }
 
-/// What a heartbeat does to the topics that it leaves out.
+/// How to treat existing subscriptions to topics that a heartbeat omits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OtherTopics {
     Drop,
@@ -85,7 +87,7 @@ pub(super) enum OtherTopics {
 /// A member without a connection. Times are monotonic milliseconds.
 #[derive(Clone, Debug)]
 pub(super) struct Orphan {
-    /// As it was when it last had one.
+    /// The client's details from its last connection.
     pub info: ClientInfo,
     pub grace_end_ms: u64,
     pub extended_grace_end_ms: u64,
@@ -115,7 +117,8 @@ pub struct ConsumerGroups {
 impl ConsumerGroups {
     /// Applies one heartbeat.
     ///
-    /// The subscription table belongs to the group, not to the client: the newest heartbeat wins, as on RocketMQ.
+    /// The subscription table belongs to the group, not to the client: the newest heartbeat wins, as on
+    /// RocketMQ.
     pub(super) fn heartbeat(
         &mut self,
         beat: &ConsumerHeartbeat<'_>,
@@ -134,8 +137,8 @@ impl ConsumerGroups {
         change
     }
 
-    /// Applies the subscriptions that the client on `connection` reports when asked: only newer versions of those that its group
-    /// has. Returns whether there was one.
+    /// Applies the subscriptions that the client on `connection` returned when queried. Only newer versions
+    /// of existing subscriptions are accepted. Returns whether any changed.
     pub(super) fn catch_up(
         &mut self,
         group: &str,
@@ -144,7 +147,7 @@ impl ConsumerGroups {
     ) -> bool {
         let Some(group) = self.groups.get_mut(group) else { return false };
         if !group.members.contains_key(&Endpoint::Local(connection)) {
-            return false; // it left meanwhile
+            return false; // the client left in the meantime
         }
         let mut is_changed = false;
         for new in subscriptions {
@@ -158,7 +161,8 @@ impl ConsumerGroups {
         is_changed
     }
 
-    /// Removes the connection at `endpoint` from a group. Returns whether its client is no longer a member as a result.
+    /// Removes the connection at `endpoint` from a group. Returns whether its client is no longer a member as
+    /// a result.
     pub(super) fn remove(
         &mut self,
         name: &str,
@@ -192,7 +196,8 @@ impl ConsumerGroups {
         true
     }
 
-    /// Adds an orphan that a peer knows, unless the client is a member already. Returns whether it was added.
+    /// Adds an orphan reported by a peer, unless the client is already a member. Returns whether it was
+    /// added.
     pub(super) fn adopt(&mut self, beat: &ConsumerHeartbeat<'_>, orphan: Orphan) -> bool {
         let group = self.groups.entry(beat.group.to_owned()).or_default();
         group.update(beat, OtherTopics::Keep);
@@ -205,8 +210,8 @@ impl ConsumerGroups {
         true
     }
 
-    /// Drops the orphans whose time is up, and returns their groups. `active_addrs` gives the addresses from which unidentified
-    /// connections use a group.
+    /// Drops the orphans whose grace period has ended, and returns their groups. `active_addrs` gives the
+    /// addresses from which unidentified connections use a group.
     pub(super) fn expire(
         &mut self,
         now_ms: u64,
@@ -285,12 +290,13 @@ impl ConsumerGroups {
         self.groups.get(group)?.subscriptions.get(topic)
     }
 
-    /// What the group subscribes to, by topic.
+    /// The group's subscriptions, in topic order.
     pub fn subscriptions(&self, group: &str) -> impl Iterator<Item = &SubscriptionData> {
         self.groups.get(group).into_iter().flat_map(|group| group.subscriptions.values())
     }
 
-    /// The ids of the group's members, orphans included: sorted, and each once however many connections it has.
+    /// The sorted ids of the group's members, including orphans. Each appears once, however many connections
+    /// it has.
     pub fn client_ids(&self, group: &str) -> Vec<String> {
         let clients = self.groups.get(group).into_iter().flat_map(Group::clients);
         let mut ids: Vec<_> = clients.map(|client| client.client_id.clone()).collect();
@@ -355,7 +361,7 @@ impl Group {
         members.map(|(endpoint, _)| *endpoint)
     }
 
-    /// Each client once.
+    /// Iterates over the group's clients, without duplicates.
     fn clients(&self) -> impl Iterator<Item = &ClientInfo> {
         let mut seen = HashSet::new();
         let connected = self.members.values().map(|member| &member.info);
@@ -467,7 +473,8 @@ mod tests {
         assert_eq!(consumers.idle_connections(5), [0; 0]);
     }
 
-    /// Two consumers with two connections each were four to RocketMQ's rule, and half of the queues were read by nobody.
+    /// Regression test: two consumers with two connections each counted as four, so half of the queues were
+    /// never consumed.
     #[test]
     fn a_client_with_two_connections_is_one_client() {
         let mut consumers = ConsumerGroups::default();

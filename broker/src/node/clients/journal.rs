@@ -1,7 +1,8 @@
 //! The journal of this node's own registrations, which peers read to mirror them.
 //!
-//! It is a compacted log: each live registration appears once, at the version of its latest change, and each removal leaves a
-//! tombstone. Reading from a cursor therefore costs as much as has changed since, and reading from zero yields a snapshot.
+//! It is a compacted log: each live registration appears once, at the version of its latest change, and each
+//! removal leaves a tombstone. Reading from a cursor therefore costs as much as has changed since, and
+//! reading from zero yields a snapshot.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -84,7 +85,7 @@ impl Journal {
         }
     }
 
-    /// Discards all entries and begins a new epoch, so that every reader starts over.
+    /// Discards all entries and starts a new epoch, so that every reader starts over.
     pub fn reset(&mut self) {
         let epoch = self.epoch.map(|epoch| epoch.wrapping_add(1));
         *self = Self { epoch, version: self.version.clone(), ..Self::default() };

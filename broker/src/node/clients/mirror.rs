@@ -1,4 +1,4 @@
-//! The state of this node's copy of each peer's journal, and the rules for when the copies can be trusted.
+//! Mirrors: this node's copies of its peers' journals, and the rules for when they can be trusted.
 
 use std::collections::BTreeMap;
 
@@ -7,11 +7,11 @@ use raft::NodeId;
 use super::Role;
 use super::wire::Cursor;
 
-/// A mirror is current for this long after the request that last brought it up to date. The time counts from the request, because
-/// the response may have waited in a socket.
+/// A mirror is current for this long after the request that last brought it up to date. The time counts from
+/// the request, because the response may have waited in a socket.
 pub(super) const LEASE_MS: u64 = 1_500;
 
-/// Who leads the group, as this node sees it.
+/// This node's view of who leads the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leadership {
     Local,
@@ -30,11 +30,11 @@ pub(super) struct Mirror {
     pub lease_end_ms: u64,
     /// The peers that this peer mirrors.
     pub reachable: Vec<NodeId>,
-    /// It has answered a poll since this registry was created or reset.
+    /// The peer has responded to a poll since this registry was created or reset.
     pub has_responded: bool,
     /// The latest poll failed.
     pub is_down: bool,
-    /// It has polled this node since the latest failure.
+    /// The peer has polled this node since the latest failure.
     pub is_polling: bool,
     /// The version of this node's journal that the peer has applied.
     pub acked_version: u64,
@@ -48,15 +48,15 @@ impl Mirrors {
         self.0.entry(peer).or_default()
     }
 
-    /// The peers that answered their latest poll.
+    /// The peers whose latest poll succeeded.
     pub fn reachable(&self) -> Vec<NodeId> {
         self.0.iter().filter(|(_, mirror)| mirror.cursor.is_some()).map(|(peer, _)| *peer).collect()
     }
 
     /// Whether the mirrors cover every peer that may be serving clients.
     ///
-    /// A node serves only while it is in contact with the leader, so a peer that the leader cannot reach has no clients to miss. A
-    /// peer that only this node cannot reach may well have some.
+    /// A node serves only while it is in contact with the leader, so a peer that the leader cannot reach has
+    /// no clients to miss. A peer that only this node cannot reach may well have some.
     pub fn are_complete(&self, peers: &[NodeId], leadership: Leadership, now_ms: u64) -> bool {
         let current = |peer: &NodeId| self.0.get(peer).filter(|mirror| now_ms < mirror.lease_end_ms);
         let is_lost_to_leader = |peer| match leadership {

@@ -1,9 +1,12 @@
-//! The client registry: the consumers and producers of the whole broker group, and the node that holds each connection.
+//! The client registry: the consumers and producers of the whole broker group, and the node that holds each
+//! connection.
 //!
-//! This is soft state, learned from heartbeats and kept out of the log. Each node records the changes to its own clients in a
-//! journal (`journal.rs`) and mirrors the journals of its peers (`mirror.rs`). Below feature level 9 it knows only its own clients.
+//! This is soft state, learned from heartbeats and kept out of the log. Each node records the changes to its
+//! own clients in a journal (`journal.rs`) and mirrors the journals of its peers (`mirror.rs`). Below feature
+//! level 9 it knows only its own clients.
 //!
-//! Nothing here does I/O: time is passed in, and the groups to notify are returned. `crate::clients` drives it.
+//! Nothing here does I/O: time is passed in, and the groups to notify are returned. `crate::clients` drives
+//! it.
 
 mod addresses;
 mod consumers;
@@ -28,7 +31,7 @@ pub use mirror::Leadership;
 pub use pull_offsets::QueueKey;
 pub use registry::Clients;
 
-/// Number of a connection on one node.
+/// Identifies a connection within one node.
 pub type ConnectionId = u64;
 
 /// Where a client is connected.
@@ -50,42 +53,45 @@ impl Endpoint {
     }
 }
 
-/// The part that a connection plays in a producer or consumer group.
+/// A connection's role in a producer or consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Role {
     Producer,
     Consumer,
-    /// It makes requests for a consumer group, but has sent no heartbeat for it yet, so its client id is unknown. A stock client
-    /// stays in this state for up to 30 s after it reconnects.
+    /// The connection makes requests for a consumer group but has not sent a heartbeat for it yet, so its
+    /// client id is unknown. A stock client stays in this state for up to 30 s after it reconnects.
     Unidentified,
 }
 
-/// Why a registration ends.
+/// The reason a registration ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Departure {
     /// The client unregistered or disconnected.
     Left,
-    /// Its node closed the connection or became unreachable. The client is expected back, probably at another node.
+    /// Its node closed the connection or became unreachable. The client is expected back, probably at another
+    /// node.
     Displaced,
 }
 
-/// One client over one connection.
+/// A client, as seen on one connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientInfo {
     pub endpoint: Endpoint,
-    /// What the client calls itself; free text.
+    /// The id that the client reports. It is free text.
     pub client_id: String,
     pub addr: SocketAddr,
-    /// Its language by RocketMQ's name.
+    /// RocketMQ's name for the client's language.
     pub language: String,
-    /// Its version as RocketMQ numbers them.
+    /// RocketMQ's number for the client's version.
     pub version: i32,
-    /// The user that signed its last heartbeat, as that user was then. Only the node that holds the connection knows it.
+    /// The user that signed the client's last heartbeat, as of that time. Only the node that holds the
+    /// connection knows it.
     pub signer: Option<Arc<User>>,
 }
 
 impl ClientInfo {
-    /// Language and version in RocketMQ's form for metrics; a version without a name by its number.
+    /// The language and version labels, in the form that RocketMQ's metrics use. An unknown version is shown
+    /// as its number.
     pub fn metric_labels(&self) -> (String, String) {
         let version = protocol::version::name(self.version);
         (self.language.to_lowercase(), version.map_or_else(|| self.version.to_string(), str::to_lowercase))
@@ -98,7 +104,7 @@ impl ClientInfo {
     }
 }
 
-/// A client and when it was heard last (monotonic milliseconds).
+/// A client and the monotonic time of its last heartbeat.
 #[derive(Clone, Debug)]
 struct Member {
     info: ClientInfo,

@@ -1,4 +1,5 @@
-//! From where the clients of each group pulled last: what lies between that and the consumer offset is in their hands.
+//! The offset of each group's latest pull. Messages between the consumer offset and this one are being
+//! processed by clients.
 
 use std::collections::HashMap;
 
@@ -12,9 +13,9 @@ pub struct PullOffsets {
 }
 
 impl PullOffsets {
-    /// A pull from `queue_offset` on came in.
+    /// Records a pull that starts at `queue_offset`.
     pub fn put(&mut self, (group, topic, queue_id): QueueKey<'_>, queue_offset: i64) {
-        // Most pulls are not the first of their queue: those look up and allocate nothing.
+        // Fast path: avoid allocating when the queue has been pulled before.
         if let Some(offset) =
             self.groups.get_mut(group).and_then(|topics| topics.get_mut(topic)?.get_mut(&queue_id))
         {
@@ -25,17 +26,17 @@ impl PullOffsets {
         topics.entry(topic.to_owned()).or_default().insert(queue_id, queue_offset);
     }
 
-    /// From where the last pull went on.
+    /// The offset at which the latest pull started.
     pub fn get(&self, (group, topic, queue_id): QueueKey<'_>) -> Option<i64> {
         self.groups.get(group)?.get(topic)?.get(&queue_id).copied()
     }
 
-    /// Forgets a group: it was deleted.
+    /// Forgets a deleted group.
     pub fn forget_group(&mut self, group: &str) {
         self.groups.remove(group);
     }
 
-    /// Forgets a topic: it was deleted.
+    /// Forgets a deleted topic.
     pub fn forget_topic(&mut self, topic: &str) {
         for topics in self.groups.values_mut() {
             topics.remove(topic);

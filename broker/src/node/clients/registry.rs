@@ -1,4 +1,5 @@
-//! The registry itself. Every change goes through [`Clients`], which keeps the tables, the journal and the mirrors consistent.
+//! The registry itself. Every change goes through [`Clients`], which keeps the tables, the journal and the
+//! mirrors consistent.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -23,23 +24,26 @@ use super::{ClientInfo, ConnectionId, Departure, Endpoint, Role};
 
 /// A page ends with the change that takes it past this size.
 const PAGE_BYTES: usize = 256 << 10;
-/// Limit on the subscriptions of one group, and on all orphans, in a page. It keeps a page within the size of a peer response.
+/// Limit on the subscriptions of one group, and on all orphans, in a page. It keeps a page within the size of
+/// a peer response.
 const SECTION_BYTES_MAX: usize = 4 << 20;
-/// An adopted orphan stays at least this long: the connection that extends its grace may be in a snapshot still to come.
+/// An adopted orphan stays at least this long: the connection that extends its grace may be in a snapshot
+/// still to come.
 const ADOPTED_GRACE_MS_MIN: u64 = 500;
 
-/// Soft state about clients. Times are monotonic milliseconds. A returned set names the consumer groups whose members must be notified.
+/// Soft state about clients. Times are monotonic milliseconds. A returned set names the consumer groups whose
+/// members must be notified.
 #[derive(Default)]
 pub struct Clients {
-    /// The consumers at all nodes.
+    /// The consumers on all nodes.
     pub consumers: ConsumerGroups,
-    /// The producers at all nodes.
+    /// The producers on all nodes.
     pub producers: Roster,
-    /// How this node's own clients are reached by their ids.
+    /// This node's own clients, by client id.
     pub addresses: Addresses,
-    /// From where they pulled last.
+    /// The offsets of their latest pulls.
     pub pull_offsets: PullOffsets,
-    /// Consumer group -> fingerprint of its last heartbeat of the second kind.
+    /// The fingerprint of each consumer group's latest v2 heartbeat.
     pub fingerprints: HashMap<String, i32>,
     /// The node is shutting down, so every connection that ends is displaced.
     pub is_stopping: bool,
@@ -92,7 +96,7 @@ impl Clients {
         }
     }
 
-    /// Applies the newer subscriptions that a member reports when asked.
+    /// Applies the newer subscriptions that a member returned when queried.
     pub fn catch_up(&mut self, group: &str, connection: ConnectionId, subscriptions: &[SubscriptionData]) {
         if self.consumers.catch_up(group, connection, subscriptions) {
             self.record(Role::Consumer, group, Endpoint::Local(connection), false);
@@ -131,7 +135,8 @@ impl Clients {
         self.consumers.expire(now_ms, active_addrs)
     }
 
-    /// The local connections to notify of a change to `group`: its members, and unidentified ones that may belong to an orphan.
+    /// The local connections to notify of a change to `group`: its members, and unidentified ones that may
+    /// belong to an orphan.
     pub fn to_notify(&self, group: &str) -> Vec<ClientInfo> {
         let orphans: BTreeSet<_> =
             self.consumers.orphans(group).map(|orphan| orphan.info.addr.ip()).collect();
@@ -141,8 +146,8 @@ impl Clients {
         self.consumers.local_members(group).chain(unidentified).cloned().collect()
     }
 
-    /// Forgets all registrations, as a restart would. After a long pause they are stale, and only the peers know which of this
-    /// node's former clients are still members.
+    /// Forgets all registrations, as a restart would. After a long pause they are stale, and only the peers
+    /// know which of this node's former clients are still members.
     pub fn reset(&mut self) {
         self.consumers = ConsumerGroups::default();
         self.producers = Roster::default();
@@ -197,7 +202,7 @@ impl Clients {
         *self.journal.version.borrow()
     }
 
-    /// Follows the version of the latest local change.
+    /// Subscribes to the version of the latest local change.
     pub fn versions(&self) -> watch::Receiver<u64> {
         self.journal.version.subscribe()
     }
@@ -212,7 +217,8 @@ impl Clients {
         self.mirrors.have_applied(peers, version)
     }
 
-    /// Records the position that a peer's poll acknowledges. Returns its version, unless the peer needs a snapshot.
+    /// Records the position that a peer's poll acknowledges. Returns its version, unless the peer needs a
+    /// snapshot.
     pub fn acknowledge(&mut self, peer: NodeId, request: SyncRequest) -> Option<u64> {
         let version =
             request.cursor.filter(|cursor| self.journal.can_resume(*cursor)).map(|cursor| cursor.version);
@@ -310,7 +316,8 @@ impl Clients {
     /// The next poll for `peer`.
     pub fn next_poll(&mut self, peer: NodeId) -> SyncRequest {
         let mirror = self.mirrors.get_or_insert(peer);
-        // Only at first contact: a peer that returns from a partition may hold orphans that the group has dropped.
+        // Only at first contact: a peer that returns from a partition may hold orphans that the group has
+        // dropped.
         SyncRequest { cursor: mirror.cursor, wants_orphans: !mirror.has_responded }
     }
 

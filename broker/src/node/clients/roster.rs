@@ -1,4 +1,5 @@
-//! Groups that are no more than a list of connections: producer groups, and the unidentified connections of consumer groups.
+//! Rosters: groups that are just a list of connections. They hold producer groups and the unidentified
+//! connections of consumer groups.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The messages with which nodes share their registries and reach each other's clients. From feature level 9.
+//! The messages that nodes use to share their registries and to reach each other's clients. They require
+//! feature level 9.
 
 use std::net::SocketAddr;
 
@@ -21,7 +22,7 @@ const OVERHEAD_BYTES: usize = 128;
 pub struct Cursor {
     /// Identifies the journal. It changes when the peer restarts or discards its registry.
     pub epoch: u64,
-    /// The journal's version when the reader began its snapshot.
+    /// The journal's version when the reader started its snapshot.
     pub snapshot_version: u64,
     /// The reader has applied every change up to this version.
     pub version: u64,
@@ -55,7 +56,7 @@ pub struct SyncResponse {
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[expect(clippy::large_enum_variant, reason = "it lives only as long as its page")]
 pub enum Change {
-    /// It is new or has changed.
+    /// The registration is new or has changed.
     Put {
         id: u64,
         role: Role,
@@ -63,7 +64,8 @@ pub enum Change {
         client: Client,
         /// Only for consumers, and not if the page has it already.
         state: Option<GroupState>,
-        /// The client's heartbeat changed the group's topics, so `state` replaces them. Otherwise it only adds to them.
+        /// The client's heartbeat changed the group's topics, so `state` replaces them. Otherwise it only
+        /// adds to them.
         replaces_topics: bool,
     },
     Remove {
@@ -97,7 +99,7 @@ impl Client {
     }
 }
 
-/// The settings of a consumer group, by RocketMQ's names, and its subscriptions.
+/// A consumer group's settings, under RocketMQ's names, and its subscriptions.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct GroupState {
     pub consume_type: Option<String>,
@@ -117,7 +119,7 @@ impl GroupState {
         }
     }
 
-    /// Calls `apply` with the heartbeat that has the same content.
+    /// Calls `apply` with an equivalent heartbeat.
     pub(super) fn with_heartbeat<T>(self, group: &str, apply: impl FnOnce(ConsumerHeartbeat<'_>) -> T) -> T {
         let subscriptions: Option<Vec<SubscriptionData>> =
             self.subscriptions.map(|all| all.into_iter().map(Subscription::into_data).collect());
@@ -217,7 +219,7 @@ pub enum Push {
     Admin { group: String, topic: Option<String>, timeout_ms: u32 },
 }
 
-/// Why a request did not reach a client, or got no response.
+/// The reason a request did not reach a client or got no response.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum PushError {
     /// The client is gone, or its user has lost the right to the group. Nothing was sent.

@@ -1,18 +1,18 @@
-//! How long the parts of a change of leader took.
+//! Failover timings.
 
 use std::time::Duration;
 
-/// All parts of a change of leader.
+/// The duration of each phase of a failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FailoverTimings {
-    /// From the last word of the old leader until it was missed.
+    /// From the last contact with the old leader until its failure was detected.
     pub detect: Duration,
-    /// Until this node was elected.
+    /// From detection until this node was elected.
     pub elect: Duration,
-    /// Until it could serve.
+    /// From the election until this node could serve.
     pub ready: Duration,
-    /// From then on, until the name servers knew.
+    /// From serving until the name servers were updated.
     pub registered: Duration,
-    /// From then on, until the first send was acknowledged; `None` if none was for a while.
+    /// From serving until the first send was acknowledged. `None` if there was no send soon afterward.
     pub first_ack: Option<Duration>,
 }

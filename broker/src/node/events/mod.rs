@@ -1,8 +1,8 @@
-//! What happened to this node: its last 1,000 events in memory and in `events.jsonl`, for whoever asks afterwards.
+//! The node's event log: its last 1,000 events, kept in memory and in `events.jsonl`, and served at
+//! `GET /events`.
 //!
-//! A log line tells the same at the time; an event is kept, also over restarts, and is asked for at `GET /events`. A thread
-//! of its own writes the file, so that a disk that hangs holds up nobody; the file is a help and no promise, and is never
-//! synced.
+//! Events duplicate some log lines, but survive restarts and can be queried later. The file is best effort.
+//! It is never synced, and a dedicated thread writes it so that a hung disk blocks nothing else.
 
 pub(crate) mod failover;
 pub(crate) mod peers;
@@ -19,40 +19,40 @@ use tracing::warn;
 
 pub(crate) use peers::PeerOutages;
 
-/// Events that are kept.
+/// Number of events kept in memory.
 const EVENTS_MAX: usize = 1_000;
-/// A file that is larger makes room for a new one; with the one before it, there are at most twice as many bytes.
+/// The file is rotated at this size. One rotated file is kept.
 const FILE_BYTES_MAX: u64 = 512 << 10;
-/// What may wait for the thread that writes.
+/// Capacity of the writer thread's queue.
 const WRITE_QUEUE_MAX: usize = 256;
 const FILE: &str = "events.jsonl";
 const ROTATED_FILE: &str = "events.1.jsonl";
-/// The kind of a start, and of an end in order.
+/// The event kinds for a start and a clean shutdown.
 const BOOT: &str = "boot";
 const EXIT: &str = "exit";
 
-/// The events of one node.
+/// The event log of one node.
 pub struct Events {
     clock: Arc<dyn Clock>,
     buffer: Mutex<EventBuffer>,
-    /// To the thread that writes.
+    /// The queue to the writer thread.
     lines: Option<JobSender<String>>,
-    /// Which peers do not answer, and why.
+    /// The peers that are down, and why.
     pub(crate) peers: PeerOutages,
-    /// How the last change of leader went, if this node took over.
+    /// The timings of the last failover in which this node became the leader.
     pub(crate) last_failover: Mutex<Option<failover::FailoverTimings>>,
 }
 
 #[derive(Default)]
 struct EventBuffer {
     events: VecDeque<Value>,
-    /// The number of the next one; goes on over restarts as far as the file tells.
+    /// The next event's sequence number. It continues from the file after a restart.
     next: u64,
 }
 
 impl Events {
-    /// Those that `dir` still has, and from now on new ones. A directory that cannot be read or written costs the events
-    /// before and after this start, and nothing else.
+    /// Loads the events in `dir` and starts the writer. If the directory is unusable, events are only kept in
+    /// memory.
     pub fn open(disk: &Arc<dyn Disk>, clock: Arc<dyn Clock>, tasks: &Tasks, dir: &Path) -> Self {
         let mut buffer = EventBuffer::default();
         for name in [ROTATED_FILE, FILE] {
@@ -63,7 +63,7 @@ impl Events {
         }
         let writer = Writer { disk: Arc::clone(disk), dir: dir.to_owned(), file: None, last_write_ok: true };
         let started = tasks.start("events", Some(WRITE_QUEUE_MAX), writer);
-        // It ends with its queue, of which this has the only end.
+        // The thread exits when its queue closes, and this is the only sender.
         let lines = started.map(|(lines, _)| lines);
         let lines = lines.inspect_err(|error| warn!(%error, "events are kept in memory only")).ok();
         Self {
@@ -75,7 +75,7 @@ impl Events {
         }
     }
 
-    /// Takes note of something. `fields` is an object, whose members stand beside time, kind and text.
+    /// Records an event. The members of the JSON object `fields` are stored next to its time, kind and text.
     pub fn record(&self, kind: &'static str, text: impl Into<String>, fields: Value) {
         let at_ms = self.clock.wall_ms();
         let mut buffer = self.lock();
@@ -93,13 +93,13 @@ impl Events {
         buffer.next += 1;
         buffer.push(event);
         drop(buffer);
-        // A writer that is behind by hundreds of events waits for a disk that hangs.
+        // Drop the line if the queue is full. A writer that far behind is stuck on a hung disk.
         if let Some(lines) = &self.lines {
             lines.try_send(line);
         }
     }
 
-    /// Takes note of the start, and of how the run before it ended.
+    /// Records the start of this process, and how the previous one ended.
     pub fn record_boot(&self) {
         let last = self.lock().events.back().cloned();
         let previous_run = match &last {
@@ -121,12 +121,12 @@ impl Events {
         );
     }
 
-    /// Takes note of the end.
+    /// Records the end of this process.
     pub fn record_exit(&self, reason: &str) {
         self.record(EXIT, reason, Value::Null);
     }
 
-    /// The events from number `from` on, oldest first, the newest `limit` of them.
+    /// Returns up to `limit` of the newest events whose sequence number is at least `from`, oldest first.
     pub fn since(&self, from: u64, limit: usize) -> Vec<Value> {
         let buffer = self.lock();
         let events = buffer.events.iter().filter(|event| event["n"].as_u64().is_some_and(|n| n >= from));
@@ -148,7 +148,7 @@ impl EventBuffer {
     }
 }
 
-/// Whole lines only: the last one may have been cut short.
+/// Reads the events in a file, skipping malformed lines such as a truncated last one.
 fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<Value>> {
     let file = disk.open(path, OpenMode::Read)?;
     let mut text = vec![0; file.len()?.min(2 * FILE_BYTES_MAX) as usize];
@@ -160,7 +160,7 @@ fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<Value>> {
 struct Writer {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// With its length.
+    /// The open file and its length.
     file: Option<(Arc<dyn DiskFile>, u64)>,
     last_write_ok: bool,
 }
@@ -199,7 +199,7 @@ impl Writer {
         Ok(())
     }
 
-    /// At its end, behind a line break if the last run was cut off within a line.
+    /// Opens the file for appending, and terminates its last line if a crash truncated it.
     fn open(&self) -> io::Result<(Arc<dyn DiskFile>, u64)> {
         let file = self.disk.open(&self.dir.join(FILE), OpenMode::Create)?;
         let bytes = file.len()?;
@@ -236,7 +236,6 @@ mod tests {
         panic!("{} of {events} events are in the file", lines());
     }
 
-    /// S25: nothing told afterwards what had happened.
     #[test]
     fn events_survive_a_restart_and_show_how_the_process_ended() {
         let dir = tempfile::tempdir().unwrap();

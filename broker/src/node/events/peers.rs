@@ -1,4 +1,4 @@
-//! Which peers do not answer, since when, and why, as far as this node can find out.
+//! Peer outages: which peers are down, since when, and the likely cause.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,41 +9,40 @@ use platform::Net;
 use raft::{NodeId, PeerView, View, node_name};
 use web::views::Member;
 
-/// A peer not heard of for so long does not answer; several heartbeats, and less than a person waits.
+/// A peer is considered down after this long without contact, which is several heartbeats.
 const DOWN_AFTER_MS: u64 = 1_500;
-/// One heard of within this time answers again.
+/// A peer is considered up again if its last contact is this recent.
 const UP_WITHIN_MS: u64 = 1_000;
 /// A running peer polls this node at least this often.
 const POLL_INTERVAL_MS_MAX: u64 = 2_000;
-/// How long a look at a silent peer's port may take.
+/// Time limit for probing the port of a peer that is down.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How many entries a peer lacks; `None` where nobody can know, because it does not answer.
+/// How many entries a peer is behind, or `None` if it is down.
 pub(crate) fn lag_entries(outages: &PeerOutages, view: &View, peer: &PeerView) -> Option<u64> {
     let is_up = outages.get(peer.id).is_none() && is_responsive(view, peer.id) != Some(false);
     peer.matched_index.filter(|_| is_up).map(|matched| view.last_log_index.saturating_sub(matched))
 }
 
-/// One peer that does not answer.
+/// An ongoing outage of one peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Outage {
-    /// Since when, wall time in milliseconds.
+    /// Wall-clock time at which it started.
     pub since_ms: u64,
-    /// In words.
+    /// A human-readable diagnosis.
     pub cause: String,
 }
 
-/// The peers that do not answer, by node.
+/// The ongoing outages, by node.
 #[derive(Default)]
 pub(crate) struct PeerOutages(Mutex<BTreeMap<NodeId, Outage>>);
 
 impl PeerOutages {
-    /// Of one peer; `None` while it answers.
+    /// The outage of `peer`, or `None` if it is up.
     pub(crate) fn get(&self, peer: NodeId) -> Option<Outage> {
         self.lock().get(&peer).cloned()
     }
 
-    /// All of them.
     pub(crate) fn all(&self) -> BTreeMap<NodeId, Outage> {
         self.lock().clone()
     }
@@ -61,8 +60,8 @@ impl PeerOutages {
     }
 }
 
-/// Whether a peer answers; `None` where it is not this node's to know, or between the bounds. Only a leader hears of all
-/// others often enough.
+/// Whether a peer is up. Returns `None` between the two thresholds, and on any node but the leader, since
+/// only the leader hears from all peers regularly.
 pub(crate) fn is_responsive(view: &View, peer: NodeId) -> Option<bool> {
     if !view.is_leader() || !view.voters.contains(&peer) {
         return None;
@@ -70,7 +69,7 @@ pub(crate) fn is_responsive(view: &View, peer: NodeId) -> Option<bool> {
     let peer_view = view.peers.iter().find(|peer_view| peer_view.id == peer)?;
     match peer_view.last_contact_ms {
         None => Some(false),
-        // It asks this node for votes, and gets no entries.
+        // The peer can reach us to request votes, but we cannot send it entries.
         Some(_) if peer_view.unreachable.is_some() => Some(false),
         Some(ms) if ms > DOWN_AFTER_MS => Some(false),
         Some(ms) if ms < UP_WITHIN_MS => Some(true),
@@ -78,7 +77,7 @@ pub(crate) fn is_responsive(view: &View, peer: NodeId) -> Option<bool> {
     }
 }
 
-/// Why a silent peer may be silent: looks whether anybody listens at its port.
+/// Probes the port of an unresponsive peer and describes the likely cause.
 pub(crate) async fn diagnose(net: &dyn Net, peer: &PeerView) -> String {
     let addr = &peer.addr;
     match tokio::time::timeout(PROBE_TIMEOUT, net.connect(addr)).await {
@@ -115,7 +114,7 @@ pub(crate) fn link_alarm(peer: &PeerView) -> Option<String> {
     })
 }
 
-/// A row for every voter, this node included: what is known of it here.
+/// This node's view of every voter, including itself.
 pub(crate) fn rows(view: &View, self_id: NodeId, outages: &PeerOutages) -> Vec<Member> {
     let row = |id: &NodeId| {
         let peer = view.peers.iter().find(|peer| peer.id == *id);
@@ -171,7 +170,7 @@ mod tests {
         assert_eq!(is_responsive(&view(Role::Leader, None), 3), None, "not a member");
     }
 
-    /// S25: dead nodes vanished from what was told.
+    /// Regression test: dead nodes were missing from the status.
     #[tokio::test]
     async fn every_voter_has_a_row_with_the_cause() {
         let outages = PeerOutages::default();

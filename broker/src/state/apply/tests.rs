@@ -1,4 +1,4 @@
-//! Entries of every form, as a leader writes them, through the broker's side of the log.
+//! State machine tests, with entries of every form that a leader writes.
 
 use std::sync::mpsc::sync_channel;
 
@@ -89,7 +89,7 @@ impl Fixture {
     }
 }
 
-/// A message unit that is not sealed.
+/// Builds an unsealed message unit.
 pub(crate) fn unit(topic: &str, prepared_transaction_offset: i64) -> BytesMut {
     let host = "127.0.0.1:10911".parse().unwrap();
     let fields = UnitFields {
@@ -119,7 +119,7 @@ fn put(topic: &str) -> Vec<u8> {
     codec::encode(&Change::PutTopics { topics, only_new: true, now_ms: 1 }).unwrap()
 }
 
-/// Proposals of both forms share an entry while the group's level rises: each is told what came of its own.
+/// While the feature level rises, proposals of both forms can share an entry. Each gets its own result.
 #[test]
 fn returns_a_result_per_effect_and_none_for_legacy_deliveries() {
     let mut fixture = Fixture::new();
@@ -132,7 +132,7 @@ fn returns_a_result_per_effect_and_none_for_legacy_deliveries() {
     assert_eq!((fixture.progress(1), fixture.progress(2)), (1, 1));
 }
 
-/// A topic that is deleted between two proposals of one entry loses the messages before, and none behind.
+/// Deleting a topic between two proposals of one entry drops only the earlier messages.
 #[test]
 fn applies_effects_in_order_with_units() {
     let mut fixture = Fixture::new();
@@ -143,7 +143,6 @@ fn applies_effects_in_order_with_units() {
     assert_eq!(fixture.apply.tables.read().unwrap().queue_start("T", 0), 1);
 }
 
-/// What does not fit is found before anything of its entry can be seen.
 #[test]
 fn invalid_effect_halts_before_its_entry_is_visible() {
     for invalid in

@@ -1,4 +1,4 @@
-//! What becomes of popped messages, entry by entry.
+//! Tests of pop effects applied to the tables.
 
 use super::*;
 use crate::state::{Change, GroupConfig, LeaseHandle, golden};
@@ -16,7 +16,7 @@ fn tables() -> Tables {
     tables
 }
 
-/// What a pop of `offsets` gives, decided from the tables as they are.
+/// Pops `offsets` against the current tables, and returns the pop time and attempt counts.
 fn pop_as(
     tables: &mut Tables,
     offsets: std::ops::Range<i64>,
@@ -55,7 +55,8 @@ fn change(tables: &mut Tables, offset: i64, pop_ms: i64, now_ms: i64) -> Result<
     changed
 }
 
-/// The time of these is over; their copies lie in the retry topic from `copy_offset` on, or they come again where they are.
+/// Expires these leases. Their copies start at `copy_offset` in the retry topic; with `None` they are
+/// redelivered in place.
 fn expire(tables: &mut Tables, handles: &[(i64, i64)], copy_offset: Option<i64>) -> u32 {
     let handles: Vec<_> =
         handles.iter().map(|(offset, pop_ms)| LeaseHandle { offset: *offset, pop_ms: *pop_ms }).collect();
@@ -82,7 +83,7 @@ fn encoding_is_stable() {
     golden(&[tables.pops], &[]);
 }
 
-/// Two pops decided from the same state: a race, or one whose outcome was not known.
+/// Two pops can be planned from the same state, in a race or after an unknown outcome.
 #[test]
 fn message_has_one_lease_at_a_time() {
     let mut tables = tables();
@@ -117,7 +118,7 @@ fn ack_fails_after_the_lease_expires() {
     assert_eq!(ack(&mut tables, 2, pop_ms + 9), AckResult::NotHeld, "nobody's handle");
 }
 
-/// RocketMQ lost a message whose time was changed in the millisecond in which it was popped.
+/// RocketMQ lost a message if its invisible time was changed in the millisecond in which it was popped.
 #[test]
 fn lease_change_invalidates_the_old_handle() {
     let mut tables = tables();
@@ -150,7 +151,8 @@ fn second_pop_gets_a_new_handle_even_if_the_clock_goes_back() {
     assert!(third > second);
 }
 
-/// The copy of a message that was acknowledged while it was on its way lies in the retry topic, and is never handed out.
+/// If a message is acknowledged while its copy is in flight, the copy reaches the retry topic but is never
+/// delivered.
 #[test]
 fn copy_of_an_acked_message_is_void() {
     let mut tables = tables();
@@ -172,7 +174,7 @@ fn ordered_pop_blocks_until_acked_and_counts_attempts() {
     assert_eq!(in_order(&mut tables, 0..3, None), None, "the group has them");
     ack(&mut tables, 1, pop_ms);
     expire(&mut tables, &[(0, pop_ms), (2, pop_ms)], None);
-    // A smaller pop does not make the others new.
+    // A smaller pop does not reset the attempt counts of the other messages.
     let (pop_ms, counts) = in_order(&mut tables, 0..1, None).unwrap();
     assert_eq!(counts, [1]);
     assert_eq!(ack(&mut tables, 0, pop_ms), AckResult::Acked);
@@ -183,7 +185,7 @@ fn ordered_pop_blocks_until_acked_and_counts_attempts() {
     assert_eq!(counts, [1, 1, 0], "the same attempt is the same round");
     assert_eq!(in_order(&mut tables, 1..4, Some("b")), None);
     assert_eq!(ack(&mut tables, 2, pop_ms), AckResult::NotHeld, "it has a newer handle");
-    // Repeated for fewer messages it holds up no more than these.
+    // Repeating the attempt with fewer messages blocks on those only.
     let (fewer, _) = in_order(&mut tables, 1..2, Some("a")).unwrap();
     assert_eq!(
         [ack(&mut tables, 2, again), ack(&mut tables, 1, fewer)],

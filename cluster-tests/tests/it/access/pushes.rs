@@ -1,4 +1,5 @@
-//! Authorization of what the broker sends unasked: replies, check-backs, notifications and relayed admin requests.
+//! Authorization of what the broker sends unasked: replies, check-backs, notifications and relayed admin
+//! requests.
 
 use protocol::signature::SIGNATURE;
 

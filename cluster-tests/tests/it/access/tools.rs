@@ -4,7 +4,8 @@ use std::process::Stdio;
 
 use super::*;
 
-/// Runs a shell line in the group's directory, with `trireme` at `$TRIREME` and `tools.yml` in `conf/`. Returns standard output.
+/// Runs a shell line in the group's directory, with `trireme` at `$TRIREME` and `tools.yml` in `conf/`.
+/// Returns standard output.
 async fn shell(cluster: &Cluster, line: &str) -> String {
     let output = tokio::process::Command::new("sh")
         .args(["-c", line])

@@ -42,7 +42,8 @@ pub enum SendKind {
     Repeat,
 }
 
-/// The length is coprime to [`BURST`] and to the number of queues, so every kind meets every position and queue.
+/// The length is coprime to [`BURST`] and to the number of queues, so every kind meets every position and
+/// queue.
 const CYCLE: [SendKind; 11] = [
     SendKind::Keyed,
     SendKind::Original,
@@ -143,7 +144,8 @@ impl Producers {
         }
     }
 
-    /// Waits for all responses, and returns the sends of each connection in the order in which they were written.
+    /// Waits for all responses, and returns the sends of each connection in the order in which they were
+    /// written.
     pub async fn stop(self) -> Vec<Vec<SendRecord>> {
         self.stop.send_replace(true);
         timeout(WAIT_TIMEOUT, self.tasks.join_all()).await.expect("a send never got a response")

@@ -9,7 +9,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// The nodes register this address as `brokerIP1` and listen on 127.0.0.1. The relay connects the two, port by port.
+/// The nodes register this address as `brokerIP1` and listen on 127.0.0.1. The relay connects the two, port
+/// by port.
 pub const RELAY_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
 /// What the relay does with a connection.
@@ -52,7 +53,8 @@ impl Relay {
         Self { mode, _listeners: listeners }
     }
 
-    /// Returns control over the connections that are open now; dropping it closes them. Later ones are forwarded normally.
+    /// Returns control over the connections that are open now; dropping it closes them. Later ones are
+    /// forwarded normally.
     pub fn capture(&self) -> watch::Sender<Mode> {
         let captured = std::mem::take(&mut *self.mode.lock().unwrap());
         assert!(captured.receiver_count() > 0, "the proxy bypasses the relay");

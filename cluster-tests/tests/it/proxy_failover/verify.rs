@@ -48,7 +48,8 @@ impl Log {
         Self(stored)
     }
 
-    /// Asserts what must hold for a connection under any fault: atomic batches, deduplication and truthful responses.
+    /// Asserts what must hold for a connection under any fault: atomic batches, deduplication and truthful
+    /// responses.
     pub fn assert_consistent(&self, sends: &[SendRecord]) {
         let mut original = Vec::new();
         for send in sends {
@@ -74,7 +75,8 @@ impl Log {
         }
     }
 
-    /// Asserts that those of `sends` which are stored are in this order in the commitlog, whatever their queues.
+    /// Asserts that those of `sends` which are stored are in this order in the commitlog, whatever their
+    /// queues.
     pub fn assert_ordered<'a>(&self, sends: impl Iterator<Item = &'a SendRecord>) {
         let mut previous: Option<(&SendRecord, u64)> = None;
         for send in sends {
@@ -90,7 +92,8 @@ impl Log {
         }
     }
 
-    /// Asserts that the client noticed nothing: every valid send is acknowledged, and every one-way send is stored.
+    /// Asserts that the client noticed nothing: every valid send is acknowledged, and every one-way send is
+    /// stored.
     pub fn assert_complete(&self, sends: &[SendRecord]) {
         for send in sends {
             match send.kind {

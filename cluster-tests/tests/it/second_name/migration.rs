@@ -64,7 +64,8 @@ fn entries(route: &Value) -> Vec<Entry> {
     entries
 }
 
-/// Sends by key as RocketMQ's Java client does: `key % size` in a cached list, and one attempt. Ends with its last observer.
+/// Sends by key as RocketMQ's Java client does: `key % size` in a cached list, and one attempt. Ends with its
+/// last observer.
 async fn produce(namesrv: String, progress: watch::Sender<Progress>) -> Progress {
     let client = RawClient::new(GROUP);
     let (mut state, mut refresh_at) = (Progress::default(), Instant::now());

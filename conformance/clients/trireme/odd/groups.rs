@@ -1,4 +1,5 @@
-//! Checks of consumer groups: order, division of queues, broadcasting, retries, beginnings, changed subscriptions.
+//! Checks of consumer groups: order, division of queues, broadcasting, retries, beginnings, changed
+//! subscriptions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -191,8 +192,8 @@ impl Odd {
         let queue = self.producer.queues(&topic).await?.remove(0);
         let sent = self.producer.send_to(Message::new(&topic, "10"), queue).await?;
         let at = self.admin.message_by_offset_id(&sent.offset_msg_id).await?.store_timestamp_ms;
-        // For a group that was never seen brokers answer 0 as long as the first message is there, so that more than
-        // what is wanted may come.
+        // For a group that was never seen brokers answer 0 as long as the first message is there, so that
+        // more than what is wanted may come.
         let polled = |name: &'static str, from: ConsumeFrom| {
             let builder = LitePullConsumer::builder(self.group(name), &self.config);
             builder.subscribe(&topic, "*").consume_from(from).start_polled()

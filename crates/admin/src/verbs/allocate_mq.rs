@@ -1,4 +1,4 @@
-//! `allocateMQ`: who would have which queue.
+//! `allocateMQ`: previews the assignment of a topic's queues to consumers.
 
 use client::{MessageQueue, Strategy};
 use serde_json::{Map, Value, json};

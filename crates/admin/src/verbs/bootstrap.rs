@@ -1,4 +1,5 @@
-//! `bootstrap --force`: a node founds its group, or comes back to it with a new disk, although members are missing.
+//! `bootstrap --force`: lets a node create its group, or rejoin it with an empty disk, while some members are
+//! missing.
 
 use std::time::Duration;
 
@@ -20,8 +21,9 @@ pub(crate) struct Bootstrap {
     /// HTTP address of the node that waits for the missing ones, host:port
     #[arg(short = 'a', long = "http", value_name = "ADDRESS")]
     http: String,
-    /// Say that the missing members hold nothing, or are lost for good. If one of them comes back with data, a group that was
-    /// founded without it will contradict it; and what only it and this node's old disk had is gone
+    /// Say that the missing members hold nothing, or are lost for good. If one of them comes back with data,
+    /// a group that was founded without it will contradict it; and what only it and this node's old disk had
+    /// is gone
     #[arg(long)]
     force: bool,
 }

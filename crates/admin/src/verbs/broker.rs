@@ -1,4 +1,5 @@
-//! `brokerStatus` and a broker's chores: `cleanExpiredCQ`, `cleanUnusedTopic`, `deleteExpiredCommitLog`.
+//! `brokerStatus`, and the cleanup commands `cleanExpiredCQ`, `cleanUnusedTopic` and
+//! `deleteExpiredCommitLog`.
 
 use serde_json::{Map, Value};
 
@@ -42,7 +43,8 @@ macro_rules! chore {
         #[doc = $doc]
         #[derive(Debug, clap::Args)]
         pub(crate) struct $verb {
-            /// One broker, host:port; all nodes of all clusters if neither is given, and of both the broker counts
+            /// One broker, host:port; all nodes of all clusters if neither is given, and of both the broker
+            /// counts
             #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
             broker: Option<String>,
             /// The nodes of a cluster

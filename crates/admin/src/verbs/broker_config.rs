@@ -54,7 +54,7 @@ impl Verb for GetBrokerConfig {
     }
 }
 
-/// As RocketMQ's tool prints the configuration of a node; with `-c` it says whose follower each is.
+/// A node's configuration in `mqadmin` format. With `-c`, the title names each follower's leader.
 fn classic(addr: &str, leaders: &[String], config: &Map<String, Value>) -> String {
     let title = match leaders.first() {
         None => addr.to_owned(),
@@ -65,7 +65,7 @@ fn classic(addr: &str, leaders: &[String], config: &Map<String, Value>) -> Strin
     std::iter::once(format!("============{title}============")).chain(pairs).collect::<Vec<_>>().join("\n")
 }
 
-/// Reads `name=value` lines as brokers and name servers write them.
+/// Parses the `name=value` lines that brokers and name servers return.
 pub(super) fn properties(text: &str) -> Map<String, Value> {
     let mut lines: Vec<(&str, &str)> =
         text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once('=')).collect();

@@ -1,4 +1,4 @@
-//! `brokerConsumeStats`: how far all groups of a broker have come.
+//! `brokerConsumeStats`: the progress of every consumer group on a broker.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `clusterList`: every node, with its load.
+//! `clusterList`: lists every node with its load.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +35,7 @@ impl Verb for ClusterList {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let (report, nodes) = self.list(context).await?;
         if self.interval.is_some() {
-            // It goes on, so there is no exit status; each round shows who is missing.
+            // There is no exit status to report here; each round shows the missing nodes.
             return context.repeat(self.interval, async || Ok(self.list(context).await?.0)).await;
         }
         let missing = missing(&nodes);
@@ -45,7 +45,7 @@ impl Verb for ClusterList {
         context.print(&report)?;
         let missing = format!("not there: {}", missing.join("; "));
         if context.is_classic() {
-            // RocketMQ's tool has no failure for it, and scripts go on.
+            // RocketMQ's tool succeeds in this case, and scripts rely on that.
             print_error(&format!("mqadmin: {missing}"));
             return Ok(Report::Silence);
         }
@@ -73,7 +73,7 @@ impl ClusterList {
             let absent = status::unregistered(context, &http.collect::<Vec<_>>(), &addrs).await;
             let broker_name = registered.first().map(|(name, _, _)| name.clone());
             for (name, id, addr) in registered {
-                // A node that does not answer is worth a row of its own.
+                // A node that does not respond still gets a row.
                 let stats = admin.runtime_info_at(&addr).await;
                 let mut node = json!({"cluster": cluster, "brokerName": name, "brokerId": id, "addr": addr});
                 let fields = match (stats, self.more) {
@@ -97,7 +97,7 @@ impl ClusterList {
     }
 }
 
-/// Every node that is dead, paused or cannot be reached, with the cause.
+/// Every node that is dead, paused or unreachable, with the cause.
 fn missing(nodes: &[Value]) -> Vec<String> {
     let describe = |node: &Value| {
         let cause = node["error"].as_str()?;
@@ -178,11 +178,12 @@ fn totals_table(nodes: &[Value]) -> Table {
     table
 }
 
-/// What a node has to do, as numbers.
+/// Extracts a node's load from its runtime statistics.
 fn load(stats: &BTreeMap<String, String>, now_ms: i64) -> Value {
     let text = |name: &str| stats.get(name).map_or("", String::as_str);
     let number = |name: &str| text(name).parse::<i64>().ok();
-    // Three numbers: of 10 s, a minute, ten minutes. The name has one r or two, by release.
+    // Each value holds rates over 10 s, 1 min and 10 min. RocketMQ releases disagree on the spelling of
+    // "Transferred".
     let rate = |names: &[&str]| {
         let rates = names.iter().map(|name| text(name)).find(|text| !text.is_empty()).unwrap_or_default();
         rates.split(' ').next().and_then(|rate| rate.parse::<f64>().ok()).unwrap_or(0.0)
@@ -207,7 +208,7 @@ fn load(stats: &BTreeMap<String, String>, now_ms: i64) -> Value {
     })
 }
 
-/// Messages of yesterday and of today.
+/// Message totals for yesterday and today.
 fn totals(stats: &BTreeMap<String, String>) -> Value {
     let number = |name: &str| stats.get(name).and_then(|text| text.parse::<i64>().ok()).unwrap_or(0);
     let day = |prefix: &str| {
@@ -237,7 +238,6 @@ mod tests {
         assert!(Report::Table(totals_table(&nodes)).to_text().contains("refused"));
     }
 
-    /// S25: the exit status was 0 whoever was dead.
     #[test]
     fn missing_nodes_are_reported_with_the_cause() {
         let nodes = [

@@ -1,4 +1,4 @@
-//! `updateTopicList` and `updateSubGroupList`: many topics or groups from a file.
+//! `updateTopicList` and `updateSubGroupList`: create or update topics or groups in bulk, from a file.
 
 use std::path::{Path, PathBuf};
 
@@ -36,7 +36,7 @@ impl Verb for UpdateTopicList {
         let addrs = context.leaders(&self.target).await?;
         for addr in &addrs {
             match admin.create_topics_at(addr, &topics).await {
-                // A broker before 5.3.2 gets them one by one.
+                // Brokers before 5.3.2 have no batch request.
                 Err(error) if error.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => {
                     for topic in &topics {
                         admin.create_topic_at(addr, topic).await?;
@@ -81,13 +81,13 @@ impl Verb for UpdateSubGroupList {
                 done => done?,
             }
         }
-        // RocketMQ's tool has other words for one broker than for a cluster.
+        // RocketMQ's tool words this differently for a broker and for a cluster.
         let kind = if self.target.broker.is_some() { "group" } else { "subscription group" };
         Ok(confirmation(&format!("{} groups", groups.len()), kind, &addrs))
     }
 }
 
-/// `description` is set at all of these; RocketMQ's tool has a line for each.
+/// A confirmation. `mqadmin` prints one line per address.
 fn confirmation(description: &str, kind: &str, addrs: &[String]) -> Report {
     let line = |addr: &String| {
         format!("submit batch of {kind} config to {addr} success, please check the result later.")
@@ -96,7 +96,7 @@ fn confirmation(description: &str, kind: &str, addrs: &[String]) -> Report {
     Report::done(format!("{description} are set at {}", addrs.join(", ")), classic.join("\n"))
 }
 
-/// Reads the list of a file: an array, or the values of the member `table`.
+/// Reads a file that holds either a JSON array or an object whose `table` key maps names to items.
 fn read<T: FromJson>(context: &Context, path: &Path, table: &str) -> anyhow::Result<Vec<T>> {
     let text = file::read(context.disk(), path)?;
     parse(&text, table).with_context(|| format!("in {}", path.display()))

@@ -1,4 +1,4 @@
-//! `consumerConnection`, `producerConnection`, `producer`: who is connected.
+//! `consumerConnection`, `producerConnection` and `producer`: list connected clients.
 
 use client::protocol::command::admin::Connection;
 use client::protocol::version;

@@ -1,4 +1,4 @@
-//! `consumeMessage`, `printMsg` and `printMsgByQueue`: messages read by hand. No consumer offset moves.
+//! `consumeMessage`, `printMsg` and `printMsgByQueue`: print messages without moving any consumer offset.
 
 use std::collections::BTreeMap;
 
@@ -176,7 +176,7 @@ fn print(context: &Context, message: &ReceivedMessage, charset: Charset, body: b
     context.print_item(&Report::fields(value))
 }
 
-/// The most frequent tag first.
+/// A table of message counts, most frequent tag first.
 fn counts(by_tag: BTreeMap<String, u64>) -> Report {
     let mut counts: Vec<_> = by_tag.into_iter().collect();
     counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));

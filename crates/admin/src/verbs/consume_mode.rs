@@ -1,4 +1,4 @@
-//! `setConsumeMode`: how the members of a group get at a topic.
+//! `setConsumeMode`: switches a consumer group between pull and pop for a topic.
 
 use client::protocol::command::admin::SetMessageRequestMode;
 

@@ -1,4 +1,4 @@
-//! `consumerProgress`: how far groups have come.
+//! `consumerProgress`: consumer offsets and lag.
 
 use client::protocol::command::admin::ConsumeStats;
 use client::protocol::command::heartbeat::{ConsumeType, MessageModel};
@@ -51,11 +51,11 @@ async fn group_progress(
 ) -> anyhow::Result<Report> {
     let stats = admin.consume_stats(group, topic).await?;
     if topic.is_some() && stats.offset_table.values().all(|offsets| offsets.consumer_offset == 0) {
-        // Brokers answer for a group that does not exist as for one that has consumed nothing.
+        // Brokers respond the same way for an unknown group as for one that has consumed nothing.
         ensure_group_exists(admin, group).await?;
     }
     if stats.offset_table.is_empty() {
-        // An empty answer has two reasons that an operator wants to know.
+        // Explain an empty result: the group is either offline or broadcasting.
         let connection = admin.consumer_connection(group).await?;
         if connection.message_model == MessageModel::Broadcasting {
             anyhow::bail!("group {group} is broadcasting: each member keeps its own offsets");
@@ -95,7 +95,7 @@ async fn group_progress(
     Ok(Report::Sections(vec![("queues", Report::Table(table)), ("total", Report::fields(total))]))
 }
 
-/// Fails if no broker group knows the consumer group.
+/// Fails if the consumer group does not exist on any broker.
 async fn ensure_group_exists(admin: &Admin, group: &str) -> anyhow::Result<()> {
     for data in admin.cluster_info().await?.broker_addr_table.values() {
         let Some(addr) = data.leader_addr() else { continue };
@@ -110,14 +110,14 @@ fn total_lag(stats: &ConsumeStats) -> i64 {
     stats.offset_table.values().map(|offsets| offsets.broker_offset - offsets.consumer_offset).sum()
 }
 
-/// Which client has which queue, as the clients say themselves.
+/// The owner of each queue, as reported by the clients.
 async fn owners(
     admin: &Admin,
     group: &str,
 ) -> anyhow::Result<Vec<(client::protocol::route::MessageQueue, String)>> {
     let mut owners = Vec::new();
     for connection in admin.consumer_connection(group).await?.connection_set {
-        // A client that does not answer owns nothing that we could tell.
+        // Skip clients that do not respond.
         let Ok(info) = admin.consumer_running_info(group, &connection.client_id, false).await else {
             continue;
         };

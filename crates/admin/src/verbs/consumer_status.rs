@@ -1,4 +1,4 @@
-//! `consumerStatus`: what the members of a consumer group say of themselves.
+//! `consumerStatus`: the running info that each member of a consumer group reports.
 
 use std::path::Path;
 
@@ -54,7 +54,7 @@ impl Verb for ConsumerStatus {
             let info = match admin.consumer_running_info(&self.group, &client, self.threads.0).await {
                 Ok(info) => lenient::parse(&info)?,
                 Err(error) if is_single_client => return Err(error.into()),
-                // One that does not answer is worth telling.
+                // Report an unresponsive member instead of failing.
                 Err(error) => json!({ "error": error.to_string() }),
             };
             all.insert(client, info);
@@ -69,7 +69,8 @@ impl Verb for ConsumerStatus {
     }
 }
 
-/// As RocketMQ's tool: a file for each member in a directory named by the time, and here a table of them.
+/// Like RocketMQ's tool, writes one file per member into a directory named after the current time, and
+/// returns a table of the files.
 fn to_files(context: &Context, all: &Map<String, Value>) -> anyhow::Result<String> {
     let now_ms = context.now_ms();
     let format = "%-10s %-40s %-20s %s";
@@ -80,7 +81,7 @@ fn to_files(context: &Context, all: &Map<String, Value>) -> anyhow::Result<Strin
         print_error(&format!("mqadmin: {client} does not answer: {}", plain(&info["error"])));
     }
     for (index, (client, info)) in (1..).zip(&responsive) {
-        // The client chose its name: it may not lead out of the directory.
+        // The client chose its own id, so keep it from escaping the directory.
         let path = format!("{now_ms}/{}", client.replace(['/', '\\'], "_"));
         file::write(context.disk(), Path::new(&path), &running_info::text(info))?;
         let version = plain(&info["properties"]["PROP_CLIENT_VERSION"]);
@@ -89,7 +90,7 @@ fn to_files(context: &Context, all: &Map<String, Value>) -> anyhow::Result<Strin
     Ok(lines.join("\n") + &running_info::analysis_at(&responsive, now_ms))
 }
 
-/// Everything as tables.
+/// Renders the running info as tables.
 fn report(all: &Map<String, Value>) -> Report {
     Report::Sections(vec![
         ("clients", Report::Table(clients(all))),
@@ -150,7 +151,7 @@ fn queues(all: &Map<String, Value>) -> Table {
     ]);
     for (client, info) in all {
         for (queue, state) in info["mqTable"].as_object().into_iter().flatten() {
-            // The name of the queue is JSON in JSON.
+            // The key is itself a JSON document.
             let queue = lenient::parse(queue.as_bytes()).unwrap_or_default();
             let timestamp = |name: &str| json!(time::format_or_empty(state[name].as_i64().unwrap_or(0)));
             table.push(vec![
@@ -197,7 +198,7 @@ fn topics(all: &Map<String, Value>) -> Table {
     table
 }
 
-/// Members that subscribe to different things take messages from each other: worth a warning.
+/// Warns if the members' subscriptions differ, because they then take messages from each other.
 fn subscription_check(all: &Map<String, Value>) -> String {
     let mut responsive = all.values().filter(|info| info["error"].is_null()).map(subscriptions);
     match responsive.next() {

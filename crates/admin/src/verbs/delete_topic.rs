@@ -1,4 +1,4 @@
-//! `deleteTopic`: a topic and its messages, everywhere.
+//! `deleteTopic`: deletes a topic and its messages from a cluster.
 
 use crate::context::Context;
 use crate::report::Report;

@@ -1,4 +1,4 @@
-//! `drain`: a node is about to be stopped, and no client shall notice.
+//! `drain`: moves clients off a node so that it can be stopped without disturbing them.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::report::Report;
 use crate::verb::Verb;
 
-/// Time for the node to ask its peers and answer.
+/// Allows for the node querying its peers before it responds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the node is asked whether it is drained.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -63,7 +63,7 @@ impl Verb for Drain {
             remaining_ms = remaining;
         }
         if *wait {
-            // Another node may have failed, or begun to drain, in the meantime.
+            // Another node may have failed, or started draining, in the meantime.
             let recheck = self.request(context, &addr, &status).await;
             recheck.with_context(|| format!("{node} is still draining; `drain {node} --off` ends that"))?;
         }

@@ -1,4 +1,4 @@
-//! `haStatus`: how the copies of a log are.
+//! `haStatus`: the replication progress of a leader's followers.
 
 use serde_json::json;
 

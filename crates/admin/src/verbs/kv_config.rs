@@ -1,4 +1,4 @@
-//! `updateKvConfig`, `deleteKvConfig`, `updateOrderConf`: the key-value store of the name servers.
+//! `updateKvConfig`, `deleteKvConfig` and `updateOrderConf`, which manage the name servers' key-value store.
 
 use anyhow::bail;
 use client::protocol::names;

@@ -1,4 +1,4 @@
-//! `leader` and `transferLeader`: our own nodes' HTTP views, and where they are.
+//! `leader` and `transferLeader`, and the helpers that find and query nodes over HTTP.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +14,9 @@ use crate::context::Context;
 use crate::report::{Report, Table};
 use crate::verb::Verb;
 
-/// Time for one question over HTTP; `/leader` itself waits a second for a majority.
+/// The timeout for one HTTP request. `/leader` itself waits up to a second for a quorum.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time for a node to tell where its HTTP views are.
+/// The timeout for fetching a node's configuration, which names its HTTP port.
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for a change of leader.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -129,7 +129,7 @@ impl Verb for TransferLeader {
                         format!("{leader} leads now, {from} did")
                     }));
                 }
-                Ok(response) if response.status == 409 => {} // not the leader; another may be
+                Ok(response) if response.status == 409 => {} // not the leader; try the next node
                 Ok(response) => last_error = Some(ErrorBody::from_response(&response).error),
                 Err(error) => last_error = Some(error.to_string()),
             }
@@ -139,12 +139,12 @@ impl Verb for TransferLeader {
 }
 
 impl NodeSelector {
-    /// The one cluster that is meant, if it is named.
+    /// The selected cluster, if one was given.
     pub(super) fn cluster(&self) -> Option<&str> {
         self.cluster.as_deref()
     }
 
-    /// HTTP addresses with the broker group as far as it is known.
+    /// Returns each node's HTTP address and its broker group, which is empty if unknown.
     pub(super) async fn find(&self, context: &Context) -> anyhow::Result<Vec<(String, String)>> {
         if !self.http.is_empty() {
             return Ok(self.http.iter().map(|addr| (addr.clone(), String::new())).collect());
@@ -157,7 +157,7 @@ impl NodeSelector {
         let mut nodes = Vec::new();
         for cluster in clusters {
             for (name, _, addr) in admin.nodes_of_cluster(&cluster).await? {
-                // One that does not answer is looked for where it is by default.
+                // If the node does not respond, assume the default HTTP port.
                 let config = tokio::time::timeout(CONFIG_TIMEOUT, admin.broker_config_at(&addr)).await;
                 let config = config.ok().and_then(Result::ok).unwrap_or_default();
                 nodes.push((http_addr(&addr, &config)?, name));
@@ -170,7 +170,7 @@ impl NodeSelector {
     }
 }
 
-/// Where a node's HTTP views are, from its client address and its configuration.
+/// A node's HTTP address, derived from its client address and its configuration.
 pub(super) fn http_addr(addr: &str, config: &str) -> anyhow::Result<String> {
     let (host, port) =
         addr.rsplit_once(':').with_context(|| format!("broker address {addr:?} has no port"))?;
@@ -188,7 +188,8 @@ pub(super) fn http_addr(addr: &str, config: &str) -> anyhow::Result<String> {
     Ok(format!("{host}:{port}"))
 }
 
-/// Asks all nodes at once, so that one that hangs costs its own time only. Keeps their order.
+/// Queries all nodes concurrently, so that a hung node does not delay the others. Results keep the order of
+/// `nodes`.
 pub(super) async fn query_all<T, F>(
     context: &Context,
     nodes: Vec<(String, String)>,
@@ -217,7 +218,7 @@ where
     responses
 }
 
-/// The status of all nodes, asked at once.
+/// Fetches the status of all nodes concurrently.
 pub(super) async fn query_status(
     context: &Context,
     nodes: Vec<(String, String)>,

@@ -1,4 +1,4 @@
-//! The verbs, one file a verb or a small family. Names and flags are RocketMQ's.
+//! The admin commands, with one file per command or small family. Names and options follow RocketMQ's.
 
 mod access;
 mod allocate_mq;
@@ -46,15 +46,15 @@ use crate::context::Context;
 use crate::report::Report;
 use crate::verb::Verb;
 
-/// Declares the list of verbs once, for help and for running them.
+/// Declares the list of commands once, for both the help text and dispatch.
 macro_rules! verbs {
     ($($heading:literal: [$($verb:ty),+ $(,)?])+) => {
-        /// The commands of all verbs under their headings.
+        /// The clap definitions of all commands, grouped by heading.
         pub(crate) fn by_heading() -> Vec<(&'static str, Vec<Command>)> {
             vec![$(($heading, vec![$(<$verb as Verb>::command()),+])),+]
         }
 
-        /// Runs the verb of this name.
+        /// Runs the named command.
         pub(crate) async fn dispatch(name: &str, flags: &ArgMatches, context: &Context) -> anyhow::Result<Report> {
             match name {
                 $($(<$verb as Verb>::NAME => <$verb>::from_arg_matches(flags)?.run(context).await,)+)+
@@ -64,7 +64,7 @@ macro_rules! verbs {
     };
 }
 
-/// The commands of all verbs.
+/// The clap definitions of all commands.
 pub(crate) fn commands() -> Vec<Command> {
     by_heading().into_iter().flat_map(|(_, verbs)| verbs).collect()
 }

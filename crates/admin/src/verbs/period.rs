@@ -1,4 +1,4 @@
-//! From when to when messages were stored: what operators write, and what is asked for.
+//! Store-time ranges, and the options that specify them.
 
 use anyhow::bail;
 use client::TimeRange;
@@ -6,7 +6,7 @@ use client::TimeRange;
 use crate::context::Context;
 use crate::time;
 
-/// Store times, milliseconds since the epoch, both inclusive.
+/// An inclusive range of store times, in milliseconds since the epoch.
 #[derive(Clone, Copy)]
 pub(super) struct StoreTimeRange {
     pub(super) start_ms: Option<i64>,
@@ -14,10 +14,10 @@ pub(super) struct StoreTimeRange {
 }
 
 impl StoreTimeRange {
-    /// Reads what an operator wrote.
+    /// Parses the start and end that an operator gave.
     ///
     /// # Errors
-    /// If one is not a time, or the end is before the beginning.
+    /// If either is not a valid time, or the end is before the start.
     pub(super) fn parse(context: &Context, begin: Option<&str>, end: Option<&str>) -> anyhow::Result<Self> {
         let now_ms = context.now_ms();
         let parse = |text: Option<&str>| text.map(|text| time::parse(text, now_ms)).transpose();
@@ -49,10 +49,10 @@ pub(super) struct PeriodArgs {
 }
 
 impl PeriodArgs {
-    /// As [`StoreTimeRange::parse`].
+    /// Parses the options.
     ///
     /// # Errors
-    /// As there.
+    /// See [`StoreTimeRange::parse`].
     pub(super) fn range(&self, context: &Context) -> anyhow::Result<StoreTimeRange> {
         StoreTimeRange::parse(context, self.begin.as_deref(), self.end.as_deref())
     }

@@ -1,4 +1,4 @@
-//! `queryCq`: a look into a consume queue.
+//! `queryCq`: prints the entries of a consume queue.
 
 use anyhow::Context as _;
 use client::ClientError;
@@ -62,7 +62,8 @@ impl Verb for QueryCq {
     }
 }
 
-/// The first place of an answer: a broker that was asked for what is gone begins with what is left.
+/// The queue offset of the first entry. If the requested offset has expired, the broker starts at the oldest
+/// one.
 fn first_offset(body: &Value, index: i64) -> i64 {
     index.max(body["minQueueIndex"].as_i64().unwrap_or(0))
 }
@@ -97,7 +98,8 @@ fn report(body: &Value, addr: &str, index: i64, is_filtered: bool) -> Report {
     Report::Sections(vec![("queue", Report::fields(fields)), ("units", Report::Table(table))])
 }
 
-/// As RocketMQ's tool has it, which ends each part with a rule. Source: RocketMQ `QueryConsumeQueueCommand`, `ConsumeQueueData`.
+/// The `mqadmin` format, which ends each part with a rule. Source: RocketMQ `QueryConsumeQueueCommand`,
+/// `ConsumeQueueData`.
 fn classic(body: &Value, index: i64) -> String {
     let mut parts = Vec::new();
     if !body["subscriptionData"].is_null() {

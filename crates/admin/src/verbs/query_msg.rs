@@ -1,4 +1,4 @@
-//! `queryMsgById`, `queryMsgByKey`, `queryMsgByUniqueKey`, `queryMsgByOffset`: messages looked up.
+//! Message lookups: `queryMsgById`, `queryMsgByKey`, `queryMsgByUniqueKey` and `queryMsgByOffset`.
 
 use anyhow::bail;
 use client::{Admin, ClientError, MessageQueue, PullConsumer, PullOptions, ReceivedMessage, TimeRange};
@@ -82,7 +82,7 @@ impl QueryMsgById {
             let hint = "if this is a unique key, say its topic with -t";
             return Err(if is_unique_key { error.context(hint) } else { error });
         };
-        // A unique key may happen to read as an offset id too.
+        // A unique key can also happen to parse as an offset id.
         let messages = admin.messages_by_unique_key(topic, id, TimeRange::ALL).await?;
         match messages.into_iter().next() {
             Some(message) => Ok(message),

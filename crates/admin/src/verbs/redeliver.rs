@@ -1,4 +1,4 @@
-//! A stored message once more: consumed by one member of a group, or sent to its topic.
+//! Redelivery of a stored message, either directly to one consumer or by resending it to its topic.
 
 use anyhow::{Context as _, bail};
 use client::protocol::json;
@@ -30,7 +30,7 @@ impl PushTarget {
     }
 }
 
-/// Has one member of a group consume the message, and tells what it says of that.
+/// Has one member of a group consume the message, and reports its result.
 pub(super) async fn push(
     admin: &Admin,
     group: &str,
@@ -52,7 +52,7 @@ pub(super) async fn push(
     Ok(Report::fields(result))
 }
 
-/// Sends the message as it is, properties and unique key included, to its topic.
+/// Resends the message to its topic unchanged, including its properties and unique key.
 pub(super) async fn resend(context: &Context, message: &ReceivedMessage) -> anyhow::Result<Report> {
     let copy = Message {
         topic: message.topic.clone(),

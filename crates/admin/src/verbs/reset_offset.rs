@@ -1,4 +1,4 @@
-//! `resetOffsetByTime`, `skipAccumulatedMessage`, `cloneGroupOffset`: consumer offsets moved by an operator.
+//! `resetOffsetByTime`, `skipAccumulatedMessage` and `cloneGroupOffset`, which move consumer offsets.
 
 use std::collections::BTreeMap;
 
@@ -74,7 +74,7 @@ impl Verb for ResetOffsetByTime {
 }
 
 impl ResetOffsetByTime {
-    /// What RocketMQ's tool says of it: for one queue another sentence than for all, which have a table.
+    /// The `mqadmin` output: a sentence for a single queue, and a table otherwise.
     fn classic(&self, ms: i64, offsets: &BTreeMap<MessageQueue, i64>, table: &str) -> String {
         let Self { group, topic, timestamp, .. } = self;
         let times = format!("timestamp(string)[{timestamp}], timestamp(long)[{ms}]");
@@ -90,7 +90,7 @@ impl ResetOffsetByTime {
     }
 }
 
-/// What a time means for one queue.
+/// Resolves a time to an offset in one queue.
 async fn resolve_in_queue(admin: &Admin, topic: &str, queue_id: i32, to: ResetTo) -> anyhow::Result<ResetTo> {
     let route = client::TopicRoute::new(&admin.topic_route(topic).await?);
     let queues = route.read_queues(topic);
@@ -104,8 +104,8 @@ async fn resolve_in_queue(admin: &Admin, topic: &str, queue_id: i32, to: ResetTo
     Ok(ResetTo::Offset { queue_id, offset })
 }
 
-/// Resets through the brokers. Brokers before 5.2 want a member online; without one the offsets are stored as a member
-/// would.
+/// Resets the offsets through the brokers. Brokers before 5.2 require a member to be online; if there is
+/// none, the offsets are stored the way a consumer would store them.
 async fn reset(
     admin: &Admin,
     topic: &str,
@@ -192,7 +192,7 @@ impl Verb for CloneGroupOffset {
         let admin = context.admin().await?;
         let mut offsets = BTreeMap::new();
         for (_, addr) in admin.leaders_of_topic(&self.topic).await? {
-            // Brokers tell 0 for a group that has no offset, and for one that does not exist; nobody wants those.
+            // Brokers report 0 for a group that has no offset or does not exist, and that must not be copied.
             if !admin.topics_of_group_at(&addr, &self.source).await?.contains(&self.topic) {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! What a member of a consumer group says of itself, as RocketMQ's `consumerStatus` writes it.
+//! A consumer's running info, formatted as RocketMQ's `consumerStatus` does.
 //!
 //! Source: RocketMQ `ConsumerRunningInfo.formatString`, `analyzeSubscription`, `analyzeProcessQueue`.
 
@@ -9,14 +9,14 @@ use crate::printf::printf;
 use crate::report::plain;
 use crate::time;
 
-/// RocketMQ holds subscriptions against each other only after this time, in milliseconds: during a rolling upgrade of the
-/// application they differ for a while.
+/// RocketMQ compares subscriptions only once a consumer has run this long, because they differ for a while
+/// during a rolling upgrade of the application.
 const SUBSCRIPTION_GRACE_MS: i64 = 120_000;
 
-/// A queue with messages in memory of which none was consumed for this time, in milliseconds, is worth a line.
+/// A queue is reported as blocked if it has cached messages and none was consumed for this long.
 const BLOCKED_AFTER_MS: i64 = 60_000;
 
-/// Everything a member says, part by part.
+/// Formats a member's running info, section by section.
 pub(super) fn text(info: &Value) -> String {
     let mut parts = vec![
         properties("#Consumer Properties#", &info["properties"]),
@@ -35,7 +35,8 @@ pub(super) fn text(info: &Value) -> String {
     parts.join("\n\n")
 }
 
-/// The members' verdict on their group: whether they subscribe to the same, and which queues stand still.
+/// Checks the group as a whole: whether all members have the same subscriptions, and which queues are
+/// stalled.
 pub(super) fn analysis_at(members: &[(&String, &Value)], now_ms: i64) -> String {
     let Some((_, first)) = members.first() else { return String::new() };
     let started_ms = number(&first["properties"]["PROP_CONSUMER_START_TIMESTAMP"]);
@@ -64,7 +65,7 @@ fn subscriptions(info: &Value) -> String {
     format!("#Consumer Subscription#\n{lines}")
 }
 
-/// Topics with their expressions: what makes subscriptions the same.
+/// The topics and expressions by which subscriptions are compared.
 fn topics(info: &Value) -> Vec<(String, String)> {
     let all = info["subscriptionSet"].as_array().into_iter().flatten();
     let mut all: Vec<_> =
@@ -73,7 +74,7 @@ fn topics(info: &Value) -> Vec<(String, String)> {
     all
 }
 
-/// The queues of a table, whose names are JSON in JSON, in order.
+/// The queues of a table, sorted. Each key is itself a JSON document.
 fn sorted_queues(table: &Value) -> Vec<([String; 3], &Value)> {
     let named = |(name, state): (&String, _)| {
         let queue = lenient::parse(name.as_bytes()).unwrap_or_default();
@@ -94,7 +95,7 @@ fn offsets(info: &Value) -> String {
     text
 }
 
-/// A table of queues, with what `describe` makes of each.
+/// A table of queues, each described by `describe`.
 fn queues((heading, topic): (&str, &str), table: &Value, describe: impl Fn(&Value) -> String) -> String {
     let header = ["#Topic", "#Broker Name", "#QID", "#ProcessQueueInfo"];
     let mut text = printf(&format!("{heading}\n{topic}  %-32s  %-4s  %-20s\n"), header);
@@ -125,7 +126,7 @@ fn process_queue(state: &Value) -> String {
         let value = &state[*name];
         let text = match value {
             _ if name.ends_with("Timestamp") => compact_time(number(value)),
-            // Clients in other languages leave some out.
+            // Clients in other languages omit some fields.
             Value::Null if ["locked", "droped"].contains(name) => "false".to_owned(),
             Value::Null => "0".to_owned(),
             value => plain(value),
@@ -141,7 +142,7 @@ fn pop_queue(state: &Value) -> String {
     format!("PopProcessQueueInfo [waitAckCount:{waiting}, droped:{dropped}, lastPopTimestamp:{last}]")
 }
 
-/// `20261121112302123`.
+/// Formats a time as `20261121112302123`.
 fn compact_time(epoch_ms: i64) -> String {
     time::format(epoch_ms).chars().filter(char::is_ascii_digit).collect()
 }
@@ -168,7 +169,7 @@ fn rates(info: &Value) -> String {
     text
 }
 
-/// A number, also one that is written as text.
+/// A number, which may be encoded as a string.
 fn number(value: &Value) -> i64 {
     value.as_i64().or_else(|| value.as_str()?.parse().ok()).unwrap_or(0)
 }
@@ -177,7 +178,7 @@ fn is_push(info: &Value) -> bool {
     info["properties"]["PROP_CONSUME_TYPE"] == "CONSUME_PASSIVELY"
 }
 
-/// A line for each queue that a member holds and does not get on with.
+/// One line for each of the member's queues that is not making progress.
 fn stalled(client: &str, info: &Value, now_ms: i64) -> String {
     if !is_push(info) {
         return String::new();

@@ -1,4 +1,4 @@
-//! Queues read by hand, from one end to the other. No consumer offset moves.
+//! Sequential scans of queues, which move no consumer offset.
 
 use anyhow::bail;
 use client::{MessageQueue, PullConsumer, PullOptions, PullStatus, ReceivedMessage};
@@ -6,32 +6,32 @@ use client::{MessageQueue, PullConsumer, PullOptions, PullStatus, ReceivedMessag
 use super::period::StoreTimeRange;
 use crate::context::Context;
 
-/// The group that tools read as.
+/// The consumer group of the admin tool.
 pub(super) const GROUP: &str = "TOOLS_CONSUMER";
 
-/// One reading of queues, each from its beginning to where it ends now.
+/// A scan of a topic's queues, each from its start to its current end.
 pub(super) struct QueueScan<'a> {
     /// The topic.
     pub(super) topic: &'a str,
-    /// Tags, separated by two bars.
+    /// The tags to match, separated by `||`.
     pub(super) expression: &'a str,
-    /// One broker group only, by name.
+    /// Restricts the scan to one broker group.
     pub(super) broker: Option<&'a str>,
-    /// One queue of each broker group only.
+    /// Restricts the scan to one queue id.
     pub(super) queue_id: Option<i32>,
-    /// Where to begin, in place of the beginning.
+    /// The queue offset to start at.
     pub(super) start_offset: Option<i64>,
-    /// When messages were stored.
+    /// The range of store times to include.
     pub(super) range: StoreTimeRange,
-    /// At most this many messages.
+    /// The maximum number of messages.
     pub(super) count_max: usize,
 }
 
 impl QueueScan<'_> {
-    /// Shows every message to `visit`.
+    /// Calls `visit` for every matching message.
     ///
     /// # Errors
-    /// If there is no such queue, a pull fails, or `visit` does.
+    /// If no queue matches, a pull fails, or `visit` fails.
     pub(super) async fn run(
         &self,
         context: &Context,

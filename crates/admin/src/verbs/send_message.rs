@@ -1,4 +1,4 @@
-//! `sendMessage`: one message by hand.
+//! `sendMessage`: sends one message.
 
 use client::{Message, MessageQueue, Producer, QueueChoice, SendOptions, SendStatus};
 use serde_json::json;
@@ -64,7 +64,7 @@ impl Verb for SendMessage {
     }
 }
 
-/// Where a message went.
+/// Reports where a message was stored.
 pub(super) fn sent(sent: &client::SendResult) -> Report {
     Report::fields(json!({
             "brokerName": sent.queue.broker_name,
@@ -77,7 +77,7 @@ pub(super) fn sent(sent: &client::SendResult) -> Report {
     }))
 }
 
-/// The status by RocketMQ's name.
+/// RocketMQ's name for a send status.
 pub(super) fn status_name(status_name: SendStatus) -> &'static str {
     match status_name {
         SendStatus::Ok => "SEND_OK",

@@ -1,4 +1,4 @@
-//! `checkMsgSendRT`, `clusterRT` and `sendMsgStatus`: how long sends take.
+//! `checkMsgSendRT`, `clusterRT` and `sendMsgStatus`, which measure send latency.
 
 use std::time::Duration;
 
@@ -261,7 +261,7 @@ impl ClusterRt {
     }
 }
 
-/// A number of sends, and how long all but the first took: that one opens connections.
+/// Counts and timings of a series of sends. The first is kept apart, because it also opens the connection.
 #[derive(Debug, Default)]
 struct SendStats {
     sent: u32,
@@ -301,7 +301,7 @@ fn error<T>(result: &Result<T, SendError>) -> Value {
     result.as_ref().err().map_or(Value::Null, |error| json!(error.to_string()))
 }
 
-/// Milliseconds with two places.
+/// Milliseconds, rounded to two decimal places.
 fn ms(elapsed: Duration) -> f64 {
     (elapsed.as_secs_f64() * 100_000.0).round() / 100.0
 }

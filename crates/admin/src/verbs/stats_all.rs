@@ -1,4 +1,4 @@
-//! `statsAll`: what goes through every topic.
+//! `statsAll`: the traffic of every topic.
 
 use client::protocol::command::admin::BrokerStatsData;
 use client::protocol::names;
@@ -82,7 +82,7 @@ impl Verb for StatsAll {
     }
 }
 
-/// One statistic over all broker groups.
+/// One statistic, summed over all broker groups.
 #[derive(Default)]
 struct StatTotal {
     tps: f64,
@@ -100,9 +100,9 @@ impl StatTotal {
     }
 }
 
-/// What was counted in a day.
+/// The total for the last day.
 pub(super) fn day_sum(data: &BrokerStatsData) -> i64 {
-    // A young broker has not filled its longer spans yet.
+    // A recently started broker has no data for the longer windows yet.
     let windows = [&data.stats_day, &data.stats_hour, &data.stats_minute];
     windows.iter().map(|window| window.sum).find(|sum| *sum != 0).unwrap_or(0)
 }
@@ -112,7 +112,7 @@ async fn sum(admin: &Admin, topic: &str, name: &str, key: &str) -> Result<StatTo
     for (_, addr) in admin.leaders_of_topic(topic).await? {
         match admin.broker_stats_at(&addr, name, key).await {
             Ok(data) => sum.add(&data),
-            Err(ClientError::Refused { .. }) => {} // never counted
+            Err(ClientError::Refused { .. }) => {} // no statistics yet
             Err(error) => return Err(error),
         }
     }

@@ -1,6 +1,7 @@
-//! `status` and `health`: every voter of every group, also one that is dead, and what is wrong.
+//! `status` and `health`: the state of every voter in every group, including dead ones, and any problems.
 //!
-//! Nodes are found by the name server or by `-a`; their own peers name the ones that the name server has dropped.
+//! Nodes come from the name server or from `-a`. Those that the name server has dropped are discovered
+//! through their peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -101,7 +102,7 @@ impl Verb for Health {
         let deadline = context.monotonic() + Duration::from_secs(self.wait.unwrap_or(0));
         let mut last_problems: Option<Vec<String>> = None;
         loop {
-            // A name server that does not answer is as wrong as a node that does not.
+            // An unreachable name server is a problem too.
             let (rows, problems) = match collect_rows(context, &self.nodes).await {
                 Ok(rows) => {
                     let problems = problems(&rows);
@@ -143,29 +144,29 @@ fn health(rows: &[NodeRow], problems: &[String]) -> Report {
     Report::WithJson(Box::new(Report::Done(text)), value)
 }
 
-/// One voter, or a node that was asked for.
+/// One voter, or a node that was named on the command line.
 #[derive(Debug, Default)]
 struct NodeRow {
-    /// `n0`; empty where nobody could tell.
+    /// The node's id, such as `n0`. Empty if unknown.
     node: String,
     group: String,
-    /// Empty where it is not known.
+    /// The HTTP address. Empty if unknown.
     http: String,
-    /// What it says itself; `None` if it does not answer.
+    /// The node's own status, or `None` if it did not respond.
     status: Option<views::Status>,
-    /// How many entries it lacks, as the leader knows.
+    /// How many entries it is behind, according to the leader.
     lag: Option<u64>,
     contact_ms: Option<u64>,
     problems: Vec<String>,
 }
 
-/// Asks every node that is known, and then every one that those name and that was not asked.
+/// Queries the selected nodes, and then any other nodes that they mention.
 async fn collect_rows(context: &Context, nodes: &NodeSelector) -> anyhow::Result<Vec<NodeRow>> {
     let addrs = nodes.find(context).await?;
     let mut responses = query_status(context, addrs).await;
     let queried: BTreeSet<String> = responses.iter().map(|(addr, _, _)| addr.clone()).collect();
     let statuses: Vec<_> = responses.iter().filter_map(|(_, _, response)| response.as_ref().ok()).collect();
-    // A node that moved is known by its old address to those that met it before.
+    // Peers may still list the old address of a node that has moved.
     let responds_elsewhere =
         |node: &str, group: &str| statuses.iter().any(|status| status.node == node && status.group == group);
     let others: BTreeMap<String, String> = statuses
@@ -178,7 +179,7 @@ async fn collect_rows(context: &Context, nodes: &NodeSelector) -> anyhow::Result
     Ok(rows(responses))
 }
 
-/// The names of the voters of `group` that can be counted on for a majority.
+/// The ids of the voters in `group` that can count toward a quorum.
 pub(super) async fn available_voters(
     context: &Context,
     nodes: &NodeSelector,
@@ -195,7 +196,8 @@ pub(super) async fn available_voters(
     Ok(statuses.filter(is_available).map(|status| status.node).collect())
 }
 
-/// The nodes that a node names, with the address of their views: as it met them, and as the group's log has them.
+/// The ids and HTTP addresses that a node knows, from its peer connections and from the membership in the
+/// log.
 fn addresses(status: &views::Status) -> impl Iterator<Item = (&str, &str)> {
     let peers = status.peers.iter().map(|peer| (&peer.id, &peer.http));
     let members = status.membership.iter().map(|member| (&member.id, &member.http));
@@ -231,7 +233,7 @@ fn rows(responses: Vec<StatusResponse>) -> Vec<NodeRow> {
         rows.push(row);
     }
     drop_former_addresses(&mut rows);
-    // Voters that nobody could be asked about: a node that never met them knows no address.
+    // Add the voters that could not be queried because no node has ever learned their address.
     for status in &statuses {
         for voter in &status.voters {
             if !rows.iter().any(|row| row.group == status.group && row.node == *voter) {
@@ -250,14 +252,14 @@ fn rows(responses: Vec<StatusResponse>) -> Vec<NodeRow> {
     rows
 }
 
-/// Of the addresses of one node only one that answers counts, or the first if none does.
+/// If a node appears under several addresses, keeps the one that responded, or else the first.
 fn drop_former_addresses(rows: &mut Vec<NodeRow>) {
     let node = |row: &NodeRow| (row.group.clone(), row.node.clone());
     let mut seen: BTreeSet<_> = rows.iter().filter(|row| row.status.is_some()).map(node).collect();
     rows.retain(|row| row.status.is_some() || row.node.is_empty() || seen.insert(node(row)));
 }
 
-/// Adds what the leader knows of a node.
+/// Adds what the leader knows about a node.
 fn add_leader_view(row: &mut NodeRow, statuses: &[views::Status]) {
     let leader = statuses.iter().find(|status| status.role == Role::Leader && status.group == row.group);
     let Some(leader) = leader else { return };
@@ -268,7 +270,7 @@ fn add_leader_view(row: &mut NodeRow, statuses: &[views::Status]) {
     row.problems.extend(member.and_then(|member| member.error.clone()));
 }
 
-/// Everything that is wrong, each with whom it concerns.
+/// All problems, each prefixed with the node it concerns.
 fn problems(rows: &[NodeRow]) -> Vec<String> {
     let mut problems: Vec<String> = Vec::new();
     for row in rows {
@@ -287,7 +289,8 @@ fn problems(rows: &[NodeRow]) -> Vec<String> {
     problems
 }
 
-/// Client addresses of voters that a node knows and `registered` does not name, with node and cause; for `clusterList`.
+/// Voters that other nodes know but the name server does not, as client address to node id and cause. Used by
+/// `clusterList`.
 pub(super) async fn unregistered(
     context: &Context,
     nodes: &[(String, String)],
@@ -321,7 +324,6 @@ mod tests {
             "voters": ["n0", "n1", "n2"], "peers": peers, "members": members})
     }
 
-    /// S25: dead nodes vanished, and the exit status was 0.
     #[test]
     fn every_voter_has_a_row_and_a_dead_one_its_cause() {
         let peers = json!([{"id": "n1", "http": "h:1", "lagEntries": 3, "lastContactMs": 9}, {"id": "n2", "lagEntries": null}]);

@@ -1,4 +1,4 @@
-//! `updateSubGroup`, `deleteSubGroup` and `getConsumerConfig`: consumer groups made, changed, removed, shown.
+//! Consumer group management: `updateSubGroup`, `deleteSubGroup` and `getConsumerConfig`.
 
 use anyhow::{Context as _, bail};
 use client::protocol::command::admin::SubscriptionGroupConfig;
@@ -93,7 +93,7 @@ impl Verb for UpdateSubGroup {
     }
 }
 
-/// As RocketMQ prints a group's configuration.
+/// A group's configuration, as RocketMQ's `toString` prints it.
 fn java_string(config: &SubscriptionGroupConfig) -> anyhow::Result<String> {
     let config = serde_json::to_value(config)?;
     let fields = config.as_object().into_iter().flatten();

@@ -1,4 +1,4 @@
-//! `topicList` and `topicClusterList`: which topics there are, and where.
+//! `topicList` and `topicClusterList`: list topics, and the clusters that have them.
 
 use std::collections::BTreeSet;
 
@@ -36,12 +36,12 @@ impl Verb for TopicList {
         }
         let mut table =
             Table::new(&[("cluster", "Cluster"), ("topic", "Topic"), ("consumerGroup", "Consumer group")]);
-        // Those of retries and dead letters belong to their groups, which are listed anyway.
+        // Skip retry and dead-letter topics: their groups are listed anyway.
         topics
             .retain(|topic| !topic.starts_with(names::RETRY_PREFIX) && !topic.starts_with(names::DLQ_PREFIX));
         for topic in topics {
             let clusters = clusters_of(context, &topic).await?;
-            // A topic whose leader cannot be asked is still a topic.
+            // List the topic even if its leader is unreachable.
             let groups = admin.groups_of_topic(&topic).await.unwrap_or_default();
             for cluster in clusters {
                 if groups.is_empty() {
@@ -82,7 +82,7 @@ impl Verb for TopicClusterList {
 async fn clusters_of(context: &Context, topic: &str) -> anyhow::Result<BTreeSet<String>> {
     match context.admin().await?.topic_route(topic).await {
         Ok(route) => Ok(route.broker_datas.into_iter().map(|group| group.cluster).collect()),
-        Err(ClientError::NoRoute { .. }) => Ok(BTreeSet::new()), // removed in the meantime
+        Err(ClientError::NoRoute { .. }) => Ok(BTreeSet::new()), // deleted in the meantime
         Err(error) => Err(error.into()),
     }
 }

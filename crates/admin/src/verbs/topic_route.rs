@@ -1,4 +1,4 @@
-//! `topicRoute`: where a topic is.
+//! `topicRoute`: prints a topic's route.
 
 use client::protocol::perm;
 use client::protocol::route::{BrokerData, QueueData, TopicRouteData};
@@ -61,7 +61,7 @@ impl Verb for TopicRoute {
     }
 }
 
-/// As RocketMQ's tool writes it: JSON with the ids of brokers as bare numbers.
+/// The JSON that RocketMQ's tool prints, with unquoted broker ids as keys.
 fn as_json(route: &TopicRouteData) -> String {
     let text = |text: &str| Value::from(text).to_string();
     let nodes = |group: &BrokerData| {
@@ -95,7 +95,7 @@ fn as_json(route: &TopicRouteData) -> String {
     )
 }
 
-/// As RocketMQ's tool lists it with `-l`.
+/// The list that RocketMQ's tool prints with `-l`.
 fn list(route: &TopicRouteData) -> String {
     const FORMAT: &str = "%-45s %-32s %-50s %-10s %-11s %-5s";
     const RULE_WIDTH: usize = 158;

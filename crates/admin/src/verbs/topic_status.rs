@@ -1,4 +1,4 @@
-//! `topicStatus`: the ends of a topic's queues.
+//! `topicStatus`: the offset range of each queue of a topic.
 
 use client::protocol::ResponseCode;
 use serde_json::json;
@@ -29,7 +29,7 @@ impl Verb for TopicStatus {
         let stats = match &self.cluster {
             None => admin.topic_stats(&self.topic).await?,
             Some(cluster) => {
-                admin.topic_route(&self.topic).await?; // that it is there at all
+                admin.topic_route(&self.topic).await?; // fails if the topic does not exist
                 let mut all = client::protocol::command::admin::TopicStatsTable::default();
                 for (_, addr) in admin.leaders_of_cluster(cluster).await? {
                     let stats = match admin.topic_stats_at(&addr, &self.topic).await {

@@ -1,4 +1,4 @@
-//! `queryMsgTraceById`: what clients with tracing on noted about one message.
+//! `queryMsgTraceById`: the trace records of one message, written by clients that have tracing enabled.
 
 use client::protocol::names;
 use serde_json::{Value, json};
@@ -9,7 +9,8 @@ use crate::report::{Report, Table};
 use crate::time;
 use crate::verb::Verb;
 
-/// Between the notes of one trace message, and between the parts of a note. Source: RocketMQ `TraceConstants`.
+/// Between the notes of one trace message, and between the parts of a note. Source: RocketMQ
+/// `TraceConstants`.
 const RECORD_SEPARATOR: char = '\u{2}';
 const FIELD_SEPARATOR: char = '\u{1}';
 
@@ -56,7 +57,7 @@ impl Verb for QueryMsgTraceById {
                 text.split(RECORD_SEPARATOR).filter_map(|record| TraceRecord::parse(record, &self.id, &host)),
             );
         }
-        // One note of consuming comes from each queue that its trace was found by.
+        // The same consume record can be found through several queues.
         records.sort_by_key(|record| (record.kind != "Pub", record.timestamp_ms));
         records.dedup();
         for record in records {
@@ -73,7 +74,7 @@ impl Verb for QueryMsgTraceById {
     }
 }
 
-/// One note about one message.
+/// One trace record: a message was sent or consumed.
 #[derive(Debug, Clone, PartialEq)]
 struct TraceRecord {
     kind: String,
@@ -85,8 +86,8 @@ struct TraceRecord {
 }
 
 impl TraceRecord {
-    /// Reads a note about the message of this id: that it was sent, or that it was consumed. `host` is who told it,
-    /// for notes that do not say.
+    /// Parses a send or consume record, if it is about message `id`. `host` is the client that wrote the
+    /// trace, and is used if the record names none.
     ///
     /// Source: RocketMQ `TraceDataEncoder`.
     fn parse(record: &str, id: &str, host: &str) -> Option<Self> {

@@ -1,4 +1,4 @@
-//! What consumer groups have done with one message.
+//! Message tracking: whether each consumer group has consumed a message.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::charset::Charset;
 use crate::context::Context;
 use crate::report::{self, Report, Table};
 
-/// A message and what each consumer group has done with it.
+/// A message, with its consumption state in each consumer group.
 pub(super) async fn with_track(
     context: &Context,
     message: &ReceivedMessage,
@@ -21,7 +21,7 @@ pub(super) async fn with_track(
     let admin = context.admin().await?;
     let mut sections = vec![("message", Report::fields(report::message_value(message, charset)))];
     let mut table = Table::new(&[("consumerGroup", "Consumer group"), ("track", "Has it")]);
-    // A topic that is gone has no groups to ask for; the message is worth showing all the same.
+    // A deleted topic has no groups, but the message is still worth showing.
     for group in admin.groups_of_topic(&message.topic).await.unwrap_or_default() {
         let mut track = track(admin, message, &group).await.unwrap_or_else(|error| error.to_string());
         if track == CONSUMED
@@ -35,12 +35,13 @@ pub(super) async fn with_track(
     Ok(Report::Sections(sections))
 }
 
-/// The word for a message that lies before a group's offset.
+/// The state of a message that is below the group's consumer offset.
 const CONSUMED: &str = "CONSUMED";
-/// How long a node may take to tell what happened to it.
+/// The timeout for fetching a node's events.
 const EVENTS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Who moved the group past the message, and when, as far as the nodes remember: then nobody may have consumed it.
+/// Searches the nodes' recent events for an offset reset that moved the group past the message. If there is
+/// one, the message may never have been consumed. Returns who did it and when.
 async fn skipped_by(context: &Context, message: &ReceivedMessage, group: &str) -> Option<String> {
     let net = context.config().platform.net;
     for (addr, _) in NodeSelector::default().find(context).await.ok()? {
@@ -64,7 +65,7 @@ async fn skipped_by(context: &Context, message: &ReceivedMessage, group: &str) -
     None
 }
 
-/// What a consumer group has done with a message, in RocketMQ's words.
+/// A message's consumption state in one group, as a RocketMQ `TrackType`.
 async fn track(admin: &Admin, message: &ReceivedMessage, group: &str) -> Result<String, ClientError> {
     let subscription = match admin.consumer_connection(group).await {
         Ok(connection) if connection.message_model == MessageModel::Broadcasting => {

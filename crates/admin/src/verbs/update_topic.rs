@@ -1,4 +1,4 @@
-//! `updateTopic` and `updateTopicPerm`: topics made and changed.
+//! `updateTopic` and `updateTopicPerm`: create and update topics.
 
 use std::collections::BTreeMap;
 
@@ -92,7 +92,7 @@ impl Verb for UpdateTopic {
     }
 }
 
-/// As RocketMQ prints a topic's configuration.
+/// A topic's configuration, as RocketMQ's `toString` prints it.
 fn java_string(config: &TopicConfig) -> String {
     let attributes: Vec<_> =
         config.attributes.iter().map(|(name, value)| format!("{name}={value}")).collect();
@@ -109,7 +109,7 @@ fn java_string(config: &TopicConfig) -> String {
     )
 }
 
-/// Reads `+a=b,-c`; the sign stays with the key.
+/// Parses `+a=b,-c`. The sign remains part of the key.
 pub(super) fn attributes(text: &str) -> anyhow::Result<BTreeMap<String, String>> {
     let mut attributes = BTreeMap::new();
     for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
@@ -147,7 +147,7 @@ impl Verb for UpdateTopicPerm {
             let config = admin.topic_config_at(&addr, &self.topic).await?;
             let before = config.perm;
             classic.push(format!("update topic perm from {before} to {} in {addr} success.", self.perm));
-            // Attributes that are not given stay as they are.
+            // An empty map leaves the attributes unchanged.
             let config = TopicConfig { perm: self.perm, attributes: BTreeMap::new(), ..config };
             admin.create_topic_at(&addr, &config).await?;
             changes.push(format!(

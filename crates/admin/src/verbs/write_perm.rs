@@ -1,4 +1,4 @@
-//! `wipeWritePerm` and `addWritePerm`: a broker group drained of producers, and back.
+//! `wipeWritePerm` and `addWritePerm`: remove a broker group from producers' routes, and add it back.
 
 use serde_json::json;
 

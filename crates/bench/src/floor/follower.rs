@@ -1,4 +1,4 @@
-//! Takes entries, checks and writes them, syncs, and says how far it is.
+//! A baseline follower: verifies entries, writes and syncs them, and acknowledges the last index.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::TcpListener;
@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use super::log::Log;
 
-/// Length of what follows the head, number of the entry, checksum.
+/// The entry header: payload length, index and checksum.
 pub(super) const HEADER_BYTES: usize = 16;
 
-/// An entry's head: its number and how many bytes it has with the head; `None` until it is all there.
+/// Returns the first entry's index and total size, or `None` if it has not fully arrived.
 fn parse_entry(bytes: &[u8]) -> Option<(u64, usize)> {
     let header = bytes.get(..HEADER_BYTES)?;
     let length = u32::from_be_bytes(header[..4].try_into().expect("four bytes")) as usize;
@@ -20,9 +20,9 @@ fn parse_entry(bytes: &[u8]) -> Option<(u64, usize)> {
     Some((index, HEADER_BYTES + length))
 }
 
-/// Serves one leader on a thread of its own, until that is gone.
+/// Serves one leader on a dedicated thread, until it disconnects.
 pub(super) fn start(listener: TcpListener, log: Arc<Log>) {
-    // What goes wrong here, the leader's senders see: nothing is answered any more.
+    // A failure here shows up at the senders, which stop getting responses.
     let _ = std::thread::Builder::new().name("follower".into()).spawn(move || follow(&listener, &log));
 }
 

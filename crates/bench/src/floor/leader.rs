@@ -1,4 +1,5 @@
-//! Gathers frames into entries, has them stored three times, and answers what two logs have.
+//! The baseline leader: batches frames into entries, replicates them, and responds once two of the three logs
+//! have them.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write as _};
@@ -15,7 +16,8 @@ use rustix::fd::OwnedFd;
 use super::follower::HEADER_BYTES;
 use super::log::Log;
 
-/// Entries on the way at a time. More make each smaller, and each costs three syncs.
+/// The maximum number of entries in flight. A larger window makes entries smaller, and each one costs three
+/// syncs.
 const WINDOW: usize = 3;
 
 const LISTENER: u64 = 0;
@@ -29,7 +31,7 @@ struct Client {
     output: Vec<u8>,
 }
 
-/// One entry on the way: its number, and whom to answer what.
+/// An entry in flight: its index, and the client and `opaque` of each request in it.
 struct Entry {
     index: u64,
     requests: Vec<(usize, i32)>,
@@ -39,12 +41,12 @@ struct Leader {
     epoll: OwnedFd,
     listener: TcpListener,
     followers: [TcpStream; 2],
-    /// The last entry that each log has: the own one and those of the followers.
+    /// The last durable entry in each log: the leader's, then the followers'.
     durable_index: [u64; 3],
     log: Arc<Log>,
     to_sync: Sender<u64>,
     synced: Receiver<u64>,
-    /// Rings when the own log was synced.
+    /// Becomes readable when the leader's log has been synced.
     wakeup_rx: UnixStream,
     clients: Vec<Option<Client>>,
     next_entry: Vec<u8>,
@@ -53,7 +55,7 @@ struct Leader {
     last_index: u64,
 }
 
-/// Serves `listener` on a thread of its own, until the process ends.
+/// Serves `listener` on a dedicated thread, until the process exits.
 pub(super) fn start(listener: TcpListener, followers: [SocketAddr; 2], log: Arc<Log>) -> io::Result<()> {
     let connect = |addr| {
         let stream = TcpStream::connect(addr)?;
@@ -98,7 +100,7 @@ pub(super) fn start(listener: TcpListener, followers: [SocketAddr; 2], log: Arc<
     Ok(())
 }
 
-/// Syncs the leader's log; several entries that came meanwhile at once.
+/// Syncs the leader's log. One sync covers all entries that queued up during the previous one.
 fn sync(log: &Log, requests: &Receiver<u64>, done: &Sender<u64>, mut wakeup_tx: UnixStream) {
     while let Ok(first) = requests.recv() {
         let last = requests.try_iter().last().unwrap_or(first);
@@ -146,7 +148,7 @@ impl Leader {
         Ok(())
     }
 
-    /// A follower says how far it is.
+    /// Reads a follower's acknowledgment.
     fn read_ack(&mut self, follower: usize) -> io::Result<()> {
         let mut number = [0; 8];
         self.followers[follower].read_exact(&mut number)?;
@@ -154,7 +156,7 @@ impl Leader {
         Ok(())
     }
 
-    /// Takes what a client has sent into the next entry.
+    /// Reads a client's requests into the next entry.
     fn read_requests(&mut self, number: usize) -> io::Result<()> {
         let Some(client) = &mut self.clients[number] else { return Ok(()) };
         let start = client.input.len();
@@ -200,7 +202,7 @@ impl Leader {
         Ok(())
     }
 
-    /// Answers what two of three logs have.
+    /// Responds to the requests of every entry that two of the three logs have.
     fn respond(&mut self) {
         let mut durable_index = self.durable_index;
         durable_index.sort_unstable();
@@ -221,7 +223,7 @@ impl Leader {
     }
 }
 
-/// As a broker answers a send.
+/// Writes a send response like a broker's.
 fn write_response(out: &mut Vec<u8>, opaque: i32, offset: u64) {
     let start = out.len();
     out.extend_from_slice(&[0; 8]);

@@ -1,4 +1,4 @@
-//! A file that is written from the beginning to the end, and again.
+//! The baseline's log: a preallocated file that is written sequentially and wraps around.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use platform::{Disk as _, DiskFile, OpenMode, OsDisk};
 
-/// Long enough that a run of some seconds writes each block once, as a broker does. Overwriting is up to half again as fast.
+/// Large enough that a short run writes each block only once, as a broker does. Overwriting is up to 50%
+/// faster.
 const LOG_BYTES: u64 = 1 << 30;
-/// An entry that begins below the end may reach beyond it.
+/// An entry that starts before the wrap point may extend past it.
 const SPARE_BYTES: u64 = 64 << 20;
 
 /// One of the three logs.

@@ -1,4 +1,4 @@
-//! What is done to a node's disk, clock and log.
+//! Faults of a node's disk, clock, log output and runtime.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use crate::slow_reads::{self, SlowReads};
 use crate::view::node_name;
 
 impl Cluster {
-    /// Deletes everything that a node which is down has stored.
+    /// Deletes the store of a stopped node.
     ///
     /// # Errors
     /// If it cannot be deleted.
@@ -22,10 +22,10 @@ impl Cluster {
         rig::empty_dir(&self.store_dir(id)).await
     }
 
-    /// Copies what a node which is down has stored, and says where to.
+    /// Copies the store of a stopped node, and returns the copy's path.
     ///
     /// # Errors
-    /// If there is no room.
+    /// If the copy fails.
     pub async fn copy_store(&self, id: usize) -> Result<PathBuf> {
         let copy = self.dir.join(format!("copy-{}", node_name(id)));
         rig::empty_dir(&copy).await.ok(); // there may be none yet
@@ -33,36 +33,36 @@ impl Cluster {
         Ok(copy)
     }
 
-    /// Puts a copy in the place of what a node which is down has stored since.
+    /// Replaces the store of a stopped node with a copy.
     ///
     /// # Errors
-    /// If it cannot be put there.
+    /// If the copy fails.
     pub async fn restore_store(&self, id: usize, copy: &Path) -> Result<()> {
         self.wipe(id).await?;
         rig::copy_dir(copy, &self.store_dir(id)).await
     }
 
-    /// Changes one bit in the log of a node which is down, and says which.
+    /// Flips one bit in the log of a stopped node, and returns a description of it.
     ///
     /// # Errors
-    /// If it has no log.
+    /// If the node has no log.
     pub fn flip_bit(&self, id: usize, choice: u64) -> Result<String> {
         rig::flip_bit(&self.store_dir(id), choice)
     }
 
-    /// Changes a bit of the `number`th entry of a node's first segment, `offset` bytes from the entry's beginning, and says which
-    /// log index it has. The node may run.
+    /// Flips a bit at byte `offset` of the `number`th entry in a node's first segment, and returns the
+    /// entry's log index. The node may be running.
     ///
     /// # Errors
-    /// If it has no such entry.
+    /// If there is no such entry.
     pub fn damage_entry(&self, id: usize, number: usize, offset: u64) -> Result<u64> {
         rig::damage_entry(&self.store_dir(id), number, offset)
     }
 
-    /// Changes what stands in a node's first segment: `old` becomes `new`, which is as long. The node may run.
+    /// Replaces `old` with `new`, which must be as long, in a node's first segment. The node may be running.
     ///
     /// # Errors
-    /// If it is not there.
+    /// If `old` is not found.
     pub fn alter_log(&self, id: usize, old: &str, new: &str) -> Result<()> {
         rig::alter(&self.store_dir(id), old.as_bytes(), new.as_bytes())
     }
@@ -75,32 +75,32 @@ impl Cluster {
         Ok(rig::entries(&self.store_dir(id))?.1.len())
     }
 
-    /// What happens to a node's syncs from now on, or does not any more. Its `clocks` must be set up.
+    /// Turns a fault of the node's syncs on or off. The cluster must have the clock shim.
     ///
     /// # Errors
-    /// If there is no shim, with the reason.
+    /// If the shim is not available.
     pub fn set_sync_fault(&self, id: usize, fault: SyncFault, is_on: bool) -> Result<()> {
         self.rig.set_sync_fault(id, fault, is_on)
     }
 
-    /// Sets a node's wall clock wrong by `ms`; 0 sets it right.
+    /// Offsets a node's wall clock by `ms`. An offset of 0 restores it.
     ///
     /// # Errors
-    /// If its clock cannot be set.
+    /// If the shim is not available.
     pub fn shift_clock(&self, id: usize, ms: i64) -> Result<()> {
         self.rig.shift_clock(id, ms)
     }
 
-    /// For how long a node's monotonic clock has stood still since its first start, as it does while a machine is suspended.
-    /// To be said while the node is paused, and to be no longer than it was.
+    /// Sets the total time that a node's monotonic clock has missed since its first start, as on a suspended
+    /// machine. Call it while the node is paused, and add no more than the length of the pause.
     ///
     /// # Errors
-    /// If its clock cannot be set.
+    /// If the shim is not available.
     pub fn set_suspended_time(&self, id: usize, time: Duration) -> Result<()> {
         self.rig.set_suspended_time(id, time.as_millis() as i64)
     }
 
-    /// Takes all room on a node's disk.
+    /// Fills a node's disk.
     ///
     /// # Errors
     /// If it has no disk of its own.
@@ -108,21 +108,21 @@ impl Cluster {
         self.rig.fill(&self.store_dir(id))
     }
 
-    /// Gives it back.
+    /// Frees the space that [`Cluster::fill_disk`] took.
     ///
     /// # Errors
-    /// If it was not taken.
+    /// If the disk was not filled.
     pub fn unfill_disk(&self, id: usize) -> Result<()> {
         self.rig.unfill(&self.store_dir(id))
     }
 
-    /// Cuts the power of some nodes: what they had not synced is gone, and they are down.
+    /// Simulates a power loss: kills the nodes and discards their unsynced writes.
     ///
     /// # Errors
-    /// If one of them has no disk that can lose its power, or does not run.
+    /// If one of them is not running, or has no ext4 image.
     pub async fn cut_power(&self, ids: &[usize]) -> Result<()> {
-        // The disks before the kill, which would leave the page cache to the system. But nobody may see them fail:
-        // a node that does would end by itself, as it should.
+        // Shut the disks down before the kill, or the kernel would still write back the page cache. Pause the
+        // nodes first, because one that sees its disk fail exits on its own.
         for id in ids {
             self.pause(*id).await?;
         }
@@ -136,25 +136,25 @@ impl Cluster {
         Ok(())
     }
 
-    /// Stops whoever reads what a node logs, once no more fits between them.
+    /// Pauses the reader of a node's log output, and fills the pipe.
     ///
     /// # Errors
-    /// If the group was started without readers, or the node does not run.
+    /// If the cluster has no log pipes, or the node is not running.
     pub async fn block_log(&self, id: usize) -> Result<()> {
         let process = self.nodes[id].process.lock().await;
         process.as_ref().with_context(|| format!("{} does not run", node_name(id)))?.block_log()
     }
 
-    /// Lets the reader go on.
+    /// Resumes the reader of a node's log output.
     ///
     /// # Errors
-    /// As [`Cluster::block_log`].
+    /// If the cluster has no log pipes, or the node is not running.
     pub async fn unblock_log(&self, id: usize) -> Result<()> {
         let process = self.nodes[id].process.lock().await;
         process.as_ref().with_context(|| format!("{} does not run", node_name(id)))?.unblock_log()
     }
 
-    /// Takes the store of a node which is down out of the page cache.
+    /// Evicts the store of a stopped node from the page cache.
     ///
     /// # Errors
     /// If it cannot be read.
@@ -162,10 +162,10 @@ impl Cluster {
         slow_reads::evict(&self.store_dir(id))
     }
 
-    /// Lets a running node read `bytes_per_second` at most from its disk, until [`Cluster::end_slow_reads`].
+    /// Throttles a node's disk reads until [`Cluster::end_slow_reads`].
     ///
     /// # Errors
-    /// If it does not run, or this machine has no such limits.
+    /// If it is not running, or this machine cannot throttle reads.
     pub fn slow_reads(&self, id: usize, bytes_per_second: u64) -> Result<()> {
         let pid = self.pid(id).with_context(|| format!("{} does not run", node_name(id)))?;
         let limit = SlowReads::impose(pid, &self.store_dir(id), bytes_per_second)?;
@@ -173,15 +173,15 @@ impl Cluster {
         Ok(())
     }
 
-    /// Lifts that limit, if there is one.
+    /// Removes the read throttle, if there is one.
     pub fn end_slow_reads(&self, id: usize) {
         self.slow().remove(&id);
     }
 
-    /// Stops the broker's runtime of a running node, and nothing else of it, until [`Cluster::end_hang`].
+    /// Freezes a node's broker runtime, but none of its other threads, until [`Cluster::end_hang`].
     ///
     /// # Errors
-    /// If it does not run, or this machine lets nobody trace it.
+    /// If it is not running, or this machine does not allow `ptrace`.
     pub fn hang_broker(&self, id: usize) -> Result<()> {
         let pid = self.pid(id).with_context(|| format!("{} does not run", node_name(id)))?;
         let hang = Hang::start(pid)?;
@@ -189,7 +189,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Lets it go on, if it was stopped.
+    /// Unfreezes the broker runtime, if it is frozen.
     pub fn end_hang(&self, id: usize) {
         self.hangs().remove(&id);
     }

@@ -1,4 +1,4 @@
-//! What is asked of a node over HTTP.
+//! Requests to a node's HTTP port.
 
 use std::time::Duration;
 
@@ -13,16 +13,15 @@ use super::Cluster;
 use crate::raw_client::RawClient;
 use crate::view::node_name;
 
-/// How long a node that has nothing to wait for may take.
+/// The timeout for requests that a node serves immediately.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long handing over the lead may take.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Has the node with these HTTP views hand the lead over to the node called `to`. The call uses the network and the user of
-/// `caller`.
+/// Requests that the node at `http` transfer leadership to the node called `to`. Uses the network and the
+/// credentials of `caller`.
 ///
 /// # Errors
-/// What it answers if it refuses.
+/// If the request fails or is rejected.
 pub async fn transfer_leadership(caller: &RawClient, http: &str, to: &str) -> Result<()> {
     let path = format!("/leader/transfer?to={to}");
     let platform = caller.platform();
@@ -37,10 +36,10 @@ pub async fn transfer_leadership(caller: &RawClient, http: &str, to: &str) -> Re
     Ok(())
 }
 
-/// What happened to the node with these HTTP views, from event number `since` on.
+/// The events of the node at `http`, starting at event number `since`.
 ///
 /// # Errors
-/// No answer, or another one than events.
+/// If the request fails, or the response has no events.
 pub async fn events(net: &dyn Net, http: &str, since: u64, timeout: Duration) -> Result<Vec<Value>> {
     let response = client::get(net, http, &format!("/events?since={since}"), timeout).await?;
     ensure!(response.is_ok(), "events at {http}: {} {}", response.status, response.json());
@@ -51,34 +50,34 @@ pub async fn events(net: &dyn Net, http: &str, since: u64, timeout: Duration) ->
 }
 
 impl Cluster {
-    /// What a node says of itself.
+    /// A node's status.
     ///
     /// # Errors
-    /// No answer, or one that is not a status.
+    /// If the request fails, or the response is not a status.
     pub async fn status(&self, id: usize) -> Result<Status, ViewError> {
         Status::fetch(&TokioNet, &self.http_addr(id), REQUEST_TIMEOUT).await
     }
 
-    /// Who leads, by a node's word.
+    /// The leader according to a node.
     ///
     /// # Errors
-    /// No answer, or that no majority confirms it.
+    /// If the request fails, or no quorum confirms the leader.
     pub async fn query_leader(&self, id: usize, consistency: Consistency) -> Result<Leader, ViewError> {
         Leader::fetch(&TokioNet, &self.http_addr(id), consistency, REQUEST_TIMEOUT).await
     }
 
-    /// Hands leadership over, as an operator would.
+    /// Transfers leadership, as an operator would.
     ///
     /// # Errors
-    /// What the leader answers if it refuses.
+    /// If the leader rejects the request.
     pub async fn transfer_leader(&self, from: usize, to: usize) -> Result<()> {
         transfer_leadership(&RawClient::new("harness"), &self.http_addr(from), &node_name(to)).await
     }
 
-    /// Tells a node that it is about to be stopped, or that it is not.
+    /// Starts or cancels the draining of a node.
     ///
     /// # Errors
-    /// What it answers if it refuses.
+    /// If the node rejects the request.
     pub async fn drain(&self, id: usize, drains: bool) -> Result<()> {
         let path = if drains { "/drain" } else { "/drain?off=true" };
         let response = client::post(&TokioNet, &self.http_addr(id), path, REQUEST_TIMEOUT).await?;
@@ -86,10 +85,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// The fingerprint of a node's log from `from` to `upto`, of its queues and of its tables.
+    /// The digests of a node's log from `from` to `upto`, of its queues and of its tables.
     ///
     /// # Errors
-    /// What the node answers if it does not hold that range.
+    /// If the node does not have that range.
     pub async fn digest(&self, id: usize, from: u64, upto: u64) -> Result<Value> {
         let path = format!("/debug/digest?from={from}&upto={upto}");
         let response = client::get(&TokioNet, &self.http_addr(id), &path, Duration::from_secs(30)).await?;

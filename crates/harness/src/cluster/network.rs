@@ -1,4 +1,4 @@
-//! What is done to the network between the nodes.
+//! Faults of the network between the nodes.
 
 use std::time::Duration;
 
@@ -7,11 +7,10 @@ use anyhow::{Context, Result};
 use super::Cluster;
 
 impl Cluster {
-    /// From now on nothing that the first of each pair writes reaches the second. Between proxies it is held back, between
-    /// hosts of their own it is lost.
+    /// Cuts each `(from, to)` direction. Relays buffer the data, and network namespaces drop it.
     ///
     /// # Errors
-    /// If there is nothing between the nodes that could cut them.
+    /// If the nodes are connected directly.
     pub async fn cut_links(&self, directions: &[(usize, usize)]) -> Result<()> {
         if let Some(hosts) = &self.hosts {
             return hosts.cut(directions).await;
@@ -23,7 +22,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// It reaches it again.
+    /// Restores each `(from, to)` direction.
     ///
     /// # Errors
     /// As [`Cluster::cut_links`].
@@ -38,10 +37,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// From now on each piece that the first of each pair writes takes this much longer to the second.
+    /// Delays every chunk of data in each `(from, to)` direction.
     ///
     /// # Errors
-    /// If there are no proxies between the nodes.
+    /// If the nodes are not connected through relays.
     pub fn delay_links(&self, directions: &[(usize, usize)], delay: Duration) -> Result<()> {
         let links = self.links.as_ref().context("only proxies can slow the links between nodes")?;
         for (from, to) in directions {

@@ -1,4 +1,4 @@
-//! Locks on queues, as consumers take them that consume in order.
+//! Queue locks, as ordered consumers use them.
 
 use std::time::Duration;
 
@@ -9,22 +9,22 @@ use serde_json::{Value, json};
 use super::{Queue, RawClient};
 use crate::outcome::{Outcome, classify};
 
-/// One member of a consumer group, with connections of its own.
+/// A member of a consumer group, with its own connections.
 #[derive(Clone)]
 pub struct OrderedConsumer {
     /// Its connections.
     pub client: RawClient,
     /// Its client id.
     pub id: String,
-    /// How it names the broker group in what it locks.
+    /// The `brokerName` in its lock requests.
     pub broker_name: String,
 }
 
 impl OrderedConsumer {
-    /// Tells a broker that it is there, and for which group it consumes.
+    /// Registers the consumer with a broker.
     ///
     /// # Errors
-    /// No answer, or one with another code than success.
+    /// If the request fails.
     pub async fn heartbeat(&self, addr: &str, timeout: Duration) -> Result<()> {
         let consumer = json!({
             "groupName": self.client.group(),
@@ -39,10 +39,10 @@ impl OrderedConsumer {
         self.client.call_ok(addr, request, timeout).await.map(drop)
     }
 
-    /// Takes or renews the lock on a queue: whether it is this member's now.
+    /// Acquires or renews the lock on a queue, and returns whether this consumer holds it.
     ///
     /// # Errors
-    /// No answer, or one that says neither. The lock may be taken then.
+    /// If the request fails. The lock may have been granted anyway.
     pub async fn lock(&self, addr: &str, queue: &Queue, timeout: Duration) -> Result<bool> {
         let response =
             self.client.call(addr, self.request(RequestCode::LOCK_BATCH_MQ, queue), timeout).await?;
@@ -54,7 +54,7 @@ impl OrderedConsumer {
         Ok(!held.is_empty())
     }
 
-    /// Gives the lock on a queue back.
+    /// Releases the lock on a queue.
     pub async fn unlock(&self, addr: &str, queue: &Queue, timeout: Duration) -> Outcome {
         classify(&self.client.call(addr, self.request(RequestCode::UNLOCK_BATCH_MQ, queue), timeout).await)
     }

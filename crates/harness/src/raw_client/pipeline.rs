@@ -1,4 +1,4 @@
-//! One connection with several sends under way, written in the order in which they were begun.
+//! Pipelined sends: several in flight on one connection, written in the order in which they were started.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use remoting::{CallError, Connection};
 use super::{Queue, RawClient, SendAck, key_property, send_result, sign};
 use crate::outcome::Outcome;
 
-/// A connection to one node that nobody else uses. It is closed when this value and all of its sends have ended.
+/// A dedicated connection to one node. It closes once this value is dropped and all of its sends have
+/// completed.
 pub struct Pipeline {
     shared: Arc<Shared>,
 }
@@ -39,20 +40,20 @@ impl Pipeline {
         Ok(Self { shared: Arc::new(Shared { client, connection }) })
     }
 
-    /// Its number, unique in this process.
+    /// The connection's ID, which is unique in this process.
     pub fn id(&self) -> u64 {
         self.shared.connection.id()
     }
 
-    /// Whether sends go through. What it says may be old when you read it.
+    /// Whether the connection was open a moment ago.
     pub fn is_open(&self) -> bool {
         self.shared.connection.is_open()
     }
 
-    /// Begins to send one message with a unique key, and returns what waits for its outcome, for at most `timeout`.
+    /// Starts sending a message with a unique key, and returns a future for its outcome.
     ///
-    /// On return the request stands in the connection's queue behind all that were begun before it, as long as they have
-    /// fewer bytes than that queue takes (64 MiB).
+    /// When this returns, the request is queued behind all earlier ones, provided that they fit in the
+    /// connection's queue (64 MiB).
     pub async fn start_send(
         &self,
         queue: &Queue,
@@ -65,7 +66,7 @@ impl Pipeline {
         let request = sign(shared.client.user.as_ref(), request);
         let call = async move { send_result(shared.connection.call(request, timeout).await) };
         let mut call = call.boxed();
-        // The first poll queues the request; whoever polls later has no say in the order any more.
+        // The first poll queues the request, so later polls cannot affect the order.
         match poll!(&mut call) {
             Poll::Ready(outcome) => ready(outcome).boxed(),
             Poll::Pending => call,
@@ -86,7 +87,7 @@ mod tests {
 
     const SENDS: usize = 50;
 
-    /// Answers nothing before all sends are there, and the last one first.
+    /// Waits for all sends to arrive, and then responds in reverse order.
     #[derive(Default)]
     struct ReversingServer(Mutex<Vec<(Command, Responder)>>);
 
@@ -118,7 +119,7 @@ mod tests {
                 pipeline.start_send(&queue, number.to_string().into(), "K", Duration::from_secs(20)).await,
             );
         }
-        drop(pipeline); // what is under way is still answered
+        drop(pipeline); // sends in flight still get their responses
         for (number, (outcome, sent)) in join_all(sends.into_iter().rev()).await.into_iter().rev().enumerate()
         {
             let Outcome::Failed(cause) = outcome else { panic!("{outcome:?}") };

@@ -1,4 +1,4 @@
-//! Popping: messages for a time, and what their consumer says of them.
+//! Pop requests: popping, acknowledging, and changing the invisible time.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use protocol::{Command, RequestCode, ResponseCode};
 use super::{PulledMessage, RawClient, field, parse_message};
 use crate::outcome::{Outcome, classify};
 
-/// Where a group begins that is new: `ConsumeInitMode.MIN` of RocketMQ.
+/// Where a new group starts: RocketMQ's `ConsumeInitMode.MIN`.
 const FROM_FIRST: i32 = 0;
 
-/// A message that its consumer has for a time.
+/// A popped message and its receipt handle.
 #[derive(Clone, Debug)]
 pub struct PoppedMessage {
     /// The message.
@@ -24,10 +24,10 @@ pub struct PoppedMessage {
 }
 
 impl RawClient {
-    /// At most `count` messages of a topic, each for `lease`; none if there is none within `poll_time`.
+    /// Pops up to `count` messages with the invisible time `lease`, waiting up to `poll_time` for the first.
     ///
     /// # Errors
-    /// No answer, an answer that is not one to a pop, a unit that cannot be read. Messages may be taken then.
+    /// If the pop fails, or a message cannot be parsed. Messages may have been popped anyway.
     pub async fn pop(
         &self,
         addr: &str,
@@ -56,14 +56,13 @@ impl RawClient {
         }
     }
 
-    /// One attempt to say that a message is done.
+    /// One attempt to acknowledge a message.
     pub async fn ack(&self, addr: &str, popped: &PoppedMessage, timeout: Duration) -> Outcome {
         let request = self.handle_request(RequestCode::ACK_MESSAGE, popped);
         classify(&self.call(addr, request, timeout).await)
     }
 
-    /// One attempt to have a message come again after `lease` from now, unless it is done by then. Its handle is another one
-    /// afterwards.
+    /// One attempt to make a message invisible for `lease` from now. On success, its handle is replaced.
     pub async fn change_invisible_time(
         &self,
         addr: &str,
@@ -99,7 +98,7 @@ fn update_handle(response: &Command, handle: &mut Handle) -> Result<()> {
     Ok(())
 }
 
-/// The messages of an answer. One that comes again has its handle with it; that of others is made of the header.
+/// Parses a pop response. A redelivered message carries its handle; the others' are built from the header.
 fn parse_popped(response: &Command) -> Result<Vec<PoppedMessage>> {
     let info = |name: &str| response.ext.get(name).unwrap_or_default();
     let parts = Parts::read(info("startOffsetInfo"), info("msgOffsetInfo"));
@@ -117,7 +116,7 @@ fn parse_popped(response: &Command) -> Result<Vec<PoppedMessage>> {
                     invisible_ms: 0,
                     revive_queue_id: 0,
                     origin,
-                    // Only clients read it, to find the way back.
+                    // Only clients use this, to route the acknowledgement.
                     broker_name: "broker".to_owned(),
                     queue_id: view.queue_id,
                     offset: Some(view.queue_offset),

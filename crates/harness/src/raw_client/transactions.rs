@@ -1,4 +1,4 @@
-//! Transactions: half messages, their ends, and answers to what brokers ask about them.
+//! Transactions: sending half messages, ending them, and responding to check-backs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const PREPARED: i32 = 4;
 const COMMIT: i32 = 8;
 const ROLLBACK: i32 = 12;
 
-/// Where a half message waits for the end of its transaction.
+/// The position of a stored half message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HalfMessage {
     queue_offset: String,
@@ -27,10 +27,10 @@ pub struct HalfMessage {
     message_id: String,
 }
 
-/// Whether the transaction of a half message is committed, when a broker asks. `None` leaves the question unanswered.
+/// Decides on a check-back whether a transaction commits. `None` ignores the check-back.
 pub type Decide = dyn Fn(&Body) -> Option<bool> + Send + Sync;
 
-/// Answers what brokers ask about half messages.
+/// Responds to check-backs.
 struct CheckBackHandler {
     group: Arc<str>,
     user: Option<Credentials>,
@@ -52,7 +52,7 @@ impl Handler for CheckBackHandler {
         let Ok(unit) = message::parse(&request.body) else { return };
         let Ok(body) = body::decode(unit.body) else { return };
         if let Some(commits) = (self.decide)(&body) {
-            // What does not arrive is asked again.
+            // If the response is lost, the broker checks back again.
             let response = end_request(&self.group, &half, commits, true).oneway();
             let _ = connection.oneway(sign(self.user.as_ref(), response));
         }
@@ -70,7 +70,7 @@ fn end_request(group: &str, half: &HalfMessage, commits: bool, is_check_back: bo
 }
 
 impl RawClient {
-    /// A producer of transactions of `group`, which brokers ask about those that have no end. It has its own
+    /// A transactional producer of `group` that responds to check-backs with `decide`. It has its own
     /// connections and the same credentials.
     #[must_use]
     pub fn transactional(&self, group: &str, decide: Box<Decide>) -> Self {
@@ -78,10 +78,10 @@ impl RawClient {
         self.sibling(group, Some(Arc::new(handler)))
     }
 
-    /// Tells a broker that it can ask this producer, until the connection closes.
+    /// Registers this producer with a broker for check-backs, until the connection closes.
     ///
     /// # Errors
-    /// No answer, or one with another code than success.
+    /// If the request fails.
     pub async fn heartbeat(&self, addr: &str, client_id: &str, timeout: Duration) -> Result<()> {
         let group = self.group();
         let body = format!(
@@ -91,7 +91,7 @@ impl RawClient {
         self.call_ok(addr, request, timeout).await.map(drop)
     }
 
-    /// One attempt to store one half message, and where it waits if it is acknowledged.
+    /// One attempt to send a half message. Returns its position if it is acknowledged.
     pub async fn send_half(
         &self,
         addr: &str,
@@ -114,7 +114,7 @@ impl RawClient {
         }
     }
 
-    /// One attempt to end a transaction, and to have it confirmed.
+    /// One attempt to commit or roll back a transaction, with a response.
     pub async fn end_transaction(
         &self,
         addr: &str,

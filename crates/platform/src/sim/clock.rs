@@ -7,16 +7,17 @@ use tokio::time::Instant;
 
 use crate::clock::Clock;
 
-/// Follows the time of the runtime it was made in; its wall clock may be wrong.
+/// A clock that follows its runtime's paused time. Its wall time can be skewed.
 pub struct SimClock {
     start: Instant,
-    /// For how long the monotonic clock stood still.
+    /// Total time that the monotonic clock missed during suspensions.
     suspended_ms: AtomicU64,
     wall_ms_at_start: AtomicU64,
 }
 
 impl SimClock {
-    /// Its wall clock shows `wall_ms` now. Must be made and read inside a runtime whose time is paused.
+    /// Creates a clock whose wall time is `wall_ms`. It must be created and read inside a runtime with paused
+    /// time.
     pub fn at(wall_ms: u64) -> Self {
         Self {
             start: Instant::now(),
@@ -25,14 +26,15 @@ impl SimClock {
         }
     }
 
-    /// The machine was suspended for so long, up to now: its monotonic clock stood still, and its wall clock has been put right.
+    /// Simulates a suspension that ends now: the monotonic clock missed `time`, and the wall clock has been
+    /// corrected.
     pub fn record_suspension(&self, time: Duration) {
         let ms = time.as_millis() as u64;
         self.suspended_ms.fetch_add(ms, Ordering::Relaxed);
         self.wall_ms_at_start.fetch_add(ms, Ordering::Relaxed);
     }
 
-    /// Makes the wall clock jump; the monotonic one goes on.
+    /// Sets the wall clock without affecting the monotonic one.
     pub fn set_wall_ms(&self, wall_ms: u64) {
         let since_start = self.monotonic().as_millis() as u64;
         self.wall_ms_at_start.store(wall_ms.saturating_sub(since_start), Ordering::Relaxed);

@@ -1,7 +1,8 @@
-//! A simulated machine but for its disk: workers, network and clock whose every step follows from a seed.
+//! Deterministic simulation of workers, network and clocks, all driven by one seed. The simulated disk is in
+//! `store`.
 //!
-//! All of it runs on one single-threaded tokio runtime with paused time, so that time passes only when nothing else can
-//! happen. Nothing here reads a clock, a thread id or the order of a hash map.
+//! Everything runs on a single-threaded tokio runtime with paused time, which advances only when no task can
+//! run. Nothing here depends on a real clock, a thread id or hash map order.
 
 mod clock;
 mod net;

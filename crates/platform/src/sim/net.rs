@@ -1,8 +1,8 @@
-//! A network in memory: hosts with addresses of their own, and links between them that are slow, cut one way or both, or
-//! lose their connections.
+//! An in-memory network. Its links can be slow, cut in one or both directions, or reset.
 //!
-//! Bytes of one connection arrive in order, each piece after a time that the seed decides. Over a cut link they wait, as
-//! TCP would send them again; a host that is down says nothing, and its peers hear of its end when it is up again.
+//! Each connection delivers its bytes in order, with a seeded delay per packet. Data sent over a cut link is
+//! held until the link heals, as TCP retransmission would do. A host that is down is silent, and its peers
+//! only see its connections close once it is back up.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::Future;
@@ -23,13 +23,13 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use super::Trace;
 use crate::net::{Connection, Listener, Net};
 
-/// Bytes on their way in one direction of a connection; more wait with their writer.
+/// Bytes in flight per direction of a connection. Beyond that, the writer blocks.
 const IN_FLIGHT_BYTES_MAX: usize = 256 << 10;
-/// One write in so many is a short one.
+/// One write in this many is a short write.
 const SHORT_WRITE_ONE_IN: u32 = 16;
-/// One piece in so many takes ten times as long as others.
+/// One packet in this many takes ten times as long.
 const SLOW_ONE_IN: u32 = 100;
-/// Where the ports of those who connect begin.
+/// The first ephemeral port.
 const FIRST_PORT: u16 = 49_152;
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -38,13 +38,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The network. Clones are the same one.
+/// The simulated network. Clones share it.
 #[derive(Clone)]
 pub struct SimNet(Arc<Shared>);
 
 struct Shared {
     state: Mutex<State>,
-    /// Links or hosts changed. Not tokio's `watch`, which wakes in an order that follows from no seed.
+    /// Notified when links or hosts change. Not a tokio `watch`, whose wake order is random.
     changes: Notify,
     trace: Trace,
     start: Instant,
@@ -53,10 +53,10 @@ struct Shared {
 struct State {
     rng: StdRng,
     listeners: BTreeMap<SocketAddr, UnboundedSender<Connection>>,
-    /// From where to where nothing passes.
+    /// The (from, to) pairs that are cut.
     cuts: BTreeSet<(IpAddr, IpAddr)>,
     down: BTreeSet<IpAddr>,
-    /// A piece mostly takes up to so long, in milliseconds.
+    /// The usual maximum packet latency, in milliseconds.
     latency_ms_max: u64,
     next_port: u16,
     pipes: Vec<Weak<Pipe>>,
@@ -74,8 +74,8 @@ impl State {
 }
 
 impl SimNet {
-    /// A network whose pieces mostly take up to `latency_ms_max` milliseconds, as `rng` has it. Must be made inside a
-    /// runtime whose time is paused. What passes over it is noted in `trace`.
+    /// Creates a network with random latencies of usually up to `latency_ms_max` milliseconds. All traffic is
+    /// recorded in `trace`. Must be called inside a runtime with paused time.
     pub fn new(rng: StdRng, latency_ms_max: u64, trace: Trace) -> Self {
         let state = State {
             rng,
@@ -95,7 +95,7 @@ impl SimNet {
         SimHost { net: self.clone(), ip }
     }
 
-    /// Nothing passes from one host to the other from now on, or everything does.
+    /// Cuts or restores the link from one host to another.
     pub fn set_cut(&self, from: IpAddr, to: IpAddr, is_cut: bool) {
         self.change(|state| {
             if is_cut {
@@ -106,7 +106,8 @@ impl SimNet {
         });
     }
 
-    /// Everything passes from one host to the other again, and what waited arrives piece by piece, as TCP sends it again.
+    /// Restores the link from one host to another, and delivers the held packets gradually, like TCP
+    /// retransmissions.
     pub fn heal_slowly(&self, from: IpAddr, to: IpAddr) {
         self.for_each_pipe(|pipe| {
             if (pipe.from, pipe.to) != (from, to) {
@@ -121,12 +122,12 @@ impl SimNet {
         self.set_cut(from, to, false);
     }
 
-    /// All links are whole again.
+    /// Restores all links.
     pub fn heal(&self) {
         self.change(|state| state.cuts.clear());
     }
 
-    /// A host that is down is silent; its connections are gone when it is up again.
+    /// Takes a host down or brings it back up. While it is down, it sends and receives nothing.
     pub fn set_down(&self, host: IpAddr, is_down: bool) {
         self.change(|state| {
             if is_down {
@@ -137,7 +138,7 @@ impl SimNet {
         });
     }
 
-    /// Breaks all connections between two hosts.
+    /// Resets all connections between two hosts.
     pub fn reset(&self, a: IpAddr, b: IpAddr) {
         self.for_each_pipe(|pipe| {
             if (pipe.from, pipe.to) == (a, b) || (pipe.from, pipe.to) == (b, a) {
@@ -267,7 +268,7 @@ struct Pipe {
 
 #[derive(Default)]
 struct PipeState {
-    /// With the instants at which they arrive, which do not fall.
+    /// Packets with their arrival times, which never decrease.
     packets: VecDeque<(Instant, Vec<u8>)>,
     bytes: usize,
     is_closed: bool,
@@ -291,14 +292,14 @@ impl Pipe {
     }
 }
 
-/// One side's hand on a pipe.
+/// One end of a pipe.
 struct Half<S: Side> {
     pipe: Arc<Pipe>,
     side: S,
 }
 
 struct Read {
-    /// Runs out when the next piece arrives.
+    /// Fires when the next packet arrives.
     next_at: Option<Pin<Box<Sleep>>>,
 }
 

@@ -1,7 +1,7 @@
-//! Workers as tasks of the simulation's one thread.
+//! Simulated workers, which run as tasks on the simulation's single thread.
 //!
-//! A job is taken some simulated time after it was queued, and whoever waits for it is told some time after that, so that
-//! whatever can happen between a write, its sync and the news of it does happen under some seed.
+//! A job runs some simulated time after it is queued, and its waiter is notified some time after that. Any
+//! interleaving between a write, its sync and its notification thus occurs under some seed.
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,18 +18,18 @@ use tokio::time::{sleep, timeout};
 use crate::task_group;
 use crate::work::Work;
 
-/// The workers of one simulated machine. Clones are the same machine's.
+/// The workers of one simulated machine. Clones share them.
 #[derive(Clone)]
 pub struct SimTasks(Arc<Machine>);
 
 struct Machine {
     rng: Mutex<StdRng>,
     is_off: AtomicBool,
-    /// A step mostly takes less than this, in milliseconds.
+    /// The usual maximum duration of a step, in milliseconds.
     step_ms_max: u64,
 }
 
-/// One step in so many takes a hundred times as long as others.
+/// One step in this many takes a hundred times as long.
 const SLOW_ONE_IN: u32 = 200;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -37,12 +37,12 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl SimTasks {
-    /// Workers whose steps mostly take up to `step_ms_max` milliseconds, as `rng` has it.
+    /// Creates workers whose steps usually take a random time of up to `step_ms_max` milliseconds.
     pub fn new(rng: StdRng, step_ms_max: u64) -> Self {
         Self(Arc::new(Machine { rng: Mutex::new(rng), is_off: AtomicBool::new(false), step_ms_max }))
     }
 
-    /// The process ends: no worker of it does anything any more, and nobody is told anything.
+    /// Simulates process death: no worker runs another job or sends another notification.
     pub fn stop(&self) {
         self.0.is_off.store(true, Ordering::Relaxed);
     }
@@ -97,7 +97,7 @@ impl SimTasks {
     }
 }
 
-/// What a worker, its task and its queue have in common.
+/// The state shared by a worker's handle, task and queue.
 struct WorkerCore<J> {
     state: Mutex<State<J>>,
     changed: Notify,
@@ -108,9 +108,9 @@ struct WorkerCore<J> {
 struct State<J> {
     queue: VecDeque<J>,
     work: Option<Box<dyn Work<J>>>,
-    /// Jobs were taken, and nobody was told yet.
+    /// Jobs have been processed, but their waiters have not been notified.
     needs_notify: bool,
-    /// No more jobs come.
+    /// The queue is closed.
     has_ended: bool,
 }
 
@@ -136,7 +136,7 @@ impl<J: 'static> State<J> {
 impl<J: 'static> WorkerCore<J> {
     fn drain(&self) {
         if self.machine.is_off() {
-            // Whoever waits for one of them holds up the simulation's only thread: he is to see that nobody is there.
+            // A caller blocking on these jobs would hang the only thread. Dropping them makes its wait fail.
             let queue = std::mem::take(&mut lock(&self.state).queue);
             return drop(queue);
         }
@@ -190,7 +190,7 @@ async fn run<J: Send + 'static>(core: Weak<WorkerCore<J>>) {
     }
 }
 
-/// The end of a simulated worker's queue that takes jobs.
+/// The sending side of a simulated worker's queue.
 pub struct SimJobs<J>(Arc<Queue<J>>);
 
 impl<J> Clone for SimJobs<J> {
@@ -211,7 +211,7 @@ impl<J> Drop for Queue<J> {
 }
 
 impl<J: 'static> SimJobs<J> {
-    /// A full queue is worked off, since its owner would wait for that.
+    /// Queues a job. A full queue is drained first, since a real sender would block until then.
     pub(crate) fn send(&self, job: J) -> bool {
         let is_full = lock(&self.0.core.state).queue.len() >= self.0.core.jobs_max;
         if is_full {
@@ -237,7 +237,7 @@ impl<J: 'static> SimJobs<J> {
     }
 }
 
-/// Ends a worker, whatever its jobs are.
+/// Stops a worker, whatever its job type.
 trait Shutdown: Send + Sync {
     fn end(&self);
 }
@@ -245,7 +245,7 @@ trait Shutdown: Send + Sync {
 impl<J: Send + 'static> Shutdown for WorkerCore<J> {
     fn end(&self) {
         self.drain();
-        // Dropped without the lock: what the work owns may hold the other end of another queue.
+        // Drop it outside the lock, because it may own the sender of another queue.
         let work = lock(&self.state).work.take();
         drop(work);
     }
@@ -258,7 +258,7 @@ pub struct SimWorker {
 }
 
 impl SimWorker {
-    /// What is queued is done on return, unless the machine is off.
+    /// Runs all queued jobs, unless the machine is off, and stops the worker.
     pub(crate) fn join(self) -> bool {
         self.end.end();
         self.task.abort();
@@ -272,7 +272,7 @@ mod tests {
 
     use super::*;
 
-    /// What was taken, and how much of it was told.
+    /// The jobs processed, and how many of them were notified.
     #[derive(Default)]
     struct Progress {
         taken: Vec<u32>,

@@ -1,9 +1,9 @@
-//! What happened in a simulation, as one number: equal runs have equal traces.
+//! A running hash of a simulation's events, for checking that two runs of one seed are identical.
 
 use std::hash::Hasher;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Takes in events. Clones share it.
+/// Hashes a sequence of events. Clones share the state.
 #[derive(Clone, Default)]
 pub struct Trace(Arc<Mutex<State>>);
 
@@ -13,7 +13,7 @@ struct State {
     events: u64,
 }
 
-/// FNV-1a: stable over builds, which std's hasher is not.
+/// FNV-1a, because std's hasher is not stable across builds.
 struct Fnv(u64);
 
 impl Default for Fnv {
@@ -35,13 +35,13 @@ impl Hasher for Fnv {
 }
 
 impl Trace {
-    /// Something happened to `label`, with these bytes.
+    /// Records an event with a label and its data.
     pub fn record(&self, label: &str, bytes: &[u8]) {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         state.events += 1;
         state.hash.write(label.as_bytes());
         state.hash.write(bytes);
-        // Where two runs of one seed part ways, this shows it first.
+        // Diff this output to find where two runs of one seed diverge.
         tracing::trace!(
             event = state.events,
             hash = format_args!("{:016x}", state.hash.finish()),
@@ -50,7 +50,7 @@ impl Trace {
         );
     }
 
-    /// The number, and how many events it is made of.
+    /// Returns the hash and the number of events.
     pub fn digest(&self) -> (u64, u64) {
         let state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         (state.hash.finish(), state.events)

@@ -4,12 +4,12 @@ pub mod request;
 pub mod response;
 mod table;
 
-/// The name of a request code, for logs and refusals; `None` for a number that 5.3.3 does not know.
+/// Returns the name of a request code, or `None` if RocketMQ 5.3.3 does not define it.
 pub fn request_name(code: i32) -> Option<&'static str> {
     request::name(code)
 }
 
-/// The name of a response code, for logs; `None` for a number that 5.3.3 does not know.
+/// Returns the name of a response code, or `None` if RocketMQ 5.3.3 does not define it.
 pub fn response_name(code: i32) -> Option<&'static str> {
     response::name(code)
 }

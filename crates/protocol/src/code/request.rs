@@ -1,4 +1,4 @@
-//! Request codes. Some numbers are asked of the name server, some of a broker, some by a broker of its clients.
+//! Request codes, each documented with its recipient: a name server, a broker or a client.
 
 super::table::codes! {
     /// To the broker.
@@ -149,11 +149,11 @@ super::table::codes! {
     GET_SYSTEM_TOPIC_LIST_FROM_BROKER = 305,
     /// To the broker.
     CLEAN_EXPIRED_CONSUMEQUEUE = 306,
-    /// Asked of the broker, which relays it to one client.
+    /// To the broker, which relays it to one client.
     GET_CONSUMER_RUNNING_INFO = 307,
     /// To the broker.
     QUERY_CORRECTION_OFFSET = 308,
-    /// Asked of the broker, which relays it to one client.
+    /// To the broker, which relays it to one client.
     CONSUME_MESSAGE_DIRECTLY = 309,
     /// To the broker.
     SEND_MESSAGE_V2 = 310,

@@ -1,5 +1,4 @@
-//! Response codes. What a producer or consumer does with each is a client's business; the notes say what matters
-//! for choosing one.
+//! Response codes. Where it matters for choosing a code, its comment says how clients react to it.
 
 super::table::codes! {
     /// Client side only, never on the wire.
@@ -10,41 +9,41 @@ super::table::codes! {
     RPC_ADDR_IS_NULL = -1002,
     /// Client side only, never on the wire.
     RPC_UNKNOWN = -1000,
-    /// Done.
+    /// The request succeeded.
     SUCCESS = 0,
-    /// Failed; the remark says why. Producers try again.
+    /// The request failed; the remark gives the reason. Producers retry.
     SYSTEM_ERROR = 1,
-    /// Too busy, or not in a state to serve; producers try again, but Java 4.9 and Go do not.
+    /// The server is overloaded or unable to serve. Producers retry, except for Java 4.9 and Go.
     SYSTEM_BUSY = 2,
     /// The receiver does not know this request code.
     REQUEST_CODE_NOT_SUPPORTED = 3,
     /// Legacy.
     TRANSACTION_FAILED = 4,
-    /// Stored, but not confirmed to be on disk in time. Clients count it as sent.
+    /// Stored, but the flush timed out. Clients treat the send as successful.
     FLUSH_DISK_TIMEOUT = 10,
-    /// Stored, but no replica was there. Clients count it as sent.
+    /// Stored, but no replica was available. Clients treat the send as successful.
     SLAVE_NOT_AVAILABLE = 11,
-    /// Stored, but no replica confirmed in time. Clients count it as sent.
+    /// Stored, but replication timed out. Clients treat the send as successful.
     FLUSH_SLAVE_TIMEOUT = 12,
-    /// The message is not acceptable: its body, properties, topic or time.
+    /// The message has an invalid body, property, topic or delivery time.
     MESSAGE_ILLEGAL = 13,
-    /// Not available now: shutting down, disk full, or not the leader. All producers try again.
+    /// Temporarily unavailable: shutting down, disk full, or not the leader. All producers retry.
     SERVICE_NOT_AVAILABLE = 14,
     /// The peer's version does not support this.
     VERSION_NOT_SUPPORTED = 15,
-    /// Forbidden by the permission of broker, topic or group.
+    /// The permissions of the broker, topic or group forbid the request.
     NO_PERMISSION = 16,
     /// No such topic.
     TOPIC_NOT_EXIST = 17,
-    /// The topic exists already.
+    /// The topic already exists.
     TOPIC_EXIST_ALREADY = 18,
     /// Pull: no new message yet.
     PULL_NOT_FOUND = 19,
-    /// Pull: nothing matched here, ask again at once from `nextBeginOffset`.
+    /// Pull: no message matched; pull again immediately from `nextBeginOffset`.
     PULL_RETRY_IMMEDIATELY = 20,
-    /// Pull: the offset is out of range; go on from `nextBeginOffset`, which the client stores.
+    /// Pull: the offset is out of range. The client stores `nextBeginOffset` and continues from there.
     PULL_OFFSET_MOVED = 21,
-    /// Nothing found: a key, an offset, a message.
+    /// The key, offset or message was not found.
     QUERY_NOT_FOUND = 22,
     /// The filter expression does not parse.
     SUBSCRIPTION_PARSE_FAILED = 23,
@@ -58,7 +57,7 @@ super::table::codes! {
     FILTER_DATA_NOT_EXIST = 27,
     /// The registered filter is older than the request's.
     FILTER_DATA_NOT_LATEST = 28,
-    /// A field has an unacceptable value: an illegal name, a queue id out of range.
+    /// A field is invalid, such as an illegal name or a queue id out of range.
     INVALID_PARAMETER = 29,
     /// Legacy.
     TRANSACTION_SHOULD_COMMIT = 200,
@@ -68,33 +67,33 @@ super::table::codes! {
     TRANSACTION_STATE_UNKNOW = 202,
     /// Legacy.
     TRANSACTION_STATE_GROUP_WRONG = 203,
-    /// Legacy; producers try again.
+    /// Legacy; producers retry.
     NO_BUYER_ID = 204,
-    /// Legacy; producers try again.
+    /// Legacy; producers retry.
     NOT_IN_CURRENT_UNIT = 205,
     /// The group has no live consumer.
     CONSUMER_NOT_ONLINE = 206,
-    /// A client did not answer in time.
+    /// A client did not respond in time.
     CONSUME_MSG_TIMEOUT = 207,
     /// No message.
     NO_MESSAGE = 208,
     /// Pop: too many waiting requests.
     POLLING_FULL = 209,
-    /// Pop: the wait is over.
+    /// Pop: the long poll timed out.
     POLLING_TIMEOUT = 210,
     /// No such broker.
     BROKER_NOT_EXIST = 211,
     /// The consume queues are still being built.
     BROKER_DISPATCH_NOT_COMPLETE = 212,
-    /// A broadcast group: its offsets are not on the broker.
+    /// The group is broadcasting, so the broker does not store its offsets.
     BROADCAST_CONSUMPTION = 213,
-    /// Pull: too fast, ask again shortly.
+    /// Pull: throttled; retry shortly.
     FLOW_CONTROL = 215,
     /// Static topics only.
     NOT_LEADER_FOR_QUEUE = 501,
     /// Not allowed in this state.
     ILLEGAL_OPERATION = 604,
-    /// The server is going away; connect again.
+    /// The server is shutting down; reconnect.
     GO_AWAY = 1500,
     /// Controller mode only.
     CONTROLLER_FENCED_MASTER_EPOCH = 2000,

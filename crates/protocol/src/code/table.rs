@@ -1,12 +1,12 @@
-//! How a table of codes is declared.
+//! The macro that declares a table of codes.
 
-/// Declares a table of codes once: a constant each, and the way from a number to its name. A number that stands twice
-/// does not compile (an arm that cannot be reached).
+/// Declares a constant for each code, and a `name` function that maps numbers to names. A duplicate number is
+/// a compile error, because its match arm is unreachable.
 macro_rules! codes {
     ($($(#[$meta:meta])* $name:ident = $number:literal,)+) => {
         $($(#[$meta])* pub const $name: i32 = $number;)+
 
-        /// The name of a code; `None` for a number that 5.3.3 does not know.
+        /// Returns the name of a code, or `None` if RocketMQ 5.3.3 does not define it.
         #[deny(unreachable_patterns)]
         pub fn name(code: i32) -> Option<&'static str> {
             Some(match code {

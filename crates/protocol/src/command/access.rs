@@ -1,42 +1,42 @@
-//! Users and what is allowed to them: codes 3001 to 3010.
+//! Users and ACLs: requests 3001 to 3010.
 
 use crate::command::header;
 use crate::json::body::json_body;
 
 header! {
-    /// 3001 to 3004: about one user.
+    /// Requests 3001 to 3004: create, update, delete or get a user.
     pub struct UserRequest {
-        /// Its name.
+        /// The user name.
         pub username: Option<String> => "username",
     }
 
-    /// 3005: users.
+    /// Request 3005: lists users.
     pub struct ListUsers {
-        /// What their names contain.
+        /// A substring that user names must contain.
         pub filter: Option<String> => "filter",
     }
 
-    /// 3006, 3007 and 3009: about what is allowed to one user.
+    /// Requests 3006, 3007 and 3009: create, update or get a user's ACL.
     pub struct AclRequest {
-        /// `User:` and its name.
+        /// `User:` followed by the user name.
         pub subject: Option<String> => "subject",
     }
 
-    /// 3008: removes what is allowed to one user, or one entry of it.
+    /// Request 3008: deletes a user's ACL, or one entry of it.
     pub struct DeleteAcl {
-        /// `User:` and its name.
+        /// `User:` followed by the user name.
         pub subject: Option<String> => "subject",
         /// `Custom` or `Default`.
         pub policy_type: Option<String> => "policyType",
-        /// The entry's; without one all go.
+        /// The resource whose entry to delete. If absent, all entries are deleted.
         pub resource: Option<String> => "resource",
     }
 
-    /// 3010: what is allowed to users.
+    /// Request 3010: lists ACLs.
     pub struct ListAcls {
-        /// What subjects contain.
+        /// A substring that subjects must contain.
         pub subject_filter: Option<String> => "subjectFilter",
-        /// What resources contain.
+        /// A substring that resources must contain.
         pub resource_filter: Option<String> => "resourceFilter",
     }
 }
@@ -44,7 +44,7 @@ header! {
 json_body! {
     /// A user.
     pub struct UserInfo {
-        /// In clear, as signatures need it.
+        /// The password in plain text, which is needed to verify signatures.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub password: Option<String> => "password",
         /// `enable` or `disable`.
@@ -53,40 +53,40 @@ json_body! {
         /// `Super` or `Normal`.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub user_type: Option<String> => "userType",
-        /// Its name.
+        /// The user name.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub username: Option<String> => "username",
     }
 
-    /// What is allowed to a user.
+    /// A user's ACL.
     pub struct AclInfo {
-        /// By their types.
+        /// One policy per policy type.
         pub policies: Vec<PolicyInfo> => "policies",
-        /// `User:` and its name.
+        /// `User:` followed by the user name.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub subject: Option<String> => "subject",
     }
 
-    /// The entries of one type.
+    /// The ACL entries of one policy type.
     pub struct PolicyInfo {
-        /// One a resource.
+        /// One entry per resource.
         pub entries: Vec<PolicyEntryInfo> => "entries",
-        /// `Custom`, which it is without a word, or `Default`.
+        /// `Custom` (assumed if absent) or `Default`.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub policy_type: Option<String> => "policyType",
     }
 
-    /// What may be done with a resource, or not.
+    /// Allows or denies actions on a resource.
     pub struct PolicyEntryInfo {
         /// `Pub`, `Sub` and so on.
         pub actions: Vec<String> => "actions",
         /// `Allow` or `Deny`.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub decision: Option<String> => "decision",
-        /// `*`, or its type and name, as `Topic:orders*`.
+        /// `*`, or a resource type and name such as `Topic:orders*`.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub resource: Option<String> => "resource",
-        /// Addresses and networks that it is for; none: all.
+        /// The addresses and networks that the entry applies to. Empty means all.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         pub source_ips: Vec<String> => "sourceIps",
     }

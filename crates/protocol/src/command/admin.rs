@@ -19,15 +19,15 @@ pub use stats::{
 };
 
 header! {
-    /// 17: creates a topic, or changes it.
+    /// Request 17: creates or updates a topic.
     pub struct CreateTopic {
         /// The topic.
         pub topic: String => "topic",
         /// Not used.
         pub default_topic: Option<String> => "defaultTopic",
-        /// Queues that consumers see.
+        /// The number of readable queues.
         pub read_queue_nums: i32 => "readQueueNums",
-        /// Queues that producers see.
+        /// The number of writable queues.
         pub write_queue_nums: i32 => "writeQueueNums",
         /// See [`crate::perm`].
         pub perm: i32 => "perm",
@@ -35,19 +35,19 @@ header! {
         pub topic_filter_type: Option<String> => "topicFilterType",
         /// Bit 0: unit. Bit 1: unit subscription.
         pub topic_sys_flag: Option<i32> => "topicSysFlag",
-        /// Ordered.
+        /// Whether the topic is ordered.
         pub order: bool => "order",
         /// `+name=value` to set, `-name` to remove, separated by commas.
         pub attributes: Option<String> => "attributes",
     }
 
-    /// 215, 202, 300 and others: a topic.
+    /// The header of requests that name only a topic, such as 202, 215 and 300.
     pub struct TopicRequest {
         /// The topic.
         pub topic: String => "topic",
     }
 
-    /// 351: the configuration of a topic, answered with a [`TopicConfig`].
+    /// Request 351: gets a topic's [`TopicConfig`].
     pub struct GetTopicConfig {
         /// The topic.
         pub topic: String => "topic",
@@ -55,53 +55,53 @@ header! {
         pub is_logical: bool => "lo",
     }
 
-    /// 21: all topics, answered with a [`TopicConfigWrapper`]. Often comes without any field.
+    /// Request 21: gets all topics as a [`TopicConfigWrapper`]. Clients often send no fields.
     pub struct GetAllTopicConfig {
-        /// How many the asker has.
+        /// The number of topics that the caller already has.
         pub topic_seq: Option<i32> => "topicSeq",
-        /// The most it wants.
+        /// The maximum number of topics to return.
         pub max_topic_num: Option<i32> => "maxTopicNum",
-        /// The version it has, as JSON.
+        /// The caller's data version, as JSON.
         pub data_version: Option<String> => "dataVersion",
     }
 
-    /// 207: removes a consumer group.
+    /// Request 207: removes a consumer group.
     pub struct DeleteGroup {
         /// The consumer group.
         pub group_name: String => "groupName",
-        /// Also its offsets.
+        /// Whether to delete its consumer offsets too.
         pub clean_offset: bool => "cleanOffset",
     }
 
-    /// 343, 352: a consumer group.
+    /// The header of requests 343 and 352, which name a consumer group.
     pub struct GroupRequest {
         /// The consumer group.
         pub group: String => "group",
     }
 
-    /// 203: the members of a group, answered with a [`ConsumerConnection`].
+    /// Request 203: gets a consumer group's members as a [`ConsumerConnection`].
     pub struct GetConsumerConnections {
         /// The consumer group.
         pub consumer_group: String => "consumerGroup",
     }
 
-    /// 204: the members of a producer group, answered with a [`ProducerConnection`].
+    /// Request 204: gets a producer group's members as a [`ProducerConnection`].
     pub struct GetProducerConnections {
         /// The producer group.
         pub producer_group: String => "producerGroup",
     }
 
-    /// 208: how far a group has come, answered with [`ConsumeStats`].
+    /// Request 208: gets a group's progress as [`ConsumeStats`].
     pub struct GetConsumeStats {
         /// The consumer group.
         pub consumer_group: String => "consumerGroup",
         /// One topic; absent for all.
         pub topic: Option<String> => "topic",
-        /// Several, separated by `;`.
+        /// Several topics, separated by `;`.
         pub topic_list: Option<String> => "topicList",
     }
 
-    /// 303, 345: a topic and a consumer group.
+    /// The header of requests 303 and 345, which name a topic and a consumer group.
     pub struct TopicGroupRequest {
         /// The topic.
         pub topic: String => "topic",
@@ -109,41 +109,41 @@ header! {
         pub group: String => "group",
     }
 
-    /// 317: how far all groups have come, answered with [`BrokerConsumeStats`].
+    /// Request 317: gets the progress of all groups as [`BrokerConsumeStats`].
     pub struct GetBrokerConsumeStats {
-        /// Only ordered topics.
+        /// Whether to include only ordered topics.
         pub is_order: bool => "isOrder",
     }
 
-    /// 315: one statistic, answered with [`BrokerStatsData`].
+    /// Request 315: gets one statistic as [`BrokerStatsData`].
     pub struct ViewBrokerStats {
-        /// Which, such as `TOPIC_PUT_NUMS`.
+        /// The statistic, such as `TOPIC_PUT_NUMS`.
         pub stats_name: String => "statsName",
-        /// Of what, such as a topic.
+        /// Its subject, such as a topic.
         pub stats_key: String => "statsKey",
     }
 
-    /// 353: lets or forbids a group to read a topic, answered with [`GroupForbidden`].
+    /// Request 353: allows or forbids a group to read a topic. Returns [`GroupForbidden`].
     pub struct UpdateGroupForbidden {
         /// The consumer group.
         pub group: String => "group",
         /// The topic.
         pub topic: String => "topic",
-        /// Absent: only ask.
+        /// If absent, the request only queries the current setting.
         pub readable: Option<bool> => "readable",
     }
 
-    /// 307, relayed to one client: what it is doing.
+    /// Request 307, relayed to one client: gets its runtime state.
     pub struct GetConsumerRunningInfo {
         /// The consumer group.
         pub consumer_group: String => "consumerGroup",
         /// The client.
         pub client_id: String => "clientId",
-        /// Also its threads.
+        /// Whether to include a thread dump.
         pub jstack_enable: bool => "jstackEnable",
     }
 
-    /// 309, relayed to one client: consume this message now.
+    /// Request 309, relayed to one client: consumes a message immediately.
     pub struct ConsumeMessageDirectly {
         /// The consumer group.
         pub consumer_group: String => "consumerGroup",
@@ -161,7 +161,7 @@ header! {
         pub group_sys_flag: Option<i32> => "groupSysFlag",
     }
 
-    /// 323: gives a half message another round of checks.
+    /// Request 323: restarts the transaction checks for a half message.
     pub struct ResumeCheckHalfMessage {
         /// The topic.
         pub topic: Option<String> => "topic",
@@ -169,13 +169,13 @@ header! {
         pub msg_id: String => "msgId",
     }
 
-    /// The answer to 26. The body is the configuration as `name=value` lines.
+    /// The response to request 26. The body is the configuration as `name=value` lines.
     pub struct GetBrokerConfigResponse {
         /// A data version, as JSON.
         pub version: String => "version",
     }
 
-    /// The answer to 906.
+    /// The response to request 906.
     pub struct HaInfoResponse {
         /// The leader's HA address.
         pub master_ha_address: Option<String> => "masterHaAddress",
@@ -187,19 +187,19 @@ header! {
 }
 
 json_body! {
-    /// 307: of all that a client tells of itself, what it subscribes to. Source: Java `ConsumerRunningInfo`.
+    /// The subscriptions in a client's response to request 307. A subset of Java's `ConsumerRunningInfo`.
     pub struct RunningSubscriptions {
-        /// One a topic, in the version the client has now.
+        /// The client's current subscription for each topic.
         pub subscription_set: Vec<SubscriptionData> => "subscriptionSet",
     }
 
-    /// 18: topics to create.
+    /// Request 18: topics to create.
     pub struct CreateTopics {
         /// The topics.
         pub topic_config_list: Vec<TopicConfig> => "topicConfigList",
     }
 
-    /// 400: which queues a consumer has, by the broker's reckoning.
+    /// Request 400: gets the queues that the broker assigns to a consumer.
     pub struct QueryAssignment {
         /// The client.
         pub client_id: String => "clientId",
@@ -213,9 +213,9 @@ json_body! {
         pub topic: String => "topic",
     }
 
-    /// The answer to 400.
+    /// The response to request 400.
     pub struct Assignments {
-        /// The queues and how to get at them.
+        /// The assigned queues, each with its request mode.
         pub message_queue_assignments: Vec<Assignment> => "messageQueueAssignments",
     }
 
@@ -227,13 +227,13 @@ json_body! {
         pub mode: String => "mode",
     }
 
-    /// 401: how a group is to get at a topic.
+    /// Request 401: sets whether a group pulls or pops a topic.
     pub struct SetMessageRequestMode {
         /// The consumer group.
         pub consumer_group: String => "consumerGroup",
         /// `PULL` or `POP`.
         pub mode: String => "mode",
-        /// With `POP`: how many others share a queue.
+        /// With `POP`, the number of other consumers that share a queue.
         pub pop_share_queue_num: i32 => "popShareQueueNum",
         /// The topic.
         pub topic: String => "topic",

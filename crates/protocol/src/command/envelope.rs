@@ -1,4 +1,4 @@
-//! What one frame says, before anybody asks what its fields mean.
+//! [`Command`]: a decoded frame whose header fields are still untyped.
 
 use std::fmt::Display;
 
@@ -10,17 +10,17 @@ use crate::version::VERSION;
 
 /// Bit of [`Command::flag`]: this is a response.
 const RESPONSE_FLAG: i32 = 1;
-/// Bit of [`Command::flag`]: no answer is wanted.
+/// Bit of [`Command::flag`]: the sender expects no response.
 const ONEWAY_FLAG: i32 = 2;
 
-/// How the header of a frame is written. Each frame says it for itself; the two directions of a connection may
-/// differ.
+/// The serialization of a frame's header. Each frame declares its own, so the two directions of a connection
+/// may differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum HeaderEncoding {
     /// Type 0. Every client reads it.
     #[default]
     Json,
-    /// Type 1, `ROCKETMQ`. C++ clients cannot read it: only for a peer that used it itself.
+    /// Type 1, `ROCKETMQ`. C++ clients cannot read it, so send it only to a peer that has used it.
     Binary,
 }
 
@@ -33,7 +33,7 @@ impl HeaderEncoding {
         }
     }
 
-    /// The encoding of a type byte, if there is one.
+    /// Returns the encoding for a type byte, or `None` if it is unknown.
     pub fn from_number(number: u8) -> Option<Self> {
         match number {
             0 => Some(Self::Json),
@@ -43,7 +43,7 @@ impl HeaderEncoding {
     }
 }
 
-/// What one frame says: a request or a response, by bit 0 of its flag.
+/// A request or a response, depending on bit 0 of [`Command::flag`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Command {
     /// The request code, or in a response the response code. See [`crate::code`].
@@ -52,17 +52,17 @@ pub struct Command {
     pub language: Language,
     /// The release of the sender. See [`crate::version`].
     pub version: i32,
-    /// The request id, which the response echoes. Each side counts its own.
+    /// The request id, echoed in the response. Each side numbers its own requests.
     pub opaque: i32,
     /// Bit 0: response. Bit 1: oneway.
     pub flag: i32,
-    /// Text for a human; in a response that failed, why.
+    /// Human-readable text; in an error response, the reason.
     pub remark: Option<String>,
     /// The custom header fields.
     pub ext: ExtFields,
-    /// What follows the header; empty for none.
+    /// The body, which may be empty.
     pub body: Bytes,
-    /// How the header of this frame was or will be written.
+    /// The encoding of this frame's header.
     pub encoding: HeaderEncoding,
 }
 
@@ -71,15 +71,15 @@ pub trait Header: Sized {
     /// Reads the fields of `command`.
     ///
     /// # Errors
-    /// If a required field is missing, or one cannot be read.
+    /// Fails if a required field is missing, or a field is invalid.
     fn read(command: &Command) -> Result<Self, FieldError>;
 
-    /// Puts the fields into `ext`; those that are absent are left out.
+    /// Writes the fields into `ext`; absent ones are omitted.
     fn write(&self, ext: &mut ExtFields);
 }
 
 impl Command {
-    /// A request of our own client, with opaque 0: whoever sends it gives it its number.
+    /// Creates a client request. Its opaque is 0 until the transport assigns one.
     pub fn request(code: i32) -> Self {
         Self {
             code,
@@ -94,14 +94,16 @@ impl Command {
         }
     }
 
-    /// A request of a broker or a name server, to anyone. Its language is Java's, since Java's old clients know no
-    /// Rust and drop the connection over it (3.x: `No enum constant LanguageCode.RUST`).
+    /// Creates a request from a broker or name server.
+    ///
+    /// It claims to be from Java, because old Java clients drop the connection on an unknown language (3.x:
+    /// `No enum constant LanguageCode.RUST`).
     pub fn request_of_broker(code: i32) -> Self {
         Self { language: Language::Java, ..Self::request(code) }
     }
 
-    /// The response to `request`: its opaque, its header encoding, the language and version that every client
-    /// expects of a broker.
+    /// Creates the response to `request`, with the request's opaque and header encoding, and the language and
+    /// version that clients expect from a broker.
     pub fn response_to(request: &Self, code: i32) -> Self {
         Self {
             opaque: request.opaque,
@@ -111,35 +113,35 @@ impl Command {
         }
     }
 
-    /// The same, as a request that wants no answer.
+    /// Marks the request as oneway.
     #[must_use]
     pub fn oneway(mut self) -> Self {
         self.flag |= ONEWAY_FLAG;
         self
     }
 
-    /// The same with a remark.
+    /// Sets the remark.
     #[must_use]
     pub fn with_remark(mut self, remark: impl Into<String>) -> Self {
         self.remark = Some(remark.into());
         self
     }
 
-    /// The same with a body.
+    /// Sets the body.
     #[must_use]
     pub fn with_body(mut self, body: impl Into<Bytes>) -> Self {
         self.body = body.into();
         self
     }
 
-    /// The same with one more header field.
+    /// Sets a header field.
     #[must_use]
     pub fn with(mut self, name: &str, value: impl Display) -> Self {
         self.ext.insert_display(name, value);
         self
     }
 
-    /// The same with the fields of a typed header.
+    /// Sets the fields of a typed header.
     #[must_use]
     pub fn with_header(mut self, header: &impl Header) -> Self {
         header.write(&mut self.ext);
@@ -151,7 +153,7 @@ impl Command {
         self.flag & RESPONSE_FLAG != 0
     }
 
-    /// Whether this is a request that wants no answer.
+    /// Whether this is a request that expects no response.
     pub fn is_oneway(&self) -> bool {
         self.flag & ONEWAY_FLAG != 0
     }

@@ -1,4 +1,4 @@
-//! Clients and what they hold: requests 34, 35, 38, 40, 41, 42, 46.
+//! Heartbeats, group membership and queue locks: requests 34, 35, 38, 40, 41, 42 and 46.
 
 use super::header;
 use crate::json::body::{json_body, json_enum};
@@ -6,9 +6,9 @@ use crate::message::java_hash_code;
 use crate::route::MessageQueue;
 use crate::subscription::SubscriptionData;
 
-/// Answer field of a heartbeat: short heartbeats are understood.
+/// Heartbeat response field: the broker supports short heartbeats.
 pub const IS_SUPPORT_HEART_BEAT_V2: &str = "IS_SUPPORT_HEART_BEAT_V2";
-/// Answer field of a heartbeat: the group's subscription has changed, send the whole next time.
+/// Heartbeat response field: the group's subscription has changed, so the next heartbeat must be a full one.
 pub const IS_SUB_CHANGE: &str = "IS_SUB_CHANGE";
 
 json_enum! {
@@ -23,7 +23,7 @@ json_enum! {
         ConsumePop = "CONSUME_POP",
     }
 
-    /// Who of a group gets a message.
+    /// Which members of a group receive each message.
     pub enum MessageModel {
         /// Every member.
         Broadcasting = "BROADCASTING",
@@ -32,9 +32,9 @@ json_enum! {
         Clustering = "CLUSTERING",
     }
 
-    /// Where a group without offsets begins. Brokers never use it.
+    /// Where a group without offsets starts. Brokers ignore it.
     pub enum ConsumeFromWhere {
-        /// The end.
+        /// The end of the queue.
         #[default]
         LastOffset = "CONSUME_FROM_LAST_OFFSET",
         /// Legacy.
@@ -43,25 +43,25 @@ json_enum! {
         MinOffset = "CONSUME_FROM_MIN_OFFSET",
         /// Legacy.
         MaxOffset = "CONSUME_FROM_MAX_OFFSET",
-        /// The start.
+        /// The start of the queue.
         FirstOffset = "CONSUME_FROM_FIRST_OFFSET",
-        /// A time.
+        /// A point in time.
         Timestamp = "CONSUME_FROM_TIMESTAMP",
     }
 }
 
 json_body! {
-    /// 34: what a client is and wants.
+    /// Request 34: a client's groups and subscriptions.
     pub struct HeartbeatData {
         /// The client.
         pub client_id: String => "clientID",
         /// Its consumer groups.
         pub consumer_data_set: Vec<ConsumerData> => "consumerDataSet",
-        /// See [`HeartbeatData::fingerprint`]; 0 from clients that know no short heartbeats.
+        /// See [`HeartbeatData::fingerprint`]; 0 from clients that do not support short heartbeats.
         pub heartbeat_fingerprint: i32 => "heartbeatFingerprint",
         /// Its producer groups.
         pub producer_data_set: Vec<ProducerData> => "producerDataSet",
-        /// A short heartbeat: the subscriptions are as before.
+        /// Marks a short heartbeat, which omits the unchanged subscriptions.
         pub without_sub: bool => "withoutSub",
     }
 
@@ -73,30 +73,30 @@ json_body! {
 
     /// A consumer group of a client.
     pub struct ConsumerData {
-        /// Where it begins.
+        /// Where the group starts if it has no offsets.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub consume_from_where: Option<ConsumeFromWhere> => "consumeFromWhere",
-        /// How it consumes.
+        /// Push, pull or pop.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub consume_type: Option<ConsumeType> => "consumeType",
         /// The group.
         pub group_name: String => "groupName",
-        /// Who gets a message.
+        /// Clustering or broadcasting.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub message_model: Option<MessageModel> => "messageModel",
-        /// What it wants.
+        /// The group's subscriptions.
         pub subscription_data_set: Vec<SubscriptionData> => "subscriptionDataSet",
         /// Unit mode.
         pub unit_mode: bool => "unitMode",
     }
 
-    /// The answer to 38.
+    /// The response to request 38.
     pub struct ConsumerList {
-        /// The client ids of the group, one a connection.
+        /// The group's client ids, one per connection.
         pub consumer_id_list: Vec<String> => "consumerIdList",
     }
 
-    /// 41 and 42: queues to lock or unlock.
+    /// Requests 41 and 42: queues to lock or unlock.
     pub struct LockBatch {
         /// The client.
         pub client_id: String => "clientId",
@@ -104,17 +104,17 @@ json_body! {
         pub consumer_group: String => "consumerGroup",
         /// The queues.
         pub mq_set: Vec<MessageQueue> => "mqSet",
-        /// Do not ask other replicas.
+        /// Do not forward the request to other replicas.
         pub only_this_broker: bool => "onlyThisBroker",
     }
 
-    /// The answer to 41.
+    /// The response to request 41.
     pub struct LockedQueues {
         /// The queues that the client holds now.
         pub lock_ok_mq_set: Vec<MessageQueue> => "lockOKMQSet",
     }
 
-    /// 46: a consumer asks whether its expression is understood.
+    /// Request 46: checks that the broker supports a consumer's filter expression.
     pub struct CheckClientConfig {
         /// The client.
         pub client_id: String => "clientId",
@@ -135,7 +135,7 @@ impl crate::json::FromJson for Option<SubscriptionData> {
 }
 
 impl HeartbeatData {
-    /// The fingerprint of the whole heartbeat: the hash code of its text without what differs each time.
+    /// Hashes the heartbeat's JSON, excluding the fields that vary between equivalent heartbeats.
     pub fn fingerprint(&self) -> i32 {
         let mut normalized = self.clone();
         normalized.client_id.clear();
@@ -148,23 +148,23 @@ impl HeartbeatData {
 }
 
 header! {
-    /// 35: a client takes its leave.
+    /// Request 35: unregisters a client.
     pub struct UnregisterClient {
         /// The client.
         pub client_id: String => "clientID",
-        /// A producer group of it.
+        /// The producer group to leave.
         pub producer_group: Option<String> => "producerGroup",
-        /// A consumer group of it.
+        /// The consumer group to leave.
         pub consumer_group: Option<String> => "consumerGroup",
     }
 
-    /// 38: the members of a group.
+    /// Request 38: the members of a group.
     pub struct GetConsumerList {
         /// The consumer group.
         pub consumer_group: String => "consumerGroup",
     }
 
-    /// 40, from the broker: the members of a group have changed.
+    /// Request 40, from the broker: the members of a group have changed.
     pub struct NotifyConsumerIdsChanged {
         /// The consumer group.
         pub consumer_group: String => "consumerGroup",

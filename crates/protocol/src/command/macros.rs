@@ -1,8 +1,8 @@
-//! How a typed header is declared: a struct whose fields name their wire names.
+//! The `header!` macro, which declares a typed header and the wire names of its fields.
 
 use crate::ext::{ExtFields, FieldError};
 
-/// A type that one header field can have.
+/// A type that can be stored in a header field.
 pub(crate) trait Field: Sized {
     /// Reads the field.
     fn read(ext: &ExtFields, name: &str) -> Result<Self, FieldError>;
@@ -62,8 +62,8 @@ impl<T: Field> Field for Option<T> {
     }
 }
 
-/// Declares headers. Each field stands as `pub name: Type => "wireName"`; `Option` marks those that may be absent,
-/// and an absent `bool` is false.
+/// Declares typed headers. Each field is written as `pub name: Type => "wireName"`. An `Option` field may be
+/// absent, and an absent `bool` is false.
 macro_rules! header {
     ($(
         $(#[$meta:meta])*
@@ -81,7 +81,7 @@ macro_rules! header {
             /// Reads the fields of `command`.
             ///
             /// # Errors
-            /// If a required field is missing, or one cannot be read.
+            /// Fails if a required field is missing, or a field is invalid.
             pub fn read(command: &$crate::Command) -> Result<Self, $crate::FieldError> {
                 Self::from_ext(&command.ext)
             }
@@ -89,12 +89,12 @@ macro_rules! header {
             /// Reads the fields from a map of them.
             ///
             /// # Errors
-            /// As [`Self::read`].
+            /// Fails like [`Self::read`].
             pub fn from_ext(ext: &$crate::ExtFields) -> Result<Self, $crate::FieldError> {
                 Ok(Self { $( $field: $crate::command::macros::Field::read(ext, $wire)?, )* })
             }
 
-            /// Puts the fields into `ext`; those that are absent are left out.
+            /// Writes the fields into `ext`; absent ones are omitted.
             pub fn write(&self, ext: &mut $crate::ExtFields) {
                 $( $crate::command::macros::Field::write(&self.$field, ext, $wire); )*
             }

@@ -1,4 +1,4 @@
-//! One command: what a frame says, and the typed headers of each request family.
+//! [`Command`], and the typed headers and bodies of each request family.
 
 pub mod access;
 pub mod admin;

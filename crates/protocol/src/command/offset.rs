@@ -1,4 +1,4 @@
-//! Consumer offsets and the ends of queues: requests 14, 15, 29–32, 43, 220, 222, 308, 314.
+//! Consumer offsets and queue offset ranges: requests 14, 15, 29–32, 43, 220, 222, 308 and 314.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -11,7 +11,7 @@ use crate::json::{FromJson, JsonError, Members, push_string, write_queue_map};
 use crate::route::{DataVersion, MessageQueue};
 
 json_enum! {
-    /// Which message a time that falls between two means.
+    /// Selects a message when a timestamp falls between two.
     pub enum BoundaryType {
         /// The first at or after it.
         #[default]
@@ -22,7 +22,7 @@ json_enum! {
 }
 
 header! {
-    /// 14: how far a group has come.
+    /// Request 14: gets a consumer offset.
     pub struct QueryConsumerOffset {
         /// The consumer group.
         pub consumer_group: String => "consumerGroup",
@@ -30,11 +30,11 @@ header! {
         pub topic: String => "topic",
         /// The queue.
         pub queue_id: i32 => "queueId",
-        /// False: do not answer 0 in place of nothing.
+        /// If false, a missing offset is never reported as 0.
         pub set_zero_if_not_found: Option<bool> => "setZeroIfNotFound",
     }
 
-    /// 15: how far a group has come. Often oneway.
+    /// Request 15: stores a consumer offset. Often oneway.
     pub struct UpdateConsumerOffset {
         /// The consumer group.
         pub consumer_group: String => "consumerGroup",
@@ -46,13 +46,13 @@ header! {
         pub commit_offset: i64 => "commitOffset",
     }
 
-    /// The answer to 14, 29, 30 and 31.
+    /// The response to requests 14, 29, 30 and 31.
     pub struct OffsetResponse {
         /// A queue offset.
         pub offset: i64 => "offset",
     }
 
-    /// 30 and 31: the end or the start of a queue.
+    /// Requests 30 and 31: get the maximum or minimum offset of a queue.
     pub struct QueueOffsetRequest {
         /// The topic.
         pub topic: String => "topic",
@@ -60,7 +60,7 @@ header! {
         pub queue_id: i32 => "queueId",
     }
 
-    /// 29: the queue offset of a store time.
+    /// Request 29: finds the queue offset for a store time.
     pub struct SearchOffset {
         /// The topic.
         pub topic: String => "topic",
@@ -72,7 +72,7 @@ header! {
         pub boundary_type: Option<String> => "boundaryType",
     }
 
-    /// 32: the store time of the first message of a queue.
+    /// Request 32: the store time of the first message of a queue.
     pub struct EarliestStoreTime {
         /// The topic.
         pub topic: String => "topic",
@@ -80,29 +80,29 @@ header! {
         pub queue_id: i32 => "queueId",
     }
 
-    /// The answer to 32.
+    /// The response to request 32.
     pub struct TimestampResponse {
-        /// A time; -1 for none.
+        /// The timestamp, or -1 for none.
         pub timestamp_ms: i64 => "timestamp",
     }
 
-    /// 222: an administrator sets the offsets of a group.
+    /// Request 222: resets a group's offsets.
     pub struct ResetOffset {
         /// The topic.
         pub topic: String => "topic",
         /// The consumer group.
         pub group: String => "group",
-        /// The store time to go to; -1 for the end.
+        /// The store time to reset to, or -1 for the end.
         pub timestamp_ms: i64 => "timestamp",
-        /// Also forward.
+        /// Whether offsets may also move forward.
         pub is_force: bool => "isForce",
         /// The queue; -1 or absent for all.
         pub queue_id: Option<i32> => "queueId",
-        /// The queue offset; -1 or absent for by time.
+        /// The queue offset. If -1 or absent, the timestamp is used.
         pub offset: Option<i64> => "offset",
     }
 
-    /// 223, and 221 to a client: how far the members of a group say they have come.
+    /// Request 223, relayed to clients as 221: gets the offsets that a group's members report.
     pub struct ConsumerStatus {
         /// The topic.
         pub topic: String => "topic",
@@ -112,9 +112,9 @@ header! {
         pub client_addr: Option<String> => "clientAddr",
     }
 
-    /// 308: offsets that other groups have passed.
+    /// Request 308: offsets that other groups have passed.
     pub struct QueryCorrectionOffset {
-        /// Groups to look at, separated by commas.
+        /// Groups to inspect, separated by commas.
         pub filter_groups: Option<String> => "filterGroups",
         /// The group to compare with.
         pub compare_group: String => "compareGroup",
@@ -122,7 +122,7 @@ header! {
         pub topic: String => "topic",
     }
 
-    /// 314: copies a group's offsets.
+    /// Request 314: copies a group's offsets.
     pub struct CloneGroupOffset {
         /// The group to copy from.
         pub src_group: String => "srcGroup",
@@ -136,53 +136,53 @@ header! {
 }
 
 impl SearchOffset {
-    /// Which message is meant; the lower one unless said otherwise.
+    /// The boundary type, which defaults to [`BoundaryType::Lower`].
     pub fn boundary(&self) -> BoundaryType {
         self.boundary_type.as_deref().and_then(BoundaryType::from_name).unwrap_or_default()
     }
 }
 
 json_body! {
-    /// 43: all consumer offsets of a broker. Keys are `topic@group`.
+    /// Request 43: all consumer offsets of a broker. Keys are `topic@group`.
     pub struct ConsumerOffsetTable {
-        /// Which state this is.
+        /// The version of the table.
         pub data_version: DataVersion => "dataVersion",
-        /// `topic@group` to queue to consumer offset.
+        /// Consumer offsets, by `topic@group` and queue id.
         pub offset_table: BTreeMap<String, BTreeMap<i32, i64>> => "offsetTable",
     }
 
-    /// 45: all offsets of the delay levels.
+    /// Request 45: all offsets of the delay levels.
     pub struct DelayOffsetTable {
-        /// Which state this is.
+        /// The version of the table.
         pub data_version: DataVersion => "dataVersion",
-        /// Level to queue offset.
+        /// Queue offsets, by delay level.
         pub offset_table: BTreeMap<i32, i64> => "offsetTable",
     }
 
-    /// The answer to 308.
+    /// The response to request 308.
     pub struct CorrectionOffsets {
-        /// Queue to offset.
+        /// Offsets, by queue id.
         pub correction_offsets: BTreeMap<i32, i64> => "correctionOffsets",
     }
 }
 
-/// The answer to 222 and the body of 220: queues and their new offsets.
+/// The new offset of each queue: the response to request 222 and the body of request 220.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ResetOffsetBody {
-    /// Queue to queue offset.
+    /// The new offsets, by queue.
     pub offset_table: BTreeMap<MessageQueue, i64>,
 }
 
 impl ResetOffsetBody {
-    /// Reads the body leniently.
+    /// Parses the body leniently.
     ///
     /// # Errors
-    /// If it is not such a body.
+    /// Fails if the body is malformed.
     pub fn read(body: &[u8]) -> Result<Self, JsonError> {
         crate::json::from_slice(body)
     }
 
-    /// The text of the body.
+    /// Serializes the body.
     pub fn to_bytes(&self) -> Bytes {
         let mut text = String::from("{\"offsetTable\":");
         write_queue_map(&mut text, &self.offset_table);
@@ -212,25 +212,25 @@ impl FromJson for ResetOffsetBody {
     }
 }
 
-/// The answer to 221 and 223: what clients say.
+/// The offsets that clients report: the response to requests 221 and 223.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ConsumerStatusBody {
-    /// Client id to its queues and offsets; of 223.
+    /// For request 223: offsets by client id and queue.
     pub consumer_table: BTreeMap<String, BTreeMap<MessageQueue, i64>>,
-    /// Queues and offsets of one client; of 221.
+    /// For request 221: one client's offsets by queue.
     pub message_queue_table: BTreeMap<MessageQueue, i64>,
 }
 
 impl ConsumerStatusBody {
-    /// Reads the body leniently.
+    /// Parses the body leniently.
     ///
     /// # Errors
-    /// If it is not such a body.
+    /// Fails if the body is malformed.
     pub fn read(body: &[u8]) -> Result<Self, JsonError> {
         crate::json::from_slice(body)
     }
 
-    /// The text of the body.
+    /// Serializes the body.
     pub fn to_bytes(&self) -> Bytes {
         let mut text = String::from("{\"consumerTable\":{");
         for (index, (client_id, table)) in self.consumer_table.iter().enumerate() {

@@ -1,4 +1,5 @@
-//! Popping: the broker shares messages out one by one, each for a time. Requests 200050 to 200055 and 200151.
+//! Pop consumption, in which the broker leases individual messages to consumers: requests 200050 to 200055
+//! and 200151.
 
 use serde_json::{Value, json};
 
@@ -7,57 +8,58 @@ use crate::base64::{from_base64, to_base64};
 use crate::json::{FromJson, JsonError, Members, from_slice};
 
 header! {
-    /// 200050: messages of any queue, each for `invisible_ms`.
+    /// Request 200050: pops messages, which stay invisible to the group for `invisible_ms`.
     pub struct PopRequest {
         /// The consumer group.
         pub consumer_group: String => "consumerGroup",
         /// The topic, never a retry topic.
         pub topic: String => "topic",
-        /// The queue; below 0 for all of them.
+        /// The queue; negative for all queues.
         pub queue_id: i32 => "queueId",
-        /// The most messages wanted, at most 32.
+        /// The maximum number of messages, up to 32.
         pub max_msg_nums: i32 => "maxMsgNums",
-        /// How long the consumer has for them.
+        /// How long the messages stay invisible.
         pub invisible_ms: i64 => "invisibleTime",
         /// How long the broker may hold the request.
         pub poll_ms: i64 => "pollTime",
         /// When it was sent, by the client's clock.
         pub born_ms: Option<i64> => "bornTime",
-        /// Where a group that is new begins: 0 at the first message, 1 at the last.
+        /// Where a new group starts: 0 at the first message, 1 at the last.
         pub init_mode: i32 => "initMode",
         /// `TAG` or `SQL92`.
         pub expression_type: Option<String> => "expType",
         /// The expression; absent or empty for everything.
         pub expression: Option<String> => "exp",
-        /// Queue by queue in order: the next ones come when the last are acknowledged.
+        /// Pop in order: a queue yields more messages only after the previous ones are acknowledged.
         pub order: bool => "order",
-        /// With `order`: a request that is repeated with the same one gets the same messages.
+        /// With `order`, a request that repeats an attempt id gets the same messages.
         pub attempt_id: Option<String> => "attemptId",
     }
 
-    /// The answer to 200050 and 200052. The first four fields must be there whatever the code is, or Java fails.
+    /// The response to requests 200050 and 200052. Java fails unless the first four fields are present,
+    /// whatever the response code.
     pub struct PopResponse {
         /// When the messages were popped: part of their handles.
         pub pop_ms: i64 => "popTime",
-        /// How long the consumer has.
+        /// How long the messages stay invisible.
         pub invisible_ms: i64 => "invisibleTime",
-        /// [`crate::pop::ORDER_REVIVE_QUEUE`] for an order pop.
+        /// [`crate::pop::ORDER_REVIVE_QUEUE`] for an ordered pop.
         pub revive_queue_id: i32 => "reviveQid",
-        /// About how many more messages there are.
+        /// The approximate number of messages remaining.
         pub rest: i64 => "restNum",
         /// See [`crate::pop::Parts`].
         pub start_offsets: Option<String> => "startOffsetInfo",
         /// See [`crate::pop::Parts`].
         pub offsets: Option<String> => "msgOffsetInfo",
-        /// With `order`, how often messages were popped before.
+        /// With `order`, the number of times each message was popped before.
         pub order_counts: Option<String> => "orderCountInfo",
     }
 
-    /// 200051: a message is consumed.
+    /// Request 200051: acknowledges a message.
     pub struct AckRequest {
         /// The consumer group.
         pub consumer_group: String => "consumerGroup",
-        /// The topic that the message lies in.
+        /// The topic in which the message is stored.
         pub topic: String => "topic",
         /// Its queue.
         pub queue_id: i32 => "queueId",
@@ -67,11 +69,11 @@ header! {
         pub handle: String => "extraInfo",
     }
 
-    /// 200053: the consumer wants another time for a message, counted from now.
+    /// Request 200053: changes a message's invisible time.
     pub struct ChangeInvisibleRequest {
         /// The consumer group.
         pub consumer_group: String => "consumerGroup",
-        /// The topic that the message lies in.
+        /// The topic in which the message is stored.
         pub topic: String => "topic",
         /// Its queue.
         pub queue_id: i32 => "queueId",
@@ -79,111 +81,111 @@ header! {
         pub handle: String => "extraInfo",
         /// Its queue offset.
         pub offset: i64 => "offset",
-        /// The new time.
+        /// The new invisible time, counted from now.
         pub invisible_ms: i64 => "invisibleTime",
-        /// The consumer has not tried: it comes again as it was.
+        /// The consumer did not attempt the message, so it is redelivered unchanged.
         pub suspend: bool => "suspend",
     }
 
-    /// The answer to 200053, of which the client makes the new handle.
+    /// The response to request 200053, from which the client builds the new handle.
     pub struct ChangeInvisibleResponse {
-        /// Takes the place of the old one in the handle.
+        /// The pop time for the new handle.
         pub pop_ms: i64 => "popTime",
-        /// Likewise.
+        /// The invisible time for the new handle.
         pub invisible_ms: i64 => "invisibleTime",
-        /// Likewise.
+        /// The revive queue id for the new handle.
         pub revive_queue_id: i32 => "reviveQid",
     }
 
-    /// 200054: whether there is something to pop, now or within a time.
+    /// Request 200054: long-polls until there is a message to pop.
     pub struct NotificationRequest {
         /// The consumer group.
         pub consumer_group: String => "consumerGroup",
         /// The topic.
         pub topic: String => "topic",
-        /// The queue; below 0 for all of them.
+        /// The queue; negative for all queues.
         pub queue_id: i32 => "queueId",
         /// How long the broker may hold the request.
         pub poll_ms: i64 => "pollTime",
         /// When it was sent, by the client's clock.
         pub born_ms: Option<i64> => "bornTime",
-        /// For order pops.
+        /// For ordered pops.
         pub order: bool => "order",
-        /// With `order`: of the pop that is to follow.
+        /// With `order`, the attempt id of the pop that will follow.
         pub attempt_id: Option<String> => "attemptId",
     }
 
-    /// The answer to 200054.
+    /// The response to request 200054.
     pub struct NotificationResponse {
-        /// Whether there is.
+        /// Whether there is a message to pop.
         pub has_message: bool => "hasMsg",
-        /// Too many requests wait already.
+        /// Too many requests are already waiting.
         pub polling_full: bool => "pollingFull",
     }
 
-    /// 200052: what a pop would give, without taking it.
+    /// Request 200052: returns what a pop would, without making the messages invisible.
     pub struct PeekRequest {
         /// The topic.
         pub topic: String => "topic",
-        /// The queue; below 0 for all of them.
+        /// The queue; negative for all queues.
         pub queue_id: i32 => "queueId",
-        /// The most messages wanted.
+        /// The maximum number of messages.
         pub max_msg_nums: i32 => "maxMsgNums",
         /// The consumer group.
         pub consumer_group: String => "consumerGroup",
     }
 
-    /// 200055: how many pops wait.
+    /// Request 200055: gets the number of waiting pops.
     pub struct PollingInfoRequest {
         /// The consumer group.
         pub consumer_group: String => "consumerGroup",
         /// The topic.
         pub topic: String => "topic",
-        /// The queue; below 0 for pops of all queues.
+        /// The queue; negative for pops of all queues.
         pub queue_id: i32 => "queueId",
     }
 }
 
-/// The body of 200151: many messages are consumed.
+/// The body of request 200151, which acknowledges several messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BatchAckRequest {
-    /// One a queue and pop.
+    /// One element per queue and pop.
     pub acks: Vec<BatchAck>,
 }
 
-/// Messages of one queue that were popped at once.
+/// Acknowledgments for messages that were popped from one queue together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BatchAck {
     /// The consumer group.
     pub consumer_group: String,
     /// The topic as the consumer knows it.
     pub topic: String,
-    /// As word 4 of a [`crate::pop::Handle`].
+    /// The origin, as in field 4 of a [`crate::pop::Handle`].
     pub retry: String,
-    /// Word 0 of their handles.
+    /// Field 0 of their handles.
     pub start_offset: i64,
     /// The queue.
     pub queue_id: i32,
-    /// Word 3 of their handles.
+    /// Field 3 of their handles.
     pub revive_queue_id: i32,
     /// When they were popped.
     pub pop_ms: i64,
-    /// For how long.
+    /// Their invisible time.
     pub invisible_ms: i64,
-    /// Which are consumed: bit `i` of byte `i / 8` stands for `start_offset + i`.
+    /// A bit set in which bit `i` acknowledges queue offset `start_offset + i`.
     pub bits: Vec<u8>,
 }
 
 impl BatchAckRequest {
-    /// Reads the body leniently.
+    /// Parses the body leniently.
     ///
     /// # Errors
-    /// If it is not JSON, or a member cannot be what it has to be.
+    /// Fails if it is not JSON, or a member has the wrong type.
     pub fn read(body: &[u8]) -> Result<Self, JsonError> {
         from_slice(body)
     }
 
-    /// The body as a proxy of RocketMQ sends it to the broker group `broker_name`.
+    /// Encodes the body as RocketMQ's proxy sends it to the broker group `broker_name`.
     pub fn to_json(&self, broker_name: &str) -> Vec<u8> {
         let ack = |ack: &BatchAck| {
             json!({
@@ -204,7 +206,7 @@ impl BatchAckRequest {
 }
 
 impl BatchAck {
-    /// Adds the queue offset `start_offset + at`.
+    /// Acknowledges the queue offset `start_offset + at`.
     pub fn mark(&mut self, at: u16) {
         let (byte, bit) = (usize::from(at / 8), at % 8);
         if self.bits.len() <= byte {
@@ -213,7 +215,7 @@ impl BatchAck {
         self.bits[byte] |= 1 << bit;
     }
 
-    /// The queue offsets that are consumed.
+    /// The acknowledged queue offsets.
     pub fn offsets(&self) -> impl Iterator<Item = i64> {
         let bits = self.bits.iter().enumerate().flat_map(|(at, byte)| {
             (0..8_usize).filter(move |bit| byte >> bit & 1 == 1).map(move |bit| (at * 8 + bit) as i64)
@@ -229,7 +231,7 @@ impl FromJson for BatchAckRequest {
 }
 
 impl FromJson for BatchAck {
-    /// Members have a short name and a long one, and both are read.
+    /// Accepts both the short and the long name of each member.
     fn from_json(value: &Value) -> Result<Self, JsonError> {
         fn either<T: FromJson + Default>(
             members: Members<'_>,

@@ -1,4 +1,4 @@
-//! Pulling: requests 11 and 361.
+//! Pull requests (11 and 361) and their response.
 
 use super::header;
 
@@ -6,16 +6,16 @@ use super::header;
 pub mod sys_flag {
     /// Store `commitOffset` as the consumer offset.
     pub const COMMIT_OFFSET: i32 = 0x1;
-    /// The broker may hold the request until a message comes.
+    /// The broker may hold the request until a message arrives.
     pub const SUSPEND: i32 = 0x2;
-    /// The request's own subscription counts, not the heartbeat's.
+    /// Use the subscription in the request instead of the one from the heartbeat.
     pub const SUBSCRIPTION: i32 = 0x4;
     /// Legacy.
     pub const CLASS_FILTER: i32 = 0x8;
-    /// A lite pull, which comes with code 361.
+    /// A lite pull, sent with code 361.
     pub const LITE_PULL: i32 = 0x10;
 
-    /// The flag with these bits.
+    /// Builds a flag from its bits.
     #[expect(clippy::fn_params_excessive_bools, reason = "one a bit, in the order of the bits")]
     pub fn build(commit_offset: bool, suspend: bool, subscription: bool, class_filter: bool) -> i32 {
         let bit = |set: bool, bit: i32| if set { bit } else { 0 };
@@ -35,9 +35,9 @@ header! {
         pub topic: String => "topic",
         /// The queue.
         pub queue_id: i32 => "queueId",
-        /// The first queue offset wanted.
+        /// The queue offset to start from.
         pub queue_offset: i64 => "queueOffset",
-        /// The most messages wanted.
+        /// The maximum number of messages.
         pub max_msg_nums: i32 => "maxMsgNums",
         /// See [`sys_flag`].
         pub sys_flag: i32 => "sysFlag",
@@ -51,19 +51,20 @@ header! {
         pub sub_version: i64 => "subVersion",
         /// `TAG` or `SQL92`; absent from C++.
         pub expression_type: Option<String> => "expressionType",
-        /// The most bytes wanted; 5.3 ignores it.
+        /// The maximum response size, which RocketMQ 5.3 ignores.
         pub max_msg_bytes: Option<i32> => "maxMsgBytes",
     }
 
-    /// The answer to a pull with code 0, 19, 20 or 21. The first four fields must be there, or Java fails.
+    /// The response to a pull, with code 0, 19, 20 or 21. Java fails unless the first four fields are
+    /// present.
     pub struct PullResponse {
-        /// Where to pull next: 0 the leader.
+        /// The broker id to pull from next; 0 is the leader.
         pub suggest_which_broker_id: i64 => "suggestWhichBrokerId",
-        /// The queue offset to go on from.
+        /// The queue offset for the next pull.
         pub next_begin_offset: i64 => "nextBeginOffset",
-        /// The first queue offset there is.
+        /// The lowest available queue offset.
         pub min_offset: i64 => "minOffset",
-        /// The queue offset behind the last.
+        /// The queue offset after the last message.
         pub max_offset: i64 => "maxOffset",
         /// Static topics only.
         pub offset_delta: Option<i64> => "offsetDelta",
@@ -71,7 +72,7 @@ header! {
         pub topic_sys_flag: Option<i32> => "topicSysFlag",
         /// The group's system flag.
         pub group_sys_flag: Option<i32> => "groupSysFlag",
-        /// With code 16, who forbids: 1 broker, 2 group, 3 topic, 4 broadcast, 5 subscription.
+        /// With code 16, the source of the denial: 1 broker, 2 group, 3 topic, 4 broadcast, 5 subscription.
         pub forbidden_type: Option<i32> => "forbiddenType",
     }
 }

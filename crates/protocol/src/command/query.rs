@@ -1,4 +1,4 @@
-//! Looking messages up: requests 12, 33, 321.
+//! Message lookup: requests 12, 33 and 321.
 
 use super::header;
 use crate::json::body::json_body;
@@ -8,13 +8,13 @@ use crate::subscription::SubscriptionData;
 pub const UNIQUE_KEY_QUERY: &str = "_UNIQUE_KEY_QUERY";
 
 header! {
-    /// 12: messages by key. The answer's body is their units.
+    /// Request 12: finds messages by key. The response body holds their units.
     pub struct QueryMessage {
         /// The topic.
         pub topic: String => "topic",
         /// The key, or the unique key.
         pub key: String => "key",
-        /// The most messages wanted.
+        /// The maximum number of messages.
         pub max_num: i32 => "maxNum",
         /// The earliest store time, inclusive.
         pub begin_timestamp_ms: i64 => "beginTimestamp",
@@ -24,7 +24,7 @@ header! {
         pub is_unique_key: bool => "_UNIQUE_KEY_QUERY",
     }
 
-    /// The answer's header, found or not.
+    /// The response header, which is sent even if nothing was found.
     pub struct QueryMessageResponse {
         /// The store time of the last message in the index.
         pub index_last_update_timestamp: i64 => "indexLastUpdateTimestamp",
@@ -32,7 +32,7 @@ header! {
         pub index_last_update_phyoffset: i64 => "indexLastUpdatePhyoffset",
     }
 
-    /// 33: one message by its commitlog offset. The answer's body is its unit.
+    /// Request 33: gets a message by commitlog offset. The response body is its unit.
     pub struct ViewMessage {
         /// The commitlog offset.
         pub offset: i64 => "offset",
@@ -40,41 +40,41 @@ header! {
         pub topic: Option<String> => "topic",
     }
 
-    /// 321: a look into a consume queue.
+    /// Request 321: reads entries of a consume queue.
     pub struct QueryConsumeQueue {
         /// The topic.
         pub topic: String => "topic",
         /// The queue.
         pub queue_id: i32 => "queueId",
-        /// The first queue offset wanted.
+        /// The queue offset to start from.
         pub index: i64 => "index",
-        /// How many units.
+        /// The number of entries.
         pub count: i32 => "count",
-        /// Whose filter to try on them.
+        /// The group whose filter is evaluated on each entry.
         pub consumer_group: Option<String> => "consumerGroup",
     }
 }
 
 json_body! {
-    /// The answer to 321.
+    /// The response to request 321.
     pub struct QueryConsumeQueueBody {
-        /// What the filter knows.
+        /// A description of the filter.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub filter_data: Option<String> => "filterData",
-        /// The queue offset behind the last unit.
+        /// The queue offset after the last entry.
         pub max_queue_index: i64 => "maxQueueIndex",
         /// The first queue offset.
         pub min_queue_index: i64 => "minQueueIndex",
-        /// The units.
+        /// The entries.
         pub queue_data: Vec<ConsumeQueueData> => "queueData",
         /// The group's subscription.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub subscription_data: Option<SubscriptionData> => "subscriptionData",
     }
 
-    /// One unit of a consume queue.
+    /// One entry of a consume queue.
     pub struct ConsumeQueueData {
-        /// Whether the filter lets it pass.
+        /// Whether the filter matches.
         pub eval: bool => "eval",
         /// Commitlog offset of the message.
         pub physic_offset: i64 => "physicOffset",

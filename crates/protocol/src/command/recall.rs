@@ -1,55 +1,55 @@
-//! Recalling a message before its time: request 370, and the handle that names the message. Source: Java's `RecallMessageHandle`.
+//! Recall of delayed messages: request 370 and its handle. Source: Java's `RecallMessageHandle`.
 
 use thiserror::Error;
 
 use super::header;
 
 header! {
-    /// 370: a producer takes back a message that is not delivered yet.
+    /// Request 370: recalls a message that has not been delivered yet.
     pub struct RecallMessage {
         /// The producer group.
         pub producer_group: Option<String> => "producerGroup",
         /// The topic that it was sent to.
         pub topic: String => "topic",
-        /// As the answer to the send gave it.
+        /// The handle from the send response.
         pub recall_handle: String => "recallHandle",
-        /// The broker group that took it in.
+        /// The broker group that stored the message.
         pub broker_name: Option<String> => "bname",
     }
 }
 
 const VERSION: &str = "v1";
 
-/// What the answer to a send says, so that the message can be recalled: the Base64 of
+/// Identifies a delayed message for recall. The send response carries it as the Base64 of
 /// `v1 topic broker-name time unique-key`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecallHandle {
     /// The topic that it was sent to.
     pub topic: String,
-    /// The broker group that took it in.
+    /// The broker group that stored the message.
     pub broker_name: String,
-    /// Just after its time of delivery, in milliseconds.
+    /// A time just after the delivery time, in milliseconds.
     pub timestamp_ms: u64,
     /// The message's unique key.
     pub unique_key: String,
 }
 
-/// It is not a handle. The words are Java's.
+/// The text is not a valid recall handle. The message matches Java's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("recall handle is invalid")]
 pub struct HandleError;
 
 impl RecallHandle {
-    /// The text that clients keep.
+    /// Encodes the handle for the client.
     pub fn encode(&self) -> String {
         let Self { topic, broker_name, timestamp_ms, unique_key } = self;
         base64_encode(format!("{VERSION} {topic} {broker_name} {timestamp_ms} {unique_key}").as_bytes())
     }
 
-    /// Reads such a text.
+    /// Decodes a handle.
     ///
     /// # Errors
-    /// If it is not one.
+    /// Fails if `text` is not a valid handle.
     pub fn decode(text: &str) -> Result<Self, HandleError> {
         let bytes = base64_decode(text).ok_or(HandleError)?;
         let text = String::from_utf8(bytes).map_err(|_| HandleError)?;
@@ -104,7 +104,7 @@ fn base64_decode(text: &str) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    /// As RocketMQ 5.3.3 answered.
+    /// Recorded from RocketMQ 5.3.3.
     const RECORDED: &str =
         "djEgUmF3VCBicm9rZXItYSAxNzk1MjQ3OTQ3MDAxIEFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFB";
 

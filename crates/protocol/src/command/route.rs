@@ -1,5 +1,5 @@
-//! What is asked of a name server: registrations (103, 104, 322, 904), routes (105, 106, 901), key-value
-//! configuration (100–102, 219), permissions and topics (205, 216, 217, 224, 327).
+//! Name server requests: registration (103, 104, 322, 904), routes (105, 106, 901), key-value configuration
+//! (100–102, 219), and permissions and topics (205, 216, 217, 224, 327).
 
 mod register;
 
@@ -14,11 +14,11 @@ pub use crate::route::{
 };
 pub use register::{RegisterBodyError, RegisterBrokerBody, TopicConfigWrapper};
 
-/// The broker id of a leader, of which a broker group has at most one.
+/// The broker id of a group's leader.
 pub const LEADER_BROKER_ID: i64 = 0;
 
 header! {
-    /// 103: a broker registers. The body is a [`RegisterBrokerBody`].
+    /// Request 103: a broker registers. The body is a [`RegisterBrokerBody`].
     pub struct RegisterBroker {
         /// The broker group.
         pub broker_name: String => "brokerName",
@@ -26,11 +26,11 @@ header! {
         pub broker_addr: String => "brokerAddr",
         /// The broker cluster.
         pub cluster_name: String => "clusterName",
-        /// Legacy, but must be there.
+        /// Legacy, but required.
         pub ha_server_addr: String => "haServerAddr",
         /// 0 for the leader.
         pub broker_id: i64 => "brokerId",
-        /// How long the registration holds, ms.
+        /// How long the registration stays valid, in milliseconds.
         pub heartbeat_timeout_ms: Option<i64> => "heartbeatTimeoutMillis",
         /// Absent from brokers before 5.0.
         pub enable_acting_master: Option<bool> => "enableActingMaster",
@@ -42,15 +42,15 @@ header! {
         pub zone_name: Option<String> => "__ZONE_NAME",
     }
 
-    /// The answer to 103. The body is a [`KvTable`] of ordered topics, if there are any.
+    /// The response to request 103. The body is a [`KvTable`] of ordered topics, if there are any.
     pub struct RegisterBrokerResponse {
-        /// Of the leader, for others.
+        /// The leader's HA address, returned to followers.
         pub ha_server_addr: Option<String> => "haServerAddr",
-        /// The leader's address, for others.
+        /// The leader's address, returned to followers.
         pub master_addr: Option<String> => "masterAddr",
     }
 
-    /// 104: a broker takes its leave.
+    /// Request 104: unregisters a broker.
     pub struct UnregisterBroker {
         /// The broker group.
         pub broker_name: String => "brokerName",
@@ -58,11 +58,11 @@ header! {
         pub broker_addr: String => "brokerAddr",
         /// The broker cluster.
         pub cluster_name: String => "clusterName",
-        /// Its id; the address decides.
+        /// The broker id. Brokers are matched by address, not by id.
         pub broker_id: i64 => "brokerId",
     }
 
-    /// 904: a broker is alive.
+    /// Request 904: a broker's heartbeat.
     pub struct BrokerHeartbeat {
         /// The broker cluster.
         pub cluster_name: String => "clusterName",
@@ -78,11 +78,11 @@ header! {
         pub max_offset: Option<i64> => "maxOffset",
         /// Controller mode.
         pub confirm_offset: Option<i64> => "confirmOffset",
-        /// How long the heartbeat holds, ms.
+        /// How long the heartbeat stays valid, in milliseconds.
         pub heartbeat_timeout_ms: Option<i64> => "heartbeatTimeoutMills",
     }
 
-    /// 322: whether a broker has to register anew. The body is its [`DataVersion`].
+    /// Request 322: checks whether a broker must register again. The body is its [`DataVersion`].
     pub struct QueryDataVersion {
         /// The broker group.
         pub broker_name: String => "brokerName",
@@ -94,21 +94,21 @@ header! {
         pub broker_id: i64 => "brokerId",
     }
 
-    /// The answer to 322. The body is the version on record, if there is one.
+    /// The response to request 322. The body is the version on record, if there is one.
     pub struct QueryDataVersionResponse {
-        /// Whether it differs.
+        /// Whether the versions differ.
         pub changed: bool => "changed",
     }
 
-    /// 105: the route of a topic.
+    /// Request 105: the route of a topic.
     pub struct GetRouteInfo {
         /// The topic.
         pub topic: String => "topic",
-        /// Whether keys must be quoted; ours always are.
+        /// Whether keys must be quoted. Trireme always quotes them.
         pub accept_standard_json_only: Option<bool> => "acceptStandardJsonOnly",
     }
 
-    /// 901: the nodes of a broker group.
+    /// Request 901: the nodes of a broker group.
     pub struct GetBrokerMemberGroup {
         /// The broker cluster.
         pub cluster_name: String => "clusterName",
@@ -116,7 +116,7 @@ header! {
         pub broker_name: String => "brokerName",
     }
 
-    /// 100: sets a value. Without namespace or key it is answered 1.
+    /// Request 100: sets a value. Fails with code 1 if the namespace or key is missing.
     pub struct PutKvConfig {
         /// The namespace.
         pub namespace: String => "namespace",
@@ -126,7 +126,7 @@ header! {
         pub value: String => "value",
     }
 
-    /// 101: asks for a value.
+    /// Request 101: gets a value.
     pub struct GetKvConfig {
         /// The namespace.
         pub namespace: String => "namespace",
@@ -134,13 +134,13 @@ header! {
         pub key: String => "key",
     }
 
-    /// The answer to 101.
+    /// The response to request 101.
     pub struct GetKvConfigResponse {
         /// The value.
         pub value: Option<String> => "value",
     }
 
-    /// 102: removes a value.
+    /// Request 102: removes a value.
     pub struct DeleteKvConfig {
         /// The namespace.
         pub namespace: String => "namespace",
@@ -148,31 +148,31 @@ header! {
         pub key: String => "key",
     }
 
-    /// 219: all values of a namespace, answered with a [`KvTable`].
+    /// Request 219: gets all values of a namespace as a [`KvTable`].
     pub struct GetKvList {
         /// The namespace.
         pub namespace: String => "namespace",
     }
 
-    /// 205 and 327: takes or gives the write permission of a broker group's queues.
+    /// Requests 205 and 327: revoke or grant write permission on a broker group's queues.
     pub struct WritePerm {
         /// The broker group.
         pub broker_name: String => "brokerName",
     }
 
-    /// The answer to 205.
+    /// The response to request 205.
     pub struct WipeWritePermResponse {
         /// How many topics changed.
         pub wipe_topic_count: i32 => "wipeTopicCount",
     }
 
-    /// The answer to 327.
+    /// The response to request 327.
     pub struct AddWritePermResponse {
         /// How many topics changed.
         pub add_topic_count: i32 => "addTopicCount",
     }
 
-    /// 216: forgets a topic.
+    /// Request 216: deletes a topic's route.
     pub struct DeleteTopicInNamesrv {
         /// The topic.
         pub topic: String => "topic",
@@ -180,13 +180,13 @@ header! {
         pub cluster_name: Option<String> => "clusterName",
     }
 
-    /// 217: a new topic of a broker. The body is a [`TopicRouteData`] with its queues.
+    /// Request 217: a new topic of a broker. The body is a [`TopicRouteData`] with its queues.
     pub struct RegisterTopic {
         /// The topic.
         pub topic: String => "topic",
     }
 
-    /// 224: the topics of a cluster, answered with a [`TopicList`].
+    /// Request 224: gets a cluster's topics as a [`TopicList`].
     pub struct GetTopicsByCluster {
         /// The broker cluster.
         pub cluster: String => "cluster",
@@ -194,18 +194,20 @@ header! {
 }
 
 impl RegisterBroker {
-    /// Ours, beside the header: "true" says that the body has all of the broker's topics, so that others of its group
-    /// are gone. RocketMQ's name servers look at their own `deleteTopicWithBrokerRegistration` instead.
+    /// Trireme extension: `true` means that the body lists all of the broker's topics, so the name server can
+    /// delete the group's other topics. RocketMQ's name servers use their own
+    /// `deleteTopicWithBrokerRegistration` setting instead.
     pub const TOPICS_ARE_COMPLETE: &str = "topicsAreComplete";
     /// Trireme extension: the `host:port` that topic routes show instead of the group's nodes, or
-    /// [`NO_GROUP_ADDRESS`](Self::NO_GROUP_ADDRESS). A name server that supports the field echoes it in its response.
+    /// [`NO_GROUP_ADDRESS`](Self::NO_GROUP_ADDRESS). A name server that supports the field echoes it in its
+    /// response.
     pub const GROUP_ADDRESS: &str = "groupAddress";
     /// The value of [`GROUP_ADDRESS`](Self::GROUP_ADDRESS) for a group that has none.
     pub const NO_GROUP_ADDRESS: &str = "none";
 }
 
 json_body! {
-    /// The answer to 901.
+    /// The response to request 901.
     pub struct BrokerMemberGroupBody {
         /// The nodes.
         pub broker_member_group: BrokerMemberGroup => "brokerMemberGroup",

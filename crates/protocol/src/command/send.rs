@@ -1,4 +1,4 @@
-//! Sending: requests 10, 310, 320, 324, 325; sending back (36); the end of transactions (37, 39); replies (326).
+//! Sends (requests 10, 310, 320, 324, 325), send-backs (36), transactions (37, 39) and replies (326).
 
 use serde::{Deserialize, Serialize};
 
@@ -7,47 +7,47 @@ use crate::code::request;
 use crate::command::{Command, Header};
 use crate::ext::{ExtFields, FieldError};
 
-/// Answer field with the broker's region; on every answer to a send.
+/// Send response field: the broker's region. Always present.
 pub const MSG_REGION: &str = "MSG_REGION";
-/// Answer field with the broker's trace switch; on every answer to a send.
+/// Send response field: whether tracing is on. Always present.
 pub const TRACE_ON: &str = "TRACE_ON";
-/// Answer field that tells Java to report one id for a whole inner batch.
+/// Send response field that makes Java report one id for a whole inner batch.
 pub const BATCH_UNIQ_ID: &str = "batchUniqId";
-/// Answer field with which a delayed message can be called back.
+/// Send response field: the handle for recalling a delayed message.
 pub const RECALL_HANDLE: &str = "recallHandle";
 
-/// A send. Long names travel with codes 10 and 324, one letter each with 310, 320 and 325.
+/// The header of a send. Codes 10 and 324 use long field names; 310, 320 and 325 use single letters.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct SendRequest {
     /// The producer group.
     pub producer_group: String,
     /// The topic.
     pub topic: String,
-    /// The topic to take as a template when the topic does not exist.
+    /// The template for creating the topic if it does not exist.
     pub default_topic: String,
-    /// How many queues a topic made for this send should have.
+    /// The number of queues for an automatically created topic.
     pub default_topic_queue_nums: i32,
     /// The queue; negative lets the broker choose.
     pub queue_id: i32,
-    /// See [`crate::message::sys_flag`]; as it came, host bits included.
+    /// See [`crate::message::sys_flag`]. Unmodified, so the host bits may be set.
     pub sys_flag: i32,
     /// When it was sent, by the sender's clock.
     pub born_timestamp_ms: i64,
-    /// The sender's own flag.
+    /// The application-defined flag.
     pub flag: i32,
-    /// The properties text, see [`crate::message::properties`].
+    /// The encoded properties; see [`crate::message::properties`].
     pub properties: String,
     /// How often it has been consumed before.
     pub reconsume_times: i32,
-    /// Unit mode; retry topics made for this send are marked so.
+    /// Unit mode, which is also set on a retry topic created for this send.
     pub unit_mode: bool,
     /// How often it may be consumed; for retry topics only.
     pub max_reconsume_times: Option<i32>,
-    /// Whether the body is a batch. This decides, not the code.
+    /// Whether the body is a batch, regardless of the request code.
     pub batch: bool,
 }
 
-/// The field names of one of the two forms.
+/// The long or the short set of field names.
 struct FieldNames {
     producer_group: &'static str,
     topic: &'static str,
@@ -96,7 +96,7 @@ const SHORT: FieldNames = FieldNames {
     batch: "m",
 };
 
-/// Whether a code goes with the one-letter names.
+/// Whether requests with this code use the single-letter names.
 fn has_short_names(code: i32) -> bool {
     matches!(code, request::SEND_MESSAGE_V2 | request::SEND_BATCH_MESSAGE | request::SEND_REPLY_MESSAGE_V2)
 }
@@ -105,7 +105,7 @@ impl SendRequest {
     /// Reads the fields of `command`, in the form that goes with its code.
     ///
     /// # Errors
-    /// If a required field is missing, or one cannot be read.
+    /// Fails if a required field is missing, or a field is invalid.
     pub fn read(command: &Command) -> Result<Self, FieldError> {
         let names = if has_short_names(command.code) { &SHORT } else { &LONG };
         let ext = &command.ext;
@@ -126,24 +126,24 @@ impl SendRequest {
         })
     }
 
-    /// The topic alone.
+    /// Reads only the topic.
     pub fn topic_of(command: &Command) -> Option<&str> {
         command.ext.get(if has_short_names(command.code) { SHORT.topic } else { LONG.topic })
     }
 
-    /// A request with this header, in the form that goes with `code`.
+    /// Builds a request with this header, using the field names that `code` requires.
     pub fn to_command(&self, code: i32) -> Command {
         let mut command = Command::request(code);
         self.write_names(&mut command.ext, if has_short_names(code) { &SHORT } else { &LONG });
         command
     }
 
-    /// Puts the fields into `ext` by their one-letter names, for codes 310, 320 and 325.
+    /// Writes the fields into `ext` by their one-letter names, for codes 310, 320 and 325.
     pub fn write(&self, ext: &mut ExtFields) {
         self.write_names(ext, &SHORT);
     }
 
-    /// Puts the fields into `ext` by their long names, for codes 10 and 324.
+    /// Writes the fields into `ext` by their long names, for codes 10 and 324.
     pub fn write_long(&self, ext: &mut ExtFields) {
         self.write_names(ext, &LONG);
     }
@@ -179,25 +179,27 @@ impl Header for SendRequest {
 }
 
 header! {
-    /// The answer to a send that was stored. Clients read every field as text, and Java needs all but the last.
+    /// The response to a successful send. Clients read every field as text, and Java requires all but the
+    /// last.
     pub struct SendResponse {
-        /// Offset message id; for a batch one a message, joined by commas.
+        /// The offset message id. For a batch, the ids of all messages, separated by commas.
         pub msg_id: String => "msgId",
-        /// The queue it is in.
+        /// The queue that stores the message.
         pub queue_id: i32 => "queueId",
-        /// Its place there; of a batch, that of the first.
+        /// The queue offset of the message, or of the first message of a batch.
         pub queue_offset: i64 => "queueOffset",
         /// The message's unique key.
         pub transaction_id: Option<String> => "transactionId",
     }
 
-    /// 36: a consumer gives a message back, to have it later again.
+    /// Request 36: sends a message back for later redelivery.
     pub struct SendBackRequest {
         /// The commitlog offset of the message.
         pub offset: i64 => "offset",
         /// The consumer group.
         pub group: String => "group",
-        /// Negative: to the dead letters. 0: by how often it came. Else the level.
+        /// The delay level. With 0 the broker derives it from the retry count; a negative level dead-letters
+        /// the message.
         pub delay_level: i32 => "delayLevel",
         /// The id of its first delivery.
         pub origin_msg_id: Option<String> => "originMsgId",
@@ -205,11 +207,11 @@ header! {
         pub origin_topic: Option<String> => "originTopic",
         /// Unit mode.
         pub unit_mode: bool => "unitMode",
-        /// How often it may be consumed; the group says if absent.
+        /// The retry limit. If absent, the group's limit applies.
         pub max_reconsume_times: Option<i32> => "maxReconsumeTimes",
     }
 
-    /// 37: a producer tells the outcome of a transaction.
+    /// Request 37: a producer reports the outcome of a transaction.
     pub struct EndTransaction {
         /// The producer group.
         pub producer_group: String => "producerGroup",
@@ -219,7 +221,7 @@ header! {
         pub commit_log_offset: i64 => "commitLogOffset",
         /// 0 unknown, 8 commit, 12 rollback.
         pub commit_or_rollback: i32 => "commitOrRollback",
-        /// Whether the broker had asked.
+        /// Whether this responds to a transaction check.
         pub from_transaction_check: bool => "fromTransactionCheck",
         /// The unique key.
         pub msg_id: String => "msgId",
@@ -229,7 +231,7 @@ header! {
         pub topic: Option<String> => "topic",
     }
 
-    /// 39: a broker asks a producer for the outcome of a transaction. The body is the half message.
+    /// Request 39: a broker asks a producer for the outcome of a transaction. The body is the half message.
     pub struct CheckTransactionState {
         /// The topic.
         pub topic: Option<String> => "topic",
@@ -245,15 +247,15 @@ header! {
         pub offset_msg_id: Option<String> => "offsetMsgId",
     }
 
-    /// 326: a broker hands a reply to the client that waits for it. The body is the reply's.
+    /// Request 326: a broker delivers a reply to the waiting client. The body is the reply's body.
     pub struct PushReply {
-        /// The group of who replied.
+        /// The replier's producer group.
         pub producer_group: String => "producerGroup",
         /// The reply topic.
         pub topic: String => "topic",
-        /// As it was sent.
+        /// Copied from the send.
         pub default_topic: String => "defaultTopic",
-        /// As it was sent.
+        /// Copied from the send.
         pub default_topic_queue_nums: i32 => "defaultTopicQueueNums",
         /// The queue.
         pub queue_id: i32 => "queueId",
@@ -261,29 +263,29 @@ header! {
         pub sys_flag: i32 => "sysFlag",
         /// When the reply was sent.
         pub born_timestamp_ms: i64 => "bornTimestamp",
-        /// The sender's own flag.
+        /// The application-defined flag.
         pub flag: i32 => "flag",
-        /// The properties text.
+        /// The encoded properties.
         pub properties: Option<String> => "properties",
         /// How often it has been consumed.
         pub reconsume_times: Option<i32> => "reconsumeTimes",
         /// Unit mode.
         pub unit_mode: bool => "unitMode",
-        /// `ip:port` of who replied.
+        /// The replier's `ip:port`.
         pub born_host: String => "bornHost",
         /// `ip:port` of the broker.
         pub store_host: String => "storeHost",
-        /// When the broker took it.
+        /// When the broker received the reply.
         pub store_timestamp_ms: i64 => "storeTimestamp",
     }
 
-    /// 370: a producer calls a delayed message back.
+    /// Request 370: recalls a delayed message.
     pub struct RecallMessage {
         /// The producer group.
         pub producer_group: Option<String> => "producerGroup",
         /// The topic.
         pub topic: String => "topic",
-        /// What the send was answered.
+        /// The handle from the send response.
         pub recall_handle: String => "recallHandle",
     }
 }

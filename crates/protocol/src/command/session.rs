@@ -1,8 +1,8 @@
 //! Proxy sessions: the requests between `trireme proxy` and a node's client port. A Trireme extension.
 //!
-//! A session is one client connection relayed to one leader, within one term. The opaque of each relayed request is its sequence number
-//! in the session, and the leader writes it into the log with whatever the request stores. After a failover the next leader can
-//! therefore report the outcome of every open request.
+//! A session is one client connection relayed to one leader, within one term. The opaque of each relayed
+//! request is its sequence number in the session, and the leader writes it into the log with whatever the
+//! request stores. After a failover the next leader can therefore report the outcome of every open request.
 
 use std::ops::RangeInclusive;
 
@@ -12,8 +12,8 @@ use super::header;
 pub const WATCH_LEADER: i32 = 7_101;
 /// Makes the connection a session, and fences its predecessor: [`OpenRequest`], [`OpenResponse`].
 pub const OPEN_SESSION: i32 = 7_102;
-/// Asks for the outcome of requests of the predecessor: [`ResolveRequest`]. The body holds their frames without bodies. The response's
-/// body holds a response frame for each request that must not be repeated.
+/// Asks for the outcome of requests of the predecessor: [`ResolveRequest`]. The body holds their frames
+/// without bodies. The response's body holds a response frame for each request that must not be repeated.
 pub const RESOLVE_REQUESTS: i32 = 7_103;
 /// The client has disconnected; the node closes the connection.
 pub const CLOSE_SESSION: i32 = 7_104;
@@ -26,7 +26,7 @@ pub const WATCH_HOLD_MS: u64 = 500;
 header! {
     /// What the proxy knows of the node.
     pub struct WatchRequest {
-        /// [`WatchResponse::serving_term`] of the last response; absent for an immediate answer.
+        /// [`WatchResponse::serving_term`] of the last response; absent for an immediate response.
         pub serving_term: Option<i64> => "servingTerm",
     }
 

@@ -12,16 +12,17 @@ use crate::frame_error::FrameError;
 use crate::language::Language;
 use crate::text;
 
-/// The bytes of a header without remark and map.
+/// The size of a header with an empty remark and map.
 pub(crate) const FIXED_BYTES: usize = 2 + 1 + 2 + 4 + 4 + 4 + 4;
 const _: () = assert!(FIXED_BYTES == 21);
 
-/// Reads a header; the body of the returned command is empty.
+/// Decodes a header into a command with an empty body.
 ///
-/// A negative map length means no map, and whatever follows is ignored then: Java 4.9.7 and 5.3.3 do so (recorded).
+/// A negative map length means that there is no map, and any remaining bytes are ignored. This matches the
+/// recorded behavior of Java 4.9.7 and 5.3.3.
 ///
 /// # Errors
-/// If a length is impossible, or bytes are left over.
+/// Fails if a length is invalid or there are trailing bytes.
 pub(crate) fn decode(header: &[u8]) -> Result<Command, HeaderError> {
     let mut reader = HeaderReader(header);
     let mut command = Command::request(i32::from(reader.i16("code")?));
@@ -45,7 +46,7 @@ pub(crate) fn decode(header: &[u8]) -> Result<Command, HeaderError> {
     Ok(command)
 }
 
-/// Reads the entries of the map. One with an empty name or value is not an entry: Java reads those as null.
+/// Decodes the map. Entries with an empty name or value are skipped, because Java reads them as null.
 fn decode_map(entries: &[u8]) -> Result<ExtFields, HeaderError> {
     let mut reader = HeaderReader(entries);
     let mut ext = ExtFields::with_capacity(entries.len());
@@ -70,7 +71,7 @@ fn decode_map(entries: &[u8]) -> Result<ExtFields, HeaderError> {
 /// Appends the header of `command`.
 ///
 /// # Errors
-/// If a number or length does not fit its field. `out` then holds a part of the header.
+/// Fails if a number or length does not fit its field. `out` then holds a part of the header.
 pub(crate) fn encode(command: &Command, out: &mut Vec<u8>) -> Result<(), FrameError> {
     out.put_i16(narrow("code", command.code)?);
     out.put_u8(command.language.number());
@@ -108,7 +109,7 @@ fn length(field: &'static str, bytes: usize) -> Result<i32, FrameError> {
     i32::try_from(bytes).map_err(|_| FrameError::FieldTooLong { field, bytes, limit: i32::MAX as usize })
 }
 
-/// What is left to read of a header.
+/// The unread part of a header.
 struct HeaderReader<'a>(&'a [u8]);
 
 impl<'a> HeaderReader<'a> {
@@ -132,7 +133,7 @@ impl<'a> HeaderReader<'a> {
         Ok(i32::from_be_bytes(bytes.try_into().expect("four bytes were taken")))
     }
 
-    /// A length that must not be negative. That enough bytes follow is for [`Self::take`] to check.
+    /// Reads a non-negative length. [`Self::take`] checks that enough bytes follow.
     fn length(&mut self, field: &'static str) -> Result<usize, HeaderError> {
         let length = self.i32(field)?;
         usize::try_from(length).map_err(|_| HeaderError::NegativeLength { field, length })

@@ -1,4 +1,4 @@
-//! The JSON header, type 0. Read leniently, written strictly.
+//! The JSON header (type 0), which is parsed leniently and written strictly.
 
 use bytes::BufMut;
 
@@ -10,12 +10,12 @@ use crate::json::scan::{Scalar, Scanner};
 use crate::language::Language;
 use crate::text;
 
-/// Reads a header; the body of the returned command is empty.
+/// Decodes a header into a command with an empty body.
 ///
-/// Every member may be missing and then is 0 or absent; unknown ones are skipped; invalid UTF-8 becomes U+FFFD.
+/// Missing members default to 0 or absent, unknown members are skipped, and invalid UTF-8 becomes U+FFFD.
 ///
 /// # Errors
-/// If the text is not a JSON object, or a number is not one.
+/// Fails if the text is not a JSON object, or a numeric member is not a number.
 pub(crate) fn decode(header: &[u8]) -> Result<Command, HeaderError> {
     let text = text::lossy(header);
     let mut scanner = Scanner::new(&text);
@@ -42,8 +42,8 @@ pub(crate) fn decode(header: &[u8]) -> Result<Command, HeaderError> {
     Ok(command)
 }
 
-/// Reads the `extFields` object, or null. Values may be of any type and are kept as text, nested ones as their
-/// JSON; a null value is not a field.
+/// Reads the `extFields` object, or null. Values of any type are stored as text (nested ones as JSON), and
+/// null values are skipped.
 fn ext_fields(scanner: &mut Scanner<'_>, header_bytes: usize) -> Result<ExtFields, HeaderError> {
     if scanner.peek()? != b'{' {
         return match scanner.scalar(0)? {
@@ -98,8 +98,11 @@ fn text_of_ref<'s>(value: &'s Scalar<'_>) -> Option<&'s str> {
     })
 }
 
-/// Appends the header of `command`: compact, members in alphabetical order, every field value a string. Answers
-/// always have `extFields`, for Java's clients look into that of a send answer without asking whether it is there.
+/// Appends the header of `command` as compact JSON, with members in alphabetical order and all field values
+/// as strings.
+///
+/// Responses always include `extFields`, because Java clients dereference it in a send response without a
+/// null check.
 pub(crate) fn encode(command: &Command, out: &mut Vec<u8>) {
     out.put_slice(b"{\"code\":");
     put_number(out, command.code);
@@ -135,13 +138,13 @@ fn put_number(out: &mut Vec<u8>, value: i32) {
     out.put_slice(itoa::Buffer::new().format(value).as_bytes());
 }
 
-/// Appends a quoted text; the quote, the backslash and control characters are escaped.
+/// Appends a quoted string, escaping quotes, backslashes and control characters.
 fn put_string(out: &mut Vec<u8>, text: &str) {
     const HEX: &[u8; 16] = b"0123456789ABCDEF";
     let bytes = text.as_bytes();
     out.put_u8(b'"');
     let needs_escape = |byte: u8| byte < 0x20 || byte == b'"' || byte == b'\\';
-    // Almost none has anything to escape. Without an early exit the compiler looks at many bytes at a time.
+    // Most strings need no escaping. Without an early exit, the compiler can vectorize this loop.
     if !bytes.iter().fold(false, |found, byte| found | needs_escape(*byte)) {
         out.put_slice(bytes);
         return out.put_u8(b'"');

@@ -7,18 +7,18 @@ use thiserror::Error;
 
 use crate::json::JsonError;
 
-/// Why a header cannot be read.
+/// An error decoding a header.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum HeaderError {
     /// A JSON header is not a JSON object.
     #[error("header is not a JSON object: {0}")]
     Json(#[from] JsonError),
-    /// A number of a JSON header is not one, or does not fit 32 bits.
+    /// A numeric member of a JSON header is not a 32-bit number.
     #[error("header member {name} is not a 32-bit number: {value:?}")]
     Number {
         /// The member.
         name: &'static str,
-        /// What stands there, cut after 64 characters.
+        /// The value, truncated to 64 characters.
         value: String,
     },
     /// A binary header ends before one of its fields does.
@@ -26,9 +26,9 @@ pub enum HeaderError {
     Truncated {
         /// The field.
         field: &'static str,
-        /// The bytes it needs.
+        /// The number of bytes needed.
         needed: usize,
-        /// The bytes that are there.
+        /// The number of bytes left.
         left: usize,
     },
     /// A length in a binary header is negative.
@@ -39,10 +39,10 @@ pub enum HeaderError {
         /// The length.
         length: i32,
     },
-    /// A binary header goes on behind its last field.
+    /// A binary header has bytes after its last field.
     #[error("{bytes} bytes follow the last field of the header")]
     TrailingBytes {
-        /// How many.
+        /// The number of trailing bytes.
         bytes: usize,
     },
 }

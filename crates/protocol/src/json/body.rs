@@ -1,8 +1,10 @@
-//! How a JSON body is declared: a struct whose fields name their members.
+//! The macros that declare JSON bodies and enums.
 
-/// Declares bodies that are read leniently and written compactly. Each field stands as `pub name: Type => "member"`,
-/// with `= value` behind it where an absent member does not read as the default of its type. Fields stand in the
-/// alphabetical order of their members, in which they are written.
+/// Declares bodies that are parsed leniently and written compactly.
+///
+/// Each field is written as `pub name: Type => "member"`, followed by `= value` if an absent member should
+/// not get the type's default. Fields are serialized in declaration order, so list them alphabetically by
+/// member name.
 macro_rules! json_body {
     ($(
         $(#[$meta:meta])*
@@ -32,15 +34,15 @@ macro_rules! json_body {
         }
 
         impl $body {
-            /// Reads the body leniently.
+            /// Parses the body leniently.
             ///
             /// # Errors
-            /// If it is not JSON, or a member cannot be what it has to be.
+            /// Fails if it is not JSON, or a member has the wrong type.
             pub fn read(body: &[u8]) -> Result<Self, $crate::json::JsonError> {
                 $crate::json::from_slice(body)
             }
 
-            /// The compact text of the body.
+            /// Serializes the body.
             pub fn to_bytes(&self) -> bytes::Bytes {
                 $crate::json::to_bytes(self)
             }
@@ -58,8 +60,8 @@ macro_rules! default_of {
     };
 }
 
-/// Declares an enum that travels by its name. It is read by its name in any case, or by its ordinal; an unknown name
-/// reads as absent, an unknown ordinal is an error, as in fastjson.
+/// Declares an enum that is serialized by name. It can be parsed from its name, ignoring case, or from its
+/// ordinal. As in fastjson, an unknown name reads as absent and an unknown ordinal is an error.
 macro_rules! json_enum {
     ($(
         $(#[$meta:meta])*
@@ -70,7 +72,7 @@ macro_rules! json_enum {
         pub enum $name { $( $(#[$variant_meta])* #[serde(rename = $text)] $variant, )+ }
 
         impl $name {
-            /// All of them, in the order of their ordinals.
+            /// All variants, in ordinal order.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
             /// The name on the wire.
@@ -78,13 +80,13 @@ macro_rules! json_enum {
                 match self { $( Self::$variant => $text, )+ }
             }
 
-            /// The one of a name, in any case.
+            /// Looks up a variant by name, ignoring case.
             pub fn from_name(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|one| one.name().eq_ignore_ascii_case(name))
             }
         }
 
-        /// What is absent or unknown reads as the default.
+        /// An absent or unknown value reads as the default.
         impl $crate::json::FromJson for $name {
             fn from_json(value: &serde_json::Value) -> Result<Self, $crate::json::JsonError> {
                 <Option<Self> as $crate::json::FromJson>::from_json(value).map(Option::unwrap_or_default)

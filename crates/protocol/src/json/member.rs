@@ -8,17 +8,17 @@ use super::{JsonError, parse};
 
 /// A type that can be read from a JSON value leniently.
 pub trait FromJson: Sized {
-    /// Reads the value.
+    /// Converts the value.
     ///
     /// # Errors
-    /// If the value, or a member of it, cannot be what it has to be.
+    /// Fails if the value, or one of its members, has the wrong type.
     fn from_json(value: &Value) -> Result<Self, JsonError>;
 }
 
 /// Reads a typed body from its text.
 ///
 /// # Errors
-/// If the text is not JSON, or not of that type.
+/// Fails if the text is not JSON, or not of that type.
 pub fn from_slice<T: FromJson>(text: &[u8]) -> Result<T, JsonError> {
     T::from_json(&parse(text)?)
 }
@@ -31,7 +31,7 @@ impl<'a> Members<'a> {
     /// The members of `value`.
     ///
     /// # Errors
-    /// If it is not an object.
+    /// Fails if it is not an object.
     pub fn of(value: &'a Value) -> Result<Self, JsonError> {
         value.as_object().map(Self).ok_or_else(|| JsonError::member("", "object"))
     }
@@ -46,26 +46,26 @@ impl<'a> Members<'a> {
         self.0.get(name).filter(|value| !value.is_null())
     }
 
-    /// A member of any readable type; the default if it is absent.
+    /// Reads a member, or returns the type's default if it is absent.
     ///
     /// # Errors
-    /// If it is there and cannot be read.
+    /// Fails if the member has the wrong type.
     pub fn read<T: FromJson + Default>(self, name: &str) -> Result<T, JsonError> {
         Ok(self.optional(name)?.unwrap_or_default())
     }
 
-    /// A member of any readable type; `default` if it is absent.
+    /// Reads a member, or returns `default` if it is absent.
     ///
     /// # Errors
-    /// If it is there and cannot be read.
+    /// Fails if the member has the wrong type.
     pub fn read_or<T: FromJson>(self, name: &str, default: T) -> Result<T, JsonError> {
         Ok(self.optional(name)?.unwrap_or(default))
     }
 
-    /// A member of any readable type, if it is there.
+    /// Reads a member, or returns `None` if it is absent.
     ///
     /// # Errors
-    /// If it is there and cannot be read.
+    /// Fails if the member has the wrong type.
     pub fn optional<T: FromJson>(self, name: &str) -> Result<Option<T>, JsonError> {
         let read = self.get(name).map(T::from_json).transpose();
         read.map_err(|error| match error {
@@ -112,7 +112,7 @@ impl FromJson for i64 {
     }
 }
 
-/// A fraction cut to its whole part, as Java's `longValue` does, if it fits.
+/// Truncates a float like Java's `longValue`, if the result fits.
 fn truncate(value: f64) -> Option<i64> {
     const BOUND: f64 = 9.3e18;
     (value.abs() < BOUND).then_some(value as i64)
@@ -154,7 +154,7 @@ impl FromJson for f64 {
 }
 
 impl FromJson for bool {
-    /// A boolean, `true`, `1`, `Y` or `T` in quotes and in any case, or the number 1; everything else that is a
+    /// True for `true`, the number 1, and the strings `true`, `1`, `Y` and `T` in any case. Every other
     /// scalar is false.
     fn from_json(value: &Value) -> Result<Self, JsonError> {
         match value {
@@ -169,7 +169,8 @@ impl FromJson for bool {
     }
 }
 
-/// A type that is itself there whenever its value is; enums are not, for an unknown name reads as absent.
+/// A type for which any non-null value reads as `Some`. Enums are excluded, because an unknown name reads as
+/// `None`.
 trait Present: FromJson {}
 impl Present for String {}
 impl Present for i32 {}
@@ -183,7 +184,7 @@ impl<T: Present> FromJson for Option<T> {
 }
 
 impl<T: FromJson> FromJson for Vec<T> {
-    /// Null members of the list are left out.
+    /// Null members of the list are skipped.
     fn from_json(value: &Value) -> Result<Self, JsonError> {
         let items = match value {
             Value::Array(items) => items,
@@ -196,7 +197,7 @@ impl<T: FromJson> FromJson for Vec<T> {
 
 /// A key of a JSON map.
 pub trait FromKey: Ord + Sized {
-    /// Reads the key; `None` if it cannot be one.
+    /// Parses the key, or returns `None` if it is invalid.
     fn from_key(key: &str) -> Option<Self>;
 }
 
@@ -219,7 +220,7 @@ impl FromKey for i32 {
 }
 
 impl<K: FromKey, V: FromJson> FromJson for BTreeMap<K, V> {
-    /// Members whose value is null are left out.
+    /// Members whose value is null are skipped.
     fn from_json(value: &Value) -> Result<Self, JsonError> {
         let members = match value {
             Value::Object(members) => members,

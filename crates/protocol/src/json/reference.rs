@@ -1,4 +1,4 @@
-//! fastjson writes an object that occurs twice as `{"$ref":"$.path"}` the second time.
+//! Resolution of fastjson references, which replace a repeated object with `{"$ref":"$.path"}`.
 
 use serde_json::Value;
 
@@ -7,7 +7,7 @@ use super::{JsonError, VALUES_MAX};
 /// Limit on the text (strings and member names) that the references of one body may copy.
 const COPIED_BYTES_MAX: usize = 16 << 20;
 
-/// What references may still copy.
+/// How much more the references may copy.
 struct Budget {
     values: usize,
     bytes: usize,
@@ -34,12 +34,12 @@ impl Budget {
     }
 }
 
-/// Replaces every reference by a copy of what it points at. References inside such a copy stay as they are, and so
-/// does one that points nowhere. At most `values_max` values and [`COPIED_BYTES_MAX`] bytes are copied in all, so that
-/// references cannot be used to blow a text up.
+/// Replaces each reference with a copy of its target. Dangling references, and references inside a copy, are
+/// left as they are.
 ///
 /// # Errors
-/// If the copies would be more.
+/// Fails if the copies would exceed `values_max` values or [`COPIED_BYTES_MAX`] bytes in total, so that a
+/// small body cannot expand into a huge one.
 pub(super) fn resolve(root: &mut Value, values_max: usize) -> Result<(), JsonError> {
     let original = root.clone();
     replace(root, &original, &mut Budget { values: values_max, bytes: COPIED_BYTES_MAX })
@@ -58,7 +58,7 @@ fn replace(value: &mut Value, root: &Value, budget: &mut Budget) -> Result<(), J
     }
 }
 
-/// The path of a value that is nothing but a reference.
+/// Returns the path if `value` is a reference.
 fn target_of(value: &Value) -> Option<&str> {
     let members = value.as_object()?;
     if members.len() != 1 {

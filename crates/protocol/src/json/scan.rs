@@ -1,24 +1,24 @@
-//! The lexer under both readers of JSON: the one of frame headers and the one of bodies.
+//! The lexer shared by the JSON parsers for frame headers and for bodies.
 
 use std::borrow::Cow;
 
 use super::JsonError;
 
-/// Nested deeper than this, a text is refused: the readers recurse, and nothing of RocketMQ goes beyond ten.
+/// The maximum nesting depth. The parsers recurse, and RocketMQ never nests deeper than ten levels.
 pub(crate) const DEPTH_MAX: usize = 64;
 
-/// Reads one JSON text from front to back, with fastjson's tolerance: single quotes, bare names, stray commas.
+/// A cursor over a JSON text. Like fastjson, it accepts single quotes, bare names and stray commas.
 pub(crate) struct Scanner<'a> {
     text: &'a str,
     position: usize,
 }
 
-/// A value that is read without building anything.
+/// A value read without building a tree.
 #[derive(Debug)]
 pub(crate) enum Scalar<'a> {
     Null,
     Bool(bool),
-    /// The digits as they stand there.
+    /// The unparsed digits.
     Number(&'a str),
     Text(Cow<'a, str>),
     /// The text of an object or array, which was only skipped.
@@ -30,12 +30,12 @@ impl<'a> Scanner<'a> {
         Self { text, position: 0 }
     }
 
-    /// The byte offset of what comes next.
+    /// The byte offset of the next token.
     pub(crate) fn position(&self) -> usize {
         self.position
     }
 
-    /// The next byte that is not white space, without taking it.
+    /// Skips whitespace and returns the next byte without consuming it.
     #[inline]
     pub(crate) fn peek(&mut self) -> Result<u8, JsonError> {
         let bytes = self.text.as_bytes();
@@ -45,12 +45,12 @@ impl<'a> Scanner<'a> {
         bytes.get(self.position).copied().ok_or(JsonError::Truncated { at: self.position })
     }
 
-    /// Takes the byte that [`Self::peek`] showed.
+    /// Consumes the byte that [`Self::peek`] returned.
     pub(crate) fn skip_byte(&mut self) {
         self.position += 1;
     }
 
-    /// Takes `byte`, or fails.
+    /// Consumes `byte`, or fails.
     #[inline]
     pub(crate) fn expect(&mut self, byte: u8) -> Result<(), JsonError> {
         if self.peek()? != byte {
@@ -60,7 +60,7 @@ impl<'a> Scanner<'a> {
         Ok(())
     }
 
-    /// Skips white space and then wants the end of the text.
+    /// Fails unless only whitespace remains.
     pub(crate) fn expect_end(&mut self) -> Result<(), JsonError> {
         match self.peek() {
             Ok(_) => Err(self.unexpected()),
@@ -68,7 +68,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// The error for what comes next.
+    /// Creates the error for the character at the current position.
     pub(crate) fn unexpected(&self) -> JsonError {
         let found = self.text.get(self.position..).and_then(|rest| rest.chars().next());
         found.map_or(JsonError::Truncated { at: self.position }, |found| JsonError::Unexpected {
@@ -77,7 +77,7 @@ impl<'a> Scanner<'a> {
         })
     }
 
-    /// Skips any commas, and says whether a member follows before `end`, which is taken if it comes.
+    /// Skips commas and returns whether another member follows. If not, consumes `end`.
     #[inline]
     pub(crate) fn has_next(&mut self, end: u8) -> Result<bool, JsonError> {
         loop {
@@ -92,8 +92,8 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// The name of a member, quoted either way or bare, and the colon behind it. A name that is itself an object
-    /// (fastjson's map of message queues) is returned as the text of that object.
+    /// Reads a quoted or bare member name and its colon. A name that is an object, as in fastjson's maps of
+    /// message queues, is returned as that object's text.
     #[inline]
     pub(crate) fn name(&mut self, depth: usize) -> Result<Cow<'a, str>, JsonError> {
         let name = match self.peek()? {
@@ -137,7 +137,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// A quoted text, its escapes resolved. Borrowed when there is none.
+    /// Reads a quoted string, which is borrowed unless it contains escapes.
     #[inline]
     pub(crate) fn string(&mut self) -> Result<Cow<'a, str>, JsonError> {
         let quote = self.peek()?;
@@ -156,7 +156,7 @@ impl<'a> Scanner<'a> {
         Ok(Cow::Owned(out))
     }
 
-    /// A quoted text, appended to `out` with its escapes resolved. After an error `out` holds a part of it.
+    /// Appends a quoted string to `out`, resolving escapes. On error, `out` may hold partial output.
     pub(crate) fn string_into(&mut self, out: &mut String) -> Result<(), JsonError> {
         let quote = self.peek()?;
         self.position += 1;
@@ -175,7 +175,7 @@ impl<'a> Scanner<'a> {
             if found == quote {
                 return Ok(());
             }
-            // Message properties have two of them each.
+            // Fast path for the two separators in every message property.
             let escape = self.text.as_bytes()[self.position..].first_chunk();
             if let Some(separator) = escape.and_then(|escape| separator(*escape)) {
                 self.position += SEPARATOR_BYTES;
@@ -187,7 +187,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// What stands for the escape whose backslash was just taken.
+    /// Decodes the escape sequence whose backslash was just consumed.
     fn escape(&mut self) -> Result<char, JsonError> {
         let at = self.position;
         let bytes = self.text.as_bytes();
@@ -212,7 +212,7 @@ impl<'a> Scanner<'a> {
         Ok(char::from(plain))
     }
 
-    /// The character of a `\u` escape, or of a pair of them; half a pair becomes U+FFFD.
+    /// Decodes a `\u` escape or surrogate pair. An unpaired surrogate becomes U+FFFD.
     fn utf16(&mut self) -> Result<char, JsonError> {
         let first = self.hex(4)?;
         if !(0xD800..0xDC00).contains(&first) {
@@ -243,7 +243,7 @@ impl<'a> Scanner<'a> {
         Ok(value)
     }
 
-    /// Takes everything up to the next delimiter; at least one byte.
+    /// Consumes at least one byte, up to the next delimiter.
     fn bare(&mut self) -> Result<&'a str, JsonError> {
         self.peek()?;
         let rest = &self.text[self.position..];
@@ -258,7 +258,7 @@ impl<'a> Scanner<'a> {
         Ok(&rest[..bytes])
     }
 
-    /// Skips an object or array, checking its form.
+    /// Skips an object or array, checking its syntax.
     fn skip_nested(&mut self, depth: usize) -> Result<(), JsonError> {
         if depth > DEPTH_MAX {
             return Err(JsonError::TooDeep { limit: DEPTH_MAX });
@@ -276,12 +276,12 @@ impl<'a> Scanner<'a> {
     }
 }
 
-/// How many bytes come before the first `quote` or backslash, eight at a step.
+/// Counts the bytes before the first `quote` or backslash, scanning eight at a time.
 #[inline]
 fn plain_bytes(bytes: &[u8], quote: u8) -> Option<usize> {
     const EACH: u64 = 0x0101_0101_0101_0101;
     const LOW: u64 = EACH * 0x7F;
-    // The top bit of each byte that is zero, and of no other.
+    // Sets the top bit of exactly those bytes that are zero.
     let zeros = |word: u64| !(((word & LOW) + LOW) | word | LOW);
     let (words, rest) = bytes.as_chunks::<8>();
     for (at, word) in words.iter().map(|word| u64::from_be_bytes(*word)).enumerate() {
@@ -293,10 +293,10 @@ fn plain_bytes(bytes: &[u8], quote: u8) -> Option<usize> {
     rest.iter().position(|byte| *byte == quote || *byte == b'\\').map(|at| words.len() * 8 + at)
 }
 
-/// What an escaped control character has behind its backslash.
+/// The length of an escaped control character, without its backslash.
 const SEPARATOR_BYTES: usize = 5;
 
-/// The separator of message properties that this stands for, if it does.
+/// Returns the property separator that `escape` encodes, if any.
 fn separator(escape: [u8; SEPARATOR_BYTES]) -> Option<char> {
     match &escape {
         b"u0001" => Some('\u{1}'),
@@ -305,7 +305,7 @@ fn separator(escape: [u8; SEPARATOR_BYTES]) -> Option<char> {
     }
 }
 
-/// Whether `text` has the form of a JSON number. A leading plus and leading zeros pass, as fastjson lets them.
+/// Whether `text` is a JSON number. Like fastjson, this allows a leading plus and leading zeros.
 fn is_number(text: &str) -> bool {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     if !unsigned.is_empty() && unsigned.bytes().all(|byte| byte.is_ascii_digit()) {

@@ -1,4 +1,4 @@
-//! A whole JSON text as a tree of values.
+//! Parsing a JSON text into a tree of values.
 
 use std::borrow::Cow;
 
@@ -8,14 +8,17 @@ use super::scan::{DEPTH_MAX, Scalar, Scanner};
 use super::{JsonError, VALUES_MAX, reference};
 use crate::text;
 
-/// Object keys within object keys. Each level escapes the text of the one inside it, which doubles its backslashes.
+/// The maximum nesting of objects used as keys. Each level escapes the one inside it, which doubles its
+/// backslashes.
 const KEY_DEPTH_MAX: usize = 2;
 
-/// Reads a JSON text leniently. Invalid UTF-8 becomes U+FFFD, as in Java; keys that are objects become the compact
-/// text of that object; of two equal keys the last counts; `{"$ref":…}` is replaced by what it points at.
+/// Parses JSON leniently.
+///
+/// Invalid UTF-8 becomes U+FFFD, as in Java. A key that is an object becomes that object's compact text, the
+/// last duplicate key wins, and `{"$ref":…}` is replaced by its target.
 ///
 /// # Errors
-/// If the text cannot be read, or holds more than [`VALUES_MAX`] values, or nests too deeply.
+/// Fails if the text is malformed, holds more than [`VALUES_MAX`] values, or nests too deeply.
 pub fn parse(text: &[u8]) -> Result<Value, JsonError> {
     let text = text::lossy(text);
     let mut builder = Builder::new(&text, VALUES_MAX, 0);
@@ -88,7 +91,7 @@ impl<'a> Builder<'a> {
         Ok(Value::Object(members))
     }
 
-    /// The strict, compact text of an object that stands as a key.
+    /// Normalizes an object used as a key to strict, compact JSON.
     fn compact(&mut self, key: &str, depth: usize) -> Result<String, JsonError> {
         if self.key_depth >= KEY_DEPTH_MAX {
             return Err(JsonError::TooDeep { limit: KEY_DEPTH_MAX });
@@ -100,7 +103,7 @@ impl<'a> Builder<'a> {
     }
 }
 
-/// A number as exactly as it can be had; `None` if it is beyond all bounds.
+/// Parses a number as precisely as possible. Returns `None` if it overflows even an `f64`.
 fn number(text: &str) -> Option<Number> {
     let integer = text.parse::<i64>().map(Number::from).or_else(|_| text.parse::<u64>().map(Number::from));
     integer.ok().or_else(|| Number::from_f64(text.parse().ok()?))

@@ -1,12 +1,11 @@
-//! Compact JSON text.
+//! Compact JSON output.
 
 use std::fmt::Write;
 
 use bytes::Bytes;
 use serde::Serialize;
 
-/// Appends `text` as a JSON string, quotes included. Control characters are escaped, nothing else beyond the
-/// quote and the backslash.
+/// Appends `text` as a quoted JSON string. Only quotes, backslashes and control characters are escaped.
 pub fn push_string(out: &mut String, text: &str) {
     out.push('"');
     let mut plain_from = 0;
@@ -34,20 +33,22 @@ pub fn push_string(out: &mut String, text: &str) {
     out.push('"');
 }
 
-/// The compact JSON text of a body.
+/// Serializes a body as compact JSON.
 ///
 /// # Panics
-/// If its type has keys that are not text, or a part that refuses to be written: none of ours does.
+/// Panics if the type has non-string keys or fails to serialize. No type in this crate does.
 pub fn to_bytes(body: &impl Serialize) -> Bytes {
     let text = serde_json::to_vec(body).expect("bodies have text keys and no failing parts");
     Bytes::from(text)
 }
 
-/// Appends a map with whole objects as keys, `{{"brokerName":"b","queueId":0,"topic":"T"}:1,…}`: no spaces, for the
-/// Go client splits this text by hand. It is not strict JSON, which is why `serde_json` cannot write it.
+/// Appends a map whose keys are objects: `{{"brokerName":"b","queueId":0,"topic":"T"}:1,…}`.
+///
+/// This is not valid JSON, so `serde_json` cannot write it. The output has no spaces, because the Go client
+/// splits it by hand.
 ///
 /// # Panics
-/// As [`to_bytes`].
+/// Panics like [`to_bytes`].
 pub fn write_queue_map<K: Serialize, V: Serialize>(
     out: &mut String,
     entries: impl IntoIterator<Item = (K, V)>,

@@ -1,7 +1,7 @@
-//! The body of a batch: several messages of one topic and queue in one send. Source: Java's `MessageDecoder`.
+//! The body of a batch send, which holds several messages for one queue. Source: Java's `MessageDecoder`.
 //!
-//! Each item is `total i32, magic i32, crc i32, flag i32, body length i32, body, properties length i16, properties`.
-//! Java's broker looks at neither total, magic nor crc, and neither do we.
+//! Each item is `total i32, magic i32, crc i32, flag i32, body length i32, body, properties length i16,
+//! properties`. Like Java's broker, we ignore the total, magic and CRC.
 
 use std::borrow::Cow;
 
@@ -11,40 +11,40 @@ use thiserror::Error;
 use super::layout::PROPERTIES_BYTES_MAX;
 use crate::text;
 
-/// The bytes of an item without body and properties.
+/// The size of an item with an empty body and no properties.
 pub const ITEM_BYTES_MIN: usize = 5 * size_of::<i32>() + size_of::<i16>();
 const _: () = assert!(ITEM_BYTES_MIN == 22);
 
 /// One message of a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BatchItem<'a> {
-    /// The sender's own flag.
+    /// The application-defined flag.
     pub flag: i32,
     /// The body.
     pub body: &'a [u8],
-    /// The properties text, see [`super::properties`]. Invalid UTF-8 has become U+FFFD.
+    /// The encoded properties; see [`super::properties`]. Invalid UTF-8 has become U+FFFD.
     pub properties: Cow<'a, str>,
 }
 
-/// Why bytes are not a batch.
+/// An error encoding or decoding a batch.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BatchError {
     /// An item ends before one of its fields does.
     #[error("{field} of batch item {index} needs {needed} bytes, {left} are left")]
     Truncated {
-        /// Which item, from 0.
+        /// The index of the item.
         index: usize,
         /// The field.
         field: &'static str,
-        /// The bytes it needs.
+        /// The number of bytes needed.
         needed: usize,
-        /// The bytes that are there.
+        /// The number of bytes left.
         left: usize,
     },
     /// A length is negative.
     #[error("length of the {field} of batch item {index} is negative: {length}")]
     NegativeLength {
-        /// Which item, from 0.
+        /// The index of the item.
         index: usize,
         /// The field.
         field: &'static str,
@@ -56,14 +56,14 @@ pub enum BatchError {
     TooLong {
         /// The field.
         field: &'static str,
-        /// Its bytes.
+        /// Its size in bytes.
         bytes: usize,
-        /// The most it can have.
+        /// The maximum size.
         limit: usize,
     },
 }
 
-/// The items of a batch body, in order. After an error nothing more comes.
+/// Iterates over the items of a batch body, stopping after the first error.
 pub fn decode(body: &[u8]) -> Items<'_> {
     Items { rest: body, index: 0 }
 }
@@ -126,7 +126,7 @@ impl<'a> Items<'a> {
 /// Appends one item to a batch body.
 ///
 /// # Errors
-/// If body or properties are too long; `out` is unchanged then.
+/// Fails if body or properties are too long; `out` is left unchanged.
 pub fn encode(item: &BatchItem<'_>, out: &mut BytesMut) -> Result<(), BatchError> {
     const BODY_BYTES_MAX: usize = i32::MAX as usize - ITEM_BYTES_MIN - PROPERTIES_BYTES_MAX;
     let limited = |field, bytes: usize, limit: usize| {

@@ -1,4 +1,4 @@
-//! Message units: parsing, writing, sealing.
+//! Encoding, parsing and sealing of message units.
 
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -16,37 +16,37 @@ use super::layout::{
 use super::sys_flag;
 use crate::text;
 
-/// What is wrong with a unit.
+/// An error encoding or decoding a unit.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum UnitError {
-    /// There are fewer bytes than the unit needs.
+    /// The input is shorter than the unit.
     #[error("message unit needs {needed} bytes, {got} are there")]
     Truncated {
-        /// What it needs, as far as that is known.
+        /// The number of bytes needed, as far as it is known.
         needed: usize,
-        /// What is there.
+        /// The number of bytes available.
         got: usize,
     },
-    /// More bytes are there than the unit has.
+    /// The input is longer than the unit.
     #[error("message unit of {unit_bytes} bytes is followed by {extra} more")]
     TrailingBytes {
         /// The unit's own size.
         unit_bytes: usize,
-        /// The bytes behind it.
+        /// The number of trailing bytes.
         extra: usize,
     },
     /// The size field is negative, or below the shortest unit.
     #[error("message unit claims {size} bytes, the least is {least}")]
     Size {
-        /// What it claims.
+        /// The declared size.
         size: i32,
         /// [`UNIT_BYTES_MIN`]
         least: usize,
     },
-    /// The magic is not that of a unit.
+    /// The magic number is wrong.
     #[error("magic {magic:#010x} is not that of a message unit")]
     Magic {
-        /// What stands there.
+        /// The invalid value.
         magic: u32,
     },
     /// A length inside the unit is negative.
@@ -60,28 +60,28 @@ pub enum UnitError {
     /// The lengths inside the unit do not add up to its size.
     #[error("message unit claims {claimed} bytes, its fields have {computed}")]
     SizeMismatch {
-        /// What the size field says.
+        /// The declared size.
         claimed: usize,
-        /// What the fields have.
+        /// The total size of the fields.
         computed: usize,
     },
-    /// A host has a port that is not a port number.
+    /// A host's port is out of range.
     #[error("port {port} of the {host} host is out of range")]
     Port {
         /// `born` or `store`
         host: &'static str,
-        /// What stands there.
+        /// The invalid value.
         port: i32,
     },
     /// The topic is not UTF-8.
     #[error("topic is not UTF-8")]
     TopicNotUtf8,
-    /// The body is not what the checksum was made of.
+    /// The body does not match its checksum.
     #[error("body checksum is {stored:#010x}, the body has {computed:#010x}")]
     BodyCrc {
-        /// What the unit says.
+        /// The stored checksum.
         stored: i32,
-        /// What its body has.
+        /// The checksum of the body.
         computed: i32,
     },
     /// A field is too long to be written.
@@ -89,19 +89,19 @@ pub enum UnitError {
     TooLong {
         /// The field, or the whole unit.
         field: &'static str,
-        /// Its bytes.
+        /// Its size in bytes.
         bytes: usize,
-        /// The most it can have.
+        /// The maximum size.
         limit: usize,
     },
 }
 
-/// Which layout a unit has.
+/// The layout version of a unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Version {
-    /// One byte for the length of the topic: what every client reads.
+    /// A one-byte topic length. Every client can read it.
     V1,
-    /// Two bytes, for topics above 127 bytes. Only Java 5 reads it.
+    /// A two-byte topic length, for topics longer than 127 bytes. Only Java 5 clients can read it.
     V2,
 }
 
@@ -116,9 +116,9 @@ pub struct MessageView<'a> {
     pub body_crc: i32,
     /// The queue of the topic.
     pub queue_id: i32,
-    /// The sender's own flag, stored as it came.
+    /// The application's flag, stored unchanged.
     pub flag: i32,
-    /// The place in the queue; 0 for half messages.
+    /// The queue offset; 0 for half messages.
     pub queue_offset: i64,
     /// The commitlog offset of the unit's first byte.
     pub physical_offset: i64,
@@ -126,21 +126,21 @@ pub struct MessageView<'a> {
     pub sys_flag: i32,
     /// When it was sent, by the sender's clock.
     pub born_timestamp_ms: i64,
-    /// Who sent it.
+    /// The producer's address.
     pub born_host: SocketAddr,
     /// When it was stored, by the broker's clock.
     pub store_timestamp_ms: i64,
-    /// Who stored it.
+    /// The broker's address.
     pub store_host: SocketAddr,
     /// How often a consumer has sent it back.
     pub reconsume_times: i32,
-    /// The commitlog offset of the half message, in the final one of a transaction; else 0.
+    /// In a transaction's final message, the commitlog offset of the half message; otherwise 0.
     pub prepared_transaction_offset: i64,
-    /// The body as stored, perhaps compressed.
+    /// The body as stored, possibly compressed.
     pub body: &'a [u8],
     /// The topic.
     pub topic: &'a str,
-    /// The properties text, see [`super::properties`]. Invalid UTF-8 has become U+FFFD.
+    /// The encoded properties; see [`super::properties`]. Invalid UTF-8 has become U+FFFD.
     pub properties: Cow<'a, str>,
 }
 
@@ -160,10 +160,10 @@ impl MessageView<'_> {
         super::hash::tag_hash(self.property(super::properties::TAGS).unwrap_or_default())
     }
 
-    /// Compares the body with its checksum. A checksum of 0 says that none was made.
+    /// Verifies the body against its checksum. A checksum of 0 means that none was computed.
     ///
     /// # Errors
-    /// If they differ.
+    /// Fails if they do not match.
     pub fn verify_body(&self) -> Result<(), UnitError> {
         let computed = body_crc(self.body);
         if self.body_crc == 0 || self.body_crc == computed {
@@ -173,11 +173,11 @@ impl MessageView<'_> {
     }
 }
 
-/// The size that the unit at the front of `prefix` claims, checked against its magic and the shortest unit, not
-/// against the bytes that are there.
+/// Returns the declared size of the unit at the front of `prefix`. The magic and the minimum size are
+/// validated, but the rest of the unit need not be present.
 ///
 /// # Errors
-/// If 8 bytes are not there, or no unit begins here.
+/// Fails if `prefix` is shorter than 8 bytes or does not start with a unit.
 pub fn unit_size(prefix: &[u8]) -> Result<usize, UnitError> {
     if prefix.len() < BODY_CRC_AT {
         return Err(UnitError::Truncated { needed: BODY_CRC_AT, got: prefix.len() });
@@ -191,10 +191,10 @@ pub fn unit_size(prefix: &[u8]) -> Result<usize, UnitError> {
     bytes.ok_or(UnitError::Size { size, least: UNIT_BYTES_MIN })
 }
 
-/// Parses one unit, which `unit` holds from its first to its last byte. The body's checksum is not compared.
+/// Parses exactly one unit, without verifying the body's checksum.
 ///
 /// # Errors
-/// If the bytes are not such a unit. Every length is checked before it is used.
+/// Fails if the unit is malformed. Every length is checked before it is used.
 pub fn parse(unit: &[u8]) -> Result<MessageView<'_>, UnitError> {
     let claimed = unit_size(unit)?;
     if unit.len() < claimed {
@@ -246,16 +246,16 @@ pub fn parse(unit: &[u8]) -> Result<MessageView<'_>, UnitError> {
     })
 }
 
-/// By how much a unit's born host and its store host are longer than IPv4 ones.
+/// The extra bytes that the born host and the store host take if they are IPv6.
 fn host_extras(sys_flag: i32) -> (usize, usize) {
     let extra = |bit: i32| if sys_flag & bit == 0 { 0 } else { V6_EXTRA_BYTES };
     (extra(sys_flag::BORN_HOST_V6), extra(sys_flag::STORE_HOST_V6))
 }
 
-/// A unit's prepared-transaction offset, read without looking at the rest.
+/// Reads a unit's prepared-transaction offset without parsing the rest.
 ///
 /// # Errors
-/// If the unit ends before it.
+/// Fails if the unit is too short.
 pub fn prepared_transaction_offset(unit: &[u8]) -> Result<i64, UnitError> {
     if unit.len() < UNIT_BYTES_MIN {
         return Err(UnitError::Truncated { needed: UNIT_BYTES_MIN, got: unit.len() });
@@ -319,36 +319,38 @@ fn read_host(unit: &[u8], position: usize, is_v6: bool, host: &'static str) -> R
     Ok(SocketAddr::new(ip, port))
 }
 
-/// What a unit is made of, but for what only the log knows: its queue offset, commitlog offset and store timestamp.
+/// The fields of a unit, except for those that the log assigns: queue offset, commitlog offset and store
+/// timestamp.
 #[derive(Debug, Clone, Copy)]
 pub struct UnitFields<'a> {
     /// The topic.
     pub topic: &'a str,
     /// The queue of the topic.
     pub queue_id: i32,
-    /// The sender's own flag.
+    /// The application-defined flag.
     pub flag: i32,
-    /// See [`sys_flag`]. Its two host bits are not taken from here but from the hosts.
+    /// See [`sys_flag`]. The two host bits are ignored and derived from the hosts.
     pub sys_flag: i32,
     /// When it was sent, by the sender's clock.
     pub born_timestamp_ms: i64,
-    /// Who sent it. IPv4 in IPv6 is stored as IPv4, for C++ and Go clients cannot read IPv6.
+    /// The producer's address. IPv4-mapped addresses are stored as IPv4, because C++ and Go clients cannot
+    /// read IPv6.
     pub born_host: SocketAddr,
-    /// Who stores it; likewise.
+    /// The broker's address, stored in the same way.
     pub store_host: SocketAddr,
     /// How often a consumer has sent it back.
     pub reconsume_times: i32,
     /// The commitlog offset of the half message, or 0.
     pub prepared_transaction_offset: i64,
-    /// The body, perhaps compressed.
+    /// The body, possibly compressed.
     pub body: &'a [u8],
-    /// The properties text, see [`super::properties`].
+    /// The encoded properties; see [`super::properties`].
     pub properties: &'a str,
 }
 
 impl<'a> UnitFields<'a> {
-    /// What `view` was made of, for a copy that differs in a few fields. The properties text is `properties`, for the
-    /// view's own may be only as long-lived as the view.
+    /// Takes the fields of `view`, to build a modified copy. `properties` is passed separately because the
+    /// view's own text may not outlive the view.
     pub fn copy_of(view: &MessageView<'a>, properties: &'a str) -> Self {
         Self {
             topic: view.topic,
@@ -365,10 +367,10 @@ impl<'a> UnitFields<'a> {
         }
     }
 
-    /// How many bytes the unit will have.
+    /// Returns the encoded size of the unit.
     ///
     /// # Errors
-    /// If a field is too long.
+    /// Fails if a field is too long.
     pub fn unit_bytes(&self) -> Result<usize, UnitError> {
         let limited = |field, bytes: usize, limit: usize| {
             if bytes > limit { Err(UnitError::TooLong { field, bytes, limit }) } else { Ok(()) }
@@ -385,7 +387,7 @@ impl<'a> UnitFields<'a> {
         Ok(rest + self.body.len())
     }
 
-    /// Which layout the unit will have.
+    /// The layout version that the unit needs.
     pub fn version(&self) -> Version {
         if self.topic.len() > V1_TOPIC_BYTES_MAX { Version::V2 } else { Version::V1 }
     }
@@ -396,14 +398,14 @@ fn is_v6(host: SocketAddr) -> bool {
     matches!(host.ip().to_canonical(), IpAddr::V6(_))
 }
 
-/// Appends a unit: version 1, or 2 for a topic above 127 bytes. Queue offset, commitlog offset and store timestamp
-/// are 0 in it until [`seal_unit`].
+/// Appends a unit, using version 2 only if the topic is longer than 127 bytes. The queue offset, commitlog
+/// offset and store timestamp are 0 until [`seal_unit`] sets them.
 ///
 /// # Errors
-/// If a field is too long; `out` is unchanged then.
+/// Fails if a field is too long, leaving `out` unchanged.
 ///
 /// # Panics
-/// If the bytes written are not as many as were computed, which would be our own mistake.
+/// Panics if the encoded size differs from the computed one, which would be a bug.
 pub fn encode_unit(fields: &UnitFields<'_>, out: &mut BytesMut) -> Result<(), UnitError> {
     let unit_bytes = fields.unit_bytes()?;
     let start = out.len();
@@ -447,10 +449,10 @@ fn put_host(out: &mut BytesMut, host: SocketAddr) {
     out.put_i32(i32::from(host.port()));
 }
 
-/// Writes the three fields of a unit that only the log knows.
+/// Writes the three fields that the log assigns.
 ///
 /// # Panics
-/// If `unit` is not one whole unit.
+/// Panics unless `unit` is exactly one unit.
 pub fn seal_unit(unit: &mut [u8], queue_offset: i64, physical_offset: i64, store_timestamp_ms: i64) {
     let claimed = unit_size(unit);
     assert!(claimed == Ok(unit.len()), "sealing {} bytes that claim {claimed:?}", unit.len());
@@ -464,8 +466,8 @@ pub fn seal_unit(unit: &mut [u8], queue_offset: i64, physical_offset: i64, store
     put(store_timestamp_at, store_timestamp_ms);
 }
 
-/// Walks over units that lie end to end, as in a pull answer. Each item is one whole unit, not yet parsed; after
-/// an error nothing more comes.
+/// Iterates over concatenated units, such as the body of a pull response, without parsing them. Stops after
+/// the first error.
 pub fn walk(units: &[u8]) -> Walk<'_> {
     Walk { rest: units }
 }

@@ -1,4 +1,4 @@
-//! Bodies that a producer compressed. A broker never looks into them; clients do.
+//! Decompression of message bodies. Only clients need it; brokers treat bodies as opaque.
 
 use std::borrow::Cow;
 
@@ -7,24 +7,24 @@ use thiserror::Error;
 use super::sys_flag;
 use crate::compression::{self, CompressionError};
 
-/// Why a body cannot be read.
+/// An error decompressing a body.
 #[derive(Debug, Error)]
 pub enum DecompressError {
-    /// The flag names a compression that does not exist.
+    /// The flag specifies an unknown compression type.
     #[error("unknown compression type {bits:#x} in the system flag")]
     UnknownType {
         /// The bits of [`sys_flag::COMPRESSION_TYPE_MASK`].
         bits: i32,
     },
-    /// The compressed bytes cannot be read, or are too many.
+    /// The data is corrupt, or the output is too long.
     #[error(transparent)]
     Compression(#[from] CompressionError),
 }
 
-/// The body as it was before compression; borrowed when its flag says that there was none.
+/// Decompresses a body, or borrows it if `flag` says that it is not compressed.
 ///
 /// # Errors
-/// If the bytes are broken, or would become more than `bytes_max`.
+/// Fails if the data is corrupt or the output would exceed `bytes_max`.
 pub fn decompress(body: &[u8], flag: i32, bytes_max: usize) -> Result<Cow<'_, [u8]>, DecompressError> {
     if flag & sys_flag::COMPRESSED == 0 {
         return Ok(Cow::Borrowed(body));

@@ -1,26 +1,27 @@
-//! The two ids of a message: where it lies (made by the broker), and what its sender calls it.
+//! The two ids of a message: the offset message id, assigned by the broker, and the unique key, assigned by
+//! the producer.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use thiserror::Error;
 
-/// Why a text is not an offset message id.
+/// An error parsing an offset message id.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum IdError {
-    /// It has neither the length with an IPv4 nor that with an IPv6 address.
+    /// The length matches neither an IPv4 nor an IPv6 id.
     #[error("message id of {chars} characters, expected {v4} or {v6}", v4 = V4_CHARS, v6 = V6_CHARS)]
     Length {
-        /// Its bytes.
+        /// The length in bytes.
         chars: usize,
     },
     /// It is not a hexadecimal number.
     #[error("message id has a character that is not a hexadecimal digit")]
     NotHex,
-    /// Its port is not a port number: it is some other kind of id.
+    /// The port is out of range, so this is some other kind of id.
     #[error("port {port} in the message id is out of range")]
     Port {
-        /// What stands there.
+        /// The invalid value.
         port: i32,
     },
 }
@@ -29,25 +30,26 @@ const V4_CHARS: usize = 2 * (4 + size_of::<i32>() + size_of::<i64>());
 const V6_CHARS: usize = 2 * (16 + size_of::<i32>() + size_of::<i64>());
 const _: () = assert!(V4_CHARS == 32 && V6_CHARS == 56);
 
-/// The id that tells where a message lies: the host that stored it and its commitlog offset, as upper-case
-/// hexadecimal digits. Source: Java's `MessageDecoder.createMessageId`.
+/// Builds an offset message id: the store host and the commitlog offset in uppercase hex. Source: Java's
+/// `MessageDecoder.createMessageId`.
 pub fn offset_message_id(store_host: SocketAddr, physical_offset: i64) -> String {
     let mut id = String::with_capacity(V6_CHARS);
     push_offset_message_id(&mut id, store_host, physical_offset);
     id
 }
 
-/// Appends the same id to a text.
+/// Appends an offset message id to `id`.
 pub fn push_offset_message_id(id: &mut String, store_host: SocketAddr, physical_offset: i64) {
     push_ip(id, store_host.ip().to_canonical());
     push_hex(id, &i32::from(store_host.port()).to_be_bytes());
     push_hex(id, &physical_offset.to_be_bytes());
 }
 
-/// Reads an id of [`offset_message_id`]. A unique key has the same lengths and usually fails by its port.
+/// Parses an id built by [`offset_message_id`]. A unique key has the same length, but usually fails the port
+/// check.
 ///
 /// # Errors
-/// If it is not such an id.
+/// Fails if `id` is not an offset message id.
 pub fn parse_offset_message_id(id: &str) -> Result<(SocketAddr, i64), IdError> {
     let bytes = decode_hex(id)?;
     let (ip, rest) = if let Some((octets, rest)) =
@@ -88,10 +90,10 @@ fn push_hex(id: &mut String, bytes: &[u8]) {
     }
 }
 
-/// Makes unique keys, the id that a sender gives a message: address, process id, a number of the program's run,
-/// milliseconds since the start of the month, and a counter. Source: Java's `MessageClientIDSetter`.
+/// Generates unique keys, the message ids that producers assign. Source: Java's `MessageClientIDSetter`.
 ///
-/// To everybody else the key is an opaque text.
+/// A key consists of the address, the process id, a per-run number, the milliseconds since the start of the
+/// month, and a counter. Everything else treats it as opaque.
 #[derive(Debug)]
 pub struct UniqueKeys {
     /// Address, process id and run, as hexadecimal digits.
@@ -100,8 +102,8 @@ pub struct UniqueKeys {
 }
 
 impl UniqueKeys {
-    /// Keys of one process: its address, the low 16 bits of its id, and a number that differs between its runs
-    /// (Java takes the hash of a class loader).
+    /// Creates a generator from the process's address, the low 16 bits of its id, and a number that differs
+    /// between runs (Java uses the hash of a class loader).
     pub fn new(ip: IpAddr, process_id: u32, run: u32) -> Self {
         let mut prefix = String::with_capacity(V6_CHARS);
         push_ip(&mut prefix, ip);
@@ -110,7 +112,7 @@ impl UniqueKeys {
         Self { prefix, counter: AtomicU16::new(0) }
     }
 
-    /// The next key. `now_ms` is the wall clock in milliseconds since 1970; the month is that of UTC.
+    /// Returns the next key. `now_ms` is Unix time in milliseconds, and months are in UTC.
     pub fn next(&self, now_ms: i64) -> String {
         let in_month_ms = (now_ms - month_start_ms(now_ms)) as u32;
         let count = self.counter.fetch_add(1, Ordering::Relaxed);
@@ -122,8 +124,8 @@ impl UniqueKeys {
     }
 }
 
-/// The first millisecond of the month, in UTC. The day of the month comes from the days-to-civil-date formula over
-/// eras of 400 years that begin in March, so that the leap day is the last of its year.
+/// The first millisecond of the month, in UTC. The day of the month comes from the days-to-civil-date formula
+/// over eras of 400 years that begin in March, so that the leap day is the last of its year.
 fn month_start_ms(now_ms: i64) -> i64 {
     const DAY_MS: i64 = 86_400_000;
     const ERA_DAYS: i64 = 146_097;

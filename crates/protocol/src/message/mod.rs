@@ -1,8 +1,8 @@
-//! The message: its stored layout, its properties, its ids.
+//! Messages: their stored layout, properties and ids.
 //!
-//! A *unit* is one message as the commitlog stores it and a pull answer carries it, byte for byte. This module
-//! makes units, seals them (writes the three fields only the log knows), and reads them; where they lie is for
-//! `store` to know.
+//! A *unit* is one message in the layout that the commitlog stores and a pull response carries, byte for
+//! byte. This module encodes and parses units, and *seals* them by writing the three fields that the log
+//! assigns. The `store` crate decides where they are kept.
 
 pub mod batch;
 mod codec;

@@ -1,18 +1,19 @@
-//! Message properties: one text, `name 0x01 value 0x02 name 0x01 value 0x02 …`. Source: Java's `MessageDecoder`.
+//! Message properties, encoded as `name 0x01 value 0x02 name 0x01 value 0x02 …`. Source: Java's
+//! `MessageDecoder`.
 //!
-//! Java 4.9.1 to 5.1 leaves the last 0x02 away; readers and [`append`] allow for that. Names and values that are
-//! empty are not properties.
+//! Java 4.9.1 to 5.1 omits the final 0x02, which the readers and [`append`] tolerate. Pairs with an empty
+//! name or value are ignored.
 
 use std::collections::BTreeMap;
 
 pub use super::property_names::*;
 
-/// Between a name and its value.
+/// Separates a name from its value.
 pub const NAME_VALUE_SEPARATOR: char = '\u{1}';
-/// Behind a value.
+/// Terminates a value.
 pub const PROPERTY_SEPARATOR: char = '\u{2}';
 
-/// The properties of a text in its order. A name that occurs twice comes twice; the last counts.
+/// Iterates over the properties in order, including duplicates, of which the last one wins.
 pub fn parse(properties: &str) -> impl DoubleEndedIterator<Item = (&str, &str)> {
     properties.split(PROPERTY_SEPARATOR).filter_map(|pair| {
         let (name, value) = pair.split_once(NAME_VALUE_SEPARATOR)?;
@@ -36,12 +37,12 @@ pub fn get<'a>(properties: &'a str, name: &str) -> Option<&'a str> {
         let value = value.split(PROPERTY_SEPARATOR).next()?;
         (!value.is_empty()).then_some(value)
     };
-    // The last of a name counts.
+    // The last duplicate wins.
     find_name_ends(bytes, *name.as_bytes().last()?).find_map(value_at)
 }
 
-/// The unique key of a message that has nothing else in its properties for a broker to act on, as almost all: told in one walk.
-/// `None` says nothing.
+/// Returns the unique key if, as with almost all messages, no other property needs the broker's attention.
+/// This fast path makes one pass; `None` only means that the caller must take the slow path.
 pub fn plain_key(properties: &str) -> Option<&str> {
     let mut unique_key = None;
     for pair in properties.strip_suffix(PROPERTY_SEPARATOR).unwrap_or(properties).split(PROPERTY_SEPARATOR) {
@@ -50,7 +51,7 @@ pub fn plain_key(properties: &str) -> Option<&str> {
             _ if value.is_empty() => return None,
             UNIQ_KEY => unique_key = Some(value),
             KEYS | TAGS | WAIT => {}
-            // The sender's own. No well-known name begins with such a letter.
+            // A user property: no well-known name starts with a lowercase letter.
             _ if name.starts_with(|first: char| first.is_ascii_lowercase()) => {}
             _ => return None,
         }
@@ -58,10 +59,10 @@ pub fn plain_key(properties: &str) -> Option<&str> {
     unique_key
 }
 
-/// Where names end with this byte, the last one first.
+/// Yields the positions, last first, at which a name ends with the byte `last`.
 ///
-/// Every message is asked for many properties on its way, and most it does not have. So eight places are looked at in one step,
-/// which finds none in most.
+/// The broker looks up many properties on every message, and most are absent. This therefore tests eight
+/// positions per step, and most steps find nothing.
 fn find_name_ends(bytes: &[u8], last: u8) -> impl Iterator<Item = usize> {
     const EACH: u64 = 0x0101_0101_0101_0101;
     const LOW: u64 = EACH * 0x7F;
@@ -72,7 +73,7 @@ fn find_name_ends(bytes: &[u8], last: u8) -> impl Iterator<Item = usize> {
             left -= 8;
             let differs = (word(left) ^ (EACH * u64::from(last)))
                 | (word(left + 1) ^ (EACH * NAME_VALUE_SEPARATOR as u64));
-            // The top bit of each byte where both are as wanted, and of no other.
+            // Sets the top bit of exactly those bytes where both match.
             found = !(((differs & LOW) + LOW) | differs | LOW);
         }
         if found != 0 {
@@ -90,8 +91,8 @@ fn find_name_ends(bytes: &[u8], last: u8) -> impl Iterator<Item = usize> {
     })
 }
 
-/// Appends one property to a text, and the separator before it if the text lacks it. What the text says of the
-/// same name stays and is shadowed; use [`remove`] first to replace.
+/// Appends a property, adding the preceding separator if it is missing. An existing property of the same name
+/// is shadowed, not removed; see [`set`].
 pub fn append(properties: &mut String, name: &str, value: &str) {
     if !properties.is_empty() && !properties.ends_with(PROPERTY_SEPARATOR) {
         properties.push(PROPERTY_SEPARATOR);
@@ -102,7 +103,7 @@ pub fn append(properties: &mut String, name: &str, value: &str) {
     properties.push(PROPERTY_SEPARATOR);
 }
 
-/// Removes every property of that name from a text; the others keep their order.
+/// Removes every property called `name`, preserving the order of the others.
 pub fn remove(properties: &mut String, name: &str) {
     if get(properties, name).is_none() {
         return;
@@ -114,22 +115,22 @@ pub fn remove(properties: &mut String, name: &str) {
     *properties = kept;
 }
 
-/// Sets one property: as [`remove`] and then [`append`].
+/// Sets a property, replacing any existing value.
 pub fn set(properties: &mut String, name: &str, value: &str) {
     remove(properties, name);
     append(properties, name, value);
 }
 
-/// The text of properties, each with its separator behind it, in the order given.
+/// Encodes properties in the given order.
 pub fn to_text<'a>(properties: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     let mut text = String::new();
     properties.into_iter().for_each(|(name, value)| append(&mut text, name, value));
     text
 }
 
-/// Whether a message asks for a time of delivery. One that was delivered at its time says so, and does not ask again.
+/// Whether a message requests a delivery time. False once the timer has delivered it.
 pub fn ask_for_time(properties: &str) -> bool {
-    // Almost none does, and that is told at one look.
+    // Fast path: almost no message does.
     properties.contains("TIMER_")
         && get(properties, TIMER_OUT_MS).is_none()
         && [TIMER_DELAY_SEC, TIMER_DELAY_MS, TIMER_DELIVER_MS]

@@ -1,29 +1,29 @@
 //! The names of well-known message properties. Source: Java's `MessageConst`.
 /// Business keys, separated by spaces; each is indexed.
 pub const KEYS: &str = "KEYS";
-/// The tag that filters go by.
+/// The tag that tag filters match.
 pub const TAGS: &str = "TAGS";
 /// `false`: the sender does not wait for the flush.
 pub const WAIT: &str = "WAIT";
 /// Delay level, 0 for none.
 pub const DELAY_TIME_LEVEL: &str = "DELAY";
-/// The first topic of a message that was sent back.
+/// The original topic of a message that was sent back.
 pub const RETRY_TOPIC: &str = "RETRY_TOPIC";
-/// Where a delayed or half message really belongs.
+/// The destination topic of a delayed or half message.
 pub const REAL_TOPIC: &str = "REAL_TOPIC";
-/// The queue it really belongs to.
+/// The destination queue of a delayed or half message.
 pub const REAL_QUEUE_ID: &str = "REAL_QID";
 /// `true`: a half message.
 pub const TRANSACTION_PREPARED: &str = "TRAN_MSG";
 /// The producer group to ask about a transaction.
 pub const PRODUCER_GROUP: &str = "PGROUP";
-/// Added by consumers to what they pulled.
+/// Added by consumers to pulled messages.
 pub const MIN_OFFSET: &str = "MIN_OFFSET";
-/// Added by consumers to what they pulled.
+/// Added by consumers to pulled messages.
 pub const MAX_OFFSET: &str = "MAX_OFFSET";
 /// `BUYER_ID`
 pub const BUYER_ID: &str = "BUYER_ID";
-/// The id of the first delivery, kept over retries.
+/// The id of the first delivery, preserved across retries.
 pub const ORIGIN_MESSAGE_ID: &str = "ORIGIN_MESSAGE_ID";
 /// `TRANSFER_FLAG`
 pub const TRANSFER_FLAG: &str = "TRANSFER_FLAG";
@@ -31,7 +31,7 @@ pub const TRANSFER_FLAG: &str = "TRANSFER_FLAG";
 pub const CORRECTION_FLAG: &str = "CORRECTION_FLAG";
 /// `MQ2_FLAG`
 pub const MQ2_FLAG: &str = "MQ2_FLAG";
-/// How often it was consumed, on a consumer's own retry send.
+/// The retry count, when a consumer sends to the retry topic itself.
 pub const RECONSUME_TIME: &str = "RECONSUME_TIME";
 /// The broker's region.
 pub const MSG_REGION: &str = "MSG_REGION";
@@ -41,7 +41,7 @@ pub const TRACE_SWITCH: &str = "TRACE_ON";
 pub const UNIQ_KEY: &str = "UNIQ_KEY";
 /// `EXTEND_UNIQ_INFO`
 pub const EXTEND_UNIQ_INFO: &str = "EXTEND_UNIQ_INFO";
-/// How often it may be consumed, likewise.
+/// The retry limit, when a consumer sends to the retry topic itself.
 pub const MAX_RECONSUME_TIMES: &str = "MAX_RECONSUME_TIMES";
 /// `CONSUME_START_TIME`
 pub const CONSUME_START_TIMESTAMP: &str = "CONSUME_START_TIME";
@@ -65,7 +65,7 @@ pub const INSTANCE_ID: &str = "INSTANCE_ID";
 pub const CORRELATION_ID: &str = "CORRELATION_ID";
 /// The client id that waits for a reply.
 pub const MESSAGE_REPLY_TO_CLIENT: &str = "REPLY_TO_CLIENT";
-/// How long a requester waits, ms.
+/// How long a requester waits, in milliseconds.
 pub const MESSAGE_TTL: &str = "TTL";
 /// `ARRIVE_TIME`
 pub const REPLY_MESSAGE_ARRIVE_TIME: &str = "ARRIVE_TIME";
@@ -75,7 +75,7 @@ pub const PUSH_REPLY_TIME: &str = "PUSH_REPLY_TIME";
 pub const CLUSTER: &str = "CLUSTER";
 /// `reply` for a reply.
 pub const MESSAGE_TYPE: &str = "MSG_TYPE";
-/// Never taken from a sender.
+/// The pop handle. Never accepted from a producer.
 pub const POP_CK: &str = "POP_CK";
 /// `POP_CK_OFFSET`
 pub const POP_CK_OFFSET: &str = "POP_CK_OFFSET";
@@ -83,7 +83,7 @@ pub const POP_CK_OFFSET: &str = "POP_CK_OFFSET";
 pub const FIRST_POP_TIME: &str = "1ST_POP_TIME";
 /// The key that chose the queue of an ordered message.
 pub const SHARDING_KEY: &str = "__SHARDINGKEY";
-/// From 0 on: the larger, the sooner it is popped.
+/// The priority, starting at 0. Higher priorities are popped first.
 pub const PRIORITY: &str = "_SYS_MSG_PRIORITY_";
 /// `PROPERTY_FORWARD_QUEUE_ID`
 pub const FORWARD_QUEUE_ID: &str = "PROPERTY_FORWARD_QUEUE_ID";
@@ -103,13 +103,13 @@ pub const TIMER_DELIVER_MS: &str = "TIMER_DELIVER_MS";
 pub const BORN_HOST: &str = "__BORNHOST";
 /// `BORN_TIMESTAMP`
 pub const BORN_TIMESTAMP: &str = "BORN_TIMESTAMP";
-/// What begins so is never stored.
+/// Properties with this prefix are never stored.
 pub const TRANSIENT_PREFIX: &str = "__RMQ.TRANSIENT.";
 /// `__RMQ.TRANSIENT.TOPIC_SYS_FLAG`
 pub const TRANSIENT_TOPIC_CONFIG: &str = "__RMQ.TRANSIENT.TOPIC_SYS_FLAG";
 /// `__RMQ.TRANSIENT.GROUP_SYS_FLAG`
 pub const TRANSIENT_GROUP_CONFIG: &str = "__RMQ.TRANSIENT.GROUP_SYS_FLAG";
-/// Between two keys of one message.
+/// Separates the keys of a message.
 pub const KEY_SEPARATOR: char = ' ';
 /// `TIMER_ENQUEUE_MS`
 pub const TIMER_ENQUEUE_MS: &str = "TIMER_ENQUEUE_MS";

@@ -1,5 +1,7 @@
-//! When a message with a time of delivery is due. The consume queue keeps it in place of a tag's hash, so that millions of them can be
-//! put in order without a look at the messages. RocketMQ does so with messages of a delay level; what exactly stands there is ours.
+//! The due time of a timer message, as stored in the consume queue.
+//!
+//! It takes the place of the tag hash, so that millions of timers can be ordered without reading the
+//! messages. RocketMQ does the same for delay levels, but this encoding is Trireme's own:
 //!
 //! ```text
 //! due, milliseconds since the epoch: 42 bits | whole delay, seconds, rounded up: 22 bits
@@ -10,7 +12,7 @@ use super::properties;
 use crate::names;
 
 const DELAY_BITS: u32 = 22;
-/// The delay is longer than can be said: 48 days.
+/// Marks a delay that is too long to encode (48 days or more).
 const DELAY_LONG: u64 = (1 << DELAY_BITS) - 1;
 /// In the year 2109.
 const DUE_MS_MAX: u64 = (1 << (u64::BITS - DELAY_BITS)) - 1;
@@ -18,14 +20,15 @@ const DUE_MS_MAX: u64 = (1 << (u64::BITS - DELAY_BITS)) - 1;
 /// When a message is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// By the clock of whoever took it in, in milliseconds.
+    /// The due time in milliseconds, by the clock of the node that accepted the message.
     pub due_ms: u64,
-    /// How long that was after it was taken in, in seconds, rounded up; `None` if that is not known or very long.
+    /// The delay since the message was accepted, in seconds, rounded up. `None` if it is unknown or very
+    /// long.
     pub delay_s: Option<u32>,
 }
 
 impl Timing {
-    /// Of a stored message. One that does not say is due at once.
+    /// Reads the timing of a stored message. A message without one is due immediately.
     pub fn of(view: &MessageView<'_>) -> Self {
         let ms = |name| view.property(name).and_then(|text| text.parse::<u64>().ok());
         let due_ms = ms(properties::TIMER_OUT_MS).unwrap_or(0).min(DUE_MS_MAX);
@@ -36,13 +39,13 @@ impl Timing {
         Self { due_ms, delay_s }
     }
 
-    /// What the consume queue keeps.
+    /// Encodes the timing for the consume queue.
     pub fn to_code(self) -> i64 {
         let delay_s = self.delay_s.map_or(DELAY_LONG, u64::from).min(DELAY_LONG);
         (self.due_ms.min(DUE_MS_MAX) << DELAY_BITS | delay_s) as i64
     }
 
-    /// From what the consume queue keeps.
+    /// Decodes the timing from a consume queue entry.
     pub fn from_code(code: i64) -> Self {
         let code = code as u64;
         let delay_s = code & DELAY_LONG;
@@ -50,7 +53,7 @@ impl Timing {
     }
 }
 
-/// What the consume queue keeps of a message beside its place: the hash of its tag, or when it is due.
+/// The code stored in a message's consume queue entry: its tag hash or, in the timer topic, its due time.
 pub fn queue_code(view: &MessageView<'_>) -> i64 {
     if view.topic == names::TIMER_TOPIC { Timing::of(view).to_code() } else { view.tag_hash() }
 }

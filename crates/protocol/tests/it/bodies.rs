@@ -1,4 +1,4 @@
-//! JSON bodies: what Java reads leniently, what was recorded, and what we write.
+//! Tests of JSON bodies: lenient parsing, recorded traffic, and our output.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::vectors::{cases, frames, is_exception};
 
-/// Both texts as values, objects as keys included.
+/// Compares two texts as JSON values, allowing objects as keys.
 fn same_json(ours: &[u8], theirs: &[u8]) -> bool {
     json::parse(ours).unwrap() == json::parse(theirs).unwrap()
 }
@@ -30,7 +30,7 @@ fn bodies_are_as_lenient_as_in_5_3_3() {
                 admin::SubscriptionGroupConfig::read(text).map(|body| body.to_bytes())
             }
             "ConsumerOffsetSerializeWrapper" => offset::ConsumerOffsetTable::read(text).map(|mut body| {
-                // Java leaves an absent version away; ours is all zeros.
+                // Java omits an absent version, whereas ours is all zeros.
                 assert_eq!(body.data_version, route::DataVersion::default());
                 body.data_version.timestamp = 0;
                 json::to_bytes(&json!({"offsetTable": body.offset_table}))
@@ -53,7 +53,7 @@ fn bodies_are_as_lenient_as_in_5_3_3() {
     }
 }
 
-/// Reads a recorded body as what it is and writes it again; `None` for those that we only hand on.
+/// Parses a recorded body as its type and encodes it again. Returns `None` for bodies that we only relay.
 fn reencode(code: i32, is_request: bool, body: &[u8]) -> Option<Result<Bytes, JsonError>> {
     macro_rules! body {
         ($($type:ident)::+) => {
@@ -114,8 +114,8 @@ fn reencode(code: i32, is_request: bool, body: &[u8]) -> Option<Result<Bytes, Js
 const DROPPED: [&str; 6] =
     ["tags", "minTimeStampStr", "maxTimeStampStr", "zzz", "topicMessageType", "attachments"];
 
-/// Takes away what may differ: null members and [`DROPPED`] ones of theirs, members of ours that theirs lacks (the
-/// defaults), and the types of numbers and texts.
+/// Asserts that `ours` contains everything in `theirs`. Ignores null and [`DROPPED`] members, defaults that
+/// only we write, and whether numbers are quoted.
 fn assert_contains(name: &str, theirs: &Value, ours: &Value) {
     match (theirs, ours) {
         (Value::Object(theirs), Value::Object(ours)) => {
@@ -146,7 +146,7 @@ fn recorded_bodies_are_read_and_nothing_is_lost() {
     let mut read = 0;
     for recorded in frames().iter().filter(|frame| frame.line["body_kind"] == "JSON") {
         let command = decode(&mut BytesMut::from(recorded.bytes)).unwrap().unwrap();
-        // Names that nobody knows are dropped, as in Java.
+        // Unknown names are dropped, as in Java.
         if !recorded.is_request() && command.code != 0 || recorded.scenario().contains("unknown-enum") {
             continue;
         }
@@ -201,7 +201,8 @@ fn recorded_registrations_are_read_plain_and_compressed() {
                 }
             }
             Err(error) => {
-                // Brokers 5.3.x deflate the body and say that they do not; name servers refuse that, and so do we.
+                // 5.3.x brokers deflate the body without setting the flag. RocketMQ's name servers reject
+                // that, and so do we.
                 let is_mislabeled =
                     recorded.line["body_kind"] == "RegisterBrokerBody, deflated" && !header.compressed;
                 let is_wrong =

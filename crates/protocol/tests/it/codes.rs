@@ -1,4 +1,4 @@
-//! Codes and constants against the tables of the Java libraries.
+//! Checks codes and constants against the tables of the Java libraries.
 
 use protocol::message::{properties, sys_flag};
 use protocol::{Language, code, version};

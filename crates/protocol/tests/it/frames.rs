@@ -1,4 +1,4 @@
-//! Every recorded frame decodes to its recorded header, and encodes and decodes to the same again.
+//! Tests of frame decoding and encoding against recorded traffic.
 
 use bytes::{Bytes, BytesMut};
 use protocol::frame::decode;
@@ -11,7 +11,7 @@ fn decode_whole(bytes: &[u8]) -> Result<Option<Command>, FrameError> {
     decode(&mut BytesMut::from(bytes))
 }
 
-/// A header value as the text that a field has: Java keeps nested values as their JSON.
+/// Converts a header value to a field's text. Java keeps nested values as JSON.
 fn as_text(value: &Value) -> Option<String> {
     match value {
         Value::Null => None,
@@ -50,7 +50,7 @@ fn every_recorded_header_is_read() {
             fields => {
                 let fields = fields.as_object().unwrap().iter();
                 let texts = fields.filter_map(|(name, value)| Some((name.clone(), as_text(value)?)));
-                // An empty value of a binary header is none to Java, and so to us.
+                // Like Java, we drop empty values from a binary header.
                 texts.filter(|(_, value)| !is_binary || !value.is_empty()).collect()
             }
         };
@@ -70,7 +70,7 @@ fn recorded_frames_round_trip() {
                     assert_eq!(error, FrameError::FieldTooWide { field: "code", value: written.code });
                     continue;
                 }
-                // The binary form cannot say that a text is empty.
+                // The binary form cannot represent an empty string.
                 written.remark = written.remark.filter(|remark| !remark.is_empty());
                 written.ext = written.ext.iter().filter(|(_, value)| !value.is_empty()).collect();
             }
@@ -85,7 +85,7 @@ fn java_broker_responses_are_reproduced_byte_for_byte() {
     let mut same = 0;
     for recorded in frames().iter().filter(|recorded| !recorded.is_request()) {
         let command = decode_whole(recorded.bytes).unwrap().unwrap();
-        // Java leaves the fields away where an answer has no header class; we always write them.
+        // Java omits the fields if a response has no header class, whereas we always write them.
         let has_fields = recorded.line["header"].get("extFields").is_some();
         let is_from_java = recorded.line["header"].get("serializeTypeCurrentRPC").is_some();
         if command.encoding == HeaderEncoding::Json && has_fields && is_from_java {
@@ -104,7 +104,7 @@ fn binary_headers_are_written_byte_for_byte() {
         let command = decode_whole(recorded.bytes).unwrap().unwrap();
         let fields = recorded.line["header"]["extFields"].as_object();
         let has_empty = fields.is_some_and(|fields| fields.values().any(|value| value == ""));
-        // Java 5 writes fields twice when a request is signed; the last counts and is the one we keep.
+        // Java 5 writes fields twice in a signed request. We keep the last of each.
         let has_duplicates = command.ext.contains("Signature");
         if command.encoding == HeaderEncoding::Binary && !has_empty && !has_duplicates {
             assert_eq!(command.encode().unwrap(), recorded.bytes, "{}", recorded.name());
@@ -132,8 +132,8 @@ fn an_incomplete_frame_is_left_in_the_buffer() {
     assert!(buf.is_empty());
 }
 
-/// What 5.3.3 did with broken input is what we do, but where it waits for twelve bytes because of a proxy protocol
-/// that we do not have; there 4.9.7 shows what comes of it.
+/// We handle malformed input like 5.3.3, except where it waits for twelve bytes to detect the PROXY protocol,
+/// which this decoder does not handle. In those cases we follow 4.9.7.
 #[test]
 fn broken_frames_are_refused_as_recorded() {
     for line in malformed() {
@@ -178,7 +178,7 @@ fn invalid_lengths_are_rejected_before_the_frame_is_complete() {
     assert_eq!(decode_whole(&[0x00, 0xff, 0xff, 0xfc, 0, 0, 0, 2]), Ok(None));
 }
 
-/// The frame of a header text.
+/// Wraps a header in a frame.
 fn frame_of(header_type: u8, header: &[u8]) -> Vec<u8> {
     let mut bytes = ((header.len() + 4) as u32).to_be_bytes().to_vec();
     bytes.extend(((u32::from(header_type) << 24) | header.len() as u32).to_be_bytes());

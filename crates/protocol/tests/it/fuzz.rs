@@ -1,5 +1,7 @@
-//! Fuzzing with the stable toolchain: recorded bytes, mutated at random, must never panic, and never make a decoder
-//! allocate by a length that they merely claim. Longer runs: `FUZZ_ITERATIONS=1000000 cargo test -p trireme-protocol fuzz`.
+//! Mutation fuzzing on the stable toolchain. Mutated recordings must never make a decoder panic, or allocate
+//! memory for a length that they merely claim.
+//!
+//! For a longer run: `FUZZ_ITERATIONS=1000000 cargo test -p trireme-protocol fuzz`.
 
 use std::sync::Once;
 
@@ -13,7 +15,7 @@ use crate::vectors::{frames, hex, malformed, units};
 
 const ITERATIONS: usize = 20_000;
 
-/// Bounds the memory of the whole test process, once, so that an allocation of a claimed 2 GiB fails and aborts it.
+/// Limits the memory of the test process, so that allocating a claimed 2 GiB aborts it.
 fn bound_memory() {
     static BOUNDED: Once = Once::new();
     BOUNDED.call_once(|| {
@@ -43,7 +45,8 @@ fn fuzz(name: &str, corpus: &[Vec<u8>], target: impl Fn(&[u8])) {
     }
 }
 
-/// One change: a bit, a byte, a number that is a limit of something, a cut, a repetition, a piece of another member.
+/// Applies one random mutation: flips a bit, writes a byte or a boundary value, truncates, removes or inserts
+/// a byte, or splices in part of another input.
 fn mutate(bytes: &mut Vec<u8>, corpus: &[Vec<u8>], random: &mut Random) {
     const LIMITS: [u32; 12] =
         [0, 1, 0x7f, 0x80, 0xff, 0x7fff, 0x8000, 0xffff, 0x00ff_fffc, 0x7fff_ffff, 0x8000_0000, 0xffff_ffff];
@@ -90,7 +93,7 @@ fn header_corpus(header_type: u8) -> Vec<Vec<u8>> {
     headers.map(|frame| frame[8..].to_vec()).collect()
 }
 
-/// What is decoded must encode, and decode to the same.
+/// Anything that decodes must round-trip.
 fn check_command(command: &Command) {
     if let Ok(bytes) = command.encode() {
         let again = frame::decode(&mut BytesMut::from(&bytes[..])).unwrap().unwrap();

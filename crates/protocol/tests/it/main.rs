@@ -1,4 +1,4 @@
-//! What this crate does with recorded bytes, with random values, and with broken input.
+//! Tests with recorded traffic, random values and malformed input.
 
 #![expect(clippy::unwrap_used, reason = "all of this crate is test code")]
 

@@ -1,4 +1,4 @@
-//! Hashes, ids, property texts, batches and compressed bodies against the Java libraries.
+//! Checks hashes, ids, properties, batches and compressed bodies against the Java libraries.
 
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
@@ -43,7 +43,7 @@ fn offset_message_ids_match_java() {
     for case in cases(include_str!("../vectors/golden/offset_msg_id_decode_odd.json")) {
         let input = case["input"].as_str().unwrap();
         let parsed = id::parse_offset_message_id(input);
-        // Java reads other characters as digits too; we do not.
+        // Java accepts some other characters as digits, but we do not.
         let is_hex = input.chars().all(|c| c.is_ascii_hexdigit());
         assert_eq!(parsed.is_ok(), is_hex && !is_exception(&case["decode"]), "{case}");
     }
@@ -180,7 +180,7 @@ fn malformed_batches_are_rejected_with_the_cause() {
         broken(22, &[0x80, 0]),
         Err(BatchError::NegativeLength { index: 0, field: "properties", length: -32_768 })
     );
-    // The total is not looked at: Java accepts any.
+    // The total is ignored, as in Java.
     assert_eq!(broken(0, &[0x7f, 0xff, 0xff, 0xff]), Ok(7));
 }
 
@@ -204,7 +204,7 @@ fn bodies_of_all_three_compressors_are_read_within_a_bound() {
     assert!(decompress(&[], sys_flag::COMPRESSED | 0x700, 10).is_err());
 }
 
-/// A broker looks for well-known properties only in messages that are not plain.
+/// The broker skips its property checks for plain messages, so no well-known property may count as plain.
 #[test]
 fn a_message_with_a_well_known_property_is_not_plain() {
     let source = include_str!("../../src/message/property_names.rs");

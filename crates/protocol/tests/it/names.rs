@@ -1,4 +1,4 @@
-//! Names, permissions, subscriptions, allocation and configuration texts against the Java libraries.
+//! Checks names, permissions, subscriptions, allocation and configuration against the Java libraries.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Properties that hold for all values.
+//! Property-based tests.
 
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
@@ -22,7 +22,7 @@ fn check<S: Strategy>(strategy: S, property: impl Fn(S::Value) -> Result<(), Tes
     runner.run(&strategy, property).unwrap_or_else(|error| panic!("{error}"));
 }
 
-/// Any text, control characters and all.
+/// Generates any text, including control characters.
 fn text(chars_max: usize) -> impl Strategy<Value = String> {
     proptest::collection::vec(any::<char>(), 0..=chars_max).prop_map(|chars| chars.into_iter().collect())
 }
@@ -56,7 +56,7 @@ fn command() -> impl Strategy<Value = Command> {
     )
 }
 
-/// A text that has much of what separates properties, and few letters.
+/// Generates text from a small alphabet, so that separators are frequent.
 fn pieces(chars: &'static [char], chars_max: usize) -> impl Strategy<Value = String> {
     proptest::collection::vec(proptest::sample::select(chars), 0..=chars_max)
         .prop_map(|chars| chars.into_iter().collect())
@@ -222,7 +222,7 @@ fn properties_round_trip() {
     check(proptest::collection::btree_map(name, "[^\u{2}]{1,8}", 0..10), |map| {
         let text = properties::to_text(map.iter().map(|(name, value)| (name.as_str(), value.as_str())));
         prop_assert_eq!(properties::to_map(&text), map.clone());
-        // Java 4.9 leaves the last separator away.
+        // Java 4.9 omits the last separator.
         prop_assert_eq!(properties::to_map(text.trim_end_matches('\u{2}')), map);
         Ok(())
     });

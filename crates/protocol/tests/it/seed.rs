@@ -1,14 +1,14 @@
-//! The one seed of a random run.
+//! The seed and random number generator for randomized tests.
 
-/// The seed of this run: `SEED` if it is set, else a fixed one. Printed, so that a failure can be run again with
-/// `SEED=… cargo test -p trireme-protocol name`.
+/// Returns `SEED` from the environment, or a fixed default. The seed is printed, so that a failure can be
+/// replayed with `SEED=… cargo test -p trireme-protocol name`.
 pub fn seed() -> u64 {
     let seed = std::env::var("SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(20_250_914);
     println!("SEED={seed}");
     seed
 }
 
-/// A small generator of pseudo-random numbers: xorshift of 64 bits, multiplied.
+/// A xorshift64* pseudo-random number generator.
 pub struct Random(u64);
 
 impl Random {

@@ -1,4 +1,4 @@
-//! The typed headers against every recorded request and answer.
+//! Checks the typed headers against every recorded request and response.
 
 use bytes::BytesMut;
 use protocol::code::request;
@@ -26,10 +26,10 @@ const EXTRA_FIELDS: [&str; 14] = [
     "TRACE_ON",
 ];
 
-/// Answer fields that the header of their answer does not carry.
+/// Response fields that are not part of the typed header.
 const EXTRA_RESPONSE_FIELDS: [&str; 2] = ["recallHandle", "batchUniqId"];
 
-/// Reads a header, writes it, and expects what was there to be there again.
+/// Asserts that parsing and writing a header preserves its fields.
 fn round_trip<H: Header>(name: &str, command: &Command) -> Result<(), FieldError> {
     let header = H::read(command)?;
     let mut written = ExtFields::new();
@@ -51,7 +51,7 @@ fn round_trip<H: Header>(name: &str, command: &Command) -> Result<(), FieldError
     Ok(())
 }
 
-/// The check of a request's header; `None` for codes without one.
+/// Round-trips a request's header. Returns `None` if the code has no typed header.
 fn request_check(code: i32, name: &str, command: &Command) -> Option<Result<(), FieldError>> {
     Some(match code {
         request::SEND_MESSAGE | request::SEND_REPLY_MESSAGE => {
@@ -127,7 +127,7 @@ fn request_check(code: i32, name: &str, command: &Command) -> Option<Result<(), 
     })
 }
 
-/// The check of the header of a successful answer; `None` for codes without one.
+/// Round-trips a successful response's header. Returns `None` if the code has no typed header.
 fn response_check(code: i32, name: &str, command: &Command) -> Option<Result<(), FieldError>> {
     Some(match code {
         request::SEND_MESSAGE
@@ -165,7 +165,7 @@ fn recorded_request_headers_round_trip() {
         let checked = request_check(recorded.request_code() as i32, &recorded.name(), &command);
         match checked {
             Some(Ok(())) => read += 1,
-            // Hand-made requests leave required fields away on purpose.
+            // Hand-made requests omit required fields on purpose.
             Some(Err(error)) => assert!(
                 recorded.line["file"].as_str().unwrap().starts_with("handmade"),
                 "{}: {error}",

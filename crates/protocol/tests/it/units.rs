@@ -1,4 +1,4 @@
-//! Message units: those of real stores, those of the golden table, and broken ones.
+//! Tests of message units from real stores, from the golden table, and with malformed input.
 
 use std::net::SocketAddr;
 
@@ -43,7 +43,7 @@ fn every_recorded_unit_is_read_as_java_reads_it() {
         let line = &recorded.line;
         let parsed = parse(recorded.bytes);
         if line["decoded"] == false {
-            // A client had set an IPv6 bit that was not true; nobody can read such a record.
+            // A client set an IPv6 bit incorrectly, which makes the record unreadable.
             assert!(parsed.is_err(), "{line}");
             continue;
         }
@@ -92,7 +92,7 @@ fn recorded_units_are_reproduced_byte_for_byte() {
     let mut same = 0;
     for recorded in units().iter().filter(|recorded| recorded.line["decoded"] != false) {
         let view = parse(recorded.bytes).unwrap();
-        // A body checksum of 0 says that none was made; we always make one.
+        // A body checksum of 0 means that none was computed, whereas we always compute one.
         if view.body_crc != 0 {
             assert_eq!(reencode(&view), recorded.bytes, "{}", recorded.line);
             same += 1;
@@ -117,7 +117,7 @@ fn pulled_units_are_walked_and_written_again() {
     assert!(count > 100, "only {count} units");
 }
 
-/// The unit as it was read; with a checksum if it came without one.
+/// The original unit, with its checksum filled in if it had none.
 fn unit_of(view: &MessageView<'_>) -> BytesMut {
     let mut unit = BytesMut::from(view.unit);
     if view.body_crc == 0 {

@@ -1,4 +1,4 @@
-//! The recorded bytes, read at compile time: see `tests/vectors/README.md`.
+//! Recorded test vectors, embedded at compile time. See `tests/vectors/README.md`.
 
 use serde_json::Value;
 
@@ -49,7 +49,7 @@ pub struct Recorded {
 }
 
 impl Recorded {
-    /// What to call it when a check fails.
+    /// A label for assertion messages.
     pub fn name(&self) -> String {
         format!("frame {} ({}, {})", self.line["id"], self.line["file"], self.line["scenario"])
     }
@@ -68,7 +68,7 @@ impl Recorded {
         self.line["scenario"].as_str().unwrap()
     }
 
-    /// What follows the header.
+    /// The frame's body.
     pub fn body(&self) -> &'static [u8] {
         let bytes = self.line["body_length"].as_u64().unwrap_or(0) as usize;
         &self.bytes[self.bytes.len() - bytes..]
@@ -90,7 +90,7 @@ pub fn frames() -> Vec<Recorded> {
     frames
 }
 
-/// The recorded broken input and what brokers did with it.
+/// The recorded malformed input, with the brokers' reactions.
 pub fn malformed() -> Vec<Value> {
     lines(include_str!("../vectors/malformed.jsonl")).collect()
 }
@@ -165,7 +165,7 @@ pub fn constants(table: &str) -> Vec<(String, Value)> {
     values.as_object().unwrap().iter().map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-/// The bytes of hexadecimal digits.
+/// Decodes a hex string.
 pub fn hex(digits: &str) -> Vec<u8> {
     assert!(digits.len().is_multiple_of(2));
     let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();

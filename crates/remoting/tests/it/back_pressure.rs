@@ -1,4 +1,4 @@
-//! Bounds: what a peer can make us hold, and what we hold for a peer that does not read.
+//! Backpressure tests: the memory that a peer can make us hold by sending too much or reading too little.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ async fn reading_stops_while_too_many_requests_are_open() {
         raw.send(opaque, request(HOLD, "")).await;
     }
     wait_until("the first four", || handler.held() == 4).await;
-    // Others are served meanwhile, and long enough for a fifth to show if it could.
+    // Other clients are still served, for long enough that a fifth request would have been read.
     let (client, addr) = (client(), server.local_addr().to_string());
     for _ in 0..100 {
         client.call(&addr, request(ECHO, ""), DEADLINE).await.unwrap();
@@ -43,7 +43,7 @@ async fn reading_stops_while_replies_that_the_peer_does_not_read_pile_up() {
     }
     let (client, addr) = (client(), server.local_addr().to_string());
     let mut before = 0;
-    // Until no further request is taken in, over a time in which others get answers.
+    // Wait until no more requests are read while other clients keep getting responses.
     within("reading to stop", async {
         loop {
             for _ in 0..200 {
@@ -57,7 +57,7 @@ async fn reading_stops_while_replies_that_the_peer_does_not_read_pile_up() {
         }
     })
     .await;
-    // The sockets' own buffers hold a few MiB; 80 MB of replies were asked for.
+    // The socket buffers hold a few MiB of the 80 MB that were requested.
     assert!(before < request_count as usize / 2, "{before} of {request_count} requests were read");
     for _ in 0..request_count {
         assert_eq!(raw.read().await.unwrap().body.len(), 400_000);
@@ -66,14 +66,14 @@ async fn reading_stops_while_replies_that_the_peer_does_not_read_pile_up() {
 
 #[tokio::test]
 async fn requests_to_a_peer_that_does_not_read_wait_then_fail_as_not_sent() {
-    // A listener whose backlog takes the connection and that never reads.
+    // A listener that completes the handshake from its backlog, but never reads.
     let listener = platform::Net::listen(&platform::TokioNet, "127.0.0.1:0".parse().unwrap()).await.unwrap();
     let addr = listener.local_addr().to_string();
     let config = ClientConfig { outbound_bytes_max: 1 << 20, ..ClientConfig::default() };
     let client = remoting::Client::new(platform::Platform::os(), config, None);
     let connection = client.connection(&addr).await.unwrap();
     let big = || request(IGNORE, &"x".repeat(300_000));
-    // Full for good when it stays full over a time in which the write task could have written.
+    // The queue is permanently full once it stays full across many chances for the write task to run.
     let mut consecutive_rejections = 0;
     while consecutive_rejections < 1_000 {
         consecutive_rejections =

@@ -1,4 +1,4 @@
-//! Requests and responses, both ways, in any order.
+//! Tests of requests and responses, in both directions and in any order.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,4 @@
-//! How connections and servers end.
+//! Tests of closing connections and shutting down servers.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ async fn a_closed_connection_fails_the_calls_that_wait_on_it_at_once() {
     assert!(matches!(error, CallError::Unknown { reason: Unknown::Closed, .. }), "{error}");
     wait_until("on_close", || TestHandler::count(&handler.closed) == 1).await;
     assert_eq!(TestHandler::count(&handler.opened), 1);
-    handler.release(1); // an answer to a closed connection goes nowhere, quietly
+    handler.release(1); // a reply on a closed connection is silently dropped
 }
 
 #[tokio::test]

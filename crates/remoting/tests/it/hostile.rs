@@ -1,4 +1,4 @@
-//! Peers that send what no peer should.
+//! Tests with peers that send malformed or abusive input.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,7 +83,7 @@ async fn a_panic_of_the_handler_costs_one_connection() {
     assert_eq!(response.body, "x");
 }
 
-/// S22: sixty of them took 927 MiB.
+/// Without the timeout, sixty half-sent frames held 927 MiB.
 #[tokio::test]
 async fn a_frame_that_does_not_end_in_time_closes_its_connection() {
     let config = ServerConfig { frame_timeout: Duration::from_millis(50), ..ServerConfig::default() };
@@ -97,7 +97,7 @@ async fn a_frame_that_does_not_end_in_time_closes_its_connection() {
     assert_eq!(good.read().await.unwrap().body, "still here");
 }
 
-/// S22: large frames of all connections together stay within one bound, and each gets its turn.
+/// The large frames of all connections share one limit, and each gets its turn.
 #[tokio::test]
 async fn large_frames_share_the_memory_of_all_connections() {
     let shared = Arc::new(SharedLimits::new(8, 1 << 20));
@@ -108,7 +108,7 @@ async fn large_frames_share_the_memory_of_all_connections() {
     let mut first = RawClient::connect(&server).await;
     first.write(first_half).await;
     let mut second = RawClient::connect(&server).await;
-    // It does not fit beside the first, which is not held up by it.
+    // The second frame does not fit next to the first, and must not block it.
     let second_frame = frame.clone();
     let other = tokio::spawn(async move {
         second.write(&second_frame).await;
@@ -122,7 +122,7 @@ async fn large_frames_share_the_memory_of_all_connections() {
     assert_eq!(within("the second answer", other).await.unwrap(), body.len());
 }
 
-/// S22: connections are refused before descriptors run out, over all servers of a process.
+/// Connections are rejected before file descriptors run out, across all servers of a process.
 #[tokio::test]
 async fn servers_share_the_number_of_connections() {
     let config = ServerConfig { shared: Arc::new(SharedLimits::new(2, 1 << 20)), ..ServerConfig::default() };

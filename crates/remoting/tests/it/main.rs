@@ -1,4 +1,4 @@
-//! Servers and clients over real sockets of the loopback interface.
+//! Integration tests of servers and clients over loopback sockets.
 
 #![expect(clippy::unwrap_used, reason = "a story that cannot go on fails")]
 

@@ -1,4 +1,4 @@
-//! What the stories share: handlers, bare sockets, and waiting for a condition until a deadline.
+//! Test helpers: a scripted handler, a raw socket client, and waits with a deadline.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,15 +12,15 @@ use remoting::{Client, ClientConfig, Connection, Handler, Responder, Server, Ser
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-/// Long enough for a loaded machine; a story that works never waits for it.
+/// Generous enough for a loaded machine. A passing test never waits this long.
 pub const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Waits for `future`, and says what it waited for when it does not come.
+/// Awaits `future`, and panics with `what` if it misses the deadline.
 pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     timeout(DEADLINE, future).await.unwrap_or_else(|_| panic!("waited in vain for {what}"))
 }
 
-/// Looks again and again until it sees it.
+/// Polls `condition` until it holds.
 pub async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     within(what, async {
         while !condition() {
@@ -30,7 +30,7 @@ pub async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     .await;
 }
 
-/// Answers by the request code, and counts what it is told.
+/// A handler that acts on the request code and counts its callbacks.
 #[derive(Default)]
 pub struct TestHandler {
     pub requests: AtomicUsize,
@@ -42,15 +42,15 @@ pub struct TestHandler {
 
 /// Answered with the same body.
 pub const ECHO: i32 = 1;
-/// Kept for the story to answer.
+/// Held until the test releases it.
 pub const HOLD: i32 = 2;
 /// Never answered.
 pub const IGNORE: i32 = 3;
 /// The handler panics.
 pub const PANIC: i32 = 4;
-/// Answered with as many bytes, in chunks, as the body says in text, by a task of its own.
+/// Answered from a spawned task with a chunked body, whose size the request body gives in decimal.
 pub const LONG: i32 = 5;
-/// The same, before the handler returns.
+/// Like [`LONG`], but answered before the handler returns.
 pub const LONG_AT_ONCE: i32 = 6;
 
 impl Handler for TestHandler {
@@ -94,7 +94,7 @@ impl TestHandler {
         self.held.lock().unwrap().len()
     }
 
-    /// Answers what is held, the newest first.
+    /// Answers `count` held requests, newest first.
     pub fn release(&self, count: usize) {
         for _ in 0..count {
             let (request, responder) = self.held.lock().unwrap().pop().expect("one is held");
@@ -118,7 +118,7 @@ pub fn request(code: i32, body: &str) -> Command {
     Command::request(code).with_body(body.to_owned())
 }
 
-/// A peer that is only bytes.
+/// A client that reads and writes raw bytes.
 pub struct RawClient {
     socket: platform::Connection,
     buf: BytesMut,
@@ -134,7 +134,7 @@ impl RawClient {
         within("the peer to take bytes", self.socket.writer.write_all(bytes)).await.unwrap();
     }
 
-    /// Writes without minding whether the other end closes meanwhile.
+    /// Writes, ignoring a close by the other end.
     pub async fn try_write(&mut self, bytes: &[u8]) {
         let _ = within("the peer to take bytes", self.socket.writer.write_all(bytes)).await;
     }

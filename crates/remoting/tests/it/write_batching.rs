@@ -1,4 +1,4 @@
-//! How many system calls it takes to write: counted at the socket.
+//! Tests of write batching, which count the writes at the socket.
 
 use std::io;
 use std::net::SocketAddr;
@@ -80,7 +80,7 @@ impl AsyncWrite for CountingWriter {
     }
 }
 
-/// As a broker answers: a task for each request, all of them woken by one event.
+/// Responds like a broker: one task per request, all woken by the same event.
 fn respond_when(trigger: impl Future<Output = ()> + Send + 'static, held: Vec<(Command, Responder)>) {
     let (events, responders): (Vec<_>, Vec<_>) = held
         .into_iter()
@@ -104,7 +104,7 @@ fn respond_when(trigger: impl Future<Output = ()> + Send + 'static, held: Vec<(C
     });
 }
 
-/// One worker, so that the tasks that answer and the write task take turns.
+/// Uses one worker thread, so that the responding tasks and the write task take turns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn simultaneous_replies_share_writes() {
     let (net, handler) = (CountingNet::default(), Arc::new(TestHandler::default()));
@@ -123,7 +123,7 @@ async fn simultaneous_replies_share_writes() {
     for _ in 0..requests {
         assert_eq!(raw.read().await.unwrap().body, "some words of a body");
     }
-    // The runtime lets the write task have its turn at the latest after some 60 others.
+    // tokio polls the write task after at most about 60 other tasks.
     let writes = net.0.load(Ordering::SeqCst);
     assert!(writes <= 10, "{writes} writes for {requests} answers that were ready together");
 }

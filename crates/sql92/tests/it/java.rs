@@ -1,4 +1,5 @@
-//! What RocketMQ's `filter` library says, recorded: `testdata/sql92*.json` by hand-made cases, `recorded.json` by random ones.
+//! Comparison with results recorded from RocketMQ's `filter` library: selected cases in
+//! `testdata/sql92*.json`, and random ones in `recorded.json`.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ fn pairs(properties: &Properties) -> impl Iterator<Item = (&str, &str)> {
     properties.iter().map(|(name, value)| (name.as_str(), value.as_str()))
 }
 
-/// In the words of `recorded.json`.
+/// Evaluates an expression, and names the result as `recorded.json` does.
 fn verdict(text: &str, properties: &Properties) -> &'static str {
     let Ok(expression) = Expression::parse(text) else { return "refused" };
     match expression.evaluate(pairs(properties)) {
@@ -54,7 +55,7 @@ fn printed_forms_values_and_errors_match_java() {
                 assert_eq!(expression.matches(pairs(&properties)), case["matches"] == true, "{text:?}");
                 assert_eq!(expression.to_string(), case["normal_form"].as_str().unwrap(), "{text:?}");
             }
-            // The parser's own errors are longer there; the others are word for word.
+            // Java's syntax errors are longer than ours. The other messages match exactly.
             Err(error) => {
                 let head = case["compile_error_head"].as_str().unwrap();
                 if let Some(message) = head.strip_prefix("java.lang.RuntimeException: ") {

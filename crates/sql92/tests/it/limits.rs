@@ -1,4 +1,4 @@
-//! Texts that were written to do harm.
+//! Tests with pathological expressions.
 
 use std::sync::mpsc;
 use std::thread;
@@ -7,10 +7,10 @@ use std::time::Duration;
 use proptest::prelude::*;
 use sql92::{Expression, SqlError, TEXT_BYTES_MAX};
 
-/// Far more than any of them takes on a machine that is busy with other tests.
+/// Far longer than any of them takes, even on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// On a stack as small as any that a broker reads expressions on.
+/// Parses and evaluates on a stack as small as any that the broker uses.
 fn on_a_small_stack(text: String) -> Result<Expression, SqlError> {
     let (sender, receiver) = mpsc::channel();
     let prefix: String = text.chars().take(20).collect();

@@ -1,4 +1,4 @@
-//! Expressions held against what RocketMQ's own library says, and against an evaluator that is too simple to be wrong.
+//! Tests against RocketMQ's own library and against a naive reference evaluator.
 
 #![expect(clippy::unwrap_used, reason = "tests may panic, their helpers too")]
 

@@ -1,4 +1,4 @@
-//! An evaluator without a parser, without types and without short cuts, and random expressions for both.
+//! A naive reference evaluator, compared with the real one on random expressions.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ const NAMES: [&str; 4] = ["a", "b", "size", "TAGS"];
 
 #[derive(Clone, Debug)]
 enum Sql {
-    /// A property, a sign, a number.
+    /// A property, an operator and a number.
     Number(&'static str, &'static str, i32),
     Text(&'static str, &'static str, String),
     IsNull(&'static str, bool),
@@ -21,7 +21,7 @@ enum Sql {
     Or(Vec<Sql>),
 }
 
-/// `None` for neither; an error where a text is not the number it is compared with.
+/// `None` is unknown. An error means that a string was compared with a number but is not one.
 type Truth = Result<Option<bool>, ()>;
 
 impl Sql {
@@ -79,7 +79,7 @@ impl Sql {
     }
 }
 
-/// Two at a time, from the left.
+/// Folds the operands from the left.
 fn joined(parts: &[Sql], properties: &BTreeMap<&str, String>, decisive: bool) -> Truth {
     let mut truth = parts[0].truth(properties)?;
     for part in &parts[1..] {

@@ -26,7 +26,8 @@ const V2_UNIX_STREAM: u8 = 0x31;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub bytes: usize,
-    /// The client. `None` for the proxy's own connections, such as health checks, and for clients without an IP address.
+    /// The client. `None` for the proxy's own connections, such as health checks, and for clients without an
+    /// IP address.
     pub source: Option<SocketAddr>,
 }
 
@@ -55,7 +56,8 @@ pub(super) fn has_signature(input: &[u8]) -> Option<bool> {
     (!signatures.iter().any(|signature| signature.starts_with(input))).then_some(false)
 }
 
-/// Parses the header at the start of `input`, which [has a signature](has_signature). `None` if it is incomplete.
+/// Parses the header at the start of `input`, which [has a signature](has_signature). `None` if it is
+/// incomplete.
 pub(super) fn parse(input: &[u8]) -> Result<Option<Header>, HeaderError> {
     if input.starts_with(V1_SIGNATURE) { parse_v1(input) } else { parse_v2(input) }
 }

@@ -1,4 +1,4 @@
-//! `GET /access`: whom a node refuses, or would refuse.
+//! `GET /access`: the requests that a node denies, or would deny.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ViewError, fetch_view};
 
-/// How access control stands at a node.
+/// The access control state of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Access {
@@ -15,49 +15,50 @@ pub struct Access {
     pub node: String,
     /// `off`, `observe` or `enforce`; `unknown` while the node is not caught up.
     pub mode: String,
-    /// How many users there are.
+    /// The number of users.
     pub users: u64,
-    /// How many of them may do everything.
+    /// The number of super users.
     pub super_users: u64,
-    /// The clients that are connected to the node, by their ids.
+    /// The ids of the connected clients.
     pub clients: Vec<String>,
-    /// Since when the node has taken notes, wall time in milliseconds.
+    /// When the node started recording denials, in milliseconds since the epoch.
     pub since_ms: u64,
-    /// When the node's TLS certificate ends, wall time in milliseconds; `None` for one that the process made itself.
+    /// When the node's TLS certificate expires, in milliseconds since the epoch. `None` for a generated
+    /// certificate.
     pub certificate_ends_ms: Option<u64>,
-    /// What clients may not have done: the newest 2,000 rows.
+    /// The 2,000 most recent denials.
     pub denials: Vec<Denial>,
 }
 
-/// What a client may not have done.
+/// A kind of request that was denied to one client, or would have been.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Denial {
-    /// As the client says; empty if it does not.
+    /// The user name that the client sent; empty if it sent none.
     pub user: String,
     /// The client's address.
     pub addr: String,
-    /// The client's id; empty if it has not told.
+    /// The client's id; empty if unknown.
     pub client_id: String,
-    /// One of these would have to be allowed.
+    /// The actions, any one of which would allow the request.
     pub actions: Vec<String>,
-    /// On this resource, as policies have it; empty if the request names none.
+    /// The resource, in policy syntax; empty if the request names none.
     pub resource: String,
-    /// Why not.
+    /// The reason for the denial.
     pub reason: String,
-    /// How often it was asked.
+    /// The number of such requests.
     pub count: u64,
-    /// When it was asked first, wall time in milliseconds.
+    /// The time of the first one, in milliseconds since the epoch.
     pub first_ms: u64,
-    /// When it was asked last.
+    /// The time of the last one.
     pub last_ms: u64,
 }
 
 impl Access {
-    /// Asks a node.
+    /// Fetches the view from a node.
     ///
     /// # Errors
-    /// No answer, a refusal (404: an older build), or one that is not the view.
+    /// If there is no response, an error status (404 from an older build), or a malformed body.
     pub async fn fetch(net: &dyn Net, addr: &str, timeout: Duration) -> Result<Self, ViewError> {
         fetch_view(net, addr, "/access", timeout).await
     }

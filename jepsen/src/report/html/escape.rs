@@ -1,11 +1,11 @@
-//! Text that comes from elsewhere, as a page may show it.
+//! HTML escaping.
 
-/// What may stand between tags and in attributes.
+/// Escapes text for use between tags or in an attribute.
 pub fn text(raw: &str) -> String {
     raw.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
-/// The same with what stands between backquotes as code.
+/// Like [`text`], but renders spans in backticks as code.
 pub fn rich(raw: &str) -> String {
     let parts = text(raw);
     let parts = parts.split('`').enumerate();

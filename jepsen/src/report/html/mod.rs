@@ -1,6 +1,6 @@
-//! `report.html`: the whole run on one page that needs nothing else, for a reader who trusts nobody.
+//! `report.html`: a self-contained page about one run.
 //!
-//! Whatever it says can be followed to a line of `history.jsonl` beside it, and judged again with `trireme chaos check`.
+//! Every claim on it can be traced to lines of `history.jsonl`, and verified with `trireme chaos check`.
 
 mod escape;
 mod outage;
@@ -21,31 +21,31 @@ use outage::Failover;
 use timeline::{color_class, describe, draw};
 
 const STYLE: &str = include_str!("style.css");
-/// What the nodes told this long before and after a witness stands beside it.
+/// Node events and log lines within this time of a witness are shown with it.
 const CONTEXT_NS: u64 = 2_000_000_000;
-/// So many words of the nodes stand beside a witness, at most.
+/// The most node events and log lines shown per witness.
 const NODE_LINES_MAX: usize = 40;
-/// A longer event is cut.
+/// Longer events are truncated.
 const EVENT_CHARS_MAX: usize = 600;
 
-/// Everything that the page is made of.
+/// The data that the page is rendered from.
 pub struct ReportInput<'a> {
-    /// The verdicts and figures.
+    /// The verdicts and statistics.
     pub results: &'a Results,
-    /// Everything that was taken down.
+    /// The history's events.
     pub events: &'a [Event],
-    /// What the nodes told of themselves.
+    /// The events that the nodes reported.
     pub node_events: &'a [NodeEvent],
-    /// What the nodes logged around what is wrong.
+    /// The nodes' log lines around the anomalies.
     pub logs: &'a [LogLine],
     /// The scenario's text.
     pub scenario: &'a str,
 }
 
-/// Makes the page.
+/// Renders the page.
 ///
 /// # Errors
-/// If the events contradict each other.
+/// If the events are not a well-formed history.
 pub fn render_html(input: &ReportInput<'_>) -> Result<String, HistoryError> {
     let history = History::new(input.events)?;
     let results = input.results;
@@ -171,7 +171,7 @@ fn witness(page: &mut String, witness: &Witness, input: &ReportInput<'_>) {
     page.push_str("</section>\n");
 }
 
-/// What the nodes told and logged around these times.
+/// Renders the node events and log lines near `times`.
 fn node_context(page: &mut String, input: &ReportInput<'_>, times: &[u64]) {
     let is_near = |at: u64| times.iter().any(|time| time.abs_diff(at) <= CONTEXT_NS);
     let reported = input.node_events.iter().map(|note| (note.time_ns, &*note.node, note.text()));
@@ -268,7 +268,7 @@ fn outage(page: &mut String, window: &Window, failover: Option<&Failover>, longe
     page.push('\n');
 }
 
-/// What a checker's promise says, in a sentence.
+/// The one-sentence description of a check.
 fn description(id: &str) -> &'static str {
     PROPERTIES.iter().find(|property| property.id == id).map_or("", |property| property.promise)
 }

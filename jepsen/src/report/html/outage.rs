@@ -1,32 +1,32 @@
-//! Each time without an acknowledgement, split into its parts by the words of the node that took over.
+//! Breaks each outage down into the stages of a failover, as reported by the new leader.
 
 use crate::node_events::NodeEvent;
 use crate::report::Window;
 
-/// How far a change of leader may lie outside of what clients saw of it.
+/// How far a failover may be from the outage that clients saw, and still be matched to it.
 const MATCH_TOLERANCE_MS: f64 = 1_000.0;
 
-/// A change of leader, as the new one tells it, in milliseconds.
+/// A failover as reported by the new leader. All times are in milliseconds.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Failover {
-    /// When it could serve, on the clock of the run.
+    /// When the new leader was ready, on the run's clock.
     pub ready_at: f64,
-    /// Who took over, and in which term.
+    /// The new leader and its term.
     pub new_leader: String,
-    /// From the last word of the old leader until it was missed.
+    /// From the old leader's last message until its failure was detected.
     pub detect: f64,
-    /// Until the new one was elected.
+    /// From then until the election was won.
     pub elect: f64,
-    /// Until it could serve.
+    /// From then until the new leader was ready.
     pub ready: f64,
-    /// From then on, until it acknowledged the first send.
+    /// From then until it acknowledged the first send.
     pub first_ack: Option<f64>,
 }
 
 impl Failover {
     fn from_event(event: &NodeEvent) -> Option<Self> {
         let part = |name: &str| event.event[name].as_f64();
-        // It is told when the last of its parts is over.
+        // The event is emitted when its last stage ends.
         let reported_after = part("registeredMs").into_iter().chain(part("firstAckMs")).fold(0.0, f64::max);
         Some(Self {
             ready_at: event.time_ns as f64 / 1e6 - reported_after,
@@ -39,12 +39,12 @@ impl Failover {
     }
 }
 
-/// All changes of leader.
+/// All failovers among the nodes' events.
 pub fn failovers(events: &[NodeEvent]) -> Vec<Failover> {
     events.iter().filter(|event| event.kind() == "failover").filter_map(Failover::from_event).collect()
 }
 
-/// For each outage the change of leader that ended it, if one did. Each change ends one outage, the nearest.
+/// For each outage, the failover that ended it, if any. Each failover is matched to the nearest outage.
 pub fn ended_by<'a>(windows: &[Window], failovers: &'a [Failover]) -> Vec<Option<&'a Failover>> {
     let mut ended = vec![None; windows.len()];
     for failover in failovers {

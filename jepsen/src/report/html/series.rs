@@ -1,34 +1,34 @@
-//! What happened in each short stretch of a run, for the charts.
+//! Time series for the charts: throughput and latency per bucket, and the tenure of each leader.
 
 use crate::history::{FaultSpan, History, Outcome};
 
-/// No more stretches than this: each is at least two points of a chart wide.
+/// Keeps each bucket at least two points wide in the chart.
 const BUCKETS_MAX: u64 = 500;
-/// The shortest stretch: a tenth of a second.
+/// The shortest bucket is 100 ms.
 const BUCKET_NS_MIN: u64 = 100_000_000;
 
-/// One stretch of time.
+/// The statistics of one time bucket.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Bucket {
-    /// Sends that were begun.
+    /// The number of sends invoked.
     pub invoked: u64,
-    /// Acknowledgements a second.
+    /// Acknowledgements per second.
     pub acked_per_s: f64,
-    /// Latency of what was acknowledged in it, in milliseconds: half, 99 of a hundred, all are not above it.
+    /// Ack latency in milliseconds: p50, p99 and max.
     pub latency_ms: Option<[f64; 3]>,
 }
 
-/// All stretches of a run.
+/// All buckets of a run.
 #[derive(Clone, Debug)]
 pub struct Series {
-    /// Length of each, in nanoseconds.
+    /// The length of each bucket, in nanoseconds.
     pub bucket_ns: u64,
-    /// In order.
+    /// The buckets, in chronological order.
     pub buckets: Vec<Bucket>,
 }
 
 impl Series {
-    /// Of a history.
+    /// Computes the series of a history.
     pub fn of(history: &History) -> Self {
         let bucket_ns = (history.end_ns / BUCKETS_MAX).max(BUCKET_NS_MIN);
         let at = |time: u64| (time / bucket_ns) as usize;
@@ -53,20 +53,20 @@ impl Series {
     }
 }
 
-/// A time in which one node led, in nanoseconds.
+/// A period in which one node was the leader. Times are in nanoseconds.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Tenure<'a> {
-    /// Who.
+    /// The leader's name.
     pub node: &'a str,
-    /// In which term, if the nodes tell terms.
+    /// The term, if the nodes report terms.
     pub term: Option<u64>,
-    /// Seen first.
+    /// When it was first observed as the leader.
     pub from: u64,
-    /// Until it was seen no more, or another one led.
+    /// When it stepped down, was killed or was replaced.
     pub to: u64,
 }
 
-/// Who led when, as the nodes were seen. A leader that was killed led until then.
+/// The tenures of all leaders, according to the status samples. Killing a leader ends its tenure.
 pub fn tenures<'a>(history: &'a History, faults: &[FaultSpan<'_>]) -> Vec<Tenure<'a>> {
     let mut tenures: Vec<Tenure<'a>> = Vec::new();
     let with_term =

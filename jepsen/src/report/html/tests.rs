@@ -1,4 +1,4 @@
-//! The page tells what was found, and nothing of it can break the page.
+//! Tests that the page shows what was found, and escapes all of it.
 
 use super::*;
 use crate::checker::script::Script;

@@ -1,4 +1,4 @@
-//! The picture of a run: acknowledgements and latency over time, who led, who was attacked. One drawing, one time axis.
+//! The timeline: an SVG chart of throughput, latency, leadership and faults on one time axis.
 
 use std::fmt::Write as _;
 
@@ -13,9 +13,9 @@ const CHART: f64 = 150.0;
 const GAP: f64 = 26.0;
 const LANE: f64 = 24.0;
 const PHASES: f64 = 20.0;
-/// Below this, a latency is drawn at the bottom.
+/// Lower latencies are drawn at the bottom of the chart.
 const LATENCY_MS_MIN: f64 = 0.5;
-/// About how wide a letter of the drawing is.
+/// The approximate width of a character.
 const CHAR_WIDTH: f64 = 6.2;
 
 struct Canvas {
@@ -61,7 +61,7 @@ impl Canvas {
     }
 }
 
-/// The class of a fault's colour.
+/// The CSS class for a fault's color.
 pub fn color_class(function: Function) -> &'static str {
     match function.category() {
         FaultCategory::Process => "process",
@@ -71,7 +71,7 @@ pub fn color_class(function: Function) -> &'static str {
     }
 }
 
-/// Draws it.
+/// Renders the timeline.
 pub fn draw(history: &History, names: &[String]) -> String {
     let spans = history.fault_spans();
     let series = Series::of(history);
@@ -209,7 +209,7 @@ fn bar(canvas: &mut Canvas, span: &FaultSpan<'_>, top: f64) {
     canvas.label_within("on", [x, top + 15.5, to - x], span.fault.function.as_str());
 }
 
-/// A fault in a sentence.
+/// A one-line description of a fault.
 pub fn describe(span: &FaultSpan<'_>) -> String {
     let nodes = span.fault.nodes.join(", ");
     let why = span.fault.reason.as_deref().map_or_else(String::new, |why| format!(" ({why})"));
@@ -236,7 +236,7 @@ fn secs(ns: u64) -> f64 {
     ns as f64 / 1e9
 }
 
-/// 1, 2 or 5 times a power of ten, not below `min`.
+/// The smallest of 1, 2 or 5 times a power of ten that is at least `min`.
 fn round_step(min: f64) -> f64 {
     let power = 10_f64.powf(min.max(1e-9).log10().floor());
     [1.0, 2.0, 5.0, 10.0].map(|times| times * power).into_iter().find(|step| *step >= min).unwrap_or(min)

@@ -15,8 +15,9 @@ use super::world::{COUNT, World};
 const DIRS: [&str; 4] = [SEGMENTS, SEGMENTS, "/node/raft", "/node"];
 
 impl World {
-    /// Changes a byte on one disk, which is the same one for the whole run: more than that no group of three can promise to
-    /// mend. Small files decay once each, since they say in two places what must not be damaged in both.
+    /// Changes a byte on one disk, which is the same one for the whole run: more than that no group of three
+    /// can promise to mend. Small files decay once each, since they say in two places what must not be
+    /// damaged in both.
     pub fn decay(&mut self) {
         let id = self.seed % COUNT + 1;
         let dir = *DIRS.choose(&mut self.rng).expect("there are some");
@@ -67,7 +68,8 @@ impl World {
         }
     }
 
-    /// What brokers do all the time: looks through the logs, and writes over what is damaged with what others have.
+    /// What brokers do all the time: looks through the logs, and writes over what is damaged with what others
+    /// have.
     pub fn repair(&self) {
         let running = self.machines.values().filter_map(|machine| machine.running.as_ref());
         let logs: Vec<_> = running.map(|running| running.node.log()).collect();

@@ -17,8 +17,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const LAST_WORDS_MS: std::ops::Range<u64> = 0..40;
 
 impl World {
-    /// Hands the lead over again and again. As soon as the next leader asks for votes, the old one hears nothing any more. No
-    /// two nodes may serve at a time.
+    /// Hands the lead over again and again. As soon as the next leader asks for votes, the old one hears
+    /// nothing any more. No two nodes may serve at a time.
     pub async fn hand_over(&mut self) {
         for _ in 0..CHANGES {
             self.wait_for_leader().await;
@@ -56,8 +56,8 @@ impl World {
         ready.map(|(id, view)| (id, view.term)).collect()
     }
 
-    /// Cuts the leader off while answers are on their way to it; they arrive when the next one serves. They tell who followed
-    /// when they were sent, and nothing of now.
+    /// Cuts the leader off while answers are on their way to it; they arrive when the next one serves. They
+    /// tell who followed when they were sent, and nothing of now.
     pub async fn hear_late(&mut self) {
         for _ in 0..CHANGES {
             let Some((old, term)) = self.wait_until_all_follow().await else { return };

@@ -1,5 +1,5 @@
-//! What was seen of a simulated group from outside, and what of it must never be seen: two leaders of one term, two entries
-//! at one place, an acknowledged proposal lost, a refused one applied, one applied twice.
+//! What was seen of a simulated group from outside, and what of it must never be seen: two leaders of one
+//! term, two entries at one place, an acknowledged proposal lost, a refused one applied, one applied twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};

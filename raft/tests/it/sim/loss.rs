@@ -1,5 +1,5 @@
-//! Disks that are replaced by empty ones, or put back to an older state: one at a time, and the next one when no node lacks
-//! anything any more. More than that no group of three can promise.
+//! Disks that are replaced by empty ones, or put back to an older state: one at a time, and the next one when
+//! no node lacks anything any more. More than that no group of three can promise.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use tokio::time::{Instant, sleep};
 use super::machine::{End, ip};
 use super::world::{COUNT, Plot, World};
 
-/// A copy that is put back is at least so old: what the peers remember of a node is written down every second.
+/// A copy that is put back is at least so old: what the peers remember of a node is written down every
+/// second.
 const COPY_AGE: Duration = Duration::from_secs(3);
 /// A node whose disk was put back is seen within so long by peers that are there, and whole again.
 const SEEN_WITHIN: Duration = Duration::from_secs(30);
@@ -62,8 +63,8 @@ impl World {
             && views.values().all(|view| !view.fenced && view.commit_index > 0)
     }
 
-    /// The worst moment for it: one node lags, and of the two that alone have the newest entries the leader's disk is put back,
-    /// or a byte of its log changes.
+    /// The worst moment for it: one node lags, and of the two that alone have the newest entries the leader's
+    /// disk is put back, or a byte of its log changes.
     pub async fn spoil_leaders_disks(&mut self, plot: Plot) {
         for _ in 0..LEADERS {
             let Some((leader, _)) = self.wait_until_all_follow().await else { return };
@@ -98,8 +99,8 @@ impl World {
         }
     }
 
-    /// The worst moment for a new disk: what its node acknowledged is with one other node only, and the first that it meets is a
-    /// leader that knows nothing of it.
+    /// The worst moment for a new disk: what its node acknowledged is with one other node only, and the first
+    /// that it meets is a leader that knows nothing of it.
     pub async fn meet_deposed_leaders(&mut self) {
         for _ in 0..LEADERS {
             let Some((old, term)) = self.wait_until_all_follow().await else { return };
@@ -118,8 +119,8 @@ impl World {
         }
     }
 
-    /// The worst moment for a vote: a node that did not vote for the newest leader, and only followed it, has its term from one
-    /// half of a file.
+    /// The worst moment for a vote: a node that did not vote for the newest leader, and only followed it, has
+    /// its term from one half of a file.
     pub async fn forget_terms(&mut self) {
         for _ in 0..LEADERS {
             let Some((old, _)) = self.wait_until_all_follow().await else { return };

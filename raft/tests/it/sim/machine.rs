@@ -56,7 +56,8 @@ pub struct Machine {
     pub running: Option<Running>,
     /// Something was done to its disk that may end the node.
     pub has_fault: bool,
-    /// There is next to no room on it, which may keep the node from starting, and from a checkpoint at its end.
+    /// There is next to no room on it, which may keep the node from starting, and from a checkpoint at its
+    /// end.
     pub is_full: bool,
     /// Its node was seen to know that there is no room.
     pub knows_no_room: bool,

@@ -1,6 +1,8 @@
-//! Three whole nodes in one thread, in simulated time, on disks and links that fail: every step follows from a seed.
+//! Three whole nodes in one thread, in simulated time, on disks and links that fail: every step follows from
+//! a seed.
 //!
-//! `cluster-tests/simfuzz --seeds 1000..2000` runs more seeds. One that found something stays in `cluster-tests/regressions`.
+//! `cluster-tests/simfuzz --seeds 1000..2000` runs more seeds. One that found something stays in
+//! `cluster-tests/regressions`.
 
 mod clients;
 mod decay;
@@ -142,7 +144,8 @@ fn a_group_in_async_mode_survives_the_power_loss_of_one_machine() {
     }
 }
 
-/// The old leader answered questions for as long as its lease, though the next one had been elected and served.
+/// The old leader answered questions for as long as its lease, though the next one had been elected and
+/// served.
 #[test]
 fn who_hands_over_the_lead_serves_no_longer() {
     begin();
@@ -152,8 +155,8 @@ fn who_hands_over_the_lead_serves_no_longer() {
     }
 }
 
-/// A leader that was stopped took answers from before for answers of now, and told what had been true. And a node whose
-/// greeting was late was taken for one whose disk had been put back.
+/// A leader that was stopped took answers from before for answers of now, and told what had been true. And a
+/// node whose greeting was late was taken for one whose disk had been put back.
 #[test]
 fn who_hears_old_answers_serves_no_longer() {
     begin();
@@ -219,7 +222,8 @@ fn acknowledgements_before_the_sync_are_found() {
     assert!(changed.count() >= 4, "only {found:#?}");
 }
 
-/// The harness is alive: a fault that is planted in the nodes is found by one of these seeds, and by what watches for its kind.
+/// The harness is alive: a fault that is planted in the nodes is found by one of these seeds, and by what
+/// watches for its kind.
 fn find_planted(mutant: &'static str, seeds: Range<u64>, finding: &str) {
     find_planted_in(Story { mutant: Some(mutant), ..Story::default() }, seeds, finding);
 }

@@ -1,5 +1,5 @@
-//! Nodes that do not wait for their disks, and machines that lose their power one at a time: the next one when no node lacks
-//! anything any more. More than that no group in async mode promises.
+//! Nodes that do not wait for their disks, and machines that lose their power one at a time: the next one
+//! when no node lacks anything any more. More than that no group in async mode promises.
 
 use rand::Rng;
 

@@ -1,5 +1,5 @@
-//! A simulated group, its clients, and whoever breaks its machines and links; in the end all is mended, and the group has
-//! to be whole.
+//! A simulated group, its clients, and whoever breaks its machines and links; in the end all is mended, and
+//! the group has to be whole.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -51,10 +51,11 @@ pub enum Plot {
     AndLostDisks,
     /// The same, and the bytes of one disk decay.
     AndDecay,
-    /// Nodes acknowledge what is in memory only. The power goes off at one machine at a time, and else only links and processes fail.
+    /// Nodes acknowledge what is in memory only. The power goes off at one machine at a time, and else only
+    /// links and processes fail.
     OnePower,
-    /// Nothing but this: the power of one machine goes off at its so-manyth write, sync or change of a name, and some time later
-    /// the power of all.
+    /// Nothing but this: the power of one machine goes off at its so-manyth write, sync or change of a name,
+    /// and some time later the power of all.
     Cut(NodeId, u64),
     /// Nothing but this: the lead is handed over, and nothing reaches the old leader any more.
     Handovers,

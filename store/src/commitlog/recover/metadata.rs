@@ -1,14 +1,14 @@
-//! Before the first segment is read: what the small records beside the log say of it.
+//! The first stage of recovery: reading the metadata files, before any segment.
 //!
-//! They are slot files, written in turn and each with a checksum, so a torn write of one leaves the value before it. What
-//! is trusted of them, and why a crash cannot have made it say too much:
+//! They are slot files, with two checksummed slots that are written alternately, so a torn write leaves the
+//! previous value intact. No crash can make them overstate the log:
 //!
 //! | record | written by | trusted because |
 //! |---|---|---|
-//! | `purge` | `CommitLog::purge`, `restart_at` | it is synced before the first file that it gives up is removed |
-//! | `ends` | `CommitLog::commit`, `truncate_at`, a start | it lags: `flushed` was on disk before it was written |
-//! | `run` | a start, a fence, a clean stop | it is synced before anything is appended in that run |
-//! | checkpoints | the checkpointer | the log below one is synced before the checkpoint has its name |
+//! | `purge` | `CommitLog::purge`, `restart_at` | it is synced before any purged file is deleted |
+//! | `ends` | `CommitLog::commit`, `truncate_at`, recovery | `flushed` was durable before it was written |
+//! | `run` | recovery, fencing, a clean shutdown | it is synced before the first append of that run |
+//! | checkpoints | the checkpointer | the log is synced before a checkpoint is published |
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,18 +25,18 @@ use crate::checkpoint::{CheckpointKind, Checkpoints};
 use crate::segment::Segment;
 use crate::slot::SlotFile;
 
-/// What is known before the first segment is read.
+/// The facts about the log that are known before any segment is read.
 pub(in crate::commitlog) struct LogMetadata {
     pub(super) disk: Arc<dyn Disk>,
     pub(in crate::commitlog) dir: PathBuf,
     pub(in crate::commitlog) segment_bytes: u64,
     pub(super) purge: PurgeRecord,
     pub(super) ends: EndsRecord,
-    /// Everything below is on disk, says a checkpoint of our own.
+    /// A local checkpoint proves that everything below this offset is durable.
     pub(in crate::commitlog) checkpointed: u64,
-    /// The machine has not lost power since the last run, so the page cache is as it was.
+    /// The machine has not rebooted since the last run, so the page cache has lost nothing.
     pub(in crate::commitlog) is_same_boot: bool,
-    /// What is cut can be fetched again.
+    /// Truncated entries can be fetched from other nodes.
     pub(in crate::commitlog) has_peers: bool,
 }
 
@@ -62,8 +62,8 @@ impl LogMetadata {
         })
     }
 
-    /// A restart behind a checkpoint was under way: there is no log. Ends what `CommitLog::restart_at` began: whichever of
-    /// its steps the crash came between, its first record is found here, and the steps are done again.
+    /// Completes an interrupted `CommitLog::restart_at`. Its first step persists `is_resetting`, so after a
+    /// crash at any later point the remaining steps are simply repeated.
     pub(super) fn finish_reset(
         &mut self,
         purge_slot: &mut SlotFile,
@@ -79,8 +79,8 @@ impl LogMetadata {
         records::write_purge(purge_slot, &self.purge, true).map_err(io_at(purge_slot.path()))
     }
 
-    /// Below it everything was on disk, say the records of this log: `ends`, which may be older than the proof that the
-    /// syncs of the segments took along.
+    /// The offset below which the log is known to be durable: the later of `ends` and the newest durable
+    /// mark.
     pub(in crate::commitlog) fn flushed(&self, mark: Option<DurableMark>) -> u64 {
         self.ends.flushed.max(mark.map_or(0, |mark| mark.flushed))
     }

@@ -1,11 +1,11 @@
-//! `LogMetadata` -> [`ScannedLog`]: what the segments hold, read from the oldest on up to where the log does not go on.
+//! The second stage of recovery: scanning the segments, oldest first, up to the last valid entry.
 //!
-//! Trusted from here on: each entry that is listed follows the one before it and lies where it says, and its checksum
-//! agrees if it is not proved to have been on disk by the newest checkpoint. Not trusted, and not looked at yet: why the log
-//! ends where it does, and what lies behind.
+//! Afterwards, each indexed entry is known to follow its predecessor and to be at the offset in its header.
+//! Its checksum has been verified unless the newest checkpoint covers it. Why the log ends there, and what
+//! follows, is left to the next stage.
 //!
-//! Nothing is written at this stage but a header that its own place and its checksum prove (see `super::super::bridge`), so
-//! a crash in it leaves the log as it was found.
+//! This stage writes nothing except headers that are reconstructed and confirmed by their checksum (see
+//! `holes`), so a crash leaves the log as it was found.
 
 use std::io;
 use std::path::Path;
@@ -24,39 +24,39 @@ use crate::LogPoint;
 use crate::log_index::{SegmentIndex, decode_sidecar, sidecar_path};
 use crate::segment::{Segment, TRAILER_BYTES};
 
-/// Entries that keep their place in the log, and have to be fetched from another node: where each hole begins, and how it
-/// showed.
+/// The start offset and cause of each hole. Its entries stay in the index and must be fetched from another
+/// node.
 pub(super) type Holes = Vec<(u64, BadEntry)>;
 
-/// Made by [`LogMetadata::scan`] alone.
+/// Ensures that only [`LogMetadata::scan`] can build a [`ScannedLog`].
 struct Private;
 
 /// The log as found on disk.
 pub(in crate::commitlog) struct ScannedLog {
-    /// Segments that follow each other, and where their entries lie.
+    /// The contiguous segments, with their indexes.
     pub(in crate::commitlog) segments: Vec<IndexedSegment>,
-    /// The last entry, or the last purged one.
+    /// The last entry, or the last purged entry.
     pub(in crate::commitlog) last: Option<LogPoint>,
-    /// Where it ends.
+    /// The end offset of the last entry.
     pub(in crate::commitlog) end: u64,
-    /// Why the log does not go on at `end`.
+    /// Why the scan stopped at `end`.
     pub(in crate::commitlog) reason: BadEntry,
-    /// Files behind the one with the end.
+    /// Bases of the segment files after the one that contains `end`.
     pub(in crate::commitlog) later_segments: Vec<u64>,
-    /// The newest proof of how far the log was on disk.
+    /// The newest durable mark.
     pub(in crate::commitlog) mark: Option<DurableMark>,
-    /// Entries that cannot be read though others behind them can.
+    /// Unreadable entries that are followed by intact ones.
     pub(super) holes: Holes,
     _private: Private,
 }
 
 impl LogMetadata {
-    /// Reads all segments up to the first bad entry.
+    /// Scans all segments up to the first bad entry that is not a hole.
     pub(super) fn scan(&self) -> Result<ScannedLog, OpenError> {
         let bases = self.list_segments()?;
         let mut mark = None;
         for base in &bases {
-            // A record torn by `DurableMarkWriter::write` is skipped: the one before it lies in the other sector.
+            // A torn mark is skipped. The previous one is in the other sector.
             let segment = self.open_segment(*base)?;
             mark = mark.max(DurableMark::read(&segment).map_err(io_at(segment.path()))?);
         }
@@ -69,8 +69,8 @@ impl LogMetadata {
         let mut next = 0;
         while let Some(base) = bases.get(next).copied() {
             if segments.last().is_some_and(|part| part.segment.limit() != base) {
-                // A gap. `remove_segments` after a truncation takes files away in any order, and a crash between two leaves
-                // it. What is behind is looked at later.
+                // A gap, left by a crash while `remove_segments` was deleting files after a truncation. The
+                // next stage inspects the later segments.
                 break;
             }
             next += 1;
@@ -86,9 +86,9 @@ impl LogMetadata {
             match segment_end {
                 SegmentEnd::Full => segments.push(IndexedSegment { segment, index }),
                 SegmentEnd::Bad { offset, reason: cause } => {
-                    // `write_batch` writes the filler of one segment, then the first entry of the next one; a crash
-                    // between the two leaves an empty segment behind a filler. The log cannot end there: the filler goes,
-                    // and the segment with it. But the log ends here if the one before is full to its last byte.
+                    // A crash between writing a filler and the next segment's first entry leaves an empty
+                    // segment. The log cannot end after a filler, so both are dropped. If the previous
+                    // segment is exactly full, there is no filler, and the log does end here.
                     if has_entries || segments.is_empty() || end == base {
                         segments.push(IndexedSegment { segment, index });
                     } else {
@@ -113,7 +113,7 @@ impl LogMetadata {
         })
     }
 
-    /// The index of one segment: from its sidecar, or by reading it.
+    /// Builds the index of one segment, from its sidecar or by scanning it.
     fn index_segment(
         &self,
         segment: &Arc<Segment>,
@@ -123,7 +123,7 @@ impl LogMetadata {
         holes: &mut Holes,
     ) -> Result<(SegmentIndex, SegmentEnd), OpenError> {
         let io_error = io_at(segment.path());
-        // Above the newest checkpoint everything is applied again, and so read in any case.
+        // Entries above the newest checkpoint are replayed, and have to be read anyway.
         let is_applied = segment.limit() <= self.checkpointed;
         if following.is_some()
             && is_applied
@@ -137,7 +137,8 @@ impl LogMetadata {
         loop {
             let end = scan_segment(segment, &mut index, predecessor, trusted).map_err(&io_error)?;
             let SegmentEnd::Bad { offset, reason } = &end else { return Ok((index, end)) };
-            // Above what is proved to have been on disk, only a machine that has not lost power since proves anything.
+            // Above the durable end, a bad entry only proves corruption if the machine has not lost power
+            // since.
             let is_conclusive = *offset < durable_end || self.is_same_boot;
             let resume = if self.has_peers && is_conclusive && !is_active("hole-is-torn") {
                 self.analyze_hole(segment, following, predecessor, *offset, durable_end)?
@@ -168,7 +169,7 @@ impl LogMetadata {
         }
     }
 
-    /// How the log goes on behind what is wrong at `offset`, if that is known.
+    /// Determines how to resume after the bad entry at `offset`, if possible.
     fn analyze_hole(
         &self,
         segment: &Arc<Segment>,
@@ -198,10 +199,13 @@ impl LogMetadata {
         analyzer.analyze().map_err(&io_error)
     }
 
-    /// The index that was written when the segment was sealed; `None` if it has to be read instead. `seal_tail`'s sidecar is
-    /// written by the flusher without a sync, once the segment itself is on disk, so a crash can tear it or leave none: its
-    /// checksum tells. `truncate_at` removes it, synced, before an entry that it lists is zeroed, so one that is intact is
-    /// not of entries that are gone; that it follows is checked all the same.
+    /// Loads the index that was saved when the segment was sealed. Returns `None` if the segment must be
+    /// scanned.
+    ///
+    /// The flusher writes a sidecar without a sync, once the segment is durable. A crash can therefore lose
+    /// or tear it, which the checksum detects. `truncate_at` durably removes it before zeroing any entry it
+    /// lists, so an intact sidecar is never stale. Its continuity with the previous segment is checked
+    /// anyway.
     fn read_sidecar(&self, segment: &Segment, predecessor: &Predecessor) -> io::Result<Option<SegmentIndex>> {
         let path = sidecar_path(&self.dir, segment.base());
         if !self.disk.exists(&path) {
@@ -216,7 +220,7 @@ impl LogMetadata {
         };
         let (Some(first), Some(last)) = (index.first(), index.last()) else { return Ok(None) };
         let follows = match predecessor.last {
-            // The purge point may lie in the middle of this segment.
+            // The purge point may be in the middle of this segment.
             Some(purged) if predecessor.is_purged => {
                 first.log_index <= purged.log_index + 1 && purged <= last
             }
@@ -232,17 +236,18 @@ impl LogMetadata {
             let Some(base) = segment_base(&path) else { continue };
             let file = self.disk.open(&path, platform::OpenMode::Read).map_err(io_at(&path))?;
             let found = file.len().map_err(io_at(&path))?;
-            // No write of ours makes a file too long or at another place: the log is one of another segment size.
+            // We never write an oversized or misaligned file, so the log must have a different segment size.
             if !base.is_multiple_of(self.segment_bytes) || found > self.segment_bytes + TRAILER_BYTES {
                 return Err(OpenError::SegmentBytes { path, found, configured: self.segment_bytes });
             }
-            // Shorter: the power went off in `Segment::create`, which syncs the whole length before the first entry goes
-            // in. Purged: `finish_purge` was about to remove it, after the record that says so was on disk.
+            // A short file is left by a power loss in `Segment::create`, which syncs the full length before
+            // any entry is written. A purged file is one that `finish_purge` had not deleted yet.
             if found >= self.segment_bytes && base + self.segment_bytes > self.purge.min {
                 bases.push(base);
             }
         }
-        // No crash takes the oldest segment: nothing is removed before `purge`, synced, says that it is given up.
+        // No crash can remove the oldest segment, because files are deleted only after the purge record is
+        // synced.
         if let Some(first) = bases.first()
             && *first > self.purge.min
         {
@@ -253,7 +258,7 @@ impl LogMetadata {
     }
 }
 
-/// The base of a segment, by its file name; `None` if it is not a segment.
+/// Parses a segment's base from its file name. Returns `None` for other files.
 pub(super) fn segment_base(path: &Path) -> Option<u64> {
     let name = path.file_name()?.to_str()?;
     let is_base = name.len() == 20 && name.bytes().all(|byte| byte.is_ascii_digit());

@@ -1,10 +1,11 @@
-//! [`ScannedLog`] -> [`TrimmedLog`] -> [`LogState`]: nothing behind the end, then everything below it on disk.
+//! The last two stages of recovery: clearing everything past the end, then making the rest durable.
 //!
-//! **Settled**: it is decided why the log ends where it does, the fence stands if that may be a loss, and nothing behind the
-//! end can be taken up again by a later start. A crash on the way finds the same end, for the place of a header there is
-//! cleared first, and the files behind it go last. Not trusted yet: that what is below the end is more than page cache.
+//! For a [`TrimmedLog`], the tail has been classified, the node is fenced if data may have been lost, and no
+//! later startup can resurrect anything past the end. A crash during this stage finds the same end again,
+//! because the header at the end is zeroed first and later files are deleted last. The entries may still
+//! exist only in the page cache.
 //!
-//! **State**: all of it is on disk, the records say no more than that, and entries may be appended.
+//! For a [`LogState`], all entries are durable, the metadata claims no more than that, and appends can start.
 
 use std::io;
 use std::sync::Arc;
@@ -24,26 +25,26 @@ use crate::log_index::{SegmentIndex, encode_sidecar, sidecar_path};
 use crate::segment::Segment;
 use crate::slot::SlotFile;
 
-/// The log, with nothing behind its end.
+/// The log with nothing past its end.
 pub(super) struct TrimmedLog {
     segments: Vec<IndexedSegment>,
     last: Option<LogPoint>,
     end: u64,
     mark: Option<DurableMark>,
     holes: Holes,
-    /// Bytes that were cut off behind the end.
+    /// Bytes removed past the end.
     truncated_bytes: u64,
-    /// What was cut may have been acknowledged.
+    /// The removed data may have been acknowledged.
     has_lost_data: bool,
 }
 
 impl ScannedLog {
-    /// Decides why the log ends where it does, and clears what lies behind. `raise_fence` is called before anything is
-    /// written that would hide a loss: another crash must not take the fence along.
+    /// Classifies the tail and clears it. `raise_fence` is called before any write that would hide a data
+    /// loss, so that a second crash cannot lose the fence.
     ///
     /// # Errors
-    /// If what may have been acknowledged is missing and nobody else has it: the log is left as it was found. If the disk
-    /// fails.
+    /// If the disk fails, or if possibly acknowledged data is missing and there are no peers. In the latter
+    /// case the log is left untouched.
     pub(super) fn trim(
         self,
         metadata: &LogMetadata,
@@ -67,7 +68,7 @@ impl ScannedLog {
         })
     }
 
-    /// Clears what lies behind the end in its segment, and returns its size.
+    /// Zeroes the rest of the last segment, and returns the number of bytes removed.
     fn clear_tail(&self, metadata: &LogMetadata, tail: Tail) -> Result<u64, OpenError> {
         let Self { end, last, reason, segments, .. } = self;
         let until = match tail {
@@ -92,7 +93,7 @@ impl ScannedLog {
         Ok(truncated_bytes)
     }
 
-    /// Removes segments behind the end, and sidecars of segments that are not there.
+    /// Deletes the segments past the end, and any orphaned sidecars.
     fn remove_later_files(&self, metadata: &LogMetadata) -> Result<(), OpenError> {
         for path in metadata.disk.list(&metadata.dir).map_err(io_at(&metadata.dir))? {
             let base = segment_base(&path).or_else(|| segment_base(&path.with_extension("")));
@@ -106,25 +107,25 @@ impl ScannedLog {
 }
 
 impl TrimmedLog {
-    /// Bytes that were cut off behind the end.
+    /// Bytes removed past the end.
     pub(super) fn truncated_bytes(&self) -> u64 {
         self.truncated_bytes
     }
 
-    /// What was cut may have been acknowledged: the node is fenced.
+    /// Whether the removed data may have been acknowledged, in which case the node is fenced.
     pub(super) fn has_lost_data(&self) -> bool {
         self.has_lost_data
     }
 
-    /// Where entries have to be fetched from another node, and how it showed.
+    /// Takes the list of holes that must be fetched from another node.
     pub(super) fn take_holes(&mut self) -> Holes {
         std::mem::take(&mut self.holes)
     }
 
-    /// Makes the log that was found the log that is: everything in it on disk, and no record that says more.
+    /// Makes all recovered entries durable, and lowers any metadata that claims more.
     ///
     /// # Errors
-    /// If the disk fails. Nothing is lost then: the next start does the same again.
+    /// If the disk fails. Nothing is lost, and the next startup repeats this step.
     pub(super) fn into_state(
         self,
         metadata: &LogMetadata,
@@ -138,7 +139,8 @@ impl TrimmedLog {
                 .map_err(io_at(&Segment::path_in(&metadata.dir, base)))?;
             segments.push(IndexedSegment { segment: Arc::new(segment), index: SegmentIndex::new(end) });
         }
-        // A sync that failed in the last run left pages that look written and are not: only a new write makes them so.
+        // A failed sync in the last run leaves pages that look clean but never reached the disk. Rewrite
+        // them.
         for part in &segments {
             let from = flushed.max(part.segment.base());
             rewrite(&part.segment, from, part.index.end()).map_err(io_at(part.segment.path()))?;
@@ -153,7 +155,8 @@ impl TrimmedLog {
             appended: end,
             last,
         };
-        // `CommitLog::commit` does not wait for the flusher: what it saved may lie beyond a torn tail.
+        // `CommitLog::commit` does not wait for the flusher, so the saved commit point may be past a torn
+        // tail.
         if let Some(committed) = metadata.ends.committed
             && let Some(last) = state.last_retained()
             && let Some(point) = state.point(committed.log_index.min(last.log_index))
@@ -162,7 +165,7 @@ impl TrimmedLog {
             state.committed = Some(point);
             state.committed_end = end_of(&state, point.log_index).map_err(io_at(&metadata.dir))?;
         }
-        // From here on the log may be shorter than its own proof says, as after `truncate_at`: the proof goes back first.
+        // The log may now end below its durable mark. Lower the mark first, as `truncate_at` does.
         let mark_writer = DurableMarkWriter::resume_after(mark);
         if mark.is_some_and(|mark| mark.flushed > end) {
             let segment = &state.tail().segment;
@@ -177,13 +180,13 @@ impl TrimmedLog {
     }
 }
 
-/// Syncs what may only be in the page cache, seals all segments but the last, and makes that one exact.
+/// Syncs the segments, seals all but the last, and gives the last one an exact index.
 fn sync_and_seal(metadata: &LogMetadata, segments: &mut [IndexedSegment]) -> Result<(), OpenError> {
     let Some((tail, sealed)) = segments.split_last_mut() else { return Ok(()) };
     for part in sealed {
         let path = sidecar_path(&metadata.dir, part.segment.base());
         if metadata.disk.exists(&path) && !part.index.is_exact() {
-            continue; // only written after a sync
+            continue; // a sidecar is only written after a sync
         }
         part.segment.sync().map_err(io_at(part.segment.path()))?;
         part.index.seal();
@@ -209,7 +212,7 @@ fn sync_and_seal(metadata: &LogMetadata, segments: &mut [IndexedSegment]) -> Res
     Ok(())
 }
 
-/// Where an entry ends.
+/// Returns the end offset of an entry.
 fn end_of(state: &LogState, log_index: u64) -> io::Result<u64> {
     let at = state.segment_of(log_index).expect("a point of the log lies in a segment");
     let part = &state.segments[at];
@@ -226,8 +229,8 @@ fn end_of(state: &LogState, log_index: u64) -> io::Result<u64> {
     }
 }
 
-/// Writes the bytes of `from..until` once more, to be synced by the caller. A sync that failed leaves pages that look
-/// written and are not on disk, and another sync would not write them.
+/// Rewrites `from..until` in place for the caller to sync. After a failed sync the kernel considers those
+/// pages clean, so another sync alone would not write them.
 fn rewrite(segment: &Segment, from: u64, until: u64) -> io::Result<()> {
     let mut bytes = vec![0; 1 << 20];
     let mut at = from;
@@ -240,7 +243,7 @@ fn rewrite(segment: &Segment, from: u64, until: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Zeroes `from..until`, and the place of a header at `from` in any case, so that nothing there is taken up again.
+/// Zeroes `from..until`, and at least one header's length, so that no later scan finds an entry there.
 fn zero_range(segment: &Segment, from: u64, until: u64) -> io::Result<()> {
     let zeroes = vec![0; 1 << 20];
     let until = until.max(from + ENTRY_HEADER_BYTES as u64).min(segment.limit());

@@ -1,4 +1,4 @@
-//! Three registries that exchange pages by hand.
+//! Tests that drive three registries and pass pages between them directly.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

@@ -114,7 +114,7 @@ impl Verb for DeleteAcl {
         let admin = context.admin().await?;
         let nodes = context.nodes(&self.target).await?;
         let resource = self.resource.as_deref();
-        // Nodes of one group remove it together: the second has nothing left.
+        // A group deletes the rule on all its nodes at once, so later nodes report that it does not exist.
         let mut is_removed = false;
         let delete = async |addr: &str| admin.delete_acl_at(addr, &self.subject, resource).await;
         for addr in &nodes {
@@ -133,7 +133,7 @@ impl Verb for DeleteAcl {
     }
 }
 
-/// What is set, a row for each resource.
+/// One row per rule.
 fn table(acls: Vec<AclInfo>) -> Report {
     let mut table = Table::new(&[
         ("subject", "Subject"),

@@ -1,4 +1,4 @@
-//! `importAcl`: the users of RocketMQ 4, which are in `plain_acl.yml`.
+//! `importAcl`: imports users and permissions from RocketMQ 4's `plain_acl.yml`.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -102,7 +102,8 @@ impl Destination {
         Ok(destination)
     }
 
-    /// The accounts that can be created, in the order to create them. The others are added to `skipped`.
+    /// Returns the accounts that can be created, in the order to create them. The others are added to
+    /// `skipped`.
     fn select(
         mut self,
         mut accounts: Vec<Account>,

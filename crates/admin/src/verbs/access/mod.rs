@@ -1,4 +1,4 @@
-//! Users, what is allowed to them, and whether brokers hold clients to it.
+//! Access control commands: users, their rules, and the enforcement mode.
 
 pub(super) mod acls;
 pub(super) mod import;

@@ -1,4 +1,4 @@
-//! `access`: whether brokers hold clients to what they may do.
+//! `access`: shows or sets the access control mode.
 
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ impl Verb for AccessMode {
                 "{}: accessReport tells who and why, and --force refuses them",
                 status.summary()
             );
-            // What a node has noted says nothing if it took no notes.
+            // A node in mode `off` records nothing, so an empty report proves nothing.
             ensure!(
                 self.force || status.modes.iter().all(|mode| mode != "off"),
                 "nobody knows yet who would be refused: access observe, and look at accessReport after a while; or --force"

@@ -1,6 +1,7 @@
 //! Translation of RocketMQ 4's `plain_acl.yml` into users and rules.
 //!
-//! The result never allows an account more than RocketMQ 4 does. Everything that is dropped or narrowed is listed.
+//! The result never allows an account more than RocketMQ 4 does. Everything that is dropped or narrowed is
+//! listed.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,8 @@ use crate::yaml::Yaml;
 /// The settings of an account that hold a single value.
 const SCALARS: [&str; 6] =
     ["accessKey", "secretKey", "whiteRemoteAddress", "admin", "defaultTopicPerm", "defaultGroupPerm"];
-/// Its lists of permissions, in the order in which RocketMQ 4 reads them: of two entries for one resource the later one counts.
+/// An account's permission lists, in the order that RocketMQ 4 reads them. A later entry for a resource
+/// replaces an earlier one.
 const LISTS: [(&str, ResourceKind); 2] =
     [("groupPerms", ResourceKind::Group), ("topicPerms", ResourceKind::Topic)];
 
@@ -225,7 +227,7 @@ impl AccountReader<'_> {
         Some(Entry { kind, name: name.to_owned(), actions: self.actions(permission, &subject) })
     }
 
-    /// RocketMQ 4 knows exactly these spellings. Its right to consume includes asking for offsets.
+    /// RocketMQ 4 accepts exactly these spellings. Its permission to consume includes querying offsets.
     fn actions(&mut self, permission: &str, subject: &str) -> Actions {
         match permission.trim() {
             "PUB" => &["Pub"],
@@ -247,7 +249,8 @@ fn policies(entries: &[Entry], defaults: &[(ResourceKind, Actions)], is_admin: b
     let (mut custom, mut fallback) = (Vec::new(), Vec::new());
     for Entry { kind, name, actions } in entries {
         custom.push(rule(*kind, name, actions));
-        // In RocketMQ 4 an entry replaces the default. Here the default counts for actions that the entry omits.
+        // In RocketMQ 4 an entry replaces the default. Here the default applies to actions that the entry
+        // omits.
         let is_wider = |(default_kind, default): &(ResourceKind, Actions)| {
             default_kind == kind && default.iter().any(|action| !actions.contains(action))
         };
@@ -256,7 +259,7 @@ fn policies(entries: &[Entry], defaults: &[(ResourceKind, Actions)], is_admin: b
         }
     }
     fallback.extend(defaults.iter().map(|(kind, actions)| rule(*kind, "*", actions)));
-    // RocketMQ 4 lets everybody write there.
+    // RocketMQ 4 lets every user write to the trace topic.
     if !entries.iter().any(|entry| entry.kind == ResourceKind::Topic && entry.name == names::TRACE_TOPIC) {
         custom.push(rule(ResourceKind::Topic, names::TRACE_TOPIC, &["Pub"]));
     }
@@ -293,7 +296,7 @@ mod tests {
         read(&Yaml::read(text.as_bytes()).unwrap()).unwrap()
     }
 
-    /// The summary of an account with these settings, if it is imported, and what is left out.
+    /// The summary of an account with these settings, if it is imported, and what was skipped.
     fn translate_account(settings: &str) -> (Option<String>, String) {
         let file = translate(&format!("accounts: [{{accessKey: a, secretKey: b, {settings}}}]"));
         (

@@ -1,4 +1,4 @@
-//! `accessReport`: who would be refused, and the commands that allow it.
+//! `accessReport`: lists denied requests, and prints the commands that would allow them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -91,15 +91,16 @@ impl Verb for AccessReport {
     }
 }
 
-/// Milliseconds of a time such as `7d`.
+/// Parses a duration such as `7d` into milliseconds.
 fn parse_duration_ms(text: &str) -> anyhow::Result<u64> {
     let span: jiff::Span = text.parse()?;
     let span = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours())?;
     Ok(span.unsigned_abs().as_millis() as u64)
 }
 
-/// Whether a rule about `resource` would allow more than was asked: a client can call its topic `*`, or `a,Cluster:*`. The
-/// broker trims the resource of a rule, so a name with blanks would stand for another one too.
+/// Whether a rule for the denied resource would allow more than was requested: a client can name its topic
+/// `*` or `a,Cluster:*`. The broker trims a rule's resource, so a name with whitespace would also match
+/// another name.
 fn is_pattern(denial: &Denial) -> bool {
     denial.actions != ["List"]
         && denial
@@ -111,20 +112,20 @@ fn request(denial: &Denial) -> String {
     format!("{} {}", denial.actions.join("|"), denial.resource).trim().to_owned()
 }
 
-/// What all nodes have noted.
+/// The access control state, merged from all nodes.
 pub(super) struct AccessStatus {
-    /// The modes that nodes are in; one, but for a moment.
+    /// The nodes' modes. There is more than one only during a change.
     pub(super) modes: BTreeSet<String>,
     pub(super) super_users: u64,
     users: u64,
-    /// When the first certificate of a node ends, wall time in milliseconds.
+    /// When the first node certificate expires, in milliseconds since the epoch.
     certificate_expires_at_ms: Option<u64>,
     clients: BTreeSet<String>,
     pub(super) denials: Vec<Denial>,
 }
 
 impl AccessStatus {
-    /// Asks `nodes`, HTTP addresses.
+    /// Queries `nodes` over HTTP.
     pub(super) async fn query(
         context: &Context,
         nodes: Vec<(String, String)>,
@@ -166,7 +167,7 @@ impl AccessStatus {
         Ok(status)
     }
 
-    /// How many clients are refused.
+    /// The number of distinct clients with denials.
     pub(super) fn denied(&self) -> usize {
         let client = |denial: &Denial| (denial.user.clone(), denial.addr.clone(), denial.client_id.clone());
         self.denials.iter().map(client).collect::<BTreeSet<_>>().len()
@@ -198,7 +199,7 @@ impl AccessStatus {
     }
 }
 
-/// The commands that allow what would be refused. What is allowed already stays so, and so does every restriction.
+/// The commands that would allow the denied requests. They preserve existing permissions and restrictions.
 async fn fixes(context: &Context, nodes: &NodeSelector, status: &AccessStatus) -> anyhow::Result<Report> {
     let admin = context.admin().await?;
     let clusters = match nodes.cluster() {
@@ -274,7 +275,7 @@ fn comment(text: &str) -> String {
     format!("# {}", text.replace(char::is_control, " "))
 }
 
-/// As one word of a shell: clients choose their names.
+/// Quotes `text` as one shell word. Clients choose these names, so they are untrusted.
 fn shell_quote(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.:/".contains(&byte);
     if !text.is_empty() && text.bytes().all(is_plain) {

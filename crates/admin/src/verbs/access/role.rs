@@ -1,4 +1,4 @@
-//! `grantRole`: all that a kind of user needs, in one command.
+//! `grantRole`: grants a typical set of permissions in one command.
 
 use std::collections::BTreeSet;
 
@@ -102,7 +102,7 @@ fn rules(role: Role, topics: &[String], groups: &[String]) -> anyhow::Result<Rul
         names.iter().map(|name| format!("{kind}:{}", name.trim())).collect()
     };
     if is_client {
-        // Clients write their traces there by themselves.
+        // Clients write their message traces to this topic.
         allow(format!("Topic:{}", names::TRACE_TOPIC), &["Pub"]);
     }
     match role {
@@ -113,12 +113,13 @@ fn rules(role: Role, topics: &[String], groups: &[String]) -> anyhow::Result<Rul
         }
         Role::Consumer => {
             for resource in named("Topic", topics).into_iter().chain(named("Group", groups)) {
-                allow(resource, &["Sub", "Get"]); // a new group asks where queues end
+                allow(resource, &["Sub", "Get"]); // a new group queries the queues' max offsets
             }
         }
         Role::Viewer => {
             allow("Cluster:*".to_owned(), &["Get"]);
-            // Dashboards and exporters read messages by pulling them as the tools group. No other group's offsets can move.
+            // Dashboards and exporters read messages by pulling them as the tools group. No other group's
+            // offsets can move.
             allow("Topic:*".to_owned(), &["Get", "List", "Sub"]);
             allow(format!("Group:{}", scan::GROUP), &["Sub"]);
             allow("Group:*".to_owned(), &["Get", "List"]);

@@ -1,4 +1,5 @@
-//! Rules that are added to what a user may do already: the broker replaces what is set about a resource.
+//! Merging of new rules into a user's existing ones. This is needed because the broker replaces the whole
+//! rule for a resource.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,12 +9,12 @@ use client::protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo};
 /// Actions to allow, by resource.
 pub(super) type Rules = BTreeMap<String, BTreeSet<String>>;
 
-/// A user's rules at a broker.
+/// A user's rules on a broker.
 #[derive(Default)]
 pub(super) struct ExistingRules {
-    /// Those that `createAcl` replaces.
+    /// The rules that `createAcl` replaces.
     pub(super) custom: Vec<PolicyEntryInfo>,
-    /// Those that count where no custom rule matches.
+    /// The rules that apply where no custom rule matches.
     pub(super) defaults: Vec<PolicyEntryInfo>,
 }
 
@@ -28,7 +29,8 @@ impl ExistingRules {
         Ok(())
     }
 
-    /// The rule that allowing one of `actions` on `resource` would override: a denial of one of them, or a limit to some addresses.
+    /// The rule that allowing one of `actions` on `resource` would override: a denial of one of them, or a
+    /// limit to some addresses.
     pub(super) fn restriction(&self, resource: &str, actions: &[String]) -> Option<&PolicyEntryInfo> {
         self.custom.iter().chain(&self.defaults).find(|rule| {
             let has_action = rule.actions.iter().any(|action| action == "All" || actions.contains(action));
@@ -55,8 +57,8 @@ pub(super) fn rule_text(rule: &PolicyEntryInfo) -> String {
     if rule.source_ips.is_empty() { text } else { format!("{text} from {}", rule.source_ips.join(", ")) }
 }
 
-/// The rules with what is allowed already. Those that are forbidden, or are for some addresses only, come second: whoever set that meant
-/// it.
+/// Adds the already allowed actions to `rules`. A resource with a deny rule or an address restriction is
+/// returned in the second map instead, since someone restricted it on purpose.
 pub(super) fn merge(mut rules: Rules, existing: &[PolicyEntryInfo]) -> (Rules, Rules) {
     let mut restricted = Rules::new();
     for entry in existing {
@@ -71,7 +73,7 @@ pub(super) fn merge(mut rules: Rules, existing: &[PolicyEntryInfo]) -> (Rules, R
     (rules, restricted)
 }
 
-/// As a broker takes it.
+/// Converts `rules` to the broker's request format.
 pub(super) fn acl(subject: &str, rules: &Rules) -> AclInfo {
     let entry = |(resource, actions): (&String, &BTreeSet<String>)| PolicyEntryInfo {
         actions: actions.iter().cloned().collect(),

@@ -1,7 +1,7 @@
 //! `createUser`, `updateUser`, `deleteUser`, `getUser`, `listUser` and `copyUser`.
 //!
-//! Each is done at every node that the name server knows: RocketMQ's own brokers keep users of their own, and a group of ours takes the
-//! same a second time without an error.
+//! Changes are sent to every registered node, because RocketMQ brokers each keep their own users. A Trireme
+//! group accepts the repeated change without an error.
 
 use anyhow::bail;
 use client::protocol::command::access::UserInfo;
@@ -122,7 +122,7 @@ impl Verb for DeleteUser {
     }
 }
 
-/// Users as rows; passwords are there for super users only.
+/// One row per user. The broker includes passwords only if the caller is a super user.
 fn table(users: Vec<UserInfo>) -> Report {
     let mut table = Table::new(&[
         ("username", "User"),

@@ -1,4 +1,4 @@
-//! `exportConfigs`: what brokers are configured to do, and how many there are.
+//! `exportConfigs`: writes the brokers' main properties and the cluster's size to a file.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `exportMetadata`: topics and consumer groups.
+//! `exportMetadata`: writes topics and consumer groups to a file.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -47,7 +47,7 @@ impl Verb for ExportMetadata {
 }
 
 impl ExportMetadata {
-    /// As the broker tells it, with its data version.
+    /// Exports one broker's metadata as it reports it, including the data version.
     async fn export_broker(&self, context: &Context, addr: &str) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
         if self.topics {
@@ -70,7 +70,7 @@ impl ExportMetadata {
         write(context, &self.dir, "metadata.json", &content)
     }
 
-    /// Of all broker groups together: queues add up.
+    /// Exports the metadata of all broker groups, adding up their queue counts.
     async fn export_cluster(&self, context: &Context, target: &Target) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
         let mut topics: BTreeMap<String, TopicConfig> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! `exportMetrics`: how much goes through a cluster, and who its clients are.
+//! `exportMetrics`: writes a cluster's traffic and client versions to a file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -73,7 +73,7 @@ impl Verb for ExportMetrics {
     }
 }
 
-/// Leaves out what is not known, as RocketMQ's tool does.
+/// Omits unknown values, as RocketMQ's tool does.
 fn without_nulls(mut stats: Value) -> Value {
     if let Value::Object(stats) = &mut stats {
         stats.retain(|_, value| !value.is_null());
@@ -81,7 +81,7 @@ fn without_nulls(mut stats: Value) -> Value {
     stats
 }
 
-/// Messages a second, and of the last whole day.
+/// Messages per second, and totals for the last full day.
 #[derive(Debug, Default)]
 struct Traffic {
     in_tps: f64,
@@ -157,16 +157,16 @@ impl Traffic {
     }
 }
 
-/// Messages a second and of a day that went into a topic of the system.
+/// The rate and daily total of messages written to a system topic.
 async fn topic_traffic(admin: &Admin, addr: &str, topic: &str) -> Result<(f64, i64), ClientError> {
     match admin.broker_stats_at(addr, "TOPIC_PUT_NUMS", topic).await {
         Ok(data) => Ok((data.stats_minute.tps, day_sum(&data))),
-        Err(ClientError::Refused { .. }) => Ok((0.0, 0)), // never counted
+        Err(ClientError::Refused { .. }) => Ok((0.0, 0)), // no statistics yet
         Err(error) => Err(error),
     }
 }
 
-/// Language and release of every member of these groups.
+/// The language and version of every member of these groups.
 async fn clients(admin: &Admin, groups: &SubscriptionGroupWrapper) -> BTreeSet<String> {
     let mut clients = BTreeSet::new();
     for group in groups.subscription_group_table.keys() {

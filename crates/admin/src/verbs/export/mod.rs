@@ -1,4 +1,5 @@
-//! `exportMetadata`, `exportConfigs`, `exportMetrics`: a cluster's state as JSON files, with RocketMQ's names and keys.
+//! `exportMetadata`, `exportConfigs` and `exportMetrics`, which write JSON files with RocketMQ's file names
+//! and keys.
 
 mod configs;
 mod metadata;
@@ -19,13 +20,13 @@ use crate::context::Context;
 use crate::file;
 use crate::report::Report;
 
-/// Where files go. RocketMQ's tools have the same.
+/// The default output directory, the same as in RocketMQ's tool.
 const DIR_DEFAULT: &str = "/tmp/rocketmq/export";
 
-/// Permissions that a topic can have. Source: RocketMQ `PermName.isValid`.
+/// The valid topic permissions. Source: RocketMQ `PermName.isValid`.
 const PERMS: std::ops::Range<i32> = 0..8;
 
-/// Writes the file and tells where it is.
+/// Writes the file and reports its path.
 fn write(context: &Context, dir: &Path, name: &str, content: &Value) -> anyhow::Result<Report> {
     let path = dir.join(name);
     let text = serde_json::to_string_pretty(content).expect("a JSON value has text keys");
@@ -33,7 +34,8 @@ fn write(context: &Context, dir: &Path, name: &str, content: &Value) -> anyhow::
     Ok(Report::fields(json!({"exported": path.display().to_string()})))
 }
 
-/// The topics of a node that are not the system's own; with `special` also those of retries and dead letters.
+/// A node's topics, excluding system topics. Retry and dead-letter topics are included only if `special` is
+/// set.
 async fn user_topics(admin: &Admin, addr: &str, special: bool) -> Result<TopicConfigWrapper, ClientError> {
     let mut topics = admin.topic_configs_at(addr).await?;
     let system_topics = admin.system_topics_at(addr).await?;
@@ -47,7 +49,7 @@ async fn user_topics(admin: &Admin, addr: &str, special: bool) -> Result<TopicCo
     Ok(topics)
 }
 
-/// The consumer groups of a node that are not the system's own.
+/// A node's consumer groups, excluding system groups.
 async fn user_groups(admin: &Admin, addr: &str) -> Result<SubscriptionGroupWrapper, ClientError> {
     let mut groups = admin.group_configs_at(addr).await?;
     groups.subscription_group_table.retain(|name, _| !is_system_group(name));

@@ -1,4 +1,4 @@
-//! Groups: their configuration, and who is connected.
+//! Group configuration and connected clients.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,11 @@ use crate::route::DataVersion;
 use crate::subscription::SubscriptionData;
 
 json_body! {
-    /// A consumer group on a broker; also the body of 200.
+    /// The configuration of a consumer group; also the body of request 200.
     pub struct SubscriptionGroupConfig {
-        /// Free for extensions.
+        /// Extension attributes.
         pub attributes: BTreeMap<String, String> => "attributes",
-        /// Suggested to who keeps up.
+        /// The broker id suggested to consumers that keep up.
         pub broker_id: i64 => "brokerId",
         /// Whether it may broadcast.
         pub consume_broadcast_enable: bool => "consumeBroadcastEnable" = true,
@@ -28,40 +28,40 @@ json_body! {
         pub consume_timeout_minute: i32 => "consumeTimeoutMinute" = 15,
         /// The group.
         pub group_name: String => "groupName",
-        /// For proxies; kept as it came.
+        /// Used by RocketMQ's proxy; stored unchanged.
         pub group_retry_policy: Value => "groupRetryPolicy" = serde_json::json!({"type": "CUSTOMIZED"}),
-        /// Told with every pull.
+        /// Returned in every pull response.
         pub group_sys_flag: i32 => "groupSysFlag",
-        /// Whether members are told when others come and go.
+        /// Whether members are notified of membership changes.
         pub notify_consumer_ids_changed_enable: bool => "notifyConsumerIdsChangedEnable" = true,
-        /// How often a message comes again.
+        /// The maximum number of redeliveries.
         pub retry_max_times: i32 => "retryMaxTimes" = 16,
-        /// Queues of the retry topic; none: what is sent back is dropped.
+        /// The number of queues in the retry topic. With 0, messages that are sent back are dropped.
         pub retry_queue_nums: i32 => "retryQueueNums" = 1,
-        /// A fixed subscription; kept as it came.
+        /// A fixed subscription; stored unchanged.
         #[serde(skip_serializing_if = "Value::is_null")]
         pub subscription_data_set: Value => "subscriptionDataSet",
-        /// Suggested to who is far behind.
+        /// The broker id suggested to consumers that are far behind.
         pub which_broker_when_consume_slowly: i64 => "whichBrokerWhenConsumeSlowly" = 1,
     }
 
-    /// All consumer groups of a broker; the answer to 201.
+    /// All consumer groups of a broker; the response to request 201.
     pub struct SubscriptionGroupWrapper {
-        /// Which state this is.
+        /// The version of the table.
         pub data_version: DataVersion => "dataVersion",
-        /// Group and topic to a bit mask of what is forbidden.
+        /// Bit masks of forbidden operations, by group and topic.
         pub forbidden_table: BTreeMap<String, BTreeMap<String, i32>> => "forbiddenTable",
-        /// The groups by their names.
+        /// The groups, by name.
         pub subscription_group_table: BTreeMap<String, SubscriptionGroupConfig> => "subscriptionGroupTable",
     }
 
-    /// 225: groups to create.
+    /// Request 225: groups to create.
     pub struct CreateGroups {
         /// The groups.
         pub group_config_list: Vec<SubscriptionGroupConfig> => "groupConfigList",
     }
 
-    /// The answer to 353.
+    /// The response to request 353.
     pub struct GroupForbidden {
         /// The group.
         pub group: String => "group",
@@ -71,7 +71,7 @@ json_body! {
         pub topic: String => "topic",
     }
 
-    /// The answer to 300.
+    /// The response to request 300.
     pub struct GroupList {
         /// The groups.
         pub group_list: Vec<String> => "groupList",
@@ -83,35 +83,35 @@ json_body! {
         pub client_addr: String => "clientAddr",
         /// The client.
         pub client_id: String => "clientId",
-        /// Its language by name.
+        /// The name of its language.
         pub language: String => "language",
-        /// Its release.
+        /// Its release number; see [`crate::version`].
         pub version: i32 => "version",
     }
 
-    /// The answer to 203. Tools want all of it.
+    /// The response to request 203. Admin tools require every field.
     pub struct ConsumerConnection {
         /// The members.
         pub connection_set: Vec<Connection> => "connectionSet",
-        /// Where the group begins.
+        /// Where the group starts if it has no offsets.
         pub consume_from_where: ConsumeFromWhere => "consumeFromWhere",
-        /// How it consumes.
+        /// Push, pull or pop.
         pub consume_type: ConsumeType => "consumeType",
-        /// Who gets a message.
+        /// Clustering or broadcasting.
         pub message_model: MessageModel => "messageModel",
-        /// What it wants, by topic.
+        /// The group's subscriptions, by topic.
         pub subscription_table: BTreeMap<String, SubscriptionData> => "subscriptionTable",
     }
 
-    /// The answer to 204.
+    /// The response to request 204.
     pub struct ProducerConnection {
         /// The members.
         pub connection_set: Vec<Connection> => "connectionSet",
     }
 
-    /// The answer to 328.
+    /// The response to request 328.
     pub struct ProducerTable {
-        /// The members by their groups.
+        /// The connected producers, by group.
         pub data: BTreeMap<String, Vec<ProducerInfo>> => "data",
     }
 
@@ -119,21 +119,21 @@ json_body! {
     pub struct ProducerInfo {
         /// The client.
         pub client_id: String => "clientId",
-        /// Its language by name.
+        /// The name of its language.
         pub language: String => "language",
-        /// When it was heard of last, ms.
+        /// The time of its last heartbeat, in milliseconds.
         pub last_update_timestamp: i64 => "lastUpdateTimestamp",
         /// `ip:port` of its socket.
         pub remote_ip: String => "remoteIP",
-        /// Its release.
+        /// Its release number; see [`crate::version`].
         pub version: i32 => "version",
     }
 
-    /// The answer to 345.
+    /// The response to request 345.
     pub struct CheckedGroup {
         /// The group.
         pub group: String => "group",
-        /// What it wants of the topic.
+        /// The group's subscription to the topic.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub subscription_data: Option<SubscriptionData> => "subscriptionData",
         /// The topic.
@@ -141,12 +141,12 @@ json_body! {
     }
 }
 
-/// 201: all groups. Often comes without any field.
+/// Request 201: gets all groups. Clients often send no fields.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct GetAllGroupConfig {
-    /// How many the asker has.
+    /// The number of groups that the caller already has.
     pub group_seq: Option<i32>,
-    /// The most it wants.
+    /// The maximum number of groups to return.
     pub max_group_num: Option<i32>,
 }
 
@@ -154,7 +154,7 @@ impl GetAllGroupConfig {
     /// Reads the fields of `command`.
     ///
     /// # Errors
-    /// If a field is there and is not a number.
+    /// Fails if a field is present but is not a number.
     pub fn read(command: &crate::Command) -> Result<Self, crate::FieldError> {
         Ok(Self { group_seq: command.ext.i32("groupSeq")?, max_group_num: command.ext.i32("maxGroupNum")? })
     }

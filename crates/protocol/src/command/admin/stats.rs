@@ -1,4 +1,4 @@
-//! Statistics.
+//! Bodies of the statistics responses.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -11,31 +11,31 @@ use crate::json::{FromJson, JsonError, Members, push_string, write_queue_map};
 use crate::route::MessageQueue;
 
 json_body! {
-    /// The ends of one queue.
+    /// The offset range of one queue.
     #[derive(Copy, Eq)]
     pub struct TopicOffset {
-        /// Store time of the last message, ms; 0 for none.
+        /// Store time of the last message, in milliseconds; 0 for none.
         pub last_update_timestamp: i64 => "lastUpdateTimestamp",
-        /// The queue offset behind the last message.
+        /// The queue offset after the last message.
         pub max_offset: i64 => "maxOffset",
         /// The first queue offset.
         pub min_offset: i64 => "minOffset",
     }
 
-    /// How far a group has come in one queue.
+    /// A group's progress in one queue.
     #[derive(Copy, Eq)]
     pub struct OffsetWrapper {
-        /// The queue offset behind the last message.
+        /// The queue offset after the last message.
         pub broker_offset: i64 => "brokerOffset",
         /// The consumer offset; 0 for none.
         pub consumer_offset: i64 => "consumerOffset",
-        /// Store time of the last message consumed, ms; 0 for none.
+        /// Store time of the last message consumed, in milliseconds; 0 for none.
         pub last_timestamp: i64 => "lastTimestamp",
-        /// How far it has pulled.
+        /// The queue offset that the group has pulled up to.
         pub pull_offset: i64 => "pullOffset",
     }
 
-    /// One statistic over three spans; the answer to 315.
+    /// One statistic over three time windows; the response to request 315.
     pub struct BrokerStatsData {
         /// The last day.
         pub stats_day: BrokerStatsItem => "statsDay",
@@ -45,38 +45,38 @@ json_body! {
         pub stats_minute: BrokerStatsItem => "statsMinute",
     }
 
-    /// One statistic over one span.
+    /// One statistic over one time window.
     #[derive(Copy)]
     pub struct BrokerStatsItem {
-        /// The average of one call.
+        /// The average per call.
         pub avgpt: f64 => "avgpt",
         /// The sum.
         pub sum: i64 => "sum",
-        /// A second.
+        /// The rate per second.
         pub tps: f64 => "tps",
     }
 
-    /// Since when a group's queues wait; the answer to 303.
+    /// A group's lag in time; the response to request 303.
     pub struct ConsumeTimeSpan {
         /// The queues.
         pub consume_time_span_set: Vec<QueueTimeSpan> => "consumeTimeSpanSet",
     }
 
-    /// Since when a queue waits for a group.
+    /// A group's lag in time for one queue.
     pub struct QueueTimeSpan {
-        /// Store time of the last message consumed, ms.
+        /// Store time of the last message consumed, in milliseconds.
         pub consume_time_stamp: i64 => "consumeTimeStamp",
-        /// How old the next one is, ms.
+        /// The age of the next message, in milliseconds.
         pub delay_time: i64 => "delayTime",
-        /// Store time of the last message, ms.
+        /// Store time of the last message, in milliseconds.
         pub max_time_stamp: i64 => "maxTimeStamp",
         /// The queue.
         pub message_queue: MessageQueue => "messageQueue",
-        /// Store time of the first message, ms.
+        /// Store time of the first message, in milliseconds.
         pub min_time_stamp: i64 => "minTimeStamp",
     }
 
-    /// How the copies of a log stand; the answer to 907.
+    /// Replication status; the response to request 907.
     pub struct HaStatus {
         /// A follower's own view; all zeros on a leader.
         pub ha_client_runtime_info: Value => "haClientRuntimeInfo" = serde_json::json!({
@@ -85,7 +85,7 @@ json_body! {
         }),
         /// The followers, as the leader sees them.
         pub ha_connection_info: Vec<HaConnectionInfo> => "haConnectionInfo",
-        /// How many followers keep up.
+        /// The number of in-sync followers.
         pub in_sync_slave_nums: i32 => "inSyncSlaveNums",
         /// Whether this is the leader.
         pub master: bool => "master",
@@ -93,64 +93,64 @@ json_body! {
         pub master_commit_log_max_offset: i64 => "masterCommitLogMaxOffset",
     }
 
-    /// How one follower stands.
+    /// The replication status of one follower.
     pub struct HaConnectionInfo {
         /// Its address.
         pub addr: String => "addr",
-        /// How many bytes it lacks.
+        /// Its lag in bytes.
         pub diff: i64 => "diff",
-        /// Whether it keeps up.
+        /// Whether it is in sync.
         pub in_sync: bool => "inSync",
         /// The end of its log.
         pub slave_ack_offset: i64 => "slaveAckOffset",
-        /// Where its next bytes come from.
+        /// The commitlog offset of the next bytes to send to it.
         pub transfer_from_where: i64 => "transferFromWhere",
-        /// How many bytes it gets a second.
+        /// The transfer rate, in bytes per second.
         pub transferred_byte_in_second: i64 => "transferredByteInSecond",
     }
 }
 
-/// The ends of a topic's queues; the answer to 202.
+/// The offset ranges of a topic's queues; the response to request 202.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct TopicStatsTable {
     /// The queues.
     pub offset_table: BTreeMap<MessageQueue, TopicOffset>,
-    /// Messages stored a second.
+    /// Messages stored per second.
     pub topic_put_tps: f64,
 }
 
-/// How far a group has come; the answer to 208.
+/// A group's progress; the response to request 208.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct ConsumeStats {
-    /// Messages consumed a second.
+    /// Messages consumed per second.
     pub consume_tps: f64,
     /// The queues.
     pub offset_table: BTreeMap<MessageQueue, OffsetWrapper>,
 }
 
-/// How far all groups of a broker have come; the answer to 317.
+/// The progress of all groups on a broker; the response to request 317.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct BrokerConsumeStats {
     /// The broker's address.
     pub broker_addr: String,
-    /// One element a group: its name, and its statistics topic by topic.
+    /// One element per group, which maps its name to its statistics for each topic.
     pub consume_stats_list: Vec<BTreeMap<String, Vec<ConsumeStats>>>,
-    /// Messages not consumed yet, in all.
+    /// The total number of unconsumed messages.
     pub total_diff: i64,
-    /// Messages pulled and not consumed yet, in all.
+    /// The total number of messages pulled but not yet consumed.
     pub total_inflight_diff: i64,
 }
 
 impl TopicStatsTable {
-    /// Reads the body leniently.
+    /// Parses the body leniently.
     ///
     /// # Errors
-    /// If it is not such a body.
+    /// Fails if the body is malformed.
     pub fn read(body: &[u8]) -> Result<Self, JsonError> {
         crate::json::from_slice(body)
     }
 
-    /// The text of the body.
+    /// Serializes the body.
     pub fn to_bytes(&self) -> Bytes {
         let mut text = String::from("{\"offsetTable\":");
         write_queue_map(&mut text, &self.offset_table);
@@ -161,15 +161,15 @@ impl TopicStatsTable {
 }
 
 impl ConsumeStats {
-    /// Reads the body leniently.
+    /// Parses the body leniently.
     ///
     /// # Errors
-    /// If it is not such a body.
+    /// Fails if the body is malformed.
     pub fn read(body: &[u8]) -> Result<Self, JsonError> {
         crate::json::from_slice(body)
     }
 
-    /// The text of the body.
+    /// Serializes the body.
     pub fn to_bytes(&self) -> Bytes {
         let mut text = String::new();
         self.push(&mut text);
@@ -185,15 +185,15 @@ impl ConsumeStats {
 }
 
 impl BrokerConsumeStats {
-    /// Reads the body leniently.
+    /// Parses the body leniently.
     ///
     /// # Errors
-    /// If it is not such a body.
+    /// Fails if the body is malformed.
     pub fn read(body: &[u8]) -> Result<Self, JsonError> {
         crate::json::from_slice(body)
     }
 
-    /// The text of the body.
+    /// Serializes the body.
     pub fn to_bytes(&self) -> Bytes {
         let mut text = String::from("{\"brokerAddr\":");
         push_string(&mut text, &self.broker_addr);
@@ -231,7 +231,7 @@ fn push_list<T>(text: &mut String, items: &[T], push: impl Fn(&mut String, &T)) 
     text.push(']');
 }
 
-/// Appends a fraction, always with its point; what is not a number becomes 0.
+/// Appends a float, always with a decimal point. NaN and infinities become 0.
 fn push_number(text: &mut String, prefix: &str, value: f64) {
     let value = if value.is_finite() { value } else { 0.0 };
     write!(text, "{prefix}{value:?}").expect("writing to a string never fails");

@@ -13,11 +13,11 @@ use crate::route::{DataVersion, TopicConfig, TopicConfigError};
 
 use super::RegisterBroker;
 
-/// The most bytes that a compressed body may have when inflated: some 300,000 topics.
+/// The maximum inflated size of a compressed body, which is enough for about 300,000 topics.
 pub const INFLATED_BYTES_MAX: usize = 32 << 20;
 
 json_body! {
-    /// What a broker registers.
+    /// The body of a broker registration.
     pub struct RegisterBrokerBody {
         /// Legacy.
         pub filter_server_list: Vec<String> => "filterServerList",
@@ -25,13 +25,13 @@ json_body! {
         pub topic_config_serialize_wrapper: TopicConfigWrapper => "topicConfigSerializeWrapper",
     }
 
-    /// A table of topics; also the answer to 21.
+    /// A table of topics; also the response to request 21.
     pub struct TopicConfigWrapper {
-        /// Which state of the table this is.
+        /// The version of the table.
         pub data_version: DataVersion => "dataVersion",
         /// Static topics only.
         pub mapping_data_version: DataVersion => "mappingDataVersion",
-        /// The topics by their names.
+        /// The topics, by name.
         pub topic_config_table: BTreeMap<String, TopicConfig> => "topicConfigTable",
         /// Static topics only; always written as empty.
         pub topic_queue_mapping_detail_map: BTreeMap<String, serde_json::Value> => "topicQueueMappingDetailMap",
@@ -40,21 +40,21 @@ json_body! {
     }
 }
 
-/// Why the body of a registration cannot be read.
+/// An error decoding the body of a registration.
 #[derive(Debug, Error)]
 pub enum RegisterBodyError {
-    /// The checksum of the header is not that of the body.
+    /// The body does not match the checksum in the header.
     #[error("body crc32 is {computed:#010x}, the header says {stored:#010x}")]
     Crc {
-        /// What the header says.
+        /// The checksum in the header.
         stored: i32,
-        /// What the body has.
+        /// The checksum of the body.
         computed: i32,
     },
-    /// It is not such JSON, or a part of it is not.
+    /// The body, or a part of it, is not valid JSON of the expected type.
     #[error(transparent)]
     Json(#[from] JsonError),
-    /// It cannot be inflated.
+    /// The body cannot be inflated.
     #[error(transparent)]
     Compression(#[from] CompressionError),
     /// A part of the compressed form ends early.
@@ -62,9 +62,9 @@ pub enum RegisterBodyError {
     Truncated {
         /// The part.
         part: &'static str,
-        /// The bytes it needs.
+        /// The number of bytes needed.
         needed: usize,
-        /// The bytes that are there.
+        /// The number of bytes left.
         left: usize,
     },
     /// A length or count of the compressed form is negative.
@@ -81,11 +81,11 @@ pub enum RegisterBodyError {
 }
 
 impl RegisterBrokerBody {
-    /// Reads the body of a registration as its header says. No body is an empty table. The section on static topics
-    /// at the end of a compressed body is not looked at.
+    /// Decodes the body as `header` describes it. An empty body is an empty table. The static topic section
+    /// at the end of a compressed body is ignored.
     ///
     /// # Errors
-    /// If the checksum differs, or the body cannot be read.
+    /// Fails if the checksum does not match or the body is malformed.
     pub fn decode(body: &[u8], header: &RegisterBroker) -> Result<Self, RegisterBodyError> {
         let stored = header.body_crc32.unwrap_or(0);
         let computed = body_crc(body);
@@ -101,7 +101,7 @@ impl RegisterBrokerBody {
         Self::from_inflated(&compression::inflate(body, INFLATED_BYTES_MAX)?)
     }
 
-    /// The body in the form that `compressed` asks for, and its checksum for the header.
+    /// Encodes the body, and returns it with the checksum for the header.
     pub fn encode(&self, compressed: bool) -> (Bytes, i32) {
         let body =
             if compressed { Bytes::from(compression::deflate(&self.to_inflated())) } else { self.to_bytes() };
@@ -151,7 +151,7 @@ impl RegisterBrokerBody {
     }
 }
 
-/// What is left to read of an inflated body.
+/// The unread part of an inflated body.
 struct BodyReader<'a>(&'a [u8]);
 
 impl<'a> BodyReader<'a> {
@@ -167,7 +167,7 @@ impl<'a> BodyReader<'a> {
         Ok(i32::from_be_bytes(bytes.try_into().expect("four bytes were taken")))
     }
 
-    /// A length, and the bytes it announces.
+    /// Reads a length-prefixed block.
     fn block(&mut self, part: &'static str) -> Result<&'a [u8], RegisterBodyError> {
         let length = self.i32(part)?;
         let needed =
